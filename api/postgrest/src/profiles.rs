@@ -9,6 +9,7 @@ use http::Method;
 use http::request::Parts;
 
 use crate::error::{RestError, RestFailure};
+use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::SelectItem;
 use aerodb_api_core::sql::EXPOSED_SCHEMA;
 use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
@@ -89,7 +90,43 @@ pub(super) fn split_name<'a>(catalog: &'a Catalog, name: &'a str) -> (&'a str, &
 }
 
 /// Selects the schema of a request, and returns the unique name of the relation in its path.
+/// Policies do not bind the service key, so its privilege on the table is checked here.
 pub(super) async fn resolve_relation(
+    state: &ApiState,
+    caller: &Caller,
+    parts: &mut Parts,
+    name: String,
+) -> Result<String, RestFailure> {
+    let name = find_relation(state, parts, name).await?;
+    if caller.is_service() && get_schema(parts) != EXPOSED_SCHEMA {
+        check_service_privilege(&state.catalog(), &name, &parts.method)?;
+    }
+    Ok(name)
+}
+
+fn check_service_privilege(
+    catalog: &Catalog,
+    name: &str,
+    method: &Method,
+) -> Result<(), RestError> {
+    let operation = match method.as_str() {
+        "POST" | "PUT" => "insert",
+        "PATCH" => "update",
+        "DELETE" => "delete",
+        _ => "select",
+    };
+    if let Some(found) = catalog.get(name)
+        && let Some(table) = &found.sql_table
+        && table.service_denials.iter().any(|denied| denied == operation)
+    {
+        let message = format!("permission denied for table {}", table.name);
+        let hint = format!("grant {operation} on the table to service_role");
+        return Err(RestError::new(403, "42501", message).hint(hint));
+    }
+    Ok(())
+}
+
+async fn find_relation(
     state: &ApiState,
     parts: &mut Parts,
     name: String,

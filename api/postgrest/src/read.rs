@@ -85,7 +85,7 @@ async fn answer(
 ) -> Result<Response, RestFailure> {
     let (mut parts, _) = request.into_parts();
     as_of::resolve_header(state, &mut parts.headers).await?;
-    let name = resolve_relation(state, &mut parts, name).await?;
+    let name = resolve_relation(state, caller, &mut parts, name).await?;
     let parse_query = || -> Result<UrlQuery, RestFailure> {
         let mut asked = UrlQuery::parse(&parts)?;
         resolve_embedded(&state.catalog(), get_schema(&parts), &mut asked.items)?;

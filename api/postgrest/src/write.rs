@@ -85,7 +85,7 @@ pub(super) async fn insert(
     request: Request,
 ) -> Result<Response, RestFailure> {
     let (mut parts, body) = request.into_parts();
-    let name = resolve_relation(&state, &mut parts, name).await?;
+    let name = resolve_relation(&state, &caller, &mut parts, name).await?;
     let begun = RowWrite::begin(&state, &caller, &name, AccessOperation::Insert, parts, body).await;
     let mut write = begun.map_err(|failure| failure.for_caller(&caller))?;
     // Moved and not cloned: parsed rows take up to sixteen times the memory of their text.
@@ -116,7 +116,7 @@ pub(super) async fn update(
     request: Request,
 ) -> Result<Response, RestFailure> {
     let (mut parts, body) = request.into_parts();
-    let name = resolve_relation(&state, &mut parts, name).await?;
+    let name = resolve_relation(&state, &caller, &mut parts, name).await?;
     let begun = RowWrite::begin(&state, &caller, &name, AccessOperation::Update, parts, body).await;
     let mut write = begun.map_err(|failure| failure.for_caller(&caller))?;
     let row = write.with_nulls(write.named(write.body.clone()), |_| true);
@@ -152,7 +152,7 @@ pub(super) async fn delete(
     request: Request,
 ) -> Result<Response, RestFailure> {
     let (mut parts, body) = request.into_parts();
-    let name = resolve_relation(&state, &mut parts, name).await?;
+    let name = resolve_relation(&state, &caller, &mut parts, name).await?;
     let begun = RowWrite::begin(&state, &caller, &name, AccessOperation::Delete, parts, body).await;
     let write = begun.map_err(|failure| failure.for_caller(&caller))?;
     let change = |row: &DocumentRow| write.operation("delete", Some(&row.id()), "", Value::Null);

@@ -36,6 +36,10 @@ pub struct SqlSession<'a> {
     /// A default, check or trigger condition is running. PostgreSQL resolves their names when they
     /// are defined, so they need no `USAGE` on schemas.
     pub(crate) is_in_stored_expression: bool,
+    /// [`Self::execute`] is running, in which the service key has the rights of the owner.
+    pub(crate) is_in_script: bool,
+    /// [`Self::call`] is running.
+    pub(crate) is_in_rpc: bool,
     /// Counts all writes, so that a statement notices those of its triggers.
     pub(crate) write_count: u64,
     /// The last value of each sequence that this session advanced.
@@ -95,6 +99,8 @@ impl<'a> SqlSession<'a> {
             trigger_depth: 0,
             is_definer: false,
             is_in_stored_expression: false,
+            is_in_script: false,
+            is_in_rpc: false,
             write_count: 0,
             sequence_values: BTreeMap::new(),
             settings: Arc::default(),
@@ -118,6 +124,7 @@ impl<'a> SqlSession<'a> {
         statement: &SqlStatement,
         parameters: &[(SqlValue, SqlType)],
     ) -> SqlResult<QueryResult> {
+        self.is_in_script = true;
         self.enter(|session| match &statement.0 {
             TopLevelSyntax::Query(program) => {
                 let (values, mut types): (Vec<_>, Vec<_>) = parameters.iter().cloned().unzip();
@@ -152,6 +159,7 @@ impl<'a> SqlSession<'a> {
         function: &Arc<SqlFunction>,
         arguments: &JsonValue,
     ) -> SqlResult<SqlValue> {
+        self.is_in_rpc = true;
         self.enter(|session| {
             if !session.catalog.owns_function(function) || function.syntax.options.is_trigger {
                 bail!("42883", "function {} cannot be called", function.syntax.name);
@@ -181,6 +189,7 @@ impl<'a> SqlSession<'a> {
         self.deferred_triggers.clear();
         (self.call_depth, self.trigger_depth) = (0, 0);
         self.is_in_stored_expression = false;
+        (self.is_in_script, self.is_in_rpc) = (false, false);
         (self.meter.statement_bytes, self.meter.function_bytes) = (0, 0);
         result
     }

@@ -304,6 +304,7 @@ fn list_table_notices(
     let list = |(table, is_exposed): (&ModelTable, bool)| {
         let mut notices = Vec::new();
         let holders = table.grants.iter().chain(table.column_grants.list_holders());
+        let holders = holders.filter(|(role, _)| role != "service_role");
         let roles: BTreeSet<_> = holders.map(|(role, _)| role.as_str()).collect();
         let (roles, others): (Vec<_>, Vec<_>) =
             roles.into_iter().partition(|role| API_ROLES.contains(role));

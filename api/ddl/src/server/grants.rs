@@ -14,8 +14,8 @@ use crate::tables::COLUMN_OPERATIONS;
 
 /// The roles in one statement.
 const ROLES_MAX: usize = 64;
-pub(super) const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced: the \
-    service key keeps its access to all tables, functions and schemas";
+pub(super) const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced for \
+    schemas, views, columns and the tables in public, or in SQL scripts";
 const PRIVILEGES: [&str; 16] = [
     "all privileges",
     "all",
@@ -87,6 +87,13 @@ impl PrivilegeChange {
         let operations = ROW_OPERATIONS.into_iter().filter(|operation| self.includes(operation));
         let roles = || self.roles.iter().filter(|role| *role != "service_role");
         operations.flat_map(|operation| roles().map(move |it| (it.clone(), operation))).collect()
+    }
+
+    /// The same pairs for `service_role`, which are tracked only for tables outside `public`.
+    fn list_service_grants(&self, schema: &str) -> Vec<(String, &'static str)> {
+        let is_tracked = schema != "public" && self.roles.iter().any(|role| role == "service_role");
+        let operations = ROW_OPERATIONS.into_iter().filter(|it| is_tracked && self.includes(it));
+        operations.map(|operation| ("service_role".to_owned(), operation)).collect()
     }
 
     /// Changes the privileges on the columns of `table`.
@@ -213,6 +220,7 @@ impl DefinitionReader {
         for key in &objects {
             let table = self.edit_table(key, "Control access to it with `aerodb policy`.")?;
             change.apply(&mut table.grants, grants.iter().cloned());
+            change.apply(&mut table.grants, change.list_service_grants(&key.0));
             change.apply_to_columns(table)?;
         }
         Ok(())
@@ -344,6 +352,11 @@ impl DefinitionReader {
         for schema in schemas.iter().filter(|schema| applies && is_app_schema(schema)) {
             let entries = grants.iter().map(|(role, it)| (schema.clone(), role.clone(), *it));
             change.apply(&mut self.model.default_privileges, entries);
+            if kind == "tables" {
+                let grants = change.list_service_grants(schema).into_iter();
+                let entries = grants.map(|(role, it)| (schema.clone(), role, it));
+                change.apply(&mut self.model.default_privileges, entries);
+            }
         }
         Ok(())
     }

@@ -188,7 +188,18 @@ pub(super) fn describe_table(
             .filter_map(|it| describe_foreign_key(model, it))
             .collect(),
         referenced_by: list_referrers(model, key),
+        service_denials: list_service_denials(key, table).into_iter().map(str::to_owned).collect(),
     }
+}
+
+/// The operations that `service_role` has no privilege for. In `public`, it has all of them.
+fn list_service_denials(key: &ObjectKey, table: &ModelTable) -> Vec<&'static str> {
+    let mut denials = crate::ROW_OPERATIONS.to_vec();
+    denials.retain(|operation| {
+        let is_held = |role: &str| table.grants.contains(&(role.to_owned(), *operation));
+        key.0 != "public" && !is_held("service_role") && !is_held("public")
+    });
+    denials
 }
 
 fn is_id(table: &ModelTable, column: &str) -> bool {

@@ -138,6 +138,10 @@ pub(super) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &Mod
     let indexes = table.indexes.iter().filter(|index| !index.is_constraint);
     statements.extend(indexes.map(|index| render_index(index, &name)));
     statements.push(format!("revoke all on table {name} from public, anon, authenticated"));
+    let mut defaults = model.list_defaults(&key.0).into_iter();
+    if key.0 != "public" && defaults.any(|(role, it)| role == "service_role" && it != "execute") {
+        statements.push(format!("revoke all on table {name} from service_role"));
+    }
     let grants = group_grants(table.grants.iter().map(|(role, it)| (role, *it)));
     statements
         .extend(grants.map(|(what, roles)| format!("grant {what} on table {name} to {roles}")));

@@ -50,6 +50,7 @@ impl DefinitionReader {
         self.check_table_name(&key)?;
         let copied = cursor.eat("as").then(|| self.read_query_columns(cursor)).transpose()?;
         let defaults = self.model.list_defaults(&key.0).into_iter();
+        let defaults = defaults.filter(|(role, _)| key.0 != "public" || role != "service_role");
         let grants = defaults.filter(|(_, privilege)| *privilege != "execute").collect();
         let table = ModelTable { grants, origin: self.origin, is_new: true, ..Default::default() };
         self.model.tables.insert(key.clone(), table);

@@ -70,7 +70,8 @@ fn describe_database(model: &DefinitionModel, compiled: &SqlSchema) -> DatabaseS
     for (key, table) in &model.tables {
         schema.tables.push(describe_table(model, key, table));
         schema.grants.extend(table.column_grants.describe(key));
-        schema.grants.extend(table.grants.iter().map(|(role, operation)| TableGrant {
+        let grants = table.grants.iter().filter(|(role, _)| role != "service_role");
+        schema.grants.extend(grants.map(|(role, operation)| TableGrant {
             schema: key.0.clone(),
             table: Some(key.1.clone()),
             roles: vec![role.clone()],

@@ -82,6 +82,7 @@ impl DefinitionReader {
             return self.replace_view(&key, view);
         }
         let defaults = self.model.list_defaults(&key.0).into_iter();
+        let defaults = defaults.filter(|(role, _)| role != "service_role");
         view.grantees = defaults.filter(|it| it.1 == "select").map(|(role, _)| role).collect();
         view.grantees.sort();
         view.grantees.dedup();

@@ -23,6 +23,11 @@ create view shop.labels as select id, label from shop.items;
 create function shop.twice(n int) returns int language sql as 'select 2 * n';
 grant select on shop.items, shop.labels, hidden.codes to anon, authenticated;
 grant select, insert on shop.orders, shop.reviews to authenticated;
+grant select on shop.items to service_role;
+create function shop.own() returns int language sql as 'select 1';
+revoke execute on function shop.own() from public;
+create table shop.sums (id int primary key, total numeric(38, 0));
+grant select, insert on shop.sums to service_role;
 insert into shop.items values (1, 'tea');
 insert into shop.orders (id, item) values (1, 1);
 ";
@@ -79,11 +84,19 @@ async fn exposed_schemas_are_served_under_their_grants_and_policies() -> Result<
         (&ann, "shop", "rpc/triple?n=1", "PGRST202"),
         (&ann, "hidden", "codes", "PGRST106"),
         (&service, "auth", "users", "PGRST106"),
+        (&service, "shop", "orders", "42501"),
     ] {
         let response = read(client, schema, path).await?;
         expect_sqlstate(&response, code).with_context(|| format!("{schema}: {path}"))?;
     }
     expect_sqlstate(&post(&ann, "items", json!({ "id": 2 })).await?, "42501")?;
+
+    assert_eq!(read(&service, "shop", "items?select=label").await?.ok()?.body, json!([tea]));
+    expect_sqlstate(&post(&service, "items", json!({ "id": 2 })).await?, "42501")?;
+    expect_sqlstate(&post(&service, "rpc/own", json!({})).await?, "42501")?;
+    let exact = json!({ "id": 1, "total": 123_456_789_012_345_678_i64 });
+    assert_eq!(post(&service, "sums", exact.clone()).await?.ok()?.body, json!([exact]));
+    expect_sqlstate(&post(&service, "sums", json!({ "id": 2, "total": 1e17 })).await?, "22003")?;
 
     cluster.define_sql("alter role authenticator reset pgrst.db_schemas").await?;
     expect_sqlstate(&read(&ann, "shop", "items").await?, "PGRST106")?;

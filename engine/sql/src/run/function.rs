@@ -31,6 +31,16 @@ impl SqlSession<'_> {
                 && caller.claims.as_ref().is_some_and(|claims| claims.get("sub").is_some())
     }
 
+    /// The service key needs `EXECUTE` where it acts for an app: in `rpc()`, and in the triggers of
+    /// a native write. Scripts and migrations use the same key, as the owner.
+    fn may_execute(&self, function: &SqlFunction) -> bool {
+        let is_request = self.is_in_rpc || self.trigger_depth > 0 && !self.is_in_script;
+        if is_request && !self.is_definer && self.host.caller().role == "service_role" {
+            return ["public", "service_role"].iter().any(|role| function.grantees.contains(*role));
+        }
+        self.is_granted(&function.grantees)
+    }
+
     /// The function whose `search_path` applies to `function`, unless that path is the default.
     fn find_path_owner(&self, function: &SqlFunction) -> Option<Arc<FunctionSyntax>> {
         let syntax = &function.syntax;
@@ -55,7 +65,7 @@ impl SqlSession<'_> {
         {
             bail!("42501", "permission denied for schema {}", schema);
         }
-        if !self.is_granted(&function.grantees) {
+        if !self.may_execute(function) {
             bail!("42501", "permission denied for function {}", syntax.name.name);
         }
         if syntax.options.is_definer && !self.is_definer {

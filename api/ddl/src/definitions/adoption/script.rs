@@ -404,6 +404,11 @@ impl ScriptWriter<'_> {
         let access = name_part(table, ACCESS);
         let revoke = format!("revoke all on table {target} from public, anon, authenticated");
         self.add(whole.clone(), revoke);
+        // Rebuilt definitions do not carry the privileges of `service_role`.
+        if table.schema != "public" && self.selection.schema.exposed_schemas.contains(&table.schema)
+        {
+            self.add(whole.clone(), format!("grant all on table {target} to service_role"));
+        }
         for (role, operation) in rights.iter().flat_map(|rights| &rights.grants) {
             self.add(access.clone(), format!("grant {operation} on table {target} to {role}"));
         }

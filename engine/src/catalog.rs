@@ -13,6 +13,7 @@ use crate::error::Error;
 use crate::index::CompiledIndex;
 use crate::json::{self, MemberNames, Value};
 use crate::kv::KvSnapshot;
+use crate::order::list_sql_columns;
 use crate::policy::CollectionPolicies;
 use crate::schema::Schema;
 use crate::schema::versions::SchemaVersions;
@@ -272,6 +273,7 @@ impl Catalog {
         let has_same_policies = self.collections.get(&collection.name).is_some_and(|former| {
             (former.id, &former.policies, &former.date_times)
                 == (collection.id, &collection.policies, &collection.date_times)
+                && list_sql_columns(former) == list_sql_columns(&collection)
         });
         match collection.policies.is_empty() {
             true => drop(self.policies.remove(&collection.id)),

@@ -1,7 +1,7 @@
 //! `$from` lookups of a SQL table's policies that are too large to list.
 //!
-//! A subquery has no such limit in PostgreSQL, so each lookup then becomes a predicate that looks up
-//! only the values of one document. Its source is the JSON of the condition.
+//! A subquery has no such limit in PostgreSQL, so each lookup then becomes a predicate that looks
+//! up only the values of one document. Its source is the JSON of the condition.
 
 use std::cell::RefCell;
 use std::sync::Arc;

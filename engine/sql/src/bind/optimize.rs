@@ -177,12 +177,15 @@ fn request_order(
 ) -> Option<(std::sync::Arc<SqlTable>, ScanOrder)> {
     with_stack(|| match plan {
         PlanNode::Filter(input, _) => request_order(input, keys),
-        PlanNode::Project(input, outputs, base) => request_order(
-            input,
-            keys.iter()
-                .map(|(key, direction)| Some((substitute(key, outputs, *base)?, *direction)))
-                .collect::<Option<_>>()?,
-        ),
+        PlanNode::Project(input, outputs, base) => {
+            let rewrite = |key: &BoundExpr| {
+                let output = key.as_slot().and_then(|slot| outputs.get(slot.checked_sub(*base)?));
+                let encoded = output.filter(|output| find_encoded(output).is_some());
+                encoded.cloned().or_else(|| substitute(key, outputs, *base))
+            };
+            let keys = keys.iter().map(|(key, direction)| Some((rewrite(key)?, *direction)));
+            request_order(input, keys.collect::<Option<_>>()?)
+        }
         PlanNode::Join(join) if join.kind != JoinKind::Full => {
             request_order(&mut join.sides[0], keys)
         }

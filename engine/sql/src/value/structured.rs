@@ -133,7 +133,7 @@ fn pad_text(text: &str, length: Option<u32>) -> SqlResult<SqlValue> {
     Ok(StructuredType::Char(None).build(padded, vec![SqlValue::text(content)]))
 }
 
-/// Reads binary digits, or hexadecimal ones after an `x`. A cast from `text` truncates or pads them.
+/// Reads binary digits, or hexadecimal ones after an `x`. A cast truncates or pads them.
 pub(crate) fn read_bits(text: &str, length: u32, is_resized: bool) -> SqlResult<SqlValue> {
     let (digits, width) = match text.strip_prefix(['x', 'X']) {
         Some(hex) => (hex, 4),

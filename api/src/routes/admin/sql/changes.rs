@@ -2,6 +2,7 @@
 //! settings that SQL did not define are left as they are.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use aerodb_ddl::{CollectionChange, DefinitionPlan, StoredCatalog};
 use aerodb_engine::StateView;
@@ -30,7 +31,9 @@ use aerodb_api_postgrest::QueriesProject;
 /// The collection whose policies `storage.objects` has.
 pub(in crate::routes::admin) const OBJECTS: &str = "_objects";
 /// How often definitions are planned while other requests change the catalog.
-const ATTEMPTS_MAX: usize = 8;
+const ATTEMPTS_MAX: u32 = 20;
+/// The pause before the next attempt grows by this much, so that index builds can finish.
+const RETRY_STEP: Duration = Duration::from_millis(20);
 
 /// Definitions that have been committed.
 pub(super) struct AppliedDefinitions {
@@ -95,7 +98,9 @@ pub(super) async fn apply(
         let set = CatalogChangeSet { changes, documents };
         match change_catalog(state, caller, None, set, (action, "sql", detail.clone())).await {
             Ok(outcome) => return Ok(AppliedDefinitions { revision: outcome.revision, ..applied }),
-            Err(problem) if problem.code() == Code::Conflict && attempts < ATTEMPTS_MAX => {}
+            Err(problem) if problem.code() == Code::Conflict && attempts < ATTEMPTS_MAX => {
+                tokio::time::sleep(RETRY_STEP * (attempts - 1)).await;
+            }
             Err(problem) => {
                 let index = problem.member("index").and_then(Value::as_u64);
                 let name = index.and_then(|index| names.get(usize::try_from(index).ok()?)?.clone());

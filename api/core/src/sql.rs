@@ -183,6 +183,15 @@ fn refuse_write(sql: &proto::RunSql) -> Problem {
     proto::SqlFailure { sqlstate, message, hint: hint.to_owned(), ..Default::default() }.into()
 }
 
+/// Waits until this node has the leader's definitions.
+///
+/// # Errors
+/// If the leader cannot be reached.
+pub async fn wait_for_definitions(state: &ApiState) -> Result<(), Problem> {
+    Box::pin(state.fresh(aerodb_raft::ReadConsistency::Linearizable)).await?;
+    Ok(())
+}
+
 /// Whether `rpc(name)` calls a SQL function, once this node has caught up with the leader.
 pub async fn has_function_now(state: &ApiState, name: &str) -> bool {
     let current = state.fresh(aerodb_raft::ReadConsistency::Linearizable).await;

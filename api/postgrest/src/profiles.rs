@@ -11,8 +11,8 @@ use http::request::Parts;
 use crate::error::{RestError, RestFailure};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::SelectItem;
-use aerodb_api_core::sql::EXPOSED_SCHEMA;
-use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
+use aerodb_api_core::sql::{EXPOSED_SCHEMA, wait_for_definitions};
+use aerodb_api_core::state::ApiState;
 
 const READ_HEADER: &str = "accept-profile";
 const WRITE_HEADER: &str = "content-profile";
@@ -36,13 +36,6 @@ pub(super) fn check_exposed(catalog: &Catalog, schema: &str) -> Result<(), RestE
         .hint(format!("Only the following schemas are exposed: {}", exposed.join(", "))))
 }
 
-/// Waits until this node has the leader's definitions.
-async fn catch_up(state: &ApiState) -> Result<(), RestFailure> {
-    let current = Freshness { mode: FreshnessMode::Linearizable, as_of: None };
-    Box::pin(state.fresh(current.consistency())).await?;
-    Ok(())
-}
-
 /// Moves the schema that a request selects from its headers to its extensions. Routes that do not
 /// call this refuse those headers.
 pub(super) async fn select_schema(state: &ApiState, parts: &mut Parts) -> Result<(), RestFailure> {
@@ -54,7 +47,7 @@ pub(super) async fn select_schema(state: &ApiState, parts: &mut Parts) -> Result
     let schema = String::from_utf8_lossy(value.as_bytes()).into_owned();
     let is_known = check_exposed(&state.catalog(), &schema).is_ok();
     if !is_known {
-        catch_up(state).await?;
+        wait_for_definitions(state).await?;
         check_exposed(&state.catalog(), &schema)?;
     }
     // Some clients send both headers.
@@ -140,7 +133,7 @@ async fn find_relation(
     if let Some(known) = known {
         return Ok(known);
     }
-    catch_up(state).await?;
+    wait_for_definitions(state).await?;
     let found = find_unique_name(&state.catalog(), schema, &name);
     found.ok_or_else(|| {
         let message = format!("Could not find the table '{schema}.{name}' in the schema cache");

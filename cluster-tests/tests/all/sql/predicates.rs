@@ -84,7 +84,7 @@ async fn check_other_reads(ann: &TestClient) -> Result<()> {
         ensure!(rows.body == expected, "{path}: {rows}");
     }
     let feed = ann.get("/api/cards/_changes?limit=100").await?.ok()?.body.to_string();
-    ensure!(feed.contains(r#""red""#) && !feed.contains(r#""blue""#), "{feed}");
+    ensure!(feed.contains("red") && !feed.contains("blue"), "{feed}");
     Ok(())
 }
 

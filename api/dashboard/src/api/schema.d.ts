@@ -1525,7 +1525,7 @@ export interface paths {
         };
         /**
          * Lists up to 1,000 failed requests of `net.http_post` and database webhooks, without their paths,
-         *     headers and bodies. They are retried for two days; then the newest 1,000 are retained for a week.
+         *     headers and bodies. They are retried for two days; then the newest 1,000 are kept for a week.
          */
         get: operations["listFailedSqlRequests"];
         put?: never;
@@ -4680,7 +4680,7 @@ export interface components {
          *     - `unique_violation` (409): Another document has the same values in a unique index. `document_id` identifies the rejected document.
          *     - `reference_violation` (409): The document references one that does not exist, or cannot be deleted because others reference it. `detail` identifies both documents. `document_id` is the ID of the document being written or deleted, and `errors` identifies the field.
          *     - `reference_failed` (409): The reference is not enforced because existing documents violate it. `detail` identifies one of them.
-         *     - `too_many_references` (409): A collection can have at most 32 outgoing and 32 incoming references.
+         *     - `too_many_references` (409): A collection can have at most 32 outgoing and 512 incoming references.
          *     - `collection_referenced` (409): The collection named in `detail` references this one. Change its `references` first.
          *     - `index_of_reference` (409): The index belongs to a reference and cannot be dropped separately. Change the collection's `references` instead.
          *     - `defined_in_sql` (409): SQL defines this part of the collection, so only SQL can change it. `detail` names the statement to use.
@@ -5703,6 +5703,11 @@ export interface components {
         NewPolicy: {
             check?: Record<string, never> | null;
             enabled?: boolean | null;
+            /**
+             * @description Makes it a field policy, which takes no `using` or `check`: the top-level fields that its
+             *     roles can read, insert or update. Roles without a field policy then get no fields.
+             */
+            fields?: string[] | null;
             kind?: null | components["schemas"]["PolicyKind"];
             /** @description 1 to 64 bytes. Must not contain `/`. */
             name: string;
@@ -6257,6 +6262,8 @@ export interface components {
             /** @description A filter that written documents must match. Defaults to `using`. */
             check?: Record<string, never> | null;
             enabled: boolean;
+            /** @description For a field policy, the top-level fields that its roles can use. `*` stands for all. */
+            fields?: string[] | null;
             kind: components["schemas"]["PolicyKind"];
             name: string;
             operation: components["schemas"]["PolicyFor"];
@@ -7270,7 +7277,7 @@ export interface components {
             /** @description For `advance`, the buckets that a `ready` migration still needs. */
             buckets: Record<string, never>[];
             current?: null | components["schemas"]["MigrationProgress"];
-            /** @description For `check`, whether a file rewrites a table or creates buckets. */
+            /** @description For `check`, whether a file rewrites a table, changes buckets or has a planned block. */
             needs_migration: boolean;
             /** @description For `check`, the notices about the definitions. */
             notices: string[];
@@ -7350,6 +7357,12 @@ export interface components {
             source: string;
             table: string;
         };
+        /** @description A column of a result. */
+        SqlTypedName: {
+            name: string;
+            /** @description The SQL type, such as `integer` or `text[]`. */
+            type: string;
+        };
         /** @description A column of a view. */
         SqlViewColumnDescription: {
             name: string;
@@ -7371,12 +7384,6 @@ export interface components {
             /** @description The query that defines it. */
             query: string;
             schema: string;
-        };
-        /** @description A column of a result. */
-        SqlTypedName: {
-            name: string;
-            /** @description The SQL type, such as `integer` or `text[]`. */
-            type: string;
         };
         /**
          * @description A digest of this node's state. Two nodes have the same digest if and only if they have the same

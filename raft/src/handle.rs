@@ -272,19 +272,9 @@ impl Handle {
 
     /// Follows the revision applied on this node.
     pub fn watch_revision(&self) -> watch::Receiver<u64> {
-        let mut applied = self.node.storage.applied.clone();
-        let (tx, rx) = watch::channel(applied.borrow().revision);
-        tokio::spawn(async move {
-            loop {
-                tokio::select! {
-                    () = tx.closed() => return,
-                    changed = applied.changed() => if changed.is_err() { return },
-                }
-                let revision = applied.borrow_and_update().revision;
-                tx.send_if_modified(|current| std::mem::replace(current, revision) != revision);
-            }
-        });
-        rx
+        let mut revision = self.node.storage.revision.clone();
+        revision.mark_unchanged();
+        revision
     }
 
     /// Whether this node can serve.

@@ -67,6 +67,9 @@ pub(crate) struct NodeStorage {
     /// The last applied entry. The state machine sends it after each batch; reads wait on it until
     /// this node has what they must show.
     pub(crate) applied: watch::Receiver<AppliedPosition>,
+    /// The applied revision. The state machine sends it directly, because a relaying task would
+    /// wake a worker thread for every write even if no subscriber is waiting.
+    pub(crate) revision: watch::Receiver<u64>,
     /// The revision of the applied catalog. The state machine sends it; index builds and the expiry
     /// of documents wait on it, so that they sleep while there is nothing to do.
     pub(crate) catalog: watch::Receiver<u64>,

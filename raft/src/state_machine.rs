@@ -37,6 +37,8 @@ pub(crate) struct StateMachine {
     pub(crate) engine: Arc<Engine>,
     pub(crate) snapshots: Arc<SnapshotStore>,
     pub(crate) applied: Arc<watch::Sender<Progress>>,
+    /// The applied revision, for `Handle::watch_revision`.
+    pub(crate) revision: Arc<watch::Sender<u64>>,
     /// The revision of the catalog: wakes tasks that depend on collections and indexes, but not on
     /// other writes.
     pub(crate) catalog: Arc<watch::Sender<u64>>,
@@ -58,10 +60,9 @@ impl StateMachine {
     /// Publishes the applied position to the tasks that wait for it.
     fn note(&self, meta: &aerodb_proto::StateMeta) {
         self.identity.set_cluster_level(meta.level_in_force());
+        send_if_changed(&self.revision, meta.revision);
         self.applied.send_replace(Progress::of(meta));
-        self.catalog.send_if_modified(|known| {
-            std::mem::replace(known, meta.catalog_revision) != meta.catalog_revision
-        });
+        send_if_changed(&self.catalog, meta.catalog_revision);
     }
 
     fn apply_batch(&self, entries: &[ReplicatedEntry]) -> io::Result<Vec<EntryResult>> {
@@ -78,6 +79,10 @@ impl StateMachine {
         let meta = manifest::meta(&dir.manifest).map_err(|error| self.fatal(error))?;
         Ok(Snapshot { meta, snapshot: dir })
     }
+}
+
+fn send_if_changed(sender: &watch::Sender<u64>, revision: u64) {
+    sender.send_if_modified(|known| std::mem::replace(known, revision) != revision);
 }
 
 /// Whether applying these takes so little that heartbeats can wait for it.
@@ -299,6 +304,7 @@ mod tests {
         let snapshots = SnapshotStore::open(dir.join("snapshots"), engine.clone()).unwrap();
         StateMachine {
             applied: Arc::new(watch::Sender::new(AppliedPosition::of(&engine.meta()))),
+            revision: Arc::default(),
             catalog: Arc::default(),
             engine,
             snapshots: Arc::new(snapshots),

@@ -150,6 +150,7 @@ struct PeerPort {
 struct RunningRaft {
     raft: Raft,
     applied: watch::Receiver<AppliedPosition>,
+    revision: watch::Receiver<u64>,
     catalog: watch::Receiver<u64>,
 }
 
@@ -349,11 +350,13 @@ impl StartingNode {
         let Services { clock, spawner, fence, .. } = &self.services;
         let OpenStorage { engine, log, snapshots, .. } = &self.storage;
         let (applied_tx, applied) = watch::channel(AppliedPosition::of(&engine.meta()));
+        let (revision_tx, revision) = watch::channel(engine.meta().revision);
         let (catalog_tx, catalog) = watch::channel(engine.meta().catalog_revision);
         let machine = StateMachine {
             engine: engine.clone(),
             snapshots: snapshots.clone(),
             applied: Arc::new(applied_tx),
+            revision: Arc::new(revision_tx),
             catalog: Arc::new(catalog_tx),
             spawner: spawner.clone(),
             clock: clock.clone(),
@@ -379,7 +382,7 @@ impl StartingNode {
         peers.attach(raft.clone());
         fence_when_it_ends(&raft, fence.clone(), port.stop.clone());
         port.consensus.set(raft.clone());
-        Ok(RunningRaft { raft, applied, catalog })
+        Ok(RunningRaft { raft, applied, revision, catalog })
     }
 
     /// Starts the tasks that confirm reads, decide commands and forward them to the leader.
@@ -474,7 +477,7 @@ impl StartingNode {
         let Self { identity, peers, network, messages, .. } = self;
         let Services { clock, random, connector, spawner, fence, .. } = services;
         let OpenStorage { engine, log, log_db, incoming, integrity, .. } = storage;
-        let RunningRaft { applied, catalog, .. } = running;
+        let RunningRaft { applied, revision, catalog, .. } = running;
         let transfers = network.transfers().clone();
         let names = CertificateNames::of(&options, connector.is_ca_shared());
         RaftNode {
@@ -484,6 +487,7 @@ impl StartingNode {
                 log,
                 log_db,
                 applied,
+                revision,
                 catalog,
                 files: Mutex::default(),
                 incarnation: own.incarnation(),

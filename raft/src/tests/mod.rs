@@ -14,6 +14,7 @@ mod repair;
 mod rules;
 mod sole_voter;
 mod voter_check;
+mod wakeups;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -157,7 +157,8 @@ impl ProposerLoop {
             }
             tokio::select! {
                 changed = self.parts.leadership.changed() => changed.ok()?,
-                changed = self.parts.applied.changed() => changed.ok()?,
+                // On a follower, this would wake a worker thread for every entry.
+                changed = self.parts.applied.changed(), if leads => changed.ok()?,
                 // A node that has just been elected takes commands as soon as its first entry is
                 // applied.
                 task = self.tasks.recv_any(), if !leads => task?.reply.send(ProposeResult::NotTaken { overloaded: false }),

@@ -77,6 +77,10 @@ impl KvStore for ErrorReporting<Arc<dyn KvStore>> {
         told(self.inner.write(batch, sync), &self.on_error)
     }
 
+    fn discard_through(&self, cf: Cf, last: &[u8]) -> Result<()> {
+        told(self.inner.discard_through(cf, last), &self.on_error)
+    }
+
     fn snapshot(&self) -> Arc<dyn KvSnapshot> {
         Arc::new(ErrorReporting { inner: self.inner.snapshot(), on_error: self.on_error.clone() })
     }

@@ -149,6 +149,16 @@ pub trait KvStore: Send + Sync + 'static {
         self.write(batch, false)
     }
 
+    /// Frees disk space of the keys of `cf` up to and including `last`, as far as that is possible
+    /// without rewriting data. The caller must never use these keys again, even after a crash: each
+    /// may stay, disappear or revert to an older value, also in existing snapshots.
+    ///
+    /// # Errors
+    /// As [`KvStore::write`].
+    fn discard_through(&self, _cf: Cf, _last: &[u8]) -> Result<()> {
+        Ok(())
+    }
+
     /// A consistent view of all column families as of now.
     fn snapshot(&self) -> Arc<dyn KvSnapshot>;
 

@@ -41,9 +41,10 @@ const FLUSHED_TABLES_USUAL: u64 = 6;
 /// Write buffers that the level below level 0 aims at. A flushed table spans nearly all keys, so
 /// each compaction of level 0 writes that whole level again.
 const BASE_LEVEL_BUFFERS: u64 = 2;
-/// RocksDB writes each table of the last level once more after a snapshot is released, to drop what
-/// that may have kept. Snapshots of the state come and go all the time, and few keep anything. So
-/// this waits for an hour: at once it would double the compactions of an import.
+/// After a snapshot is released, RocksDB rewrites each bottommost table to drop the versions that
+/// the snapshot may have retained. Reads take snapshots all the time, and few retain anything.
+/// Without this delay, an import would compact the state twice as much, and rewrite tables of the
+/// log that are about to be deleted.
 const LAST_LEVEL_DELAY: &str = "bottommost_file_compaction_delay=3600";
 /// Flushes and compactions at one time: one for two processors, within these bounds. More would
 /// compete with the log's fsync and with requests.
@@ -105,13 +106,12 @@ impl RocksEnv {
         block.set_cache_index_and_filter_blocks(true);
         block.set_pin_l0_filter_and_index_blocks_in_cache(true);
         block.set_format_version(5);
-        let mut options = Options::default();
+        let delayed = Options::default().get_options_from_string(LAST_LEVEL_DELAY);
+        let mut options = delayed.expect("RocksDB knows the option");
         match spec.logging {
             // A log's tables are short-lived, and looked into for what is there: neither pays.
             WalMode::WriteAhead => options.set_compression_type(DBCompressionType::None),
             WalMode::None => {
-                let delayed = options.get_options_from_string(LAST_LEVEL_DELAY);
-                options = delayed.expect("RocksDB knows the option");
                 block.set_block_size(BLOCK_BYTES);
                 block.set_bloom_filter(10.0, false);
                 // Most keys that are looked for are not among those written last: a new id, what an
@@ -299,6 +299,14 @@ impl KvStore for RocksStore {
         let mut ingestion = IngestExternalFileOptions::default();
         ingestion.set_move_files(true);
         self.db.ingest_external_file_cf_opts(family, &ingestion, vec![path]).map_err(failed)
+    }
+
+    /// Deletes the tables that contain only such keys. RocksDB skips tables in level 0 and those
+    /// that are being compacted, which a later call deletes.
+    fn discard_through(&self, cf: Cf, last: &[u8]) -> Result<()> {
+        self.db
+            .delete_file_in_range_cf(self.family(cf)?, b"".as_slice(), last)
+            .map_err(|e| error("deleting table files", &e))
     }
 
     fn snapshot(&self) -> Arc<dyn KvSnapshot> {

@@ -1,6 +1,7 @@
 //! Guarantees of RocksDB that the engine and the log rely on.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tempfile::TempDir;
@@ -447,4 +448,33 @@ fn compaction_backlog_counts_flushed_tables_beyond_the_usual() {
     set_paused("false");
     store.wait_for_compactions();
     assert_eq!(store.compaction_backlog(), 0);
+}
+
+fn list_tables(dir: &Path) -> BTreeSet<PathBuf> {
+    let paths = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.extension().is_some_and(|extension| extension == "sst")).collect()
+}
+
+/// The access pattern of the Raft log: ascending keys, snapshots for reads, and a discarded prefix.
+#[test]
+fn log_tables_are_deleted_whole_and_never_rewritten() {
+    let dir = TempDir::new().unwrap();
+    let store = open(dir.path(), WalMode::WriteAhead);
+    let mut created = BTreeSet::new();
+    for table in 0..12 {
+        write(&*store, &format!("{table:02}a=1 {table:02}z=1"));
+        store.flush().unwrap();
+        created.extend(list_tables(dir.path()));
+        drop(store.snapshot());
+        store.wait_for_compactions();
+    }
+    assert_eq!((created.len(), &list_tables(dir.path())), (12, &created));
+
+    for (last, deleted, first) in [("00a", 0, "00a"), ("04y", 4, "04a"), ("04z", 5, "05a")] {
+        store.discard_through(A, last.as_bytes()).unwrap();
+        store.wait_for_compactions();
+        let expected: BTreeSet<_> = created.iter().skip(deleted).cloned().collect();
+        assert_eq!(list_tables(dir.path()), expected, "{last}");
+        assert!(all(&*store, A).starts_with(first), "{last}");
+    }
 }

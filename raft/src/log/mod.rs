@@ -8,6 +8,7 @@
 //! **The first error is the last word** (A7): the store is poisoned, every later call fails with
 //! that error, the process is told to end, and nothing is tried again.
 
+mod discard;
 mod error;
 mod metrics;
 mod reader;
@@ -52,14 +53,19 @@ pub(crate) const LOG_SPEC: StoreOptions = StoreOptions {
 const SCAN_BYTES: u64 = 4 << 20;
 
 /// Entries from `from` on of the log in `store`, which no `LogStore` has open. At least one, and no
-/// more than take `bytes_max`; none behind the last.
+/// more than take `bytes_max`; none behind the last. Purged entries count as missing.
 pub(crate) fn read_from(
     store: &dyn kv::KvStore,
     from: u64,
     bytes_max: u64,
 ) -> Result<Vec<ReplicatedEntry>, Error> {
     let view = store.snapshot();
-    let Some(last) = records::read_end(&*view, from, true)? else { return Ok(Vec::new()) };
+    let purged = records::read_log_id(store, records::PURGED)?;
+    let first = purged.map_or(0, |id| id.index() + 1).max(from);
+    let Some(last) = records::read_end(&*view, first, true)? else { return Ok(Vec::new()) };
+    if from < first {
+        return Err(Error::Damaged(format!("entry {from} is missing: it was purged")));
+    }
     records::read_range(
         &*view,
         from,

@@ -10,6 +10,8 @@
 //! The CRC is 4 bytes, little-endian, over all that follows it. The position of an entry is the
 //! bytes of log up to its end: two of them tell how many bytes lie between, without reading the
 //! entries.
+//!
+//! Records of entries up to `purged` can remain in the store, and are not part of the log.
 
 use aerodb_engine::kv::{Cf, KvSnapshot, KvStore, WriteBatch};
 use aerodb_proto as proto;

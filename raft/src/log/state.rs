@@ -215,7 +215,7 @@ impl MemoryLog {
         if self.purged.is_some_and(|purged| upto.index() <= purged.index()) {
             return None;
         }
-        let (from, next) = (self.first, upto.index() + 1);
+        let next = upto.index() + 1;
         let mut measure = false;
         if next >= self.next_index() {
             self.last = Some(upto);
@@ -228,7 +228,7 @@ impl MemoryLog {
         self.first = self.first.max(next);
         self.purged = Some(upto);
         self.ring.purge(next);
-        Some(LogChange::Purge { upto, from, measure })
+        Some(LogChange::Purge { upto, measure })
     }
 
     /// Notes what is committed, which the log must hold. The disk learns of it with the next job.

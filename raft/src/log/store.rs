@@ -7,13 +7,13 @@ use aerodb_engine::kv::KvStore;
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::records::{self, COMMITTED, PURGED};
 use super::shared::LogCore;
 use super::state::{MemoryLog, RecoveredLog};
 use super::writer::{self, JobCallback, LogChange, WriterQueue};
-use super::{Error, LogHooks, LogOptions, LogReader};
+use super::{Error, LogHooks, LogOptions, LogReader, discard};
 use crate::runtime::spawn::Spawner;
 use crate::types::{LogId, ReplicatedEntry, TypeConfig, Vote};
 
@@ -43,7 +43,10 @@ impl LogStore {
         let (standing, state) = (state.standing(), Mutex::new(state));
         let shared = Arc::new(LogCore { store, spawner, options, hooks, state, standing });
         let (queue, jobs) = WriterQueue::new();
-        shared.spawner.dedicated("aerodb-log", Box::pin(writer::run(shared.clone(), jobs)));
+        let (purged_tx, purged) = watch::channel(0);
+        let writing = writer::run(shared.clone(), jobs, purged_tx);
+        shared.spawner.dedicated("aerodb-log", Box::pin(writing));
+        shared.spawner.dedicated("aerodb-log-gc", Box::pin(discard::run(shared.clone(), purged)));
         Ok(Self { shared, queue })
     }
 

@@ -52,6 +52,10 @@ pub(super) struct StoreProbe {
     pub(super) broken: AtomicBool,
     /// Done once, right before the next scan.
     pub(super) before_scan: Mutex<Option<Box<dyn FnOnce() + Send>>>,
+    /// Called once, right before files are next deleted.
+    pub(super) before_discard: Mutex<Option<Box<dyn FnOnce() + Send>>>,
+    /// Completed calls of [`KvStore::discard_through`].
+    pub(super) discards: AtomicU64,
 }
 
 impl StoreProbe {
@@ -64,6 +68,8 @@ impl StoreProbe {
             released: Condvar::new(),
             broken: AtomicBool::new(false),
             before_scan: Mutex::new(None),
+            before_discard: Mutex::new(None),
+            discards: AtomicU64::new(0),
         })
     }
 
@@ -106,6 +112,19 @@ impl KvStore for StoreProbe {
         }
         self.inner.write(batch.clone(), sync)?;
         self.written.lock().push((batch, sync));
+        Ok(())
+    }
+
+    fn discard_through(&self, cf: Cf, last: &[u8]) -> kv::Result<()> {
+        let before = self.before_discard.lock().take();
+        if let Some(before) = before {
+            before();
+        }
+        if self.broken.load(Ordering::SeqCst) {
+            return Err(kv::Error::new(StoreErrorKind::Io, "deleting", "the disk is gone"));
+        }
+        self.inner.discard_through(cf, last)?;
+        self.discards.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }
 

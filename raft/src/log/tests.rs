@@ -12,7 +12,7 @@ use openraft::RaftLogReader;
 use openraft::storage::{LogState, RaftLogStorage};
 use tokio::time::sleep;
 
-use super::records::{COMMITTED, ENTRY, META, VOTE, encode_entry, entry_key, weight};
+use super::records::{COMMITTED, ENTRY, META, PURGED, VOTE, encode_entry, entry_key, weight};
 use super::testing::{
     AppendCallback, LogFixture, StoreProbe, entries, entry, id, open_log, open_store,
 };
@@ -145,7 +145,7 @@ async fn contract_3_purging_beyond_the_end_leaves_an_empty_log_that_goes_on_behi
     }
 }
 
-/// Contract 3: the position of what was purged is written together with the deletion.
+/// Contract 3: a purge is one synced record, without a range tombstone.
 #[tokio::test]
 async fn contract_3_purge_is_one_batch_and_does_not_wait() {
     let mut rig = LogFixture::new();
@@ -157,16 +157,9 @@ async fn contract_3_purge_is_one_batch_and_does_not_wait() {
     assert_eq!(all(&rig).await, entries(1, 4..10));
     rig.probe.release();
     rig.log.sync().await.unwrap();
-    let kinds: Vec<bool> = {
-        let written = rig.probe.written.lock();
-        written[1]
-            .0
-            .writes()
-            .iter()
-            .map(|write| matches!(write, StoreWrite::DeleteRange { .. }))
-            .collect()
-    };
-    assert_eq!(kinds, [true, false]);
+    let (batch, is_synced) = rig.probe.written.lock()[1].clone();
+    let keys: Vec<Vec<u8>> = batch.writes().iter().map(put_key).collect();
+    assert_eq!((keys, is_synced), (vec![PURGED.to_vec()], true));
     let mut rig = rig.reopen().await;
     assert_eq!(rig.log.get_log_state().await.unwrap(), state);
     assert_eq!(all(&rig).await, entries(1, 4..10));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use aerodb_engine::kv::WriteBatch;
 use aerodb_engine::planted;
 use openraft::storage::IOFlushed;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::records::{
     COMMITTED, ENTRY, META, PURGED, VOTE, encode_entry, encode_log_id, encode_vote, entry_key,
@@ -26,10 +26,9 @@ pub(super) enum LogChange {
     Vote(Vote),
     /// Entries in `from..to` go: another leader has others.
     Truncate { from: u64, to: u64 },
-    /// Entries from `from` up to `upto`, inclusive, go: the durable state has them.
+    /// Entries up to and including `upto` leave the log, because the durable state has them.
     Purge {
         upto: LogId,
-        from: u64,
         /// The new first entry is on disk only: look up how many bytes of log lie before it.
         measure: bool,
     },
@@ -43,6 +42,10 @@ impl LogChange {
             LogChange::Append { begins_at, ends_at, .. } => ends_at - begins_at,
             _ => 0,
         }
+    }
+
+    fn purged_index(&self) -> Option<u64> {
+        if let LogChange::Purge { upto, .. } = self { Some(upto.index()) } else { None }
     }
 }
 
@@ -108,7 +111,12 @@ impl WriterQueue {
 }
 
 /// Writes until the last [`WriterQueue`] is gone. After an error it only answers, with that error.
-pub(super) async fn run(shared: Arc<LogCore>, mut jobs: mpsc::UnboundedReceiver<WriterJob>) {
+/// Sends the index of the last purged entry to `purged` once that purge is durable.
+pub(super) async fn run(
+    shared: Arc<LogCore>,
+    mut jobs: mpsc::UnboundedReceiver<WriterJob>,
+    purged: watch::Sender<u64>,
+) {
     while let Some(first) = jobs.recv().await {
         let fold = gather(first, &mut jobs, &shared.options);
         let metrics = &shared.hooks.metrics;
@@ -117,6 +125,11 @@ pub(super) async fn run(shared: Arc<LogCore>, mut jobs: mpsc::UnboundedReceiver<
 
         let written = shared.check().and_then(|()| write(&shared, &fold));
         let result = written.map_err(|error| shared.fail(error));
+        if result.is_ok()
+            && let Some(index) = fold.iter().filter_map(|job| job.work.purged_index()).max()
+        {
+            purged.send_replace(index);
+        }
         for job in fold {
             job.done.answer(result.clone());
         }
@@ -215,9 +228,7 @@ impl LogWriteBatch {
             LogChange::Truncate { from, to } => {
                 self.writes.delete_range(ENTRY, entry_key(*from), entry_key(*to))
             }
-            LogChange::Purge { upto, from, measure } => {
-                self.purge(shared, *upto, *from, *measure)?
-            }
+            LogChange::Purge { upto, measure } => self.purge(shared, *upto, *measure)?,
             // All that was written before is durable already.
             LogChange::Sync => {}
         }
@@ -225,13 +236,7 @@ impl LogWriteBatch {
     }
 
     /// The last guard before acknowledged writes could be lost: the state must have them, durably.
-    fn purge(
-        &mut self,
-        shared: &LogCore,
-        upto: LogId,
-        from: u64,
-        measure: bool,
-    ) -> Result<(), Error> {
+    fn purge(&mut self, shared: &LogCore, upto: LogId, measure: bool) -> Result<(), Error> {
         let durable = (shared.hooks.durable_applied)()?;
         if durable.is_none_or(|durable| durable < upto.index()) {
             return Err(Error::PurgeBeyondDurable { upto: upto.index(), durable });
@@ -239,9 +244,6 @@ impl LogWriteBatch {
         let next = upto.index() + 1;
         if measure {
             self.start_bytes = Some(read_entry(shared.store.as_ref(), next)?.begins_at());
-        }
-        if from < next {
-            self.writes.delete_range(ENTRY, entry_key(from), entry_key(next));
         }
         self.writes.put(META, PURGED, encode_log_id(&upto));
         Ok(())

@@ -454,6 +454,10 @@ impl KvStore for SlowStore {
         self.store.write(batch, sync)
     }
 
+    fn discard_through(&self, cf: Cf, last: &[u8]) -> kv::Result<()> {
+        self.store.discard_through(cf, last)
+    }
+
     fn snapshot(&self) -> Arc<dyn KvSnapshot> {
         self.store.snapshot()
     }

@@ -31,9 +31,11 @@ impl InvariantChecker {
                 StoreWrite::Put { cf, key, value } if *cf == META => {
                     self.log_record(id, key, value)
                 }
+                StoreWrite::DeleteRange { cf, from, to } if *cf == ENTRY && from.is_empty() => {
+                    self.check_discarded(id, records::index(to));
+                }
                 StoreWrite::DeleteRange { cf, from, to } if *cf == ENTRY => {
-                    let upto = purged_in(batch);
-                    self.removed(id, records::index(from), records::index(to), upto);
+                    self.truncated(id, records::index(from), records::index(to));
                 }
                 _ => {}
             }
@@ -146,11 +148,10 @@ impl InvariantChecker {
         for write in batch.writes() {
             if let StoreWrite::DeleteRange { cf, from, to } = write
                 && *cf == ENTRY
+                && !from.is_empty()
             {
                 let removed = records::index(from)..records::index(to);
-                if !is_purge(purged_in(batch), removed.end) {
-                    self.check_truncated(id, removed.clone());
-                }
+                self.check_truncated(id, removed.clone());
                 self.node(id).in_doubt.push(removed);
             }
         }
@@ -175,18 +176,19 @@ impl InvariantChecker {
         }
     }
 
-    fn removed(&mut self, id: u64, from: u64, to: u64, purged: Option<u64>) {
-        let purge = is_purge(purged, to);
-        if !purge {
-            self.check_truncated(id, from..to);
-        }
+    fn truncated(&mut self, id: u64, from: u64, to: u64) {
+        self.check_truncated(id, from..to);
         self.node(id).log.retain(|index, _| !(from..to).contains(index));
-        trace::fold(&[2, id, from, to, u64::from(purge)]);
-        trace::detail(|| format!("n{id} removes {from}..{to}, purging: {purge}"));
-        if purge {
-            self.coverage.purges += 1;
-        } else {
-            self.coverage.truncations += 1;
+        trace::fold(&[2, id, from, to]);
+        trace::detail(|| format!("n{id} truncates {from}..{to}"));
+        self.coverage.truncations += 1;
+    }
+
+    /// Entries may be discarded only after the purge that covers them was written.
+    fn check_discarded(&mut self, id: u64, last: u64) {
+        let purged = self.node(id).purged;
+        if purged.is_none_or(|purged| purged.index < last) {
+            self.violate(format!("n{id} discarded entries up to {last}, but purged {purged:?}"));
         }
     }
 
@@ -238,6 +240,9 @@ impl InvariantChecker {
 
     fn purged(&mut self, id: u64, purged: SimLogId) {
         trace::fold(&[4, id, purged.index, purged.term]);
+        trace::detail(|| format!("n{id} purges up to {purged:?}"));
+        self.coverage.purges += 1;
+        self.node(id).log.retain(|index, _| *index > purged.index);
         let former = self.node(id).purged.replace(purged);
         if former.is_some_and(|former| former.index > purged.index) {
             self.violate(format!("n{id} purged up to {purged:?} after {former:?}"));
@@ -254,7 +259,10 @@ impl InvariantChecker {
     pub(super) fn opened_log(&mut self, id: u64, content: &SimStoreContent) {
         let (vote, purged) =
             (records::vote_of(content), records::purged_of(content).map(SimLogId::from));
-        let kept: BTreeMap<u64, u64> = records::terms(content).collect();
+        // Purged entries may still be stored, but are not part of the log.
+        let kept: BTreeMap<u64, u64> = records::terms(content)
+            .filter(|(index, _)| purged.is_none_or(|purged| purged.index < *index))
+            .collect();
         if self.node(id).damaged.contains(&SimStoreRole::Log) {
             self.forget_damaged_log(id, vote, &kept, purged);
         }
@@ -307,6 +315,9 @@ impl InvariantChecker {
         for (_, value) in content.iter(ENTRY) {
             let Some(entry) = records::entry(value) else { continue };
             let at = SimLogId::from(entry.log_id.unwrap_or_default());
+            if !kept.contains_key(&at.index) {
+                continue;
+            }
             let before = at.index.checked_sub(1).and_then(|index| {
                 let purged =
                     purged.filter(|purged| purged.index == index).map(|purged| purged.term);
@@ -333,25 +344,6 @@ impl InvariantChecker {
         };
         node.log.iter().filter_map(missing).collect()
     }
-}
-
-/// Whether entries up to `to`, which is not among them, are removed because they are purged up to
-/// `purged`.
-fn is_purge(purged: Option<u64>, to: u64) -> bool {
-    purged.is_some_and(|upto| to <= upto + 1)
-}
-
-/// How far `batch` purges: it may fold several purges into one.
-fn purged_in(batch: &WriteBatch) -> Option<u64> {
-    let purges = batch.writes().iter().filter_map(|write| match write {
-        StoreWrite::Put { cf, key, value }
-            if *cf == META && CheckedRecordKey::of(key) == Some(CheckedRecordKey::Purged) =>
-        {
-            records::message::<proto::LogId>(value).map(|id| id.index)
-        }
-        _ => None,
-    });
-    purges.max()
 }
 
 #[cfg(test)]

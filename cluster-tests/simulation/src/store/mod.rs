@@ -200,6 +200,13 @@ impl KvStore for SimStore {
         Ok(())
     }
 
+    /// The checker recognizes this deletion by its empty start key.
+    fn discard_through(&self, cf: Cf, last: &[u8]) -> Result<()> {
+        let mut batch = WriteBatch::new();
+        batch.delete_range(cf, Vec::<u8>::new(), [last, &[0]].concat());
+        self.write(batch, self.logging == WalMode::WriteAhead)
+    }
+
     fn snapshot(&self) -> Arc<dyn KvSnapshot> {
         let mut inner = self.disk.inner.lock();
         match inner.volume(self.id, self.life) {

@@ -7,9 +7,10 @@ use super::cluster::PlanConflict;
 use super::result::MoveResult;
 
 /// How the notes start that describe no change in the app's behavior. Any other note needs work.
-const HARMLESS_NOTES: [&str; 8] = [
+const HARMLESS_NOTES: [&str; 9] = [
     "ROW-LEVEL SECURITY IS OFF",
     "document IDs are derived from",
+    "it is exposed:",
     "it is scheduled once all rows are in place",
     "it is skipped without effect",
     "the table has no primary key",

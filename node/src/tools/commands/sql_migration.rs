@@ -16,6 +16,9 @@ use crate::shared::client::{ClusterClient, ConnectArgs};
 use crate::shared::exit::UserError;
 use crate::shared::output::{Align, CommandOutput, TextTable};
 
+/// How long a request may take. One request checks all pending files, which can be hundreds.
+const CHECK_TIME: std::time::Duration = std::time::Duration::from_secs(600);
+
 /// Commands for SQL migrations.
 #[derive(Debug, Subcommand)]
 pub(crate) enum MigrationCommand {
@@ -76,7 +79,7 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
         | MigrationCommand::Mark { source, .. } => &source.connect,
         MigrationCommand::Resume { connect } | MigrationCommand::Revert { connect, .. } => connect,
     };
-    let client = connect.query_client(None)?;
+    let client = connect.query_client(Some(CHECK_TIME))?;
     let session = MigrationSession { client: &client, output };
     match command {
         MigrationCommand::Up { include_seed, include_all, dry_run, source } => {

@@ -9,12 +9,15 @@ use crate::error::RestError;
 use crate::profiles::split_name;
 use crate::request::{ROWS_MAX, RowSelection, UrlQuery, not_embedded};
 use aerodb_api_core::postgrest_query::{
-    AggregateCast, AggregateFunction, EmbeddedResource, SelectItem, SelectedAggregate, SqlRelation,
-    has_aggregates, quote_name, split_order,
+    AggregateCast, AggregateFunction, EmbeddedResource, RowCondition, SelectItem,
+    SelectedAggregate, SqlRelation, has_aggregates, quote_name, split_order,
 };
 
 /// The embedded resources of one request.
 const EMBEDDED_RESOURCES_MAX: usize = 32;
+/// The SQL of embedded resources that one request repeats in filters and sort keys. Copies multiply
+/// with each level of embedding.
+const COPIED_SQL_BYTES_MAX: usize = 256 << 10;
 /// The setting from which a query takes the rows that a write returns.
 pub(super) const WRITTEN_ROWS_SETTING: &str = "request.written_rows";
 
@@ -46,12 +49,47 @@ pub(super) struct QueryBuilder<'a> {
     /// Whether errors can name relations that the request does not.
     may_suggest: bool,
     embedded_count: usize,
+    copies: CopyBudget,
     /// The IDs of the collections whose columns the relations show.
     collections: BTreeSet<u32>,
     /// The collections that embedded resources name, including junction tables.
     embedded_tables: Vec<String>,
     /// The top-level rows are those of a write, which has applied their filters and range.
     has_written_rows: bool,
+}
+
+/// What remains of [`COPIED_SQL_BYTES_MAX`].
+struct CopyBudget(usize);
+
+impl CopyBudget {
+    fn spend(&mut self, bytes: usize) -> Result<(), RestError> {
+        self.0 = self.0.checked_sub(bytes).ok_or_else(|| {
+            let message = format!(
+                "the filters and sort keys on embedded resources exceed {COPIED_SQL_BYTES_MAX} \
+                 bytes of SQL"
+            );
+            RestError::new(400, "54000", message).hint("move the conditions into a view")
+        })?;
+        Ok(())
+    }
+
+    /// Charges the copies of `presence` that rendering `condition` will make.
+    fn spend_for_condition(
+        &mut self,
+        condition: &RowCondition,
+        presence: &BTreeMap<&str, String>,
+    ) -> Result<(), RestError> {
+        if let Some(exists) = condition.null_test().and_then(|(name, _)| presence.get(name)) {
+            return self.spend(exists.len());
+        }
+        match condition {
+            RowCondition::All(items) | RowCondition::Any(items) => {
+                items.iter().try_for_each(|item| self.spend_for_condition(item, presence))
+            }
+            RowCondition::Not(inner) => self.spend_for_condition(inner, presence),
+            _ => Ok(()),
+        }
+    }
 }
 
 fn render_clause(keyword: &str, items: &[String], separator: &str) -> String {
@@ -167,6 +205,7 @@ fn render_order(
     order: &str,
     items: &[SelectItem],
     embedded: &[EmbeddedSelect<'_>],
+    copies: &mut CopyBudget,
 ) -> Result<Vec<String>, RestError> {
     let mut keys = Vec::new();
     for key in split_order(order).map_err(|error| error.within("order"))? {
@@ -186,7 +225,9 @@ fn render_order(
                 }
                 let target = SqlRelation { alias, row_type: &link.target.row_type };
                 let column = target.render_column(&key.path, key.as_text);
-                format!("({} limit 1)", clauses.render_unordered(&column))
+                let query = clauses.render_unordered(&column);
+                copies.spend(query.len())?;
+                format!("({query} limit 1)")
             }
             (None, Some(aggregate)) => render_aggregate(relation, aggregate),
             (None, None) => relation.render_column(&key.path, key.as_text),
@@ -203,6 +244,7 @@ impl<'a> QueryBuilder<'a> {
             asked,
             may_suggest,
             embedded_count: 0,
+            copies: CopyBudget(COPIED_SQL_BYTES_MAX),
             collections: BTreeSet::new(),
             embedded_tables: Vec::new(),
             has_written_rows: false,
@@ -301,6 +343,7 @@ impl<'a> QueryBuilder<'a> {
         for EmbeddedSelect { wanted, clauses: inner, .. } in &embedded {
             let exists = format!("exists({})", inner.render_unordered("1"));
             if let Some(is_present) = wanted.required {
+                self.copies.spend(exists.len())?;
                 clauses
                     .conditions
                     .push(format!("{}{exists}", if is_present { "" } else { "not " }));
@@ -308,10 +351,11 @@ impl<'a> QueryBuilder<'a> {
             presence.insert(wanted.name.as_str(), exists);
         }
         for condition in rows.conditions.iter().chain(&rows.on_embedded) {
+            self.copies.spend_for_condition(condition, &presence)?;
             clauses.conditions.push(relation.render_condition(condition, &presence)?);
         }
         if let Some(order) = &rows.order {
-            clauses.order = render_order(relation, order, items, &embedded)?;
+            clauses.order = render_order(relation, order, items, &embedded, &mut self.copies)?;
         }
         let limit_max = if place.is_empty() { ROWS_MAX } else { u32::MAX as usize };
         let limit = rows.limit.unwrap_or(limit_max).min(limit_max);

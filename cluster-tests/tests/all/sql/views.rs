@@ -90,6 +90,15 @@ async fn check_embedding(user: &TestClient) -> Result<()> {
     expect_body(user, query, json!([{ "id": 1, "book_list": [{ "title": "Tides" }] }])).await?;
     let query = "books?select=...public_shelves(label)&id=gt.1&order=id";
     expect_body(user, query, json!([{ "label": "North" }, { "label": null }])).await?;
+    // Each test of an embedded resource repeats its query, so their number multiplies.
+    let repeat = |name: &str| vec![format!("{name}.is.null"); 100].join(",");
+    let query = format!(
+        "/rest/v1/public_shelves?select=books(loans(id))&or=({})&books.or=({})",
+        repeat("books"),
+        repeat("loans")
+    );
+    let refused = user.with_token(None).get(&query).await?;
+    ensure!(refused.body.to_string().contains("bytes of SQL"), "{refused}");
     expect_sqlstate(&user.get("/rest/v1/public_shelves?select=notes(id)").await?, "PGRST200")
 }
 
@@ -135,4 +144,19 @@ async fn check_searches(
         expect_result(ann, "find_words", json!({ "query": "fox" }), json!(["running foxes"])).await
     };
     cluster.wait_until(SOON, "the search indexes", finds_both).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_move_notices_that_a_view_has_other_grants() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    cluster.define_sql("select 1").await?;
+    let service = cluster.client(1);
+    let open = "create view answer as select 42 as n";
+    let closed = format!("{open}; revoke all on answer from anon");
+    for (sql, is_installed) in [(open, false), (open, true), (closed.as_str(), false)] {
+        let body = json!({ "sql": sql, "collections": [] });
+        let response = service.post("/admin/sql/adopt", &body).await?;
+        ensure!((response.body["was_installed"] == true) == is_installed, "{sql}: {response}");
+    }
+    Ok(())
 }

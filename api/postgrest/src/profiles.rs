@@ -5,14 +5,17 @@
 
 use aerodb_engine::Catalog;
 use aerodb_engine::sql::TableKind;
+use aerodb_proto as proto;
 use http::Method;
 use http::request::Parts;
 
 use crate::error::{RestError, RestFailure};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::SelectItem;
+use aerodb_api_core::request::idempotency;
 use aerodb_api_core::sql::{EXPOSED_SCHEMA, wait_for_definitions};
 use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
 
 const READ_HEADER: &str = "accept-profile";
 const WRITE_HEADER: &str = "content-profile";
@@ -60,6 +63,18 @@ pub(super) async fn select_schema(state: &ApiState, parts: &mut Parts) -> Result
 /// The schema of a request that has passed [`select_schema`].
 pub(super) fn get_schema(parts: &Parts) -> &str {
     parts.extensions.get::<SelectedSchema>().map_or(EXPOSED_SCHEMA, |it| it.0.as_str())
+}
+
+/// The idempotency key of a request. The same key in another schema is another request.
+pub(super) fn build_idempotency_key(
+    parts: &Parts,
+    body: &[u8],
+) -> Result<Option<proto::IdempotencyKey>, Problem> {
+    let mut key = idempotency::with_query(parts, body)?;
+    if let (Some(key), Some(SelectedSchema(schema))) = (&mut key, parts.extensions.get()) {
+        key.scope = format!("{} in {schema}", key.scope);
+    }
+    Ok(key)
 }
 
 /// The unique name of the table or view `name` in `schema`, which is not `public`.

@@ -153,8 +153,10 @@ pub(super) fn check_headers(headers: &HeaderMap) -> Result<(), RestError> {
         |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let profiles = [text("accept-profile"), text("content-profile")];
     if let Some(other) = profiles.into_iter().find(|name| !matches!(*name, "" | "public")) {
-        return Err(RestError::new(406, "PGRST106", format!("Invalid schema: {other}"))
-            .hint("Only the following schemas are exposed: public"));
+        return Err(RestError::new(406, "PGRST106", format!("Invalid schema: {other}")).hint(
+            "select an exposed schema with Accept-Profile for GET and HEAD, and with \
+                 Content-Profile for other methods",
+        ));
     }
     let accept = text("accept");
     if accept.starts_with("application/vnd.pgrst.plan")

@@ -35,7 +35,7 @@ use super::embedding_budget::EMBEDDED_BYTES_MAX;
 use super::error::{RestError, RestFailure};
 use super::grouped_rows::array;
 use super::json_text::JsonText;
-use super::profiles::{get_schema, resolve_embedded, resolve_relation};
+use super::profiles::{build_idempotency_key, get_schema, resolve_embedded, resolve_relation};
 use super::query_checks::check_filters;
 use super::read::{content_range, with_table};
 use super::request::{ROWS_MAX, RequestPreferences, RowFormat, RowSelection, UrlQuery};
@@ -51,8 +51,8 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::{
     self, SelectItem, TableSchema, has_aggregates, with_own_count,
 };
+use aerodb_api_core::request::body;
 use aerodb_api_core::request::path::CollectionPath;
-use aerodb_api_core::request::{body, idempotency};
 use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::{DocumentShape, ProblemResponses};
@@ -215,7 +215,7 @@ impl<'a> RowWrite<'a> {
         resolve_embedded(&state.catalog(), get_schema(&parts), &mut query.items)?;
         let body =
             body::read_body(state, &parts.headers, body, state.limits().command_bytes_max).await?;
-        let key = idempotency::with_query(&parts, &body.bytes)?;
+        let key = build_idempotency_key(&parts, &body.bytes)?;
         let bytes = match action {
             AccessOperation::Delete if body.bytes.is_empty() => &b"{}"[..],
             _ if body.bytes.is_empty() => {

@@ -24,9 +24,9 @@ use crate::function_rows::refuse_max_affected;
 use crate::profiles::{check_exposed, get_schema, resolve_embedded};
 use crate::request::{RequestPreferences, UrlQuery, freshness};
 use aerodb_api_core::caller::{Caller, RouteAccess};
+use aerodb_api_core::request::as_of;
 use aerodb_api_core::request::authenticate::authorize_request;
 use aerodb_api_core::request::body::read_body;
-use aerodb_api_core::request::{as_of, idempotency};
 use aerodb_api_core::sql::{EXPOSED_SCHEMA, SqlMode, SqlRequest, run_sql};
 use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
 use aerodb_api_http::budget::mark_read_only;
@@ -105,7 +105,7 @@ impl SqlCall<'_> {
         let request = SqlRequest {
             mode: if is_post { SqlMode::Inferred } else { SqlMode::ReadOnly },
             freshness,
-            idempotency: idempotency::with_query(parts, body)?,
+            idempotency: crate::profiles::build_idempotency_key(parts, body)?,
             ..SqlRequest::new(sql)
         };
         let outcome = run_sql(state, caller, request).await?;

@@ -75,6 +75,14 @@ async fn exposed_schemas_are_served_under_their_grants_and_policies() -> Result<
         assert_eq!(read(&ann, schema, path).await?.ok()?.body, rows, "{schema}: {path}");
     }
 
+    // One idempotency key and body in two schemas are two writes.
+    for schema in ["public", "shop"] {
+        let request = ann.request(Method::POST, "/rest/v1/orders").header("idempotency-key", "k");
+        request.header("content-profile", schema).json(&json!({ "id": 3 })).send().await?.ok()?;
+        let rows = read(&ann, schema, "orders?select=id&id=eq.3").await?.ok()?.body;
+        assert_eq!(rows, json!([{ "id": 3 }]), "{schema}");
+    }
+
     let anonymous = service.with_token(None);
     for (client, schema, path, code) in [
         (&anonymous, "shop", "items", "42501"),

@@ -163,6 +163,9 @@ impl OverlayWriter<'_> {
             );
             return Err(DecideError::from(refusal("invalid_id", detail)).of_document(id));
         };
+        if number == 0 {
+            self.overlay.require_level(proto::FEATURE_LEVEL_8, "The integer ID 0")?;
+        }
         if has_own_default || number <= self.last_number(to)? {
             return Ok(());
         }

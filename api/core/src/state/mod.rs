@@ -167,6 +167,11 @@ impl ApiState {
         &self.0.front
     }
 
+    /// The cluster's feature level, as far as this node knows.
+    pub fn feature_level(&self) -> u32 {
+        self.handle().feature_level()
+    }
+
     /// The replicated state machine.
     pub fn handle(&self) -> &Handle {
         &self.0.handle

@@ -128,7 +128,8 @@ pub(super) async fn transact(
     let body =
         body::read_body(&state, &parts.headers, body, state.limits().command_bytes_max).await?;
     // A migration loads the rows of a table before the table has its JSON columns.
-    let migrating = caller.skips_triggers().then(|| state.limits().with_any_nested_names());
+    let is_migrating = caller.skips_triggers() && state.feature_level() >= proto::FEATURE_LEVEL_8;
+    let migrating = is_migrating.then(|| state.limits().with_any_nested_names());
     let limits = migrating.as_ref().unwrap_or(state.limits());
     let transaction = prepare::transaction(&body.bytes, &mut new_id, limits)?;
     let asked: Vec<_> = transaction.operations.iter().map(OperationTarget::of).collect();

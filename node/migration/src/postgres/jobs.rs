@@ -52,6 +52,7 @@ pub(crate) fn add_jobs(mut rows: TableReader<'_>, adoption: &mut AdoptionPlan) {
         return;
     }
     notes.retain(|note| note.subject != EXTENSION);
+    let mut seen = std::collections::BTreeSet::new();
     while let Some(read) = rows.next_named(read_job) {
         let job = match read {
             Ok(job) => job,
@@ -62,7 +63,14 @@ pub(crate) fn add_jobs(mut rows: TableReader<'_>, adoption: &mut AdoptionPlan) {
             }
         };
         let subject = format!("job {}", job.name);
+        // Several dumps can contain the same job.
+        if !seen.insert([&job.name, &job.role, &job.command].map(String::clone)) {
+            continue;
+        }
         if notes.iter().any(|note| note.subject == subject) {
+            let text = format!("another job, which runs as {}, has the same name", job.role);
+            let note = PlanNote::new(NoteKind::Missing, subject, text);
+            notes.push(note.advise("call `cron.schedule` with another name"));
             continue;
         }
         notes.push(if !job.is_active {

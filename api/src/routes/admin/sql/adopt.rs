@@ -80,7 +80,7 @@ impl SqlAdoption {
         Ok(plan)
     }
 
-    /// Whether an earlier request has installed the same tables, functions and triggers.
+    /// Whether an earlier request has installed the same tables, views, functions and triggers.
     fn is_installed(&self, catalog: &StoredCatalog) -> Result<bool, Problem> {
         let find_table = |name: &String| {
             catalog.collections.iter().find(|found| found.name == *name)?.table.as_ref()
@@ -94,6 +94,8 @@ impl SqlAdoption {
         let (wanted, present) = (plan.definitions.unwrap_or_default(), &catalog.definitions);
         Ok(plan.collections.iter().all(|change| change.table.as_ref() == find_table(&change.name))
             && wanted.functions.iter().all(|it| present.functions.contains(it))
+            && wanted.views.iter().all(|it| present.views.contains(it))
+            && wanted.exposed_schemas.iter().all(|it| present.exposed_schemas.contains(it))
             && wanted.service_triggers.iter().all(|it| present.service_triggers.contains(it)))
     }
 

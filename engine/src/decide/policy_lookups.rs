@@ -153,6 +153,7 @@ impl MembershipLookup for StatementLookup<'_> {
         let is_same = |known: &&CachedLookup| {
             known.collection == to.id && known.field == of.field && known.filter == filter
         };
+        meter.spend(cache.lookups.borrow().len())?;
         if let Some(known) = cache.lookups.borrow().iter().find(is_same) {
             meter.spend(known.values.len() * CACHED_VALUE_STEPS)?;
             check_length(of, &known.values)?;

@@ -116,6 +116,7 @@ fn read_number(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<S
     let (mut input, mut number) = (a[0].str().chars().peekable(), String::new());
     let is_point = |symbol: char| matches!(symbol, '.' | 'D' | 'd');
     let decimals_max = template.split_once(is_point).map(|it| it.1.matches(['9', '0']).count());
+    let mut fraction_start = None;
     for symbol in template.chars() {
         if matches!(symbol, ',' | 'G' | 'g') {
             input.next_if_eq(&',');
@@ -128,12 +129,15 @@ fn read_number(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<S
         if number.is_empty() {
             number.extend(input.next_if(|it| matches!(it, '-' | '+')));
         }
-        let decimals = number.split_once('.').map(|it| it.1.len());
+        let decimals = fraction_start.map(|start: usize| number.len() - start);
         match input.next() {
             Some(digit @ '0'..='9') if decimals.is_none() || decimals < decimals_max => {
                 number.push(digit);
             }
-            Some('.') if decimals.is_none() && decimals_max.is_some() => number.push('.'),
+            Some('.') if decimals.is_none() && decimals_max.is_some() => {
+                number.push('.');
+                fraction_start = Some(number.len());
+            }
             _ => {}
         }
     }

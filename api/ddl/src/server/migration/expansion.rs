@@ -1,6 +1,6 @@
 //! Replaces the statements of a file that the planner runs itself by their plain results.
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{SqlError, SqlResult};
 
 use super::super::blocks::is_defining;
 use super::super::catalog_views::uses_catalog;
@@ -9,6 +9,9 @@ use super::super::reader::DefinitionReader;
 use super::super::{ScriptStatement, StatementKind};
 use super::{MigrationPlanner, PlacedStatement, buckets};
 use crate::definitions::tokens::{TokenCursor, tokenize};
+
+/// The statements that all blocks of one file produce.
+const EXPANDED_BYTES_MAX: usize = 32 << 20;
 
 impl MigrationPlanner<'_, '_> {
     fn needs_expansion(&self, statements: &[ScriptStatement<'_>]) -> bool {
@@ -37,6 +40,7 @@ impl MigrationPlanner<'_, '_> {
         reader.compiled = Some(stored.compiled);
         self.inputs.blocks.written_tables.clear();
         let (before, mut expanded) = (self.inputs.blocks.buckets.clone(), Vec::new());
+        let mut expanded_bytes = 0;
         for (index, statement) in statements.iter().enumerate() {
             reader.origin = Some(index);
             let result = reader.expand_statement(statement, &mut self.inputs.blocks);
@@ -44,6 +48,14 @@ impl MigrationPlanner<'_, '_> {
                 expanded.push(keep(statement));
                 continue;
             };
+            expanded_bytes += effects.iter().map(String::len).sum::<usize>();
+            if expanded_bytes > EXPANDED_BYTES_MAX {
+                let message = format!(
+                    "the blocks of this file produce more than {EXPANDED_BYTES_MAX} bytes of \
+                     statements; split the file"
+                );
+                return Err(statement.locate_error(SqlError::new("54000", message)));
+            }
             self.planned.has_expansions |= statement.command != "SELECT" || !effects.is_empty();
             expanded.extend(effects.into_iter().map(|text| (text, statement.position)));
         }

@@ -36,7 +36,7 @@ pub struct SqlView {
     pub(crate) query: Arc<SqlStatement>,
 }
 
-/// The program whose only query defines a view.
+/// The syntax tree of the query that defines a view.
 pub(crate) fn find_program(query: &SqlStatement) -> SqlResult<&ProgramSyntax> {
     match &query.0 {
         TopLevelSyntax::Query(program) if !program.positional.is_empty() => {

@@ -31,7 +31,7 @@ def call_function(builder: RowBuilder, function: FunctionInfo) -> None:
 
 def _call_as(builder: RowBuilder, function: FunctionInfo, caller: str) -> bool:
     """Calls with own and foreign arguments, and looks for some that succeed."""
-    own = {"anon": "stranger", "service": "admin"}.get(caller, caller)
+    own = {"anon": "newcomer", "service": "admin"}.get(caller, caller)
     foreign = "admin" if caller == "owner" else "owner"
     sent: set[str] = set()
     has_succeeded = False
@@ -44,7 +44,7 @@ def _call_as(builder: RowBuilder, function: FunctionInfo, caller: str) -> bool:
         if outcome.message.startswith("permission denied for function"):
             return False
         has_succeeded |= not outcome.code
-    if has_succeeded or caller in ("anon", "stranger") or not function.parameters:
+    if has_succeeded or caller in ("anon", "newcomer") or not function.parameters:
         return has_succeeded
     for attempt in range(SEARCH_ATTEMPTS_MAX):
         body = _build_arguments(builder, function, (own, foreign)[attempt % 2], 2 + attempt // 2)

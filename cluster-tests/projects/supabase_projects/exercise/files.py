@@ -44,7 +44,7 @@ def _exercise_bucket(
         ):
             stored.append(name)
     for caller in callers:
-        own = _list_folders(builder, bucket, policies, "stranger" if caller == "anon" else caller)
+        own = _list_folders(builder, bucket, policies, "newcomer" if caller == "anon" else caller)
         for folder in dict.fromkeys([*own, owner_folders[0]]):
             send(caller, "upload", f"{folder}{caller}.png")
         for folder in dict.fromkeys(["", *owner_folders]):

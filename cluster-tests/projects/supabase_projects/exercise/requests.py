@@ -11,7 +11,7 @@ JsonRow = dict[str, Any]
 USER_IDS = {
     "admin": "1d1d1d1d-0000-4000-8000-00000000000a",
     "owner": "2d2d2d2d-0000-4000-8000-00000000000b",
-    "stranger": "3d3d3d3d-0000-4000-8000-00000000000c",
+    "newcomer": "3d3d3d3d-0000-4000-8000-00000000000c",
 }
 
 AUTH_ACTIONS = ("sign_up", "confirm", "sign_in", "update_user", "delete_user")

@@ -8,7 +8,7 @@ from .rows import RowBuilder
 from .users import list_callers
 from .values import INTEGER_TYPES, NUMBER_TYPES, PRIVILEGED, TEXT_TYPES, TIME_TYPES
 
-# The owner and the variant of each seeded row. The stranger owns nothing at first.
+# The owner and the variant of each seeded row. The newcomer owns nothing at first.
 SEED_ROWS = (("admin", 0), ("owner", 0), ("owner", 1), ("admin", 1))
 REJECTED_ROWS_MAX = 3
 CHANGED_CHOICES_MAX = 3
@@ -47,7 +47,7 @@ class TableScenario:
     def insert_rows(self) -> None:
         for table in self._tables:
             for caller in self._list_callers(table):
-                own = "stranger" if caller == "anon" else caller
+                own = "newcomer" if caller == "anon" else caller
                 foreign = "admin" if caller == "owner" else "owner"
                 for user, is_full in ((own, False), (own, True), (foreign, False)):
                     row = self._builder.build_row(table, user, 0, is_full)
@@ -89,7 +89,7 @@ class TableScenario:
                     continue
                 for column in users[:1]:
                     if target := builder.pick_row(table.name, "owner", 1):
-                        body = builder.choose_columns(table, column, "stranger", 0)
+                        body = builder.choose_columns(table, column, "newcomer", 0)
                         self._update_row(caller, table, target, body, returns_rows=False)
                 if roles and caller == "owner":
                     self._update_row(caller, table, row, roles, returns_rows=False)
@@ -278,4 +278,4 @@ class TableScenario:
     @staticmethod
     def _list_row_owners(caller: str) -> tuple[str, ...]:
         """Returns the users whose rows a caller tries to change."""
-        return ("owner",) if caller in ("anon", "stranger") else ("owner", "admin")
+        return ("owner",) if caller in ("anon", "newcomer") else ("owner", "admin")

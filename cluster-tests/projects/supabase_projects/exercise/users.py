@@ -71,5 +71,5 @@ def _list_metadata(builder: RowBuilder, user: str) -> list[JsonRow]:
     roles = {key: value for key, value in mined.items() if ROLE_LIKE.search(key)}
     others = {key: value for key, value in mined.items() if key not in roles}
     candidates = [mined | typical, others | typical, roles | typical, typical]
-    # The stranger omits optional metadata, so that the fallbacks of triggers run too.
-    return [{}, *candidates] if user == "stranger" else candidates
+    # The newcomer omits optional metadata, so that the fallbacks of triggers run too.
+    return [{}, *candidates] if user == "newcomer" else candidates

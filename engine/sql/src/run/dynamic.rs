@@ -154,7 +154,7 @@ impl SqlSession<'_> {
     ) -> SqlResult<CommandOutput> {
         let (program, values, types) =
             (&with_parser_stack(|| query.parse())?, query.values, query.types);
-        // Without room for plans, binding is charged.
+        // The cache stores no plans, so each run is charged for binding.
         let cache = &ProgramCache { variable_types: Vec::new(), plans: Vec::new() };
         self.run_query(&QuerySite { program, cache, path, values, types, is_stable }, 0, rows_max)
     }

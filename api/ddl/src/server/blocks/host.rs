@@ -197,7 +197,7 @@ impl<'h> BlockHost<'h> {
         Ok(())
     }
 
-    /// Defers a write that `EXECUTE` computed, or whose count the block goes on to use.
+    /// Defers a write that `EXECUTE` computed, or whose row count the block uses later.
     fn defer_write(&mut self, query: &BlockQuery<'_>, tokens: TokenCursor<'_>) -> SqlResult<()> {
         if tokens.contains("returning") {
             let what = "RETURNING a value on which definitions depend";

@@ -38,6 +38,7 @@ mod tests;
 pub use aerodb_api_auth::add_service_key;
 pub use aerodb_api_core::access::PageSize;
 pub use aerodb_api_core::caller::KEY_BYTES_MAX;
+pub use aerodb_api_core::postgrest_query::parameters as list_query_parameters;
 pub use aerodb_api_core::state::{
     ApiOptions, ApiState, NodeInfo, NodeSetting, NodeSettings, SettingSource,
 };
@@ -54,7 +55,7 @@ pub use aerodb_wasm::{
 pub use openapi::openapi;
 pub use program_version::{ProgramBuild, ProgramVersion};
 pub use router::service;
-pub use routes::admin::{SqlBackupScripts, collection_files};
+pub use routes::admin::{SqlBackupScripts, collection_files, list_project_schemas};
 pub use service::ApiService;
 pub use starting::starting;
 pub use switch_service::{SwitchService, serve};

@@ -7,14 +7,15 @@ use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use utoipa::ToSchema;
 
 use super::dependencies::AlertDependencies;
 use super::manage::check_name;
 use super::records::{self, AlertReceiver, RECEIVERS, RULES, WebhookFormat};
 use super::rule::AlertRule;
 use aerodb_api_core::project::{
-    PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, file_of, read_file,
-    secret_name, thing_part,
+    FileSchema, PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, file_of,
+    read_file, secret_name, thing_part,
 };
 use aerodb_api_http::error::Problem;
 
@@ -27,14 +28,17 @@ pub struct AlertsProject {
 const RULE_FILES: &str = "alert_rules";
 const RECEIVER_FILES: &str = "alert_receivers";
 
-/// A receiver in a project: an address, or the URL of a webhook. That URL is often secret, too.
-#[derive(Serialize, Deserialize)]
+/// An alert receiver: either `email`, or `url` with `secret`.
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct ReceiverFile {
+    /// The email address to notify.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     email: Option<String>,
+    /// The URL of a webhook, or a variable such as `$AERODB_SECRET_ALERT_URL`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     url: Option<String>,
+    /// The variable that holds the signing secret, such as `$AERODB_SECRET_ALERT_SECRET`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     secret: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -58,6 +62,13 @@ impl ReceiverFile {
 impl ProjectPart for AlertsProject {
     fn has_file(&self, kind: &str, _: &str) -> bool {
         [RULE_FILES, RECEIVER_FILES].contains(&kind)
+    }
+
+    fn describe_files(&self) -> Vec<FileSchema> {
+        vec![
+            FileSchema::of::<AlertRule>(RULE_FILES),
+            FileSchema::of::<ReceiverFile>(RECEIVER_FILES),
+        ]
     }
 
     fn files(&self, view: &StateView) -> Result<ProjectFiles, Problem> {

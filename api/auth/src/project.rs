@@ -4,11 +4,13 @@ use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
 use serde_json::Value;
 use url::Url;
+use utoipa::ToSchema;
 
+use super::model::providers::OidcProvider;
 use super::settings::{self, AuthSecrets, AuthSettings};
 use aerodb_api_core::project::{
-    PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, file_of, read_file,
-    secret_name, thing_part,
+    FileSchema, PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, file_of,
+    read_file, secret_name, thing_part,
 };
 use aerodb_api_http::error::{Code, Problem};
 
@@ -18,9 +20,33 @@ pub struct AuthProject;
 const KIND: &str = "settings";
 const NAME: &str = "auth";
 
+/// What [`take_secrets`] takes out of the file.
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct EmailSecretFields {
+    /// The SMTP server, such as `smtps://app:$AERODB_SECRET_MAIL_PASSWORD@mail.example`.
+    smtp_url: Option<String>,
+}
+
+/// What [`take_secrets`] takes out of each provider.
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "only its schema is used")]
+struct ProviderSecretFields {
+    /// The variable that holds the client secret, such as `$AERODB_SECRET_AUTH_GITHUB`.
+    client_secret: String,
+}
+
 impl ProjectPart for AuthProject {
     fn has_file(&self, kind: &str, name: &str) -> bool {
         (kind, name) == (KIND, NAME)
+    }
+
+    fn describe_files(&self) -> Vec<FileSchema> {
+        let schema = FileSchema::of::<AuthSettings>("settings/auth")
+            .without_field("public_url")
+            .with_fields::<EmailSecretFields>()
+            .with_nested_fields::<OidcProvider, ProviderSecretFields>();
+        vec![schema]
     }
 
     fn files(&self, view: &StateView) -> Result<ProjectFiles, Problem> {

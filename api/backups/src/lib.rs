@@ -50,7 +50,7 @@ use job::{BackupProof, JOBS, LEASE_MS, due_job};
 use metrics::BackupMetrics;
 use plan::EVERY_NIGHT;
 pub use plan::{BackupPlan, BackupRetention};
-pub use project::{BACKUPS_FILE, backups_file, plan_backups};
+pub use project::{BACKUPS_FILE, backups_file, describe_backups_file, plan_backups};
 use proof::ProofFailure;
 pub use routes::{ScheduledBackups, admin_routes};
 

@@ -4,9 +4,10 @@ use aerodb_backup_target::TargetSettings;
 use aerodb_engine::StateView;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use utoipa::ToSchema;
 
 use super::plan::{BackupPlan, BackupRetention, EVERY_NIGHT};
-use aerodb_api_core::project::{ProjectSecrets, file_of, read_file, secret_name};
+use aerodb_api_core::project::{FileSchema, ProjectSecrets, file_of, read_file, secret_name};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -16,17 +17,22 @@ pub const BACKUPS_FILE: &str = "settings/backups";
 const SECRETS: [&str; 4] =
     ["secret_access_key", "session_token", "service_account_key", "access_key"];
 
-/// The file. Its members are those of `PUT /admin/backups/schedule`.
-#[derive(Serialize, Deserialize)]
+/// The backup schedule, with the fields of `PUT /admin/backups/schedule`.
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct BackupsFile {
+    /// The destination: `{"type":"folder","path":"/backups"}`, or an object store.
+    #[schema(value_type = Object)]
     target: Value,
+    /// A cron expression. The default is `0 3 * * *`.
     #[serde(default = "every_night")]
     schedule: String,
+    /// An IANA time zone, such as `Europe/Oslo`. The default is `UTC`.
     #[serde(default = "utc")]
     time_zone: String,
     #[serde(default)]
     keep: BackupRetention,
+    /// The age public keys to encrypt backups with.
     #[serde(default)]
     recipients: Vec<String>,
 }
@@ -37,6 +43,11 @@ fn every_night() -> String {
 
 fn utc() -> String {
     "UTC".to_owned()
+}
+
+/// The JSON Schema of the file.
+pub fn describe_backups_file() -> FileSchema {
+    FileSchema::of::<BackupsFile>(BACKUPS_FILE)
 }
 
 /// The file, where the cluster backs itself up.

@@ -7,6 +7,7 @@ use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto::precondition::Kind as Condition;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use utoipa::ToSchema;
 
 use super::drafts::{self, draft_in};
 use super::manage::change_variables;
@@ -17,8 +18,8 @@ use super::record::{
 use super::triggers::{self, Trigger};
 use super::webhooks::{self, WEBHOOKS, WebhookDocument, webhook_in};
 use aerodb_api_core::project::{
-    FileWrite, PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, file_of,
-    read_file, secret_name, thing_part, variable_part,
+    FileSchema, FileWrite, PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext,
+    file_of, read_file, secret_name, thing_part, variable_part,
 };
 use aerodb_api_core::sql::check_rpc_name;
 use aerodb_api_http::error::{Code, Problem};
@@ -29,16 +30,18 @@ pub struct FunctionsProject;
 const FUNCTION_FILES: &str = "functions";
 const WEBHOOK_FILES: &str = "webhooks";
 
-/// A function in a project. Its members are those of `PATCH /admin/functions/{name}`.
-#[derive(Serialize, Deserialize)]
+/// The settings of a function, with the fields of `PATCH /admin/functions/{name}`.
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct FunctionFile {
     #[serde(default)]
     access: FunctionAccess,
+    /// Environment variables. A value can name a secret, such as `$AERODB_SECRET_API_KEY`.
     #[serde(default)]
     env: BTreeMap<String, String>,
     #[serde(default)]
     limits: LimitOverrides,
+    /// Allowed hosts, such as `api.example.com` or `*.example.com`. Null allows all public hosts.
     #[serde(default)]
     allowed_hosts: Option<Vec<String>>,
     #[serde(default)]
@@ -47,7 +50,7 @@ struct FunctionFile {
 }
 
 /// Which code a function has. The code itself is at `/admin/functions/{name}/source`.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct FunctionCode {
     kind: FunctionKind,
@@ -56,19 +59,27 @@ struct FunctionCode {
 }
 
 /// A webhook in a project.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct WebhookFile {
-    /// The name of a secret, or the URL itself.
+    /// The URL, or a variable such as `$AERODB_SECRET_WEBHOOK_URL`.
     url: String,
     triggers: Vec<Trigger>,
-    /// The name of its secret.
+    /// The variable that holds the signing secret, such as `$AERODB_SECRET_WEBHOOK`.
     secret: String,
 }
 
 impl ProjectPart for FunctionsProject {
     fn has_file(&self, kind: &str, _: &str) -> bool {
         [FUNCTION_FILES, WEBHOOK_FILES].contains(&kind)
+    }
+
+    fn describe_files(&self) -> Vec<FileSchema> {
+        vec![
+            // The CLI adds `code` from the function's source file.
+            FileSchema::of::<FunctionFile>(FUNCTION_FILES).without_field("code"),
+            FileSchema::of::<WebhookFile>(WEBHOOK_FILES),
+        ]
     }
 
     fn files(&self, view: &StateView) -> Result<ProjectFiles, Problem> {

@@ -10,7 +10,8 @@ use crate::admin::topics::TopicSettings;
 use crate::hub::{TOPICS, TOPICS_MAX};
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::project::{
-    PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, file_of, read_file,
+    FileSchema, PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, file_of,
+    read_file,
 };
 use aerodb_api_http::error::Problem;
 
@@ -29,6 +30,10 @@ struct NamedTopic {
 impl ProjectPart for TopicsProject {
     fn has_file(&self, kind: &str, _: &str) -> bool {
         kind == KIND
+    }
+
+    fn describe_files(&self) -> Vec<FileSchema> {
+        vec![FileSchema::of::<TopicSettings>(KIND)]
     }
 
     fn files(&self, view: &StateView) -> Result<ProjectFiles, Problem> {

@@ -5,13 +5,15 @@ use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto::precondition::Kind as Condition;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use utoipa::ToSchema;
 
 use super::bucket::{self, BUCKETS, Bucket, BucketSettings};
 use super::files::{find_document, list_documents, parse, problem};
 use super::stores::count_store_buckets;
 use aerodb_api_blobs::{OBJECT_STORES, RemoteStore};
 use aerodb_api_core::project::{
-    PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, file_of, read_file,
+    FileSchema, PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, file_of,
+    read_file,
 };
 use aerodb_api_http::error::{Code, Problem};
 
@@ -20,20 +22,24 @@ pub struct BucketsProject;
 
 const KIND: &str = "buckets";
 
-/// A bucket in a project. Its members are those of `PUT /storage/v1/bucket/{bucket}`.
-#[derive(Serialize, Deserialize)]
+/// A bucket, with the fields of `PUT /storage/v1/bucket/{bucket}`.
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct BucketFile {
+    /// Whether anyone can read the bucket's objects.
     #[serde(default)]
     public: bool,
-    /// A number, or a text such as `20MB`.
+    /// The maximum object size, as a number of bytes or a string such as `20MB`.
     #[serde(default)]
     file_size_limit: Value,
+    /// Allowed MIME types, such as `["image/*"]`. Null allows all types.
     #[serde(default)]
+    #[schema(value_type = Option<Vec<String>>)]
     allowed_mime_types: Value,
+    /// The maximum total size of the objects, in the format of `file_size_limit`.
     #[serde(default)]
     quota_bytes: Value,
-    /// The object store that has its files, which must be there.
+    /// The object store that holds the files. It must exist in the cluster.
     #[serde(default)]
     store: Option<String>,
 }
@@ -53,6 +59,10 @@ impl BucketFile {
 impl ProjectPart for BucketsProject {
     fn has_file(&self, kind: &str, _: &str) -> bool {
         kind == KIND
+    }
+
+    fn describe_files(&self) -> Vec<FileSchema> {
+        vec![FileSchema::of::<BucketFile>(KIND)]
     }
 
     fn files(&self, view: &StateView) -> Result<ProjectFiles, Problem> {

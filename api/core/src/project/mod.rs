@@ -1,6 +1,7 @@
 //! Project files: the interface through which each service exports its configuration as files and
 //! turns files into writes. `/admin/project` combines the parts.
 
+mod schema;
 mod secrets;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use serde_json::Value;
 use crate::caller::Caller;
 use aerodb_api_http::error::Problem;
 
+pub use schema::FileSchema;
 pub use secrets::{ProjectSecrets, secret_name, thing_part, variable_part};
 
 /// Files by path. A path such as `webhooks/orders` consists of a resource kind and a name.
@@ -28,6 +30,9 @@ pub type FileWrite = Box<dyn FnOnce(SystemWrite) -> Result<SystemWrite, Problem>
 pub trait ProjectPart: Sync {
     /// Whether the file `kind/name` belongs to this service.
     fn has_file(&self, kind: &str, name: &str) -> bool;
+
+    /// The JSON Schema of each kind of file that [`Self::plan`] reads.
+    fn describe_files(&self) -> Vec<FileSchema>;
 
     /// Exports the service's files from `view`, without IDs, timestamps or revisions, and with
     /// secrets replaced by their names.

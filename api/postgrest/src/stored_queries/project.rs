@@ -12,7 +12,7 @@ use crate::rows::check_columns;
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::postgrest_query::TableSchema;
 use aerodb_api_core::project::{
-    PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, read_file,
+    FileSchema, PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, read_file,
 };
 use aerodb_api_core::sql::check_rpc_name;
 use aerodb_api_http::error::Problem;
@@ -33,6 +33,10 @@ struct NamedQuery {
 impl ProjectPart for QueriesProject {
     fn has_file(&self, kind: &str, _: &str) -> bool {
         kind == KIND
+    }
+
+    fn describe_files(&self) -> Vec<FileSchema> {
+        vec![FileSchema::of::<NewStoredQuery>(KIND)]
     }
 
     fn files(&self, view: &StateView) -> Result<ProjectFiles, Problem> {

@@ -26,7 +26,7 @@ use axum::response::Response;
 use definition::{NewCollection, new_collection};
 use description::{AuditSetting, CollectionDescription};
 use http::{HeaderValue, StatusCode, header};
-pub use project::collection_files;
+pub use project::{collection_files, list_project_schemas};
 use proto::command::Op;
 use proto::outcome;
 use serde::{Deserialize, Serialize};

@@ -16,7 +16,8 @@ use super::definition::shape;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::project::{
-    PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, file_of, read_file,
+    FileSchema, PlannedFile, ProjectFiles, ProjectPart, ProjectSecrets, PushContext, file_of,
+    read_file,
 };
 use aerodb_api_core::rate_limits::{RATE_LIMITS, RULES_MAX, RateLimitRule, read_rules};
 use aerodb_api_core::request::body::BoundedBody;
@@ -114,6 +115,10 @@ pub(super) struct RateLimitsProject;
 impl ProjectPart for RateLimitsProject {
     fn has_file(&self, kind: &str, _: &str) -> bool {
         kind == FILE_KIND
+    }
+
+    fn describe_files(&self) -> Vec<FileSchema> {
+        vec![FileSchema::of::<RateLimitRule>(FILE_KIND)]
     }
 
     fn files(&self, view: &StateView) -> Result<ProjectFiles, Problem> {

@@ -245,3 +245,53 @@ async fn every_setting_has_a_row() {
     assert!(missing.is_empty(), "add rows to projects/settings.txt for {missing:?}");
     project.end().await;
 }
+
+/// What the JSON Schema of `file` finds wrong with `content`.
+fn list_schema_errors(schemas: &[(&str, Value)], file: &str, content: &Value) -> Vec<String> {
+    let found = schemas.iter().find(|(path, _)| is_within(file, path));
+    let (_, schema) = found.unwrap_or_else(|| panic!("{file} has no JSON Schema"));
+    let mut content = content.clone();
+    if file.starts_with("functions/") {
+        // On disk, the code is a separate file.
+        content.as_object_mut().unwrap().remove("code");
+    }
+    let validator = jsonschema::validator_for(schema).unwrap();
+    validator.iter_errors(&content).map(|error| format!("{file}: {error}")).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn json_schemas_accept_every_setting() {
+    let (rows, schemas) = (read_rows(), crate::list_project_schemas());
+    let project = PushedProject::start(&rows).await;
+    let mut errors = Vec::new();
+    for files in [project.files.clone(), project.api.project().await, super::definitions()] {
+        for (file, content) in files.as_object().unwrap() {
+            errors.extend(list_schema_errors(&schemas, file, content));
+        }
+    }
+    for row in rows.iter().filter(|row| !row.is_fixed) {
+        let files = row.apply(&project.files, Some(&row.changed));
+        errors.extend(list_schema_errors(&schemas, row.file, &files[row.file]));
+    }
+    assert!(errors.is_empty(), "{errors:#?}");
+    project.end().await;
+}
+
+#[test]
+fn json_schemas_reject_mistakes() {
+    let schemas = crate::list_project_schemas();
+    for (file, content) in [
+        ("collections/a", json!({ "schemas": {} })),
+        ("collections/a", json!({ "indexes": [{ "name": "n", "fields": [5] }] })),
+        ("collections/a", json!({ "indexes": [{ "name": "n", "uniqe": true }] })),
+        ("policies/a", json!([{ "name": "a", "operation": "read", "using": {} }])),
+        ("functions/a", json!({ "access": "everyone" })),
+        ("functions/a", json!({ "triggers": [{ "kind": "cron" }] })),
+        ("buckets/a", json!({ "public": "yes" })),
+        ("topics/a", json!({})),
+        ("settings/auth", json!({ "providers": { "github": { "client_secrets": "a" } } })),
+        ("settings/backups", json!({ "target": {}, "keep": { "last": "all" } })),
+    ] {
+        assert!(!list_schema_errors(&schemas, file, &content).is_empty(), "{file}: {content}");
+    }
+}

@@ -11,6 +11,7 @@ mod plan;
 mod planner;
 pub(super) mod policies;
 mod risks;
+mod schemas;
 mod sql;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +42,7 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 use collections::CollectionDefinition;
 use plan::{FileChange, ProjectWarning, PushPlan, WantedProject, project_files};
+pub use schemas::list_project_schemas;
 
 /// Bytes of a project without the code of functions: more than one command can hold.
 const BODY_BYTES_MAX: usize = 16 << 20;

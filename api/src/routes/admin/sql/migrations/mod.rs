@@ -80,6 +80,9 @@ pub(crate) struct SqlMigrationStatus {
     notices: Vec<String>,
     /// For `check`, whether a file rewrites a table, changes buckets or has a planned block.
     needs_migration: bool,
+    /// For `check`, the statements that can destroy existing data: dropped tables and columns, and
+    /// deletions.
+    dangers: Vec<String>,
     /// For `advance`, the buckets that a `ready` migration still needs.
     #[schema(value_type = Vec<Object>)]
     buckets: Vec<Value>,
@@ -139,7 +142,7 @@ pub(in crate::routes::admin) async fn change(
             check_idle(&view)?;
             let (planning, reader) = (state.clone(), caller.clone());
             let check = move || planning::check_files(&planning, &reader, &view, &files);
-            (status.notices, status.needs_migration) = run_planner(&state, &caller, check).await?;
+            status = run_planner(&state, &caller, check).await?;
         }
         SqlMigrationRequest::Mark { files } => {
             check_idle(&view)?;

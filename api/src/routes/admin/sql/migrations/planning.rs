@@ -13,9 +13,9 @@ use aerodb_engine::sql::interpreter::{SqlError, SqlResult};
 use super::super::errors::convert_error;
 use super::super::redaction::contains_word;
 use super::super::{builds, changes, stored};
-use super::SqlMigrationFile;
 use super::definitions::{compute_fingerprint, compute_view_fingerprint};
 use super::records::MigrationPlan;
+use super::{SqlMigrationFile, SqlMigrationStatus};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::project::ProjectPart;
 use aerodb_api_core::state::ApiState;
@@ -32,18 +32,29 @@ struct SimulatedCluster<'a> {
     catalog: StoredCatalog,
     inputs: MigrationInputs,
     notices: Vec<String>,
+    /// The collections that have rows before the first file.
+    populated_at_start: BTreeSet<String>,
+    /// How the files can destroy those rows.
+    dangers: BTreeSet<String>,
 }
 
-/// Plans `files` in order. Returns their warnings, and whether one cannot run as a plain script.
+/// Plans `files` in order, and returns the fields of the status that describe a check.
 pub(super) fn check_files(
     state: &ApiState,
     caller: &Caller,
     view: &Arc<StateView>,
     files: &[SqlMigrationFile],
-) -> Result<(Vec<String>, bool), Problem> {
+) -> Result<SqlMigrationStatus, Problem> {
     let (mut cluster, mut needs_migration) = (SimulatedCluster::read(state, caller, view)?, false);
     for file in files {
         let script = cluster.plan_file(file)?.script;
+        if !cluster.populated_at_start.is_empty() {
+            let deletes = script.steps.iter().filter(|step| can_delete_rows(&step.action));
+            let describe = |step: &MigrationStep| {
+                format!("{}: line {} can delete rows", file.version, step.line)
+            };
+            cluster.dangers.extend(deletes.map(describe));
+        }
         let mut actions = script.steps.iter().map(|step| &step.action);
         needs_migration |= script.has_expansions
             || actions.any(|it| {
@@ -56,7 +67,32 @@ pub(super) fn check_files(
     cluster.notices.extend(builds::list_unenforced(view).into_iter().map(|it| it.message));
     // Later files usually settle what the first notices are about.
     let skipped = cluster.notices.len().saturating_sub(NOTICES_MAX);
-    Ok((cluster.notices.split_off(skipped), needs_migration))
+    Ok(SqlMigrationStatus {
+        notices: cluster.notices.split_off(skipped),
+        needs_migration,
+        dangers: cluster.dangers.into_iter().take(NOTICES_MAX).collect(),
+        ..SqlMigrationStatus::default()
+    })
+}
+
+/// Whether a step has a `DELETE`. The planner has turned each `TRUNCATE` into one.
+fn can_delete_rows(action: &StepAction) -> bool {
+    match action {
+        StepAction::Run(statements) => statements.iter().any(|it| contains_word(it, "delete")),
+        StepAction::Write { head, .. } => contains_word(head, "delete"),
+        StepAction::Define { .. } | StepAction::Verify { .. } => false,
+    }
+}
+
+/// Describes the loss of a table or of columns by `change`.
+fn describe_loss(before: &StoredCatalog, change: &CollectionChange) -> Option<String> {
+    if change.is_recreated || stored::is_drop(change) {
+        return Some(format!("drops table {} and its rows", change.name));
+    }
+    let found = before.collections.iter().find(|it| it.name == change.name)?;
+    let (old, new) = found.table.as_ref().zip(change.table.as_ref())?;
+    let lost = old.columns.iter().find(|old| new.columns.iter().all(|new| new.name != old.name))?;
+    Some(format!("drops or replaces column {} of {}", lost.name, change.name))
 }
 
 /// Plans one file on the current state.
@@ -128,12 +164,21 @@ impl<'a> SimulatedCluster<'a> {
             written_tables: BTreeSet::new(),
             sampler: Some(super::samples::create_sampler(state, caller, view)),
         };
+        let populated_at_start = populated.clone();
         let inputs = MigrationInputs { populated, uncertain: BTreeSet::new(), blocks };
-        Ok(Self { state, view, catalog: stored::read_catalog(view), inputs, notices: Vec::new() })
+        Ok(Self {
+            state,
+            view,
+            catalog: stored::read_catalog(view),
+            inputs,
+            notices: Vec::new(),
+            populated_at_start,
+            dangers: BTreeSet::new(),
+        })
     }
 
     fn plan_file(&mut self, file: &SqlMigrationFile) -> Result<MigrationPlan, Problem> {
-        let Self { state, view, catalog, inputs, notices } = self;
+        let Self { state, view, catalog, inputs, notices, populated_at_start, dangers } = self;
         let (scripts, mut planned) = (stored::render_scripts(catalog), MigrationPlan::default());
         let mut file_policies = None;
         let mut review = |before: &StoredCatalog,
@@ -160,6 +205,10 @@ impl<'a> SimulatedCluster<'a> {
                 }
                 if change.is_recreated || stored::is_drop(change) {
                     planned.affected.insert(change.name.clone());
+                }
+                if populated_at_start.contains(&change.name) {
+                    let loss = describe_loss(before, change);
+                    dangers.extend(loss.map(|loss| format!("{}: {loss}", file.version)));
                 }
             }
             let warnings = plan.notices.iter().filter(|notice| notice.level == "warning");

@@ -266,7 +266,8 @@ impl KeyScope {
 }
 
 /// The members that identify the caller, for each sort of document.
-static OF_SESSION: LazyLock<MemberNames> = LazyLock::new(|| members(&["user", "epoch", "aal"]));
+static OF_SESSION: LazyLock<MemberNames> =
+    LazyLock::new(|| members(&["user", "epoch", "aal", "role"]));
 static OF_USER: LazyLock<MemberNames> = LazyLock::new(|| {
     members(&["role", "operator_role", "factors", "session_epoch", "banned_until_ms"])
 });
@@ -332,6 +333,13 @@ pub(crate) fn identify<E: From<Error>>(
         of_session.get("aal").and_then(Value::as_str) == Some("aal2"),
         (user, session),
     );
+    // An access token hook can give a session another role, but cannot make or unmake an admin.
+    if let Some(role) = of_session.get("role").and_then(Value::as_str)
+        && role != ADMIN
+        && user.role != ADMIN
+    {
+        role.clone_into(&mut user.role);
+    }
     if user.operator.is_some() && user.factor == SecondFactor::Absent {
         let settings = find(SIGN_IN_SETTINGS.0, SIGN_IN_SETTINGS.1)?;
         let settings = settings.map(|settings| read(&settings, &OF_SETTINGS)).transpose()?;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::variables::{CLAIMS, CUSTOM_CLAIMS};
 use super::{
     CollectionPolicies, DocumentAccess, MembershipLookup, PolicyResult, PolicySide, add_values,
     check_document, check_values, known_variable,
@@ -229,13 +230,15 @@ pub fn principal_from_claims(claims: &Value) -> Result<Principal, String> {
         session: Bytes::new(),
     };
     // As those documents are stored.
-    let mut account = vec![("email_confirmed_ms".to_owned(), Value::from(1_u64))];
+    let confirmed = ["email_confirmed_ms", "phone_confirmed_ms"];
+    let mut account = Vec::from(confirmed.map(|name| (name.to_owned(), Value::from(1_u64))));
+    let mut custom = Vec::new();
     let mut session = vec![("aal".to_owned(), Value::from("aal1"))];
     for (name, value) in claims {
         known_variable(&format!("$auth.claims.{name}")).map_err(|_| {
             format!(
-                "unknown claim {name:?}; valid claims include sub, role, email, aal, app_metadata \
-                 and user_metadata"
+                "invalid claim {name:?}; expected a name such as sub, role, email, aal or \
+                 app_metadata"
             )
         })?;
         let text = || {
@@ -252,9 +255,11 @@ pub fn principal_from_claims(claims: &Value) -> Result<Principal, String> {
                 session.retain(|(known, _)| known != name);
                 session.push((name.clone(), value.clone()));
             }
-            _ => account.push((name.clone(), value.clone())),
+            known if CLAIMS.contains(&known) => account.push((name.clone(), value.clone())),
+            _ => custom.push((name.clone(), value.clone())),
         }
     }
+    session.push((CUSTOM_CLAIMS.to_owned(), Value::Object(custom)));
     if user.id.is_empty() {
         return Err("the `sub` claim (the user ID) is required".to_owned());
     }
@@ -340,7 +345,7 @@ mod tests {
     #[test]
     fn policy_trial_reads_callers_from_claims() {
         assert_eq!(principal_from_claims(&value("\"anon\"")), Ok(Principal::Anonymous));
-        for bad in ["1", "\"ann\"", "{}", r#"{"sub":"a","team":"red"}"#, r#"{"sub":1}"#] {
+        for bad in ["1", "\"ann\"", "{}", r#"{"sub":"a","":"red"}"#, r#"{"sub":1}"#] {
             assert!(principal_from_claims(&value(bad)).is_err(), "{bad}");
         }
     }

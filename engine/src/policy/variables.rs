@@ -8,8 +8,11 @@ use crate::json::{self, Value};
 use crate::policy::ANON;
 use crate::time::rfc3339;
 
-/// Top-level claims of an access token.
-const CLAIMS: [&str; 10] = [
+/// The member of a session with the claims that an access token hook added or changed.
+pub(super) const CUSTOM_CLAIMS: &str = "claims";
+
+/// The top-level claims that every access token has.
+pub(super) const CLAIMS: [&str; 10] = [
     "sub",
     "email",
     "phone",
@@ -55,7 +58,13 @@ impl<'a> PolicyVariables<'a> {
     pub(crate) fn list_claims(&self) -> Vec<(String, Value)> {
         let Principal::User(user) = self.who else { return Vec::new() };
         let read_claim = |name: &&str| Some(((*name).to_owned(), self.claim(user, name)?));
-        CLAIMS.iter().filter_map(read_claim).collect()
+        let custom = self.read_custom_claims(user).and_then(Value::as_object).unwrap_or_default();
+        let custom = custom.iter().filter(|(name, _)| !CLAIMS.contains(&name.as_str()));
+        CLAIMS.iter().filter_map(read_claim).chain(custom.cloned()).collect()
+    }
+
+    fn read_custom_claims(&self, user: &SessionUser) -> Option<&Value> {
+        self.session.get_or_init(|| read(&user.session)).get(CUSTOM_CLAIMS)
     }
 
     /// `value` with its variables replaced; `None` for one without a value. Within arrays and
@@ -96,10 +105,16 @@ impl<'a> PolicyVariables<'a> {
                     && user.get("email_unproven") != Some(&Value::Bool(true));
                 if is_proved { of(user) } else { None }
             }
-            ("phone" | "is_anonymous", None) | ("app_metadata" | "user_metadata", _) => {
-                of(self.user.get_or_init(|| read(&user.user)))
+            ("phone", None) => {
+                let user = self.user.get_or_init(|| read(&user.user));
+                user.get("phone_confirmed_ms").filter(|at| !at.is_null()).and_then(|_| of(user))
             }
-            _ => None,
+            ("is_anonymous", None) => of(self.user.get_or_init(|| read(&user.user))),
+            ("app_metadata" | "user_metadata", _) => {
+                let custom = self.read_custom_claims(user).filter(|all| all.get(top).is_some());
+                of(custom.unwrap_or_else(|| self.user.get_or_init(|| read(&user.user))))
+            }
+            _ => of(self.read_custom_claims(user)?),
         }
     }
 }
@@ -115,10 +130,9 @@ pub(crate) fn check_variable_name(name: &str) -> Result<(), String> {
         Some("uid" | "role" | "email" | "aal") => true,
         Some(claim) => claim.strip_prefix("claims.").is_some_and(|claim| {
             let top = claim.split('.').next().unwrap_or_default();
-            let has_members = matches!(top, "app_metadata" | "user_metadata");
-            CLAIMS.contains(&top)
-                && (top == claim || has_members)
-                && !claim.split('.').any(str::is_empty)
+            let has_members =
+                matches!(top, "app_metadata" | "user_metadata") || !CLAIMS.contains(&top);
+            (top == claim || has_members) && !claim.split('.').any(str::is_empty)
         }),
         None => name == "$now",
     };
@@ -127,10 +141,9 @@ pub(crate) fn check_variable_name(name: &str) -> Result<(), String> {
     }
     let shown: String = name.chars().take(64).collect();
     Err(match shown.strip_prefix("$auth.claims.") {
-        Some(claim) => format!(
-            "unknown claim `{shown}`; expected one of {}. For fields set by admins, use \
-             `$auth.claims.app_metadata.{claim}`",
-            CLAIMS.join(", ")
+        Some(_) => format!(
+            "invalid claim `{shown}`; expected a name, or a path into metadata or a custom claim, \
+             such as `$auth.claims.app_metadata.team`"
         ),
         None => format!(
             "unknown variable `{shown}`; expected $auth.uid, $auth.role, $auth.email, $auth.aal, \

@@ -323,7 +323,7 @@ mod tests {
             (&role("public"), "invalid_policy", "/roles/0"),
             (&using("true"), "invalid_filter", "/using"),
             (&using(r#"{"owner":"$auth.id"}"#), "invalid_filter", "/using/owner"),
-            (&using(r#"{"owner":"$auth.claims.team"}"#), "invalid_filter", "/using/owner"),
+            (&using(r#"{"owner":"$auth.claims.sub.team"}"#), "invalid_filter", "/using/owner"),
             (
                 &using(r#"{"$or":[{"a":1},{"b":{"$in":["$uid"]}}]}"#),
                 "invalid_filter",

@@ -33,8 +33,10 @@ pub fn describe_caller(who: &Principal) -> SqlCaller {
     let mut claims = vec![("role".to_owned(), Value::from(role))];
     let mut grantee = role;
     if let Principal::User(_) = who {
-        claims.push(("aud".to_owned(), Value::from(AUTHENTICATED)));
         let others = PolicyVariables::of(who, 0).list_claims();
+        if !others.iter().any(|(name, _)| name == "aud") {
+            claims.push(("aud".to_owned(), Value::from(AUTHENTICATED)));
+        }
         claims.extend(others.into_iter().filter(|(name, _)| name != "role"));
         if who.is_developer() {
             grantee = OWNER_ROLE;

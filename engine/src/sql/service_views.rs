@@ -51,7 +51,7 @@ fn list_columns(kind: TableKind) -> Vec<ViewColumn> {
             ("is_super_admin", Bool, None),
             ("created_at", TimestampTz, None),
             ("updated_at", TimestampTz, None),
-            ("phone", Text, None),
+            ("phone", Text, Some("phone")),
             ("phone_confirmed_at", TimestampTz, None),
             ("confirmed_at", TimestampTz, None),
             ("banned_until", TimestampTz, None),
@@ -199,6 +199,10 @@ pub(super) fn compute_column(column: &str, document: &Value) -> SqlResult<SqlVal
         "encrypted_password" => SqlValue::text(HIDDEN_PASSWORD_HASH),
         _ if user_rows::is_token_column(column) => SqlValue::text(""),
         "email_change_confirm_status" => SqlValue::Int(0),
+        "phone_confirmed_at" => read_millis("phone_confirmed_ms"),
+        "confirmed_at" if member("email_confirmed_ms").is_null() => {
+            read_millis("phone_confirmed_ms")
+        }
         "email_confirmed_at" | "confirmed_at" => read_millis("email_confirmed_ms"),
         "invited_at" => read_millis("invited_ms"),
         "last_sign_in_at" => read_millis("last_sign_in_ms"),
@@ -237,7 +241,7 @@ pub(super) fn compute_column(column: &str, document: &Value) -> SqlResult<SqlVal
         "database" | "username" => SqlValue::text("postgres"),
         "runid" => read("_revision", SqlType::Int8)?,
         "start_time" => read_millis("start_ms"),
-        // Phone numbers, super admins, object versions and processes do not exist here.
+        // Super admins, object versions and processes do not exist here.
         _ => SqlValue::Null,
     })
 }

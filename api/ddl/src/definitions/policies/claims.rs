@@ -33,11 +33,8 @@ impl RuleScope<'_> {
             }
             _ if is_json => return None,
             _ => {
-                return Some(Err(Refusal::new(
-                    expression,
-                    "access tokens do not include this claim",
-                )
-                .advise("store the value in each user's app_metadata")));
+                return Some(Err(Refusal::new(expression, "a filter cannot express this claim")
+                    .advise("store the value in each user's app_metadata")));
             }
         }))
     }

@@ -19,8 +19,8 @@ use crate::prepare::SystemCollection;
 pub const SERVICE_KEYS: SystemCollection =
     SystemCollection { name: API_KEYS_NAME, indexes: &[], history_seconds: 0 };
 
-/// Publishable and scoped keys, by the digest of the key ([`crate::view::api_key_id`]). They go
-/// when `expires_at` is over.
+/// Publishable, scoped and read-only keys, by the digest of the key ([`crate::view::api_key_id`]).
+/// They are deleted at `expires_at`.
 pub const CLIENT_KEYS: SystemCollection = SystemCollection {
     name: "_client_keys",
     indexes: &[r#"{"name":"expiry","fields":["expires_at"],"ttl_seconds":0}"#],
@@ -156,6 +156,8 @@ pub struct KeyScope {
     collections: Option<Vec<String>>,
     /// `select`, `insert`, `update`, `delete`; `None`: all of them.
     operations: Option<Vec<String>>,
+    /// Whether this is a read-only key, which can also inspect schemas and run SQL queries.
+    is_read_only_key: bool,
 }
 
 /// Why a credential identifies no caller.
@@ -237,6 +239,11 @@ impl Principal {
         matches!(self.operator(), Some(OperatorRole::Owner | OperatorRole::Developer))
     }
 
+    /// Whether the caller has a read-only key. The leader refuses all of its commands.
+    pub fn is_read_only_key(&self) -> bool {
+        matches!(self, Self::Scoped(scope) if scope.is_read_only_key)
+    }
+
     /// Whether policies say what this caller may do to documents. They never do for operators and
     /// scoped keys.
     pub fn is_bound_by_policies(&self) -> bool {
@@ -304,6 +311,12 @@ pub(crate) fn identify<E: From<Error>>(
             Some("scoped") => Ok(Principal::Scoped(KeyScope {
                 collections: words(&key, "collections"),
                 operations: words(&key, "operations"),
+                is_read_only_key: false,
+            })),
+            Some("read_only") => Ok(Principal::Scoped(KeyScope {
+                collections: None,
+                operations: Some(vec![AccessOperation::Select.name().to_owned()]),
+                is_read_only_key: true,
             })),
             // A kind of a newer version.
             _ => Err(CredentialError::Key),

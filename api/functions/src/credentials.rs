@@ -67,7 +67,9 @@ pub(super) async fn take(
         let Some(value) = parts.headers.get(&name) else { continue };
         let alone = HeaderMap::from_iter([(name.clone(), value.clone())]);
         let Ok(Some(secret)) = secret(&alone) else { continue };
-        let caller = match authenticate::caller(state, Some(secret), RouteAccess::OPEN).await {
+        // Public functions accept any headers, so a read-only key must not be stored either.
+        let access = RouteAccess { read_only_key: true, ..RouteAccess::OPEN };
+        let caller = match authenticate::caller(state, Some(secret), access).await {
             Ok(caller) => caller,
             Err(problem) if problem.code().status() >= 500 => return Err(problem),
             Err(_) => continue,

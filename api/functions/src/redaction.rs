@@ -6,7 +6,8 @@ use http::HeaderMap;
 pub(super) const REDACTED: &str = "***";
 pub(super) const SERVICE_KEY_PREFIX: &str = "aerodb_service_";
 /// Prefixes of the secret keys that this cluster generates.
-const KEY_PREFIXES: [&str; 4] = [SERVICE_KEY_PREFIX, "aero_sk_", "aerodb_scoped_", "aerodb_call_"];
+const KEY_PREFIXES: [&str; 5] =
+    [SERVICE_KEY_PREFIX, "aero_sk_", "aerodb_scoped_", "aerodb_read_only_", "aerodb_call_"];
 /// Every JWT starts with the base64 of `{"`.
 const JWT_PREFIX: &str = "eyJ";
 /// Generated keys and JWTs are longer than this.

@@ -305,8 +305,38 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("GET", "/health/startup", [OPEN; 5]),
     ("GET", "/metrics", [OPEN; 5]),
     ("GET", "/openapi.json", [OPEN; 5]),
+    ("GET", "/llms.txt", [OPEN; 5]),
+    ("GET", "/llms-full.txt", [OPEN; 5]),
+    ("GET", "/docs/{*path}", [OPEN; 5]),
     // Last: they end the sessions of their callers.
     ("POST", "/auth/v1/logout", [401, 204, 403, 204, 401]),
+];
+
+/// The routes that admit read-only keys. All others that check credentials respond with 403.
+const READ_ONLY_ROUTES: &[&str] = &[
+    "GET /api/{collection}",
+    "GET /api/{collection}/{id}",
+    "HEAD /api/{collection}/{id}",
+    "GET /api/{collection}/query",
+    "POST /api/{collection}/query",
+    "GET /api/{collection}/explain",
+    "POST /api/{collection}/explain",
+    "GET /api/{collection}/{id}/_history",
+    "GET /api/{collection}/_changes",
+    "GET /rest/v1/{collection}",
+    "GET /admin/collections",
+    "GET /admin/collections/{collection}",
+    "GET /admin/collections/{collection}/stats",
+    "GET /admin/collections/{collection}/indexes",
+    "GET /admin/collections/{collection}/indexes/{index}",
+    "GET /admin/collections/{collection}/policies",
+    "GET /admin/collections/{collection}/policies/{policy}",
+    "POST /admin/policies/test",
+    "POST /admin/sql",
+    "GET /admin/sql/definitions",
+    "GET /admin/sql/migrations",
+    "GET /admin/logs",
+    "GET /admin/slow-queries",
 ];
 
 impl TestApi {
@@ -372,6 +402,7 @@ async fn routes_admit_only_the_callers_they_declare() {
         api.sign_up("a@x.example", "admin").await,
     );
     let callers = [None, Some(&*user), Some(&*scoped), Some(&*admin), Some(KEY)];
+    let read_only_key = api.create_read_only_key().await;
     // Those that never get in, and what they are told.
     let banned = api.sign_up("banned@x.example", "admin").await;
     let id = api.done("GET", "/auth/v1/user", Some(&banned), &json!({})).await["id"]
@@ -450,6 +481,12 @@ async fn routes_admit_only_the_callers_they_declare() {
         assert!(is_right, "{method} {route}: {found:?}, not {expected:?} (see ROUTES)");
         if [[OPEN; 5], [SIGNED; 5]].contains(expected) {
             continue;
+        }
+        let status = api.ask(method, &path, Some(&read_only_key), "").await.status.as_u16();
+        if READ_ONLY_ROUTES.contains(&format!("{method} {route}").as_str()) {
+            assert!(![401, 403].contains(&status), "{method} {route}: {status} to a read-only key");
+        } else {
+            assert_eq!(status, 403, "{method} {route} admits a read-only key");
         }
         for (credential, status) in refused {
             let answer = api.ask(method, &path, Some(credential), "").await;

@@ -41,6 +41,7 @@ mod providers;
 mod quotas;
 mod random_policies;
 mod rate_limits;
+mod read_only_keys;
 mod relations;
 mod resumable;
 mod row_errors;

@@ -58,6 +58,9 @@ pub(super) fn check(
     Ok(match identify(caller, now_ms, find)? {
         Err(invalid) => Err(refusal(invalid.code(), invalid.detail())),
         Ok(who) if who.is_owner() => Ok(Some(who)),
+        Ok(who) if who.is_read_only_key() => {
+            Err(refusal("forbidden", "a read-only API key cannot write"))
+        }
         Ok(who) if command.skips_triggers && !who.is_developer() => Err(refusal(
             "forbidden",
             "skipping triggers requires the service key or the `developer` role",

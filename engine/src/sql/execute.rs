@@ -98,7 +98,9 @@ pub fn execute(
     let result = match &run.call {
         Some(call) => execution.run_call(call, run.expects_one_row).map(|result| vec![result]),
         None if run.is_generated => execution.run_generated(&run.statements),
-        None if who.is_developer() => execution.run_statements(&run.statements),
+        None if who.is_developer() || who.is_read_only_key() => {
+            execution.run_statements(&run.statements)
+        }
         None => Err(SqlError::new("42501", "only owners and developers can run SQL statements")),
     };
     let steps = execution.session.meter().steps() + execution.parsed_bytes * PARSE_STEPS_PER_BYTE;

@@ -1,10 +1,11 @@
-//! `/admin/api-keys`: publishable, scoped and service keys. A secret key is shown once, and only
-//! its digest is stored. A publishable key is public, stands in web pages, and is listed whole.
+//! `/admin/api-keys`: publishable, scoped, read-only and service keys. A secret key is shown once,
+//! and only its digest is stored. A publishable key is public, and is listed in full.
 
 use aerodb_engine::credential::{AccessOperation, CLIENT_KEYS, SERVICE_KEYS};
 use aerodb_engine::prepare::{SystemCollection, SystemWrite, check_collection_name};
 use aerodb_engine::view::{ListQuery, api_key_id};
-use aerodb_engine::{StateView, rfc3339};
+use aerodb_engine::{StateView, levels, rfc3339};
+use aerodb_proto::FEATURE_LEVEL_8;
 use aerodb_proto::precondition::Kind as Condition;
 use aerodb_raft::ReadConsistency;
 use axum::extract::{Path, State};
@@ -32,13 +33,15 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 
 /// The type of an API key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "snake_case")]
 #[schema(as = KeyKind)]
 pub(crate) enum ApiKeyType {
     /// Safe to embed in web pages and apps. Grants anonymous access.
     Publishable,
     /// Restricted to specific collections and operations.
     Scoped,
+    /// Reads all documents, schemas, policies and logs, and cannot write.
+    ReadOnly,
     /// Grants full access.
     #[default]
     Service,
@@ -131,7 +134,7 @@ impl ApiKeyType {
     fn collection(self) -> &'static SystemCollection {
         match self {
             Self::Service => &SERVICE_KEYS,
-            Self::Publishable | Self::Scoped => &CLIENT_KEYS,
+            Self::Publishable | Self::Scoped | Self::ReadOnly => &CLIENT_KEYS,
         }
     }
 
@@ -141,6 +144,7 @@ impl ApiKeyType {
         let name = match self {
             Self::Publishable => "publishable",
             Self::Scoped => "scoped",
+            Self::ReadOnly => "read_only",
             Self::Service => "service",
         };
         format!("aerodb_{name}_{}", URL_SAFE_NO_PAD.encode(random))
@@ -169,6 +173,11 @@ pub(crate) async fn create(
     let key = new.kind.generate();
     let id = api_key_id(&key);
     let view = state.fresh(ReadConsistency::Linearizable).await?.view;
+    if new.kind == ApiKeyType::ReadOnly {
+        // An older node rejects a key of this kind, and can no longer list the keys.
+        levels::check(view.feature_level(), FEATURE_LEVEL_8, "A read-only API key")
+            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
+    }
     if stored(&view, new.kind.collection())?.len() >= KEYS_MAX {
         return Err(Problem::new(
             Code::TooLarge,

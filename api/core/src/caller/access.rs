@@ -11,7 +11,7 @@ use http::Method;
 use utoipa::openapi::path::{Operation, PathItem};
 use utoipa::openapi::{OpenApi, SecurityRequirement};
 
-use super::operators;
+use super::{operators, read_only_keys};
 use aerodb_api_http::error::{Code, Problem};
 
 /// The callers that can use a route, in addition to admins and the service key.
@@ -23,6 +23,8 @@ pub struct RouteAccess {
     pub user: bool,
     /// Scoped keys, within the collections and operations of their scope.
     pub scoped: bool,
+    /// Read-only keys. They are refused even where anonymous callers are allowed.
+    pub read_only_key: bool,
     /// The admin roles that are allowed in addition to owners.
     pub operators: &'static [OperatorRole],
     /// The route reports cluster status, which is needed when there is no leader. Admins are then
@@ -31,14 +33,21 @@ pub struct RouteAccess {
 }
 
 impl RouteAccess {
-    /// Allows every caller.
-    pub const OPEN: Self =
-        Self { anonymous: true, user: true, scoped: true, operators: &[], without_leader: false };
+    /// Allows every caller except read-only keys.
+    pub const OPEN: Self = Self {
+        anonymous: true,
+        user: true,
+        scoped: true,
+        read_only_key: false,
+        operators: &[],
+        without_leader: false,
+    };
 
     /// Rejects a caller that cannot use the route.
     pub fn check(self, who: &Principal) -> Result<(), Problem> {
         let admitted = match who {
             Principal::Anonymous => self.anonymous,
+            Principal::Scoped(_) if who.is_read_only_key() => self.read_only_key,
             Principal::Scoped(_) => self.scoped,
             Principal::User(user) => self.user || self.admits(user),
             Principal::Service => true,
@@ -47,6 +56,7 @@ impl RouteAccess {
             (true, _) => Ok(()),
             (false, Principal::Anonymous) => Err(missing_credential_error()),
             (false, Principal::User(user)) if user.role == ADMIN => Err(unfit_operator(user)),
+            (false, _) if who.is_read_only_key() => Err(read_only_keys::refuse_route()),
             (false, _) => {
                 Err(Problem::new(Code::Forbidden, "you do not have permission to use this route"))
             }
@@ -80,6 +90,7 @@ impl RouteAccess {
 
     fn of(path: &str, method: &Method, operation: &Operation) -> Self {
         let begin = Self {
+            read_only_key: read_only_keys::is_allowed(path, method),
             operators: operators::roles(path, method),
             without_leader: operators::is_without_leader(path, method),
             ..Self::default()

@@ -8,6 +8,7 @@ mod access;
 pub(crate) mod invocation_tokens;
 mod keys;
 mod operators;
+mod read_only_keys;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -255,6 +256,11 @@ impl Caller {
     /// Whether this is a service key or an admin who can manage collections.
     pub fn is_developer(&self) -> bool {
         self.known.who.is_developer()
+    }
+
+    /// Whether this is a read-only key.
+    pub fn is_read_only_key(&self) -> bool {
+        self.known.who.is_read_only_key()
     }
 
     /// Whether this is a service key or an owner.

@@ -11,8 +11,8 @@ use aerodb_api_core::caller::secret;
 const CREDENTIAL_HEADERS: [&str; 5] =
     ["apikey", "authorization", "cookie", "proxy-authorization", "x-api-key"];
 /// The start of every secret key that a cluster generates, and of every JWT.
-const CREDENTIAL_PREFIXES: [&str; 5] =
-    ["aero_sk_", "aerodb_service_", "aerodb_scoped_", "aerodb_call_", "eyJ"];
+const CREDENTIAL_PREFIXES: [&str; 6] =
+    ["aero_sk_", "aerodb_service_", "aerodb_scoped_", "aerodb_read_only_", "aerodb_call_", "eyJ"];
 
 /// The names and values of the settings.
 pub(crate) fn describe_request(parts: &Parts, path: &str) -> [(String, String); 3] {

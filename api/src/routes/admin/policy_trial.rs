@@ -9,7 +9,8 @@ use aerodb_engine::decide::{preview_insert, preview_update};
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::policy::{
-    CollectionPolicies, PolicyResult, PolicyTrial, TrialDocuments, TrialOutcome, TrialVerdict,
+    CollectionPolicies, PolicyResult, PolicyTrial, SYSTEM_COLLECTIONS, TrialDocuments,
+    TrialOutcome, TrialVerdict, has_predicates,
 };
 use aerodb_engine::view::ListQuery;
 use aerodb_engine::{InCollection, StateView, prepare};
@@ -195,8 +196,28 @@ pub(super) async fn test(
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let (at, limits, now_ms) =
         (ReadRevision::revision(view.revision()), state.limits().clone(), state.now_ms());
-    let trying = state.blocking(move |_| Ok(tried(&view, &wanted, &limits, now_ms)));
+    let is_restricted = caller.is_read_only_key();
+    let trying = state.blocking(move |_| {
+        let allowed = if is_restricted { check_read_only_key(&wanted, &limits) } else { Ok(()) };
+        Ok(allowed.and_then(|()| tried(&view, &wanted, &limits, now_ms)))
+    });
     Ok(at.add_to(serialized(StatusCode::OK, &trying.await??)?))
+}
+
+/// Refuses tests that would reveal what a read-only key cannot read: files, messages, and the
+/// results of `security definer` functions.
+fn check_read_only_key(wanted: &NewTrial, limits: &aerodb_engine::Limits) -> Result<(), Problem> {
+    if wanted.document.is_none() && SYSTEM_COLLECTIONS.contains(&wanted.collection.as_str()) {
+        let detail = "a read-only API key cannot test stored files or messages: specify `document`";
+        return Err(Problem::new(Code::Forbidden, detail));
+    }
+    for policy in unsaved(wanted.policies.as_deref().unwrap_or_default(), limits)? {
+        if has_predicates(&policy).map_err(Problem::internal)? {
+            let detail = "a read-only API key cannot test unsaved policies that contain `$sql`";
+            return Err(Problem::new(Code::Forbidden, detail));
+        }
+    }
+    Ok(())
 }
 
 fn tried(

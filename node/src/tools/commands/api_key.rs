@@ -57,6 +57,9 @@ enum ApiKeyKindArg {
     Publishable,
     /// Restricted to specific collections and operations
     Scoped,
+    /// Reads all documents, schemas, policies and logs, as for `aerodb mcp`
+    #[value(alias = "read_only")]
+    ReadOnly,
     /// Full access
     Service,
 }
@@ -70,7 +73,9 @@ pub(crate) async fn run(command: ApiKeyCommand, output: CommandOutput) -> anyhow
                 ApiKeyKindArg::Publishable => {
                     "This key is public. You can view it again with `aerodb api-key list`."
                 }
-                ApiKeyKindArg::Scoped | ApiKeyKindArg::Service => "It will not be shown again.",
+                ApiKeyKindArg::Scoped | ApiKeyKindArg::ReadOnly | ApiKeyKindArg::Service => {
+                    "It will not be shown again."
+                }
             };
             Ok(output.result(&made, || format!("{}\n{note}", cell(made.get("key"))))?)
         }
@@ -89,6 +94,7 @@ fn call(command: &ApiKeyCreateCommand) -> serde_json::Result<ApiRequest> {
     let kind = match command.kind {
         ApiKeyKindArg::Publishable => "publishable",
         ApiKeyKindArg::Scoped => "scoped",
+        ApiKeyKindArg::ReadOnly => "read_only",
         ApiKeyKindArg::Service => "service",
     };
     let mut body = json!({ "name": command.name, "kind": kind });

@@ -163,8 +163,8 @@ type SourceFormatter = fn(&str) -> String;
 
 /// Lists the SQL definitions.
 ///
-/// For the `support` and `viewer` roles, sources and expressions have no string literals or
-/// comments, because these can contain secrets.
+/// For read-only API keys and the `support` and `viewer` roles, sources and expressions have no
+/// string literals or comments, because these can contain secrets.
 #[utoipa::path(
     get, path = "/admin/sql/definitions", tag = "admin", operation_id = "listSqlDefinitions",
     params(FreshnessParams),

@@ -58,7 +58,8 @@ pub(crate) struct SqlScript {
     /// If true, parse the script and plan its definitions without running anything.
     #[serde(default)]
     dry_run: bool,
-    /// If true, reject a script that contains a definition or can write.
+    /// If true, reject a script that contains a definition or can write. Always true for a
+    /// read-only API key.
     #[serde(default)]
     read_only: bool,
     /// Run with the rights of this caller: a user ID, an email address, or `anon`. Implies
@@ -152,6 +153,13 @@ pub(super) async fn run(
         .map_err(|error| {
             Problem::new(Code::InvalidParameter, format!("invalid SQL request: {error}"))
         })?;
+    let read_only = read_only || caller.is_read_only_key();
+    if as_user.is_some() && caller.is_read_only_key() {
+        // The user could call `security definer` functions, which can read secrets.
+        let detail = "a read-only API key cannot use `as_user`: test policies with POST \
+                      /admin/policies/test instead";
+        return Err(Problem::new(Code::Forbidden, detail));
+    }
     let path = parts.uri.path();
     let key = idempotency::build_scoped_key(&parts.headers, &parts.method, path, &body.bytes)?;
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;

@@ -1,5 +1,6 @@
-//! Passes the commit and the build profile to the binary, and compresses the embedded sample data.
-//! Other crates receive the commit at run time, so a new commit does not recompile them.
+//! Passes the commit and the build profile to the binary, compresses the embedded sample data, and
+//! lists the pages of the manual. Other crates receive the commit and the manual at run time, so a
+//! change to either does not recompile them.
 
 use std::fs::File;
 use std::path::Path;
@@ -11,6 +12,7 @@ use flate2::write::GzEncoder;
 /// The commit of an archive: `git archive` writes it there.
 const ARCHIVED: &str = "commit.txt";
 const CITIES: &str = "../deploy/data/cities.jsonl";
+const MANUAL: &str = "../docs";
 
 fn main() -> std::io::Result<()> {
     println!("cargo:rerun-if-changed=build.rs");
@@ -21,8 +23,40 @@ fn main() -> std::io::Result<()> {
     println!("cargo:rustc-env=AERODB_COMMIT_SECONDS={seconds}");
     println!("cargo:rustc-env=AERODB_PROFILE={}", find_profile().unwrap_or_default());
     println!("cargo:rustc-env=AERODB_OPT_LEVEL={}", std::env::var("OPT_LEVEL").unwrap_or_default());
+    println!("cargo:rerun-if-changed={MANUAL}");
+    write_manual(&format!("{}/manual.rs", std::env::var("OUT_DIR").unwrap_or_default()))?;
     println!("cargo:rerun-if-changed={CITIES}");
     compress(CITIES, &format!("{}/cities.jsonl.gz", std::env::var("OUT_DIR").unwrap_or_default()))
+}
+
+/// Writes an array expression with the path and the content of each page of the manual.
+fn write_manual(to: &str) -> std::io::Result<()> {
+    let mut pages = Vec::new();
+    list_pages("", &mut pages)?;
+    pages.sort();
+    let include = |page: &String| {
+        let file = format!("/{MANUAL}/{page}");
+        format!("({page:?}, include_str!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {file:?}))),\n")
+    };
+    std::fs::write(to, format!("[\n{}]\n", pages.iter().map(include).collect::<String>()))
+}
+
+/// Adds the pages and JSON examples below `directory`, which is empty or ends with a slash. Other
+/// files are skipped, because running an example leaves its configuration and packages there.
+fn list_pages(directory: &str, pages: &mut Vec<String>) -> std::io::Result<()> {
+    for entry in std::fs::read_dir(format!("{MANUAL}/{directory}"))? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with('.') || name == "node_modules" {
+            continue;
+        }
+        if entry.file_type()?.is_dir() {
+            list_pages(&format!("{directory}{name}/"), pages)?;
+        } else if name.ends_with(".md") || (directory == "examples/" && name.ends_with(".json")) {
+            pages.push(format!("{directory}{name}"));
+        }
+    }
+    Ok(())
 }
 
 /// The name of the Cargo profile. Cargo passes only the profile that it inherits from, so this uses

@@ -56,6 +56,7 @@ pub use openapi::openapi;
 pub use program_version::{ProgramBuild, ProgramVersion};
 pub use router::service;
 pub use routes::admin::{SqlBackupScripts, collection_files, list_project_schemas};
+pub use routes::manual::MANUAL_PAGE_MARKER;
 pub use service::ApiService;
 pub use starting::starting;
 pub use switch_service::{SwitchService, serve};

@@ -18,7 +18,7 @@ use crate::openapi;
 use crate::openapi::{OpenApiDocument, base};
 use crate::routes::dashboard::{branding, offline_module, saved_queries, sign_in};
 use crate::routes::observability::{health, metrics};
-use crate::routes::{admin, cluster, dashboard, documents, snapshots, telemetry};
+use crate::routes::{admin, cluster, dashboard, documents, manual, snapshots, telemetry};
 use crate::service::ApiService;
 use aerodb_api_core::caller::AccessTable;
 use aerodb_api_core::outbox;
@@ -246,6 +246,7 @@ fn open() -> OpenApiRouter<ApiState> {
         .routes(routes!(health::startup))
         .routes(routes!(metrics::metrics))
         .routes(routes!(openapi::show))
+        .merge(manual::routes())
 }
 
 async fn no_route() -> Problem {

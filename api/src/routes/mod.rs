@@ -5,6 +5,7 @@ pub(crate) mod admin;
 pub(crate) mod cluster;
 pub(crate) mod dashboard;
 pub(crate) mod documents;
+pub(crate) mod manual;
 pub(crate) mod observability;
 pub(crate) mod snapshots;
 pub(crate) mod telemetry;

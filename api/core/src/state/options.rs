@@ -14,6 +14,8 @@ use aerodb_api_http::address::IpNetwork;
 pub struct ApiOptions {
     /// The version reported in `/openapi.json`.
     pub version: String,
+    /// The pages of the manual: their paths below `/docs`, and their content.
+    pub manual: &'static [(&'static str, &'static str)],
     /// The allowed CORS origins, or `*` for all.
     pub cors_origins: Vec<String>,
     /// Whether clients connect over HTTPS.
@@ -103,6 +105,7 @@ impl Default for ApiOptions {
     fn default() -> Self {
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            manual: &[],
             cors_origins: Vec::new(),
             https: false,
             trusted_proxies: Vec::new(),

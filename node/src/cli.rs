@@ -16,7 +16,7 @@ use crate::tools::commands::{
     logs as node_logs, policy, project, query, rate_limit, snapshot, sql, sql_migration,
     transaction, types,
 };
-use crate::tools::{backup, bench, export, import, migration};
+use crate::tools::{backup, bench, export, import, mcp, migration};
 
 /// AeroDB: a replicated document database with auth, REST, storage, functions and realtime
 #[derive(Debug, Parser)]
@@ -120,6 +120,8 @@ enum AerodbCommand {
     /// Generate type definitions from collection schemas and SQL definitions
     #[command(subcommand)]
     Types(types::TypesCommand),
+    /// Run a Model Context Protocol (MCP) server for coding agents
+    Mcp(mcp::McpCommand),
     /// Manage admin accounts and rotate keys
     #[command(subcommand)]
     Admin(admin::AdminCommand),
@@ -246,6 +248,7 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
         AerodbCommand::Sql(command) => on_one_core(sql::run(command, output)),
         AerodbCommand::Migration(command) => on_one_core(sql_migration::run(command, output)),
         AerodbCommand::Types(command) => on_one_core(types::run(command, output)),
+        AerodbCommand::Mcp(command) => on_one_core(mcp::run(command)),
         AerodbCommand::Admin(command) => on_one_core(admin::run(command, output)),
         AerodbCommand::ApiKey(command) => on_one_core(api_key::run(command, output)),
         AerodbCommand::Audit(command) => on_one_core(audit::run(command, output)),

@@ -35,6 +35,7 @@ mod indexes;
 mod input;
 mod local_node;
 mod machines;
+mod mcp;
 mod members;
 mod memory;
 mod metrics;

@@ -6,5 +6,6 @@ pub(crate) mod bench;
 pub(crate) mod commands;
 pub(crate) mod export;
 pub(crate) mod import;
+pub(crate) mod mcp;
 pub(crate) mod migration;
 mod progress_bar;

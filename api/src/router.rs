@@ -46,9 +46,19 @@ pub(crate) static ALERT_DEPENDENCIES: alerts::AlertDependencies = alerts::AlertD
     check_webhook_secret: functions::check_webhook_secret,
 };
 
+/// How auth hooks reach functions and URLs.
+pub(crate) static HOOK_TRANSPORT: auth::HookTransport = auth::HookTransport {
+    prepare_function: |state, name| functions::auth_hooks::prepare_function(state, name).boxed(),
+    invoke_function: |state, name, request| {
+        functions::auth_hooks::invoke_function(state, name, request).boxed()
+    },
+    send_request: |state, request| functions::auth_hooks::send_request(state, request).boxed(),
+};
+
 /// The whole API.
 pub fn service(state: ApiState) -> ApiService {
     alerts::set_dependencies(&state, &ALERT_DEPENDENCIES);
+    auth::set_hook_transport(&state, &HOOK_TRANSPORT);
     outbox::start(
         state.clone(),
         auth::outbox_jobs()

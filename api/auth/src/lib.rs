@@ -34,6 +34,7 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::route;
+pub use flows::hook_calls::{HookTransport, set_hook_transport};
 use flows::mail;
 pub use flows::mail::send_mail;
 use flows::rate_limits::AttemptLimiter;
@@ -42,6 +43,7 @@ pub use flows::service::UserCache;
 use flows::sign_in_failures::SignInFailureLog;
 pub use model::error::with_numbers as render_error;
 use model::error::{self, AuthFailure};
+use model::hooks::HookKind;
 use model::password;
 use model::settings::{self, AuthSettings};
 pub use project::AuthProject;
@@ -197,8 +199,9 @@ async fn rotate_secret(
 async fn show_settings(State(state): State<ApiState>) -> Result<Response, AuthFailure> {
     let view = state.local()?;
     let settings = AuthSettings::of(&view)?;
+    let has_phone = settings.hooks.has(HookKind::SendSms);
     let mut external =
-        json!({ "email": true, "phone": false, "anonymous_users": settings.anonymous_users });
+        json!({ "email": true, "phone": has_phone, "anonymous_users": settings.anonymous_users });
     settings.providers.keys().for_each(|name| external[name] = true.into());
     let shown = json!({
         "external": external,

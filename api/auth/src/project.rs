@@ -6,6 +6,7 @@ use serde_json::Value;
 use url::Url;
 use utoipa::ToSchema;
 
+use super::model::hooks::{HookKind, parse_secret};
 use super::model::providers::OidcProvider;
 use super::settings::{self, AuthSecrets, AuthSettings};
 use aerodb_api_core::project::{
@@ -63,13 +64,28 @@ impl ProjectPart for AuthProject {
     ) -> Result<PlannedFile, Problem> {
         let view = &context.view;
         let (known, revision) = (AuthSecrets::of(view)?, settings::stored(view)?.1);
-        let new = take_secrets(&mut wanted, &known, secrets)?;
+        let mut new = take_secrets(&mut wanted, &known, secrets)?;
         let mut changed: AuthSettings = read_file(wanted)?;
+        for kind in HookKind::ALL {
+            let Some(text) = changed.hooks.take_secret(kind) else { continue };
+            let member = format!("/hooks/{}/secret", kind.name());
+            let former = known.hook_secrets.get(kind.name()).map(String::as_str);
+            let value =
+                secrets.named_value(&member, &text, &hook_secret_name(kind.name()), former)?;
+            if !secrets.is_missing(&value) {
+                parse_secret(kind, &value)?;
+            }
+            new.hook_secrets.insert(kind.name().to_owned(), value);
+        }
         // Files of other clusters, and those of earlier versions, may name another address.
         changed.public_url = AuthSettings::of(view)?.public_url;
         let has_collection = |name: &str| context.collections.contains_key(name);
         settings::check(view, &changed, &new, &has_collection)?;
         let has_new_secret = new.smtp_url != known.smtp_url
+            || new
+                .hook_secrets
+                .iter()
+                .any(|(name, secret)| known.hook_secrets.get(name) != Some(secret))
             || new
                 .client_secrets
                 .iter()
@@ -108,6 +124,11 @@ fn file(settings: &AuthSettings, secrets: &AuthSecrets) -> Result<Value, Problem
             provider.insert("client_secret".to_owned(), client_secret_name(name).into());
         }
     }
+    for name in secrets.hook_secrets.keys() {
+        if let Some(hook) = file.pointer_mut(&format!("/hooks/{name}")) {
+            hook["secret"] = hook_secret_name(name).into();
+        }
+    }
     if let Some(url) = &secrets.smtp_url {
         file["smtp_url"] = with_named_password(url).into();
     }
@@ -116,6 +137,10 @@ fn file(settings: &AuthSettings, secrets: &AuthSecrets) -> Result<Value, Problem
 
 fn client_secret_name(provider: &str) -> String {
     secret_name(&["auth", &thing_part(provider)])
+}
+
+fn hook_secret_name(hook: &str) -> String {
+    secret_name(&["hook", hook])
 }
 
 fn mail_password_name() -> String {
@@ -214,6 +239,7 @@ mod tests {
         let known = AuthSecrets {
             client_secrets: [("github".to_owned(), "hush".to_owned())].into(),
             smtp_url: Some("smtps://app:p%40ss+1@mail.example/".to_owned()),
+            ..AuthSecrets::default()
         };
         let mut settings = AuthSettings::default();
         settings.providers.insert("github".to_owned(), Default::default());

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use aerodb_engine::credential::Principal;
+use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::{SqlInspection, SqlReadContext, SqlReadOutcome, SqlSchema};
 use aerodb_engine::{StateView, levels};
 use aerodb_proto as proto;
@@ -114,6 +116,37 @@ pub async fn run_sql(
         return Err(refuse_write(&sql));
     }
     submit_to_leader(state, caller, SqlRequest { sql: Arc::unwrap_or_clone(sql), ..request }).await
+}
+
+/// Runs a statement for a service, with the owner's rights: on this node if it cannot write, and
+/// otherwise on the leader, where it shares the budget of scheduled jobs.
+///
+/// # Errors
+/// `sql_error` if the statement fails.
+pub async fn run_as_owner(
+    state: &ApiState,
+    statement: String,
+) -> Result<proto::SqlResults, Problem> {
+    let view = state.fresh(aerodb_raft::ReadConsistency::Linearizable).await?.view;
+    let (now_ms, revision) = (state.now_ms(), view.revision());
+    let sql = proto::RunSql { statements: vec![statement], ..Default::default() };
+    let read = sql.clone();
+    let run = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
+        if view.sql_schema().can_write(&read) == Ok(true) {
+            return Ok(None);
+        }
+        let who = Principal::Service;
+        let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
+        view.run_sql(&read, &context).map(Some)
+    };
+    if let Some(outcome) = state.blocking_of(None, run).await? {
+        return outcome.result.map_err(|refusal| refusal_problem(refusal, revision));
+    }
+    state.acquire_write()?;
+    match state.run_cron_job(sql, SystemWrite::new()).await?.result {
+        Some(proto::outcome::Result::Sql(results)) => Ok(results),
+        other => Err(Problem::internal(format!("unexpected result for SQL: {other:?}"))),
+    }
 }
 
 /// Runs the SQL on a query thread. Returns `None` without running it if it can write.

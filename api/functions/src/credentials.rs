@@ -167,7 +167,8 @@ fn claims(
     let account = read(&user.user).map_err(Problem::internal)?;
     let session = read(&user.session).map_err(Problem::internal)?;
     let now = now_ms / 1_000;
-    Ok(json!({
+    let phone = account["phone"].as_str().filter(|_| !account["phone_confirmed_ms"].is_null());
+    let mut claims = json!({
         "iss": issuer,
         "sub": user.id,
         "aud": AUDIENCE,
@@ -175,14 +176,22 @@ fn claims(
         "iat": now,
         "jti": Uuid::now_v7().to_string(),
         "email": account["email"].as_str().unwrap_or_default(),
-        "phone": "",
+        "phone": phone.unwrap_or_default(),
         "app_metadata": account["app_metadata"],
         "user_metadata": account["user_metadata"],
         "role": user.role,
         "aal": session["aal"],
         "amr": session["amr"],
         "is_anonymous": account["is_anonymous"],
-    }))
+    });
+    // An access token hook can add claims and replace the metadata.
+    for (name, value) in session["claims"].as_object().into_iter().flatten() {
+        let is_custom = claims.get(name).is_none() && name != "session_id";
+        if is_custom || name.ends_with("_metadata") {
+            claims[name] = value.clone();
+        }
+    }
+    Ok(claims)
 }
 
 /// A cipher for headers, with a key that only this cluster has.

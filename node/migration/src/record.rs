@@ -23,6 +23,9 @@ pub struct SourceUser {
     pub email_confirmed_at: Option<String>,
     /// The phone number.
     pub phone: Option<String>,
+    /// When the phone number was confirmed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub phone_confirmed_at: Option<String>,
     /// The hash of the password: bcrypt or argon2, in their usual text.
     pub password_hash: Option<String>,
     /// The role, if it is not that of every user.

@@ -18,7 +18,7 @@ use super::notices::with_welcome;
 use super::operator_grants::OperatorGrant;
 use super::profiles::{adopt_stored_metadata, import_user, insert_user};
 use super::service::{
-    ATTEMPTS, AuthService, RACE_CODES, contended, find_account, read, secrets_of,
+    ATTEMPTS, AuthService, RACE_CODES, contended, find_account, find_by_phone, read, secrets_of,
 };
 use super::session::revoke_impersonated_sessions;
 use super::user::sessions_of;
@@ -27,6 +27,7 @@ use crate::model::account::{
 };
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::password::check_imported;
+use crate::model::phone::{parse_phone, phone_exists};
 use crate::model::settings::AuthSettings;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::AUDIENCE;
@@ -49,6 +50,10 @@ pub(crate) struct UserAttributes {
     password_hash: Option<String>,
     /// Whether to mark the email address as confirmed.
     email_confirm: Option<bool>,
+    /// A phone number in E.164 format. An empty string removes it.
+    phone: Option<String>,
+    /// Whether to mark the phone number as confirmed.
+    phone_confirm: Option<bool>,
     #[schema(value_type = Option<Object>)]
     user_metadata: Option<Map<String, Value>>,
     #[schema(value_type = Option<Object>)]
@@ -183,9 +188,11 @@ impl AuthService {
             self.check_may_manage(&account)?;
             let (former, former_role) =
                 (account.email.clone(), account.operator_role_name().map(str::to_owned));
-            let is_new = account.email_confirmed_ms.is_none();
+            let (is_new, former_phone) =
+                (account.email_confirmed_ms.is_none(), account.phone.clone());
             self.apply(&mut account, &wanted, &view)?;
-            let (moves, mut write) = (account.email != former, SystemWrite::new());
+            let moves = account.email != former || account.phone != former_phone;
+            let mut write = SystemWrite::new();
             if is_new && wanted.password_hash.is_none() {
                 let settings = AuthSettings::of(&view)?;
                 let now_ms = self.state.now_ms();
@@ -229,6 +236,7 @@ impl AuthService {
             let detail = serde_json::json!({
                 "email": wanted.email, "role": wanted.role, "operator_role": wanted.operator_role,
                 "ban_duration": wanted.ban_duration, "password": sets_password,
+                "phone": wanted.phone,
             });
             let write = with_audit_entry(write, &self.caller, "user_changed", id, detail)?;
             let grant = OperatorGrant::between(former_role.as_deref(), &account);
@@ -358,6 +366,7 @@ impl AuthService {
             Some(false) => account.email_confirmed_ms = None,
             None => {}
         }
+        apply_phone(account, wanted, view, now_ms)?;
         if let Some(changes) = &wanted.user_metadata {
             account.merge_user_metadata(changes)?;
         }
@@ -382,6 +391,35 @@ impl AuthService {
         }
         Ok(())
     }
+}
+
+fn apply_phone(
+    account: &mut UserAccount,
+    wanted: &UserAttributes,
+    view: &StateView,
+    now_ms: u64,
+) -> Result<(), AuthFailure> {
+    match wanted.phone.as_deref() {
+        Some("") if account.phone.is_some() => account.remove_phone(),
+        None | Some("") => {}
+        Some(phone) => {
+            // An older version would drop the number when it writes the user.
+            levels::check(view.feature_level(), proto::FEATURE_LEVEL_8, "A phone number")
+                .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
+            let phone = parse_phone(phone)?;
+            if find_by_phone(view, &phone)?.is_some_and(|other| other.id != account.id) {
+                return Err(phone_exists().into());
+            }
+            if account.phone.as_ref() != Some(&phone) {
+                account.set_phone(&phone, now_ms);
+            }
+        }
+    }
+    if let Some(is_confirmed) = wanted.phone_confirm {
+        let confirmed_ms = account.phone_confirmed_ms.unwrap_or(now_ms);
+        account.set_phone_confirmed(is_confirmed.then_some(confirmed_ms));
+    }
+    Ok(())
 }
 
 fn bad_duration() -> AuthError {

@@ -75,6 +75,7 @@ impl AuthService {
             AccountOrigin::New => {
                 let view = self.state.local()?;
                 let settings = AuthSettings::of(&view)?;
+                self.admit_new_user(&account, &settings).await?;
                 insert_user(write, &account, (&view, &settings, self.state.now_ms()))?
             }
             AccountOrigin::Known => write,

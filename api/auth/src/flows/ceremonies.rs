@@ -141,8 +141,9 @@ impl IssuedChallenge<'_> {
             _ => (&*account.id, "required", name.to_owned()),
         };
         let algorithms = ALGORITHMS.map(|number| json!({ "type": "public-key", "alg": number }));
+        let rp_name = settings.webauthn.as_ref().and_then(|party| party.rp_display_name.clone());
         json!({
-            "rp": { "id": self.domain, "name": settings.name() },
+            "rp": { "id": self.domain, "name": rp_name.unwrap_or_else(|| settings.name()) },
             "user": { "id": URL_SAFE_NO_PAD.encode(owner), "name": name, "displayName": name },
             "challenge": self.text,
             "pubKeyCredParams": algorithms,

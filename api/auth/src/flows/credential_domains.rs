@@ -30,10 +30,25 @@ impl AskingPage {
 }
 
 impl AuthSettings {
+    /// The domain of credentials for a page at `origin`, if it may use any. With an explicit
+    /// relying party, the only other pages are the cluster's own, such as the dashboard.
+    fn credential_domain(&self, origin: &str, host: &str) -> Option<String> {
+        let Some(party) = &self.webauthn else { return self.derive_domain(origin, host) };
+        if party.rp_origins.iter().any(|allowed| allowed == origin) {
+            return Some(party.rp_id.clone());
+        }
+        let public = redirect_urls::parse(&self.public_url);
+        let is_public = public.is_some_and(|url| url.origin().ascii_serialization() == origin);
+        let is_node = origin.split_once("://").is_some_and(|(_, own)| own == host);
+        // A client chooses its `Host`, so that alone must not open the app's credentials.
+        let domain = self.derive_domain(origin, host)?;
+        (is_public || is_node && domain != party.rp_id).then_some(domain)
+    }
+
     /// The domain of credentials for a page at `origin`, if users sign in there. Pages below the
     /// app's own domain share its credentials. `host` is where the page sends its requests: the
     /// dashboard comes from there itself.
-    fn credential_domain(&self, origin: &str, host: &str) -> Option<String> {
+    fn derive_domain(&self, origin: &str, host: &str) -> Option<String> {
         let url = redirect_urls::parse(origin)?;
         let is_same = |known: &str| {
             let known = redirect_urls::parse(known).map(|known| known.origin());
@@ -72,9 +87,14 @@ impl AuthService {
     ) -> Result<String, AuthError> {
         settings.credential_domain(origin, &self.page.host).ok_or_else(|| {
             let shown: String = origin.chars().take(200).collect();
+            let allowed = if settings.webauthn.is_some() {
+                "webauthn.rp_origins"
+            } else {
+                "site_url or redirect_urls"
+            };
             AuthError::invalid(format!(
                 "Passkeys are not available for the origin {shown:?}: it must have a \
-                 domain name and match site_url or redirect_urls"
+                 domain name and match {allowed}"
             ))
         })
     }
@@ -84,6 +104,9 @@ impl AuthService {
         &self,
         settings: &AuthSettings,
     ) -> Result<String, AuthFailure> {
+        if let (None, Some(party)) = (&self.page.origin, &settings.webauthn) {
+            return Ok(party.rp_id.clone());
+        }
         let origin = self.page.origin.as_deref().unwrap_or(&settings.site_url);
         Ok(self.credential_domain(origin, settings)?)
     }
@@ -126,5 +149,32 @@ mod tests {
         }
         let by_number = settings.credential_domain("http://127.0.0.1:7401", "127.0.0.1:7401");
         assert_eq!(by_number, None);
+    }
+
+    #[test]
+    fn explicit_relying_party_admits_only_its_origins() {
+        let settings: AuthSettings = serde_json::from_value(serde_json::json!({
+            "site_url": "https://www.app.example",
+            "public_url": "https://db.example",
+            "redirect_urls": ["https://*.app.example/**"],
+            "webauthn": { "rp_id": "app.example", "rp_origins": ["https://shop.app.example"] },
+        }))
+        .unwrap();
+        let mut party = settings.webauthn.clone().unwrap();
+        assert!(party.check().is_ok());
+        for (origin, host, expected) in [
+            ("https://shop.app.example", "db.example", Some("app.example")),
+            ("https://www.app.example", "db.example", None),
+            ("https://blog.app.example", "db.example", None),
+            ("https://app.example", "app.example", None),
+            ("https://db.example", "db.example", Some("db.example")),
+            ("https://node1.example", "node1.example", Some("node1.example")),
+        ] {
+            assert_eq!(settings.credential_domain(origin, host).as_deref(), expected, "{origin}");
+        }
+        for id in ["https://app.example", "app.example:443", "App.example", "127.0.0.1", ""] {
+            id.clone_into(&mut party.rp_id);
+            assert!(party.check().is_err(), "{id}");
+        }
     }
 }

@@ -4,15 +4,14 @@
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
 
-use super::mail::MAIL;
 use super::service::AuthService;
 use crate::model::account::{UserAccount, UserSecrets};
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::flow_initiator::FlowInitiator;
+use crate::model::hooks::HookKind;
 use crate::model::mail_templates::MailVariables;
 use crate::model::one_time_tokens::{IssuedToken, OneTimeToken, PkceChallenge, TokenPurpose};
 use crate::model::settings::AuthSettings;
-use aerodb_api_core::outbox::enqueue;
 
 /// The present address of `account`, if it has to agree to another one. One that nobody has proved
 /// to read cannot.
@@ -37,7 +36,7 @@ impl AuthService {
     /// `secrets` then have to be written, too.
     pub(crate) async fn with_email_change_letters(
         &self,
-        mut write: SystemWrite,
+        write: SystemWrite,
         account: &UserAccount,
         secrets: &mut UserSecrets,
         challenge: Option<PkceChallenge>,
@@ -50,6 +49,8 @@ impl AuthService {
         let waiting: Vec<_> =
             secrets.one_time.iter().filter(|one| one.purpose.changes_email()).collect();
         let left = match waiting[..] {
+            // The payload of the hook cannot say that only one side is left.
+            _ if settings.runs_hook(HookKind::SendEmail, account) => None,
             [last] if present.is_some() && !last.is_half => Some(last.purpose),
             _ => None,
         };
@@ -69,6 +70,7 @@ impl AuthService {
             (TokenPurpose::EmailChangeCurrent, present),
         ];
         secrets.one_time.retain(|one| !one.purpose.changes_email());
+        let mut links = Vec::new();
         for (purpose, email) in sides {
             let Some(email) = email.filter(|_| left.is_none_or(|left| left == purpose)) else {
                 continue;
@@ -78,16 +80,19 @@ impl AuthService {
             one_time.is_half = present.is_some() && left.is_none();
             one_time.initiator.clone_from(&initiator);
             secrets.one_time.push(one_time);
-            let letter = MailVariables {
-                purpose,
+            links.push((purpose, email, issued));
+        }
+        let mut emails = Vec::new();
+        for (purpose, email, issued) in &links {
+            emails.push(MailVariables {
+                purpose: *purpose,
                 email,
                 new_email: Some(new_email),
-                issued: &issued,
+                issued,
                 redirect_to: redirect,
-            };
-            write = enqueue(write, MAIL, letter.mail_job(settings), now_ms)?;
+            });
         }
-        Ok(write)
+        self.deliver_links(write, account, &emails, settings).await
     }
 
     /// Issues an operator's link for one side of a change to `new_email`. The caller must write

@@ -203,7 +203,6 @@ impl AuthService {
         id: &str,
         proof: &FactorProof,
     ) -> Result<Value, AuthFailure> {
-        let keys = self.state.token_keys().await?;
         for _ in 0..ATTEMPTS {
             let view = self.fresh().await?;
             let (now_ms, settings) = (self.state.now_ms(), AuthSettings::of(&view)?);
@@ -239,13 +238,8 @@ impl AuthService {
             }
             let written = self.try_write(with_factors(write, &account, &secrets)?).await;
             if written.map_err(|failure| WebauthnCeremony::ShowFactor(id).failure(failure))? {
-                return session.issue_tokens(
-                    &account,
-                    account.user_json(),
-                    &keys,
-                    &settings,
-                    now_ms,
-                );
+                let user = (&account, account.user_json());
+                return self.issue_tokens(&session, user, method, &settings).await;
             }
         }
         Err(contended().into())

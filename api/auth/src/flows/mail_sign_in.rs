@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
 use super::mail::MAIL;
+use super::phone_sign_in::SmsReason;
 use super::profiles::insert_user;
 use super::service::{
     ATTEMPTS, AuthService, contended, find_by_email, find_by_new_email, secrets_of,
@@ -19,7 +20,7 @@ use super::service::{
 use crate::model::account::{
     SECRETS, UserAccount, UserSecrets, invalid_email, normal_email, takes_mails,
 };
-use crate::model::error::{AuthError, AuthFailure, no_phone};
+use crate::model::error::{AuthError, AuthFailure};
 use crate::model::flow_initiator::FlowInitiator;
 use crate::model::mail_templates::{MailVariables, decoy_mail_job};
 use crate::model::one_time_tokens::{
@@ -65,14 +66,16 @@ pub(crate) enum PendingPassword {
     New(Option<String>),
 }
 
-/// A request to send an authentication email.
+/// A request to send an authentication email or SMS.
 #[derive(Default, Deserialize, utoipa::ToSchema)]
 #[serde(default)]
 #[schema(as = Asked)]
 pub(crate) struct MailRequest {
     pub(crate) email: Option<String>,
     pub(crate) phone: Option<String>,
-    /// For `resend`: `signup` or `email_change`.
+    /// How to send a code to `phone`. Only `sms` is supported.
+    pub(crate) channel: Option<String>,
+    /// For `resend`: `signup`, `email_change`, `sms` or `phone_change`.
     pub(crate) r#type: Option<String>,
     /// For `otp`: whether to create the user if they do not exist. Defaults to true.
     pub(crate) create_user: Option<bool>,
@@ -89,8 +92,14 @@ impl AuthService {
         mut params: QueryParams,
         purpose: TokenPurpose,
     ) -> Result<Response, AuthFailure> {
-        if asked.phone.is_some_and(|phone| !phone.is_empty()) {
-            return Err(no_phone(400, "Unsupported phone provider").into());
+        if asked.phone.as_deref().is_some_and(|phone| !phone.is_empty()) {
+            if purpose != TokenPurpose::Magiclink
+                || asked.email.as_deref().is_some_and(|email| !email.is_empty())
+            {
+                return Err(AuthError::invalid("This request takes only an email address").into());
+            }
+            self.request_sms_code(asked, SmsReason::SignIn).await?;
+            return Ok(serialized(StatusCode::OK, &json!({}))?);
         }
         let email = asked.email.unwrap_or_default();
         let usable = normal_email(&email).filter(|email| takes_mails(email));
@@ -99,7 +108,7 @@ impl AuthService {
             PkceChallenge::of(asked.code_challenge, asked.code_challenge_method.as_deref())?;
         let view = self.fresh().await?;
         let settings = AuthSettings::of(&view)?;
-        if !settings.can_send_mail(&view)? {
+        if !settings.can_send_links(&view)? {
             let message = "Email is not configured for this cluster: ask an operator to set an SMTP \
                 server";
             return Err(AuthError::new(422, "email_provider_disabled", message).into());
@@ -176,6 +185,7 @@ impl AuthService {
                 let mut account =
                     UserAccount::new(Uuid::now_v7().to_string(), Some(email.clone()), now_ms);
                 account.merge_user_metadata(&asked.data.unwrap_or_default())?;
+                self.admit_new_user(&account, &settings).await?;
                 let letter = self
                     .letter(
                         &view,
@@ -261,7 +271,7 @@ impl AuthService {
             issued: &issued,
             redirect_to: redirect,
         };
-        Ok(Some(enqueue(write, MAIL, letter.mail_job(settings), self.state.now_ms())?))
+        Ok(Some(self.deliver_links(write, account, &[letter], settings).await?))
     }
 
     /// Writes a new link and code among the secrets of the user, in the place of a former one.

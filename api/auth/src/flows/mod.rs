@@ -1,5 +1,6 @@
 //! Sign-in and account operations, mostly as methods of `AuthService`. Does not import `routes`.
 
+pub(crate) mod access_tokens;
 pub(crate) mod admin;
 pub(crate) mod auth_codes;
 pub(crate) mod ceremonies;
@@ -7,8 +8,10 @@ pub(crate) mod credential_domains;
 pub(crate) mod discovery;
 pub(crate) mod email_change;
 pub(crate) mod factors;
+pub(crate) mod hook_calls;
 pub(crate) mod id_tokens;
 pub(crate) mod key_factors;
+pub(crate) mod link_delivery;
 pub(crate) mod mail;
 pub(crate) mod mail_sign_in;
 pub(crate) mod notices;
@@ -17,6 +20,7 @@ pub(crate) mod operator_grants;
 pub(crate) mod operator_links;
 pub(crate) mod pages;
 pub(crate) mod passkeys;
+pub(crate) mod phone_sign_in;
 pub(crate) mod profiles;
 pub(crate) mod provider_requests;
 pub(crate) mod providers;

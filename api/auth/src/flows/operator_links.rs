@@ -7,7 +7,6 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
-use super::mail::MAIL;
 use super::mail_sign_in::NewToken;
 use super::profiles::insert_user;
 use super::service::{AuthService, find_by_email, secrets_of};
@@ -18,7 +17,6 @@ use crate::model::mail_templates::MailVariables;
 use crate::model::one_time_tokens::{IssuedToken, TokenPurpose};
 use crate::model::settings::AuthSettings;
 use aerodb_api_core::audit::with_audit_entry;
-use aerodb_api_core::outbox::enqueue;
 
 /// Parameters for generating an email link.
 #[derive(Default, Deserialize, utoipa::ToSchema)]
@@ -69,7 +67,7 @@ impl AuthService {
         let new_email = purpose.changes_email().then(|| link.parse_new_email()).transpose()?;
         let view = self.fresh().await?;
         let settings = AuthSettings::of(&view)?;
-        if is_mailed && !settings.can_send_mail(&view)? {
+        if is_mailed && !settings.can_send_links(&view)? {
             return Err(AuthError::new(
                 422,
                 "email_provider_disabled",
@@ -102,6 +100,9 @@ impl AuthService {
         account.merge_user_metadata(&link.data.unwrap_or_default())?;
         if purpose == TokenPurpose::Invite {
             account.invited_ms = Some(now_ms);
+        }
+        if is_new {
+            self.admit_new_user(&account, &settings).await?;
         }
         let mut secrets = secrets_of(&view, &account.id)?;
         if let Some(password) = link.password.filter(|_| is_new) {
@@ -139,7 +140,7 @@ impl AuthService {
         };
         let action_link = letter.link(&settings);
         if is_mailed {
-            write = enqueue(write, MAIL, letter.mail_job(&settings), now_ms)?;
+            write = self.deliver_links(write, &account, &[letter], &settings).await?;
         }
         if is_new {
             let detail = json!({ "email": email, "role": account.role });

@@ -12,7 +12,7 @@ use aerodb_raft::Messages;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::service::{AuthService, find_by_email};
+use super::service::{AuthService, find_by_login};
 use super::sign_in_failures::SignInFailure;
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::limits::Limits;
@@ -28,6 +28,8 @@ const HOUR_MS: u64 = 3_600_000;
 const CODE_WEIGHT: u64 = 3;
 /// Rotations of the refresh token of one session.
 const ROTATIONS_PER_HOUR_MAX: u32 = 300;
+/// Calls of the access token hook for one session.
+const TOKEN_HOOK_CALLS_PER_HOUR_MAX: u32 = 1_800;
 
 /// Cost of an attempt in the hourly limit of an account or address.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -170,11 +172,12 @@ impl AuthService {
         Ok(vec![of_account.times(weight), of_address])
     }
 
-    /// Whether the user with this address or id has signed in from the client's network before.
+    /// Whether the user with this address, `+` and phone number, or id has signed in from the client's network before.
     fn is_known_place(&self, view: &StateView, account: &str) -> Result<bool, AuthFailure> {
-        let user = match account.contains('@') {
-            true => find_by_email(view, account)?.map(|account| account.id),
-            false => Some(account.to_owned()),
+        let user = if account.contains('@') || account.starts_with('+') {
+            find_by_login(view, account)?.map(|account| account.id)
+        } else {
+            Some(account.to_owned())
         };
         user.map_or(Ok(false), |user| self.is_known_network(view, &user))
     }
@@ -238,6 +241,45 @@ impl AuthService {
             );
             AuthError::too_many("over_email_send_rate_limit", &message, wait)
         })?)
+    }
+
+    /// Counts an SMS to `phone`, whether or not a user has that number.
+    pub(crate) fn limit_sms(
+        &self,
+        view: &StateView,
+        phone: &str,
+        limits: &Limits,
+    ) -> Result<(), AuthFailure> {
+        if self.caller.is_service() {
+            return Ok(());
+        }
+        let (limits, network) = (&limits.sms, self.network());
+        // Others cannot use up the codes of a user on a network that they have signed in from.
+        let is_known = self.is_known_place(view, &format!("+{phone}"))?;
+        let name = if is_known { format!("{network} {phone}") } else { phone.to_owned() };
+        let pause_ms = u64::from(limits.pause_seconds) * 1_000;
+        let costs = [
+            AttemptCost::new("SMS to", &name, limits.per_number_max),
+            AttemptCost::paused("pause after an SMS to", &name, pause_ms),
+            AttemptCost::new("SMS of", &network, limits.per_address_max),
+            AttemptCost::new("SMS in", "total", limits.total_max),
+        ];
+        Ok(self.attempts.take(&costs, self.state.now_ms()).map_err(|wait| {
+            let seconds = wait.as_secs() + 1;
+            let message = format!(
+                "For security purposes, you can only request this after {seconds} seconds."
+            );
+            AuthError::too_many("over_sms_send_rate_limit", &message, wait)
+        })?)
+    }
+
+    /// Counts a call of the access token hook, which runs code and can cause a write.
+    pub(crate) fn limit_token_hook_calls(&self, session: &str) -> Result<(), AuthError> {
+        let cost = [AttemptCost::new("hook calls of", session, TOKEN_HOOK_CALLS_PER_HOUR_MAX)];
+        self.attempts.take(&cost, self.state.now_ms()).map_err(|wait| {
+            let message = "Request rate limit reached: this session was refreshed too often";
+            AuthError::too_many("over_request_rate_limit", message, wait)
+        })
     }
 
     /// Counts an OAuth flow that a client begins: each one is a write. It has a budget of its own,

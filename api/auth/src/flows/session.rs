@@ -10,7 +10,7 @@ use aerodb_engine::view::ListQuery;
 use aerodb_engine::{StateView, rfc3339};
 use aerodb_proto::precondition::Kind as Condition;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
 use super::notices::{AccountNotice, with_notice};
@@ -20,7 +20,7 @@ use crate::model::error::{AuthError, AuthFailure};
 use crate::model::settings::AuthSettings;
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::audit::with_audit_entry;
-use aerodb_api_core::caller::{AUDIENCE, KeySet, RefreshToken};
+use aerodb_api_core::caller::RefreshToken;
 use aerodb_api_http::error::{Code, Problem};
 
 /// For how long an older refresh token than the previous one is taken for a late request, and not
@@ -65,6 +65,12 @@ pub(crate) struct AuthSession {
     /// from feature level 8 on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_trusted_link: bool,
+    /// The role that the access token hook gave the latest token, if it is not the user's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) role: Option<String>,
+    /// The other claims that the hook added or changed. Policies and SQL read them from here.
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    pub(crate) claims: Map<String, Value>,
 }
 
 /// Authentication method that the user has passed.
@@ -99,6 +105,8 @@ impl AuthSession {
             address: None,
             factor: None,
             has_trusted_link: false,
+            role: None,
+            claims: Map::new(),
         }
     }
 
@@ -131,41 +139,10 @@ impl AuthSession {
         })
     }
 
-    /// The session as its user's clients get it.
-    pub(crate) fn issue_tokens(
-        &self,
-        account: &UserAccount,
-        user: Value,
-        keys: &KeySet,
-        settings: &AuthSettings,
-        now_ms: u64,
-    ) -> Result<Value, AuthFailure> {
-        let (now, seconds) = (now_ms / 1_000, settings.access_token_seconds);
-        let claims = json!({
-            "iss": format!("{}/auth/v1", settings.public_url.trim_end_matches('/')),
-            "sub": account.id,
-            "aud": AUDIENCE,
-            "exp": now + seconds,
-            "iat": now,
-            "email": account.email.as_deref().unwrap_or_default(),
-            "phone": "",
-            "app_metadata": account.app_metadata,
-            "user_metadata": account.user_metadata,
-            "role": account.role,
-            "aal": self.aal,
-            "amr": self.amr,
-            "session_id": self.id,
-            "is_anonymous": account.is_anonymous,
-        });
+    /// The content of the session's current refresh token.
+    pub(crate) fn to_refresh_token(&self) -> Result<RefreshToken, Problem> {
         let session = Uuid::parse_str(&self.id).map_err(Problem::internal)?;
-        Ok(json!({
-            "access_token": keys.sign(&claims, now_ms)?,
-            "token_type": "bearer",
-            "expires_in": seconds,
-            "expires_at": now + seconds,
-            "refresh_token": keys.refresh_token(RefreshToken { session, counter: self.counter }),
-            "user": user,
-        }))
+        Ok(RefreshToken { session, counter: self.counter })
     }
 }
 
@@ -321,7 +298,8 @@ impl AuthService {
                     return Err(AuthError::new(400, "refresh_token_already_used", message).into());
                 }
             };
-            return session.issue_tokens(&account, account.user_json(), &keys, &settings, now_ms);
+            let user = (&account, account.user_json());
+            return self.issue_tokens(&session, user, "token_refresh", &settings).await;
         }
         Err(super::service::contended().into())
     }

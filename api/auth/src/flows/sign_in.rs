@@ -11,15 +11,19 @@ use super::mail::MAIL;
 use super::mail_sign_in::PendingPassword;
 use super::profiles::{adopt_stored_metadata, insert_user, renew_user};
 use super::rate_limits::ProofTarget;
-use super::service::{AuthService, contended, find_by_email, find_document, secrets_of};
+use super::service::{
+    AuthService, contended, find_by_email, find_by_login, find_document, secrets_of,
+};
 use super::session::{AuthSession, LINK_METHOD};
 use crate::model::account::{
     SECRETS, UserAccount, UserSecrets, invalid_email, normal_email, takes_mails,
 };
 use crate::model::error::{AuthError, AuthFailure, no_phone};
+use crate::model::hooks::HookKind;
 use crate::model::mail_templates::decoy_mail_job;
 use crate::model::one_time_tokens::{PkceChallenge, TokenPurpose};
 use crate::model::password::PasswordCheck;
+use crate::model::phone::parse_phone;
 use crate::model::settings::AuthSettings;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::outbox::enqueue;
@@ -28,7 +32,7 @@ use aerodb_api_http::error::Code;
 /// Attempts to sign in while the account changes.
 const ATTEMPTS: usize = 4;
 
-/// A sign-up request. Omit the email address to create an anonymous user.
+/// A sign-up request. Omit the email address and phone number to create an anonymous user.
 #[derive(Deserialize, utoipa::ToSchema)]
 #[schema(as = SignUp)]
 pub(crate) struct SignUpRequest {
@@ -65,11 +69,12 @@ impl AuthService {
         wanted: SignUpRequest,
         redirect: Option<&str>,
     ) -> Result<Value, AuthFailure> {
-        if wanted.phone.is_some_and(|phone| !phone.is_empty()) {
-            return Err(no_phone(400, "Phone signups are disabled").into());
-        }
         let view = self.fresh().await?;
         let settings = AuthSettings::of(&view)?;
+        let phone = wanted.phone.filter(|phone| !phone.is_empty());
+        if phone.is_some() && !settings.hooks.has(HookKind::SendSms) {
+            return Err(no_phone(400, "Phone signups are disabled").into());
+        }
         if !settings.signup {
             return Err(AuthError::new(
                 422,
@@ -79,6 +84,13 @@ impl AuthService {
             .into());
         }
         self.limit_requests("over_request_rate_limit", &settings.limits)?;
+        if let Some(phone) = phone {
+            if wanted.email.is_some_and(|email| !email.is_empty()) {
+                return Err(AuthError::invalid("Specify either email or phone, not both").into());
+            }
+            let password = wanted.password.unwrap_or_default();
+            return self.sign_up_by_phone(&phone, &password, wanted.data, &settings).await;
+        }
         let now_ms = self.state.now_ms();
         let email = match wanted.email.filter(|email| !email.is_empty()) {
             Some(email) => {
@@ -176,6 +188,9 @@ impl AuthService {
         let view = &self.fresh().await?;
         let password = PendingPassword::New(password_hash.filter(|_| !is_disputed));
         let known = find_by_email(view, email)?;
+        if known.is_none() {
+            self.admit_new_user(&account, settings).await?;
+        }
         let write = match known.as_ref().unwrap_or(&account) {
             known if known.email_confirmed_ms.is_some() => None,
             unconfirmed => {
@@ -207,15 +222,20 @@ impl AuthService {
         grant: SignInCredentials,
     ) -> Result<Value, AuthFailure> {
         let wrong = || AuthError::new(400, "invalid_credentials", "Invalid login credentials");
-        if grant.phone.is_some_and(|phone| !phone.is_empty()) {
-            return Err(no_phone(422, "Phone logins are disabled").into());
-        }
-        let email = grant.email.as_deref().and_then(normal_email);
+        let login = match grant.phone.filter(|phone| !phone.is_empty()) {
+            Some(phone) => {
+                if !AuthSettings::of(&*self.fresh().await?)?.hooks.has(HookKind::SendSms) {
+                    return Err(no_phone(422, "Phone logins are disabled").into());
+                }
+                parse_phone(&phone).ok().map(|phone| format!("+{phone}"))
+            }
+            None => grant.email.as_deref().and_then(normal_email),
+        };
         let password = grant.password.filter(|password| !password.is_empty());
-        let (Some(email), Some(password)) = (email, password) else { return Err(wrong().into()) };
+        let (Some(login), Some(password)) = (login, password) else { return Err(wrong().into()) };
         let attempt = async {
             for _ in 0..ATTEMPTS {
-                match self.try_password(&email, &password).await {
+                match self.try_password(&login, &password).await {
                     // The password was changed while it was checked, or its hash replaced: it is
                     // checked again.
                     Err(AuthFailure::Problem(problem)) if problem.code() == Code::Conflict => {}
@@ -224,14 +244,14 @@ impl AuthService {
             }
             Err(contended().into())
         };
-        self.limit_proofs(ProofTarget::Password(&email), attempt).await
+        self.limit_proofs(ProofTarget::Password(&login), attempt).await
     }
 
-    async fn try_password(&self, email: &str, password: &str) -> Result<Value, AuthFailure> {
+    async fn try_password(&self, login: &str, password: &str) -> Result<Value, AuthFailure> {
         let wrong = || AuthError::new(400, "invalid_credentials", "Invalid login credentials");
         let view = self.fresh().await?;
         let settings = AuthSettings::of(&view)?;
-        let account = find_by_email(&view, email)?;
+        let account = find_by_login(&view, login)?;
         let secrets: Option<UserSecrets> = match &account {
             Some(account) => find_document(&view, &SECRETS, &account.id)?,
             None => None,
@@ -247,7 +267,11 @@ impl AuthService {
         if account.is_banned(self.state.now_ms()) {
             return Err(AuthError::new(400, "user_banned", "User is banned").into());
         }
-        if account.email_confirmed_ms.is_none() || secrets.password_hash.is_none() {
+        let (is_email, is_pending) = (login.contains('@'), secrets.password_hash.is_none());
+        if !is_email && (account.phone_confirmed_ms.is_none() || is_pending) {
+            return Err(AuthError::new(400, "phone_not_confirmed", "Phone not confirmed").into());
+        }
+        if is_email && (account.email_confirmed_ms.is_none() || is_pending) {
             return Err(AuthError::new(400, "email_not_confirmed", "Email not confirmed").into());
         }
         let unchanged = Condition::IfRevision(secrets.revision);
@@ -284,7 +308,9 @@ impl AuthService {
         (method, is_impersonated): (&str, bool),
         settings: &AuthSettings,
     ) -> Result<Value, AuthFailure> {
-        let keys = self.state.token_keys().await?;
+        if origin == AccountOrigin::New {
+            self.admit_new_user(&account, settings).await?;
+        }
         let now_ms = self.state.now_ms();
         account.last_sign_in_ms = Some(now_ms);
         let mut session = AuthSession::new(&account, method, &self.user_agent, settings, now_ms);
@@ -315,7 +341,18 @@ impl AuthService {
             AccountOrigin::New => account.clone().user_json_at(now_ms),
             AccountOrigin::Known => account.user_json(),
         };
-        session.issue_tokens(&account, user, &keys, settings, now_ms)
+        // The hook runs after the write, so that it sees the rows that sign-up triggers inserted.
+        let method = if account.is_anonymous { "anonymous" } else { method };
+        let issued = self.issue_tokens(&session, (&account, user), method, settings).await;
+        if let Err(AuthFailure::Refused(error)) = &issued {
+            let write = SystemWrite::new().delete(&SESSIONS, &session.id)?;
+            let detail = json!({ "code": error.code(), "address": self.address });
+            let write =
+                with_audit_entry(write, &self.caller, "sign_in_refused", &account.id, detail)?;
+            // Nobody has a token for the session, so it is harmless if it stays until it expires.
+            let _ = self.state.write_as_service(write, None).await;
+        }
+        issued
     }
 }
 

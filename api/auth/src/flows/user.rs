@@ -14,7 +14,7 @@ use super::notices::{AccountNotice, with_notice, with_welcome};
 use super::service::{ATTEMPTS, AuthService, contended, find_account, secrets_of};
 use super::session::find_session;
 use crate::model::account::{SECRETS, invalid_email, normal_email, takes_mails};
-use crate::model::error::{AuthError, AuthFailure, no_phone};
+use crate::model::error::{AuthError, AuthFailure};
 use crate::model::one_time_tokens::PkceChallenge;
 use crate::model::password::PasswordCheck;
 use crate::model::settings::AuthSettings;
@@ -53,9 +53,23 @@ impl AuthService {
         change: UserChange,
         redirect: Option<&str>,
     ) -> Result<Value, AuthFailure> {
-        if change.phone.as_deref().is_some_and(|phone| !phone.is_empty()) {
-            return Err(no_phone(400, "Unsupported phone provider").into());
+        let phone = change.phone.clone().filter(|phone| !phone.is_empty());
+        let Some(phone) = phone else { return self.change_account(change, redirect).await };
+        // A new password ends all codes, so the code for the new number is sent last.
+        if change.email.is_some() || change.password.is_some() || change.data.is_some() {
+            self.check_phone_change(&*self.fresh().await?, &phone)?;
+            self.change_account(change, redirect).await?;
         }
+        self.request_phone_change(&phone).await?;
+        Ok(self.signed_in(&*self.fresh().await?)?.0.user_json())
+    }
+
+    /// Changes the email address, password and metadata.
+    async fn change_account(
+        &self,
+        change: UserChange,
+        redirect: Option<&str>,
+    ) -> Result<Value, AuthFailure> {
         let (mut hash, mut mails, mut is_counted) = (None, false, false);
         let challenge =
             PkceChallenge::of(change.code_challenge, change.code_challenge_method.as_deref())?;
@@ -68,7 +82,8 @@ impl AuthService {
             let former = account.email.clone().filter(|_| account.email_confirmed_ms.is_some());
             let is_first = account.email_confirmed_ms.is_none();
             let names_email = change.email.as_deref().is_some_and(|email| !email.is_empty());
-            if account.is_anonymous && change.password.is_some() && !names_email {
+            let names_phone = change.phone.as_deref().is_some_and(|phone| !phone.is_empty());
+            if account.is_anonymous && change.password.is_some() && !names_email && !names_phone {
                 let message = "Updating password of an anonymous user without an email or phone is not allowed";
                 return Err(AuthError::new(422, "validation_failed", message).into());
             }

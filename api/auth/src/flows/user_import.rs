@@ -23,6 +23,7 @@ use crate::model::account::{
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::import_marks::{ImportMark, account_digest, digest};
 use crate::model::password::check_imported;
+use crate::model::phone::parse_phone;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -51,8 +52,10 @@ pub(crate) struct ImportedUser {
     id: String,
     pub(crate) email: Option<String>,
     email_confirmed_at: Option<String>,
-    /// Stored in `app_metadata`. Phone sign-in is not supported.
+    /// Stored in `app_metadata`. With `phone_confirmed_at`, the user can also sign in with it.
     phone: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    phone_confirmed_at: Option<String>,
     /// A bcrypt or Argon2 hash.
     pub(crate) password_hash: Option<String>,
     pub(crate) role: Option<String>,
@@ -214,6 +217,10 @@ impl AuthService {
             Err(error) => return Ok((write, refused(error.message().to_owned()))),
         };
         let ImportedAccount { mut account, password_hash, notes } = made;
+        if account.phone.is_some() && view.feature_level() < aerodb_proto::FEATURE_LEVEL_8 {
+            let why = "a confirmed phone number needs feature level 8: finish the upgrade first";
+            return Ok((write, refused(why.to_owned())));
+        }
         let given = digest(user)?;
         let former = find_account(view, &id)?;
         let mut secrets = secrets_of(view, &id)?;
@@ -307,6 +314,15 @@ impl ImportedUser {
             }
             if let Some(ms) = time_ms("email_confirmed_at", self.email_confirmed_at.as_deref())? {
                 account.confirm_email(ms);
+            }
+        }
+        if let Some(ms) = time_ms("phone_confirmed_at", self.phone_confirmed_at.as_deref())? {
+            match parse_phone(self.phone.as_deref().unwrap_or_default()) {
+                Ok(phone) => {
+                    account.set_phone(&phone, made_ms);
+                    account.set_phone_confirmed(Some(ms));
+                }
+                Err(error) => notes.push(format!("{}; it cannot sign in", error.message())),
             }
         }
         for identity in &self.identities {

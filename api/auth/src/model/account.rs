@@ -40,6 +40,14 @@ pub(crate) struct UserAccount {
     /// The address that it is to be, once that is confirmed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) new_email: Option<String>,
+    /// The digits of an E.164 number. Stored from feature level 8 on, like the next two.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) phone: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) phone_confirmed_ms: Option<u64>,
+    /// The number that replaces `phone` once it is confirmed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) new_phone: Option<String>,
     #[serde(default)]
     pub(crate) role: String,
     /// Sessions with a lower one are over.
@@ -189,9 +197,8 @@ impl UserAccount {
     pub(crate) fn take_over(&mut self, secrets: &mut UserSecrets) {
         *secrets = UserSecrets { revision: secrets.revision, ..UserSecrets::default() };
         self.identities.retain(|identity| identity.provider == "email");
-        let keys = self.identities.iter().map(|one| identity_key(&one.provider, &one.id));
-        self.identity_keys = keys.collect();
-        self.note_providers();
+        // This also rebuilds the identity keys and the list of providers.
+        self.remove_phone();
         self.factors.clear();
         self.new_email = None;
         self.session_epoch += 1;
@@ -220,7 +227,7 @@ impl UserAccount {
     ) {
         *secrets = UserSecrets { revision: secrets.revision, ..UserSecrets::default() };
         self.factors.clear();
-        self.new_email = None;
+        (self.new_email, self.new_phone) = (None, None);
         self.has_new_owner = true;
         if let Some(email) = email {
             (self.email, self.email_confirmed_ms) = (Some(email), Some(now_ms));
@@ -322,7 +329,7 @@ impl UserAccount {
             "aud": AUDIENCE,
             "role": self.role,
             "email": self.email.as_deref().unwrap_or_default(),
-            "phone": "",
+            "phone": self.phone.as_deref().unwrap_or_default(),
             "app_metadata": self.app_metadata,
             "user_metadata": self.user_metadata,
             "identities": self.identities.iter().map(identity).collect::<Vec<_>>(),
@@ -336,7 +343,9 @@ impl UserAccount {
             }
         };
         add("email_confirmed_at", time(self.email_confirmed_ms));
-        add("confirmed_at", time(self.email_confirmed_ms));
+        add("phone_confirmed_at", time(self.phone_confirmed_ms));
+        add("confirmed_at", time(self.email_confirmed_ms.or(self.phone_confirmed_ms)));
+        add("new_phone", self.new_phone.clone());
         add("last_sign_in_at", time(self.last_sign_in_ms));
         add("invited_at", time(self.invited_ms));
         add("banned_until", time(self.banned_until_ms));
@@ -353,6 +362,11 @@ impl UserAccount {
     pub(crate) fn user_json_at(mut self, now_ms: u64) -> Value {
         (self.created_at, self.updated_at) = (rfc3339(now_ms), rfc3339(now_ms));
         self.user_json()
+    }
+
+    /// The user in the payload of a hook, whether or not it is stored yet.
+    pub(crate) fn to_hook_json(&self, now_ms: u64) -> Value {
+        if self.revision == 0 { self.clone().user_json_at(now_ms) } else { self.user_json() }
     }
 }
 

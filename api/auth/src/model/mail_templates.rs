@@ -51,9 +51,10 @@ impl MailVariables<'_> {
     /// The mail, as a job has it.
     pub(crate) fn mail_job(&self, settings: &AuthSettings) -> serde_json::Value {
         let link = self.link(settings);
-        let template = settings
-            .templates
-            .get(self.purpose.name())
+        let is_for_current = self.purpose == TokenPurpose::EmailChangeCurrent;
+        let own = settings.templates.get("email_change_current").filter(|_| is_for_current);
+        let template = own
+            .or_else(|| settings.templates.get(self.purpose.name()))
             .cloned()
             .unwrap_or_else(|| default(self.purpose));
         let values: [(&str, &str); 7] = [
@@ -134,7 +135,7 @@ fn default(purpose: TokenPurpose) -> MailTemplate {
             "Follow this link to change your account's email address to {{ .NewEmail }}:",
             "Confirm",
         ),
-        TokenPurpose::Reauthentication => {
+        TokenPurpose::Reauthentication | TokenPurpose::Sms | TokenPurpose::PhoneChange => {
             let says = "Enter this code to set a new password:";
             return MailTemplate {
                 subject: "Your verification code".to_owned(),
@@ -204,6 +205,25 @@ mod tests {
         ] {
             assert_eq!(filled(template, &values, escaped), expected, "{template}");
         }
+    }
+
+    #[test]
+    fn current_address_has_its_own_template_or_that_of_the_change() {
+        let issued = IssuedToken { token: "abc".into(), code: "042000".into() };
+        let render_subjects = |names: &[&str]| {
+            let templates =
+                names.iter().map(|name| ((*name).to_owned(), MailTemplate::of_text(name, "", "")));
+            let settings = AuthSettings { templates: templates.collect(), ..Default::default() };
+            [TokenPurpose::EmailChange, TokenPurpose::EmailChangeCurrent].map(|purpose| {
+                let (email, new_email, redirect_to) = ("a@x.example", None, "");
+                let mail =
+                    MailVariables { purpose, email, new_email, issued: &issued, redirect_to };
+                mail.mail_job(&settings)["subject"].clone()
+            })
+        };
+        let both = ["email_change", "email_change_current"];
+        assert_eq!(render_subjects(&both), both);
+        assert_eq!(render_subjects(&both[..1]), ["email_change"; 2]);
     }
 
     #[test]

@@ -15,6 +15,8 @@ use super::flow_initiator::FlowInitiator;
 use aerodb_api_core::caller::KeySet;
 
 const VALID_MS: u64 = 3_600_000;
+/// The lifetime of a code that was sent by SMS.
+pub(crate) const SMS_VALID_MS: u64 = 600_000;
 /// Says that the link ends in a code for the client that asked for it.
 const PKCE: &str = "pkce_";
 
@@ -32,6 +34,10 @@ pub(crate) enum TokenPurpose {
     EmailChangeCurrent,
     /// A code beside a new password; it does not sign in.
     Reauthentication,
+    /// A code that signs in and confirms the user's phone number.
+    Sms,
+    /// A code that was sent to the user's new phone number.
+    PhoneChange,
 }
 
 impl TokenPurpose {
@@ -43,7 +49,13 @@ impl TokenPurpose {
             Self::Recovery => "recovery",
             Self::EmailChange | Self::EmailChangeCurrent => "email_change",
             Self::Reauthentication => "reauthentication",
+            Self::Sms => "sms",
+            Self::PhoneChange => "phone_change",
         }
+    }
+
+    fn is_for_phone(self) -> bool {
+        matches!(self, Self::Sms | Self::PhoneChange)
     }
 
     /// Purposes that `type` of a request can mean.
@@ -180,7 +192,7 @@ impl OneTimeToken {
     }
 
     fn is_valid(&self, now_ms: u64) -> bool {
-        now_ms < self.issued_ms + VALID_MS
+        now_ms < self.issued_ms + if self.purpose.is_for_phone() { SMS_VALID_MS } else { VALID_MS }
     }
 
     fn is_proved(&self, user: &str, proof: TokenProof<'_>, keys: &KeySet) -> bool {
@@ -202,7 +214,8 @@ pub(crate) fn user_of(token: &str) -> Option<String> {
 
 /// Whether a mail went out to the user within `pause_ms`.
 pub(crate) fn was_just_sent(all: &[OneTimeToken], pause_ms: u64, now_ms: u64) -> bool {
-    all.iter().any(|one| now_ms.saturating_sub(one.issued_ms) < pause_ms)
+    let mut emailed = all.iter().filter(|one| !one.purpose.is_for_phone());
+    emailed.any(|one| now_ms.saturating_sub(one.issued_ms) < pause_ms)
 }
 
 /// The one that `proof` proves.

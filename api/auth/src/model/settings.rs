@@ -13,12 +13,14 @@ use url::Url;
 
 use super::account::SECRETS;
 use super::error::AuthError;
+use super::hooks::{AuthHooks, HookKind};
 use super::limits::Limits;
 use super::mail_templates::MailTemplate;
 use super::password::PasswordPolicy;
 use super::profiles::Profiles;
 use super::providers::OidcProvider;
 use super::redirect_urls;
+use super::relying_party::RelyingParty;
 use super::smtp::check_server;
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_http::error::{Code, Problem};
@@ -76,10 +78,16 @@ pub(crate) struct AuthSettings {
     /// Sign-in providers by name: `github` or any OpenID Connect (OIDC) provider.
     pub(crate) providers: BTreeMap<String, OidcProvider>,
     /// Custom email templates: `signup`, `invite`, `magiclink`, `recovery`, `email_change`,
-    /// `reauthentication`, `email_changed`, `password_changed`, `factors_changed`,
-    /// `passkeys_changed`, `session_stolen` and `welcome`. The welcome email is sent only if its
-    /// template is set.
+    /// `email_change_current`, `reauthentication`, `email_changed`, `password_changed`,
+    /// `factors_changed`, `passkeys_changed`, `session_stolen` and `welcome`. The welcome email is
+    /// sent only if its template is set.
     pub(crate) templates: BTreeMap<String, MailTemplate>,
+    /// SQL functions, deployed functions or URLs that take part in sign-up and sign-in.
+    #[serde(skip_serializing_if = "AuthHooks::is_empty")]
+    pub(crate) hooks: AuthHooks,
+    /// The relying party of passkeys. If omitted, it follows from the page that uses them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) webauthn: Option<RelyingParty>,
 }
 
 impl Default for AuthSettings {
@@ -102,6 +110,8 @@ impl Default for AuthSettings {
             mail_sender: String::new(),
             providers: BTreeMap::new(),
             templates: BTreeMap::new(),
+            hooks: AuthHooks::default(),
+            webauthn: None,
         }
     }
 }
@@ -115,6 +125,9 @@ pub(crate) struct AuthSecrets {
     /// With the password of the mail server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) smtp_url: Option<String>,
+    /// The signing secrets of hooks, by the name of the hook.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) hook_secrets: BTreeMap<String, String>,
 }
 
 impl AuthSettings {
@@ -131,7 +144,12 @@ impl AuthSettings {
 
     /// Whether addresses are confirmed by mail.
     pub(crate) fn confirms(&self, view: &StateView) -> Result<bool, Problem> {
-        Ok(!self.autoconfirm && self.can_send_mail(view)?)
+        Ok(!self.autoconfirm && self.can_send_links(view)?)
+    }
+
+    /// Whether a hook or an SMTP server delivers emails with links and codes.
+    pub(crate) fn can_send_links(&self, view: &StateView) -> Result<bool, Problem> {
+        Ok(self.hooks.has(HookKind::SendEmail) || self.can_send_mail(view)?)
     }
 
     /// Whether there is everything that a mail needs.
@@ -268,6 +286,7 @@ pub(crate) fn check(
         );
         return Err(Problem::new(Code::UpgradeUnfinished, detail.err().unwrap_or_default()));
     }
+    check_extensions(view, changed, secrets)?;
     let checked = changed.check().and_then(|()| match &secrets.smtp_url {
         Some(url) => check_server(url, &changed.mail_sender),
         None => Ok(()),
@@ -278,6 +297,21 @@ pub(crate) fn check(
             .advising("create the profiles collection first; otherwise, every sign-up would fail")),
         None => Ok(()),
     }
+}
+
+/// Checks hooks, SMS limits and the relying party, which older versions refuse to read.
+fn check_extensions(
+    view: &StateView,
+    changed: &AuthSettings,
+    secrets: &AuthSecrets,
+) -> Result<(), Problem> {
+    if !changed.hooks.is_empty() || changed.webauthn.is_some() || !changed.limits.sms.is_default() {
+        aerodb_engine::levels::check(view.feature_level(), proto::FEATURE_LEVEL_8, "This setting")
+            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
+    }
+    changed.hooks.check(&secrets.hook_secrets)?;
+    changed.limits.sms.check()?;
+    changed.webauthn.as_ref().map_or(Ok(()), RelyingParty::check)
 }
 
 /// `write` with the settings in the place of those of `revision`.

@@ -8,6 +8,7 @@ use axum::response::Response;
 use http::StatusCode;
 use serde_json::{Map, Value};
 
+use crate::model::hooks::{HookKind, parse_secret};
 use crate::model::settings::{
     AuthSecrets, AuthSettings, ID, check, knows_new_settings, put, stored,
 };
@@ -79,8 +80,16 @@ pub(crate) async fn change(
     }
     let mut changed = serde_json::to_value(&settings).map_err(Problem::internal)?;
     merge(&mut changed, patch.into());
-    let changed: AuthSettings =
+    let mut changed: AuthSettings =
         serde_json::from_value(changed).map_err(|error| refused(error.to_string()))?;
+    for kind in HookKind::ALL {
+        if let Some(secret) = changed.hooks.take_secret(kind) {
+            parse_secret(kind, &secret)?;
+            secrets.hook_secrets.insert(kind.name().to_owned(), secret);
+        } else if !changed.hooks.has(kind) {
+            secrets.hook_secrets.remove(kind.name());
+        }
+    }
     let has_collection = |name: &str| view.collection(name).is_some();
     check(&view, &changed, &secrets, &has_collection)?;
     let write = put(SystemWrite::new(), revision, &changed, &secrets)?;

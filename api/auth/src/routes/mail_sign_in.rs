@@ -1,14 +1,18 @@
 //! `otp`, `magiclink`, `recover` and `resend`: requests for authentication emails.
 
 use axum::response::Response;
+use http::StatusCode;
+use serde_json::json;
 
 use crate::flows::mail_sign_in::MailRequest;
+use crate::flows::phone_sign_in::SmsReason;
 use crate::flows::service::{AuthBody, AuthService};
-use crate::model::error::{AuthError, AuthFailure, no_phone};
+use crate::model::error::{AuthError, AuthFailure};
 use crate::model::one_time_tokens::TokenPurpose;
+use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 
-/// Sends a sign-in email with a magic link and a one-time code.
+/// Sends a sign-in email with a magic link and a one-time code, or an SMS with a code.
 #[utoipa::path(
     post, path = "/auth/v1/otp", tag = "auth", operation_id = "sendCode", request_body = MailRequest,
     security((), ("bearer" = ["user"])),
@@ -49,7 +53,7 @@ pub(crate) async fn recover(
         .await
 }
 
-/// Resends the confirmation email for a sign-up or an email change.
+/// Resends the confirmation email or SMS for a sign-up, or for a new address or number.
 #[utoipa::path(
     post, path = "/auth/v1/resend", tag = "auth", operation_id = "resendMail", request_body = MailRequest,
     security((), ("bearer" = ["user"])),
@@ -62,10 +66,16 @@ pub(crate) async fn resend(
     let purpose = match asked.r#type.as_deref() {
         Some("signup") => TokenPurpose::Signup,
         Some("email_change") => TokenPurpose::EmailChange,
-        Some("sms" | "phone_change") => {
-            return Err(no_phone(400, "Unsupported phone provider").into());
+        Some(kind @ ("sms" | "phone_change")) => {
+            let reason =
+                if kind == "sms" { SmsReason::ResendSignUp } else { SmsReason::ResendChange };
+            service.request_sms_code(asked, reason).await?;
+            return Ok(serialized(StatusCode::OK, &json!({}))?);
         }
-        _ => return Err(AuthError::invalid("type must be `signup` or `email_change`").into()),
+        _ => {
+            let message = "type must be signup, email_change, sms or phone_change";
+            return Err(AuthError::invalid(message).into());
+        }
     };
     service.mail(MailRequest { create_user: Some(false), ..asked }, params, purpose).await
 }

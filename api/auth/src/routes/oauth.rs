@@ -15,6 +15,7 @@ use crate::flows::session::find_session;
 use crate::flows::verify::is_from_elsewhere;
 use crate::model::account::{SECRETS, UserSecrets, identity_key};
 use crate::model::error::{AuthError, AuthFailure};
+use crate::model::phone::PHONE_PROVIDER;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::request::body;
 use aerodb_api_core::request::params::QueryParams;
@@ -78,6 +79,9 @@ pub(crate) async fn unlink(
             return Err(AuthError::new(422, "single_identity_not_deletable", message).into());
         }
         let gone = account.identities.remove(place);
+        if gone.provider == PHONE_PROVIDER {
+            account.remove_phone();
+        }
         account.identity_keys.retain(|key| *key != identity_key(&gone.provider, &gone.id));
         account.note_providers();
         let unchanged = Condition::IfRevision(account.revision);

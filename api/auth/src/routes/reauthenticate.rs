@@ -4,9 +4,10 @@ use axum::response::Response;
 use http::StatusCode;
 use serde_json::json;
 
-use crate::flows::mail_sign_in::PendingPassword;
+use crate::flows::mail_sign_in::{NewToken, PendingPassword};
 use crate::flows::service::AuthService;
 use crate::model::error::{AuthError, AuthFailure};
+use crate::model::hooks::HookKind;
 use crate::model::one_time_tokens::TokenPurpose;
 use crate::model::settings::AuthSettings;
 use aerodb_api_http::error::Code;
@@ -24,6 +25,16 @@ pub(crate) async fn reauthenticate(service: AuthService) -> Result<Response, Aut
     let view = service.fresh().await?;
     let (account, _) = service.signed_in(&view)?;
     let settings = AuthSettings::of(&view)?;
+    if let Some(phone) = account.confirmed_phone()
+        && account.email_confirmed_ms.is_none()
+        && settings.runs_hook(HookKind::SendSms, &account)
+    {
+        service.limit_sms(&view, phone, &settings.limits)?;
+        let token = NewToken::of(TokenPurpose::Reauthentication);
+        let write = service.send_sms_code((&account, phone), token, &settings).await?;
+        service.state.write_as_service(write, Some(&service.caller)).await?;
+        return Ok(serialized(StatusCode::OK, &json!({}))?);
+    }
     if account.email.is_none() {
         return Err(AuthError::invalid(
             "Reauthentication requires the user to have an email address",
@@ -35,7 +46,7 @@ pub(crate) async fn reauthenticate(service: AuthService) -> Result<Response, Aut
             AuthError::new(422, "email_not_confirmed", "Please verify your email first.").into()
         );
     }
-    if !settings.can_send_mail(&view)? {
+    if !settings.can_send_links(&view)? {
         return Err(
             AuthError::new(422, "email_provider_disabled", "No SMTP server is configured").into()
         );

@@ -11,7 +11,7 @@ use crate::flows::service::{AuthService, read_body};
 use crate::flows::verify::{
     HALF_AGREED, LinkParams, ProofSubject, SettledProof, expired, redirected,
 };
-use crate::model::error::{AuthError, AuthFailure, no_phone};
+use crate::model::error::{AuthError, AuthFailure};
 use crate::model::one_time_tokens::TokenPurpose;
 use aerodb_api_core::request::params::QueryParams;
 use aerodb_api_core::state::ApiState;
@@ -20,14 +20,16 @@ use aerodb_api_http::response::shapes::ProblemResponses;
 
 const FORM: &str = "application/x-www-form-urlencoded";
 
-/// A token or one-time code from an email.
+/// A token or one-time code from an email or SMS.
 #[derive(Default, Deserialize, utoipa::ToSchema)]
 #[serde(default)]
 #[schema(as = Proved)]
 pub(crate) struct VerifyRequest {
     r#type: String,
     email: Option<String>,
-    /// The six-digit code. Requires `email`.
+    /// The number, for the types `sms` and `phone_change`.
+    phone: Option<String>,
+    /// The six-digit code. Requires `email` or `phone`.
     token: Option<String>,
     /// The token from the link. Does not require `email`.
     token_hash: Option<String>,
@@ -51,12 +53,16 @@ pub(crate) async fn verify(
     }
     let (proved, _): (VerifyRequest, _) = read_body(&state, request).await?;
     if matches!(&*proved.r#type, "sms" | "phone_change") {
-        return Err(no_phone(400, "Unsupported phone provider").into());
+        let purpose =
+            if proved.r#type == "sms" { TokenPurpose::Sms } else { TokenPurpose::PhoneChange };
+        let (phone, code) = (proved.phone.unwrap_or_default(), proved.token.unwrap_or_default());
+        let session = service.verify_sms_code(purpose, &phone, &code).await?;
+        return Ok(serialized(StatusCode::OK, &session)?);
     }
     let purposes = TokenPurpose::named(&proved.r#type);
     if purposes.is_empty() {
         return Err(AuthError::invalid(
-            "type must be signup, invite, magiclink, recovery, email_change or email",
+            "type must be signup, invite, magiclink, recovery, email_change, email, sms or phone_change",
         )
         .into());
     }

@@ -123,6 +123,7 @@ fn read_user(row: &NamedRow<'_>, identities: &mut IdentityFile) -> Result<Source
         email_confirmed_at: email_confirmed_at.filter(|_| email.is_some()),
         email,
         phone: row.text("phone"),
+        phone_confirmed_at: time(row, "phone_confirmed_at")?,
         password_hash: row.text("encrypted_password"),
         role: row.text("role").filter(|role| role != "authenticated"),
         app_metadata: object(row, "raw_app_meta_data")?,

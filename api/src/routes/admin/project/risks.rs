@@ -259,7 +259,29 @@ impl ChangeRisks {
                 self.opens.push(effect.to_owned());
             }
         }
-        if from["smtp_url"].is_string() && to["smtp_url"].is_null() && to["autoconfirm"] != true {
+        for (name, old) in from["hooks"].as_object().into_iter().flatten() {
+            if to["hooks"][name].is_null() {
+                self.opens.push(format!("the {name} hook no longer runs"));
+            }
+            if old["secret"].is_string() && to["hooks"][name]["secret"].is_null() {
+                self.dangers.push(format!("deletes the secret of the {name} hook"));
+            }
+        }
+        for (name, hook) in to["hooks"].as_object().into_iter().flatten() {
+            let uri = &hook["uri"];
+            if from["hooks"][name]["uri"] != *uri {
+                self.opens.push(format!("{uri} takes part in sign-ins as the {name} hook"));
+            }
+        }
+        let (old, new) = (&from["webauthn"], &to["webauthn"]);
+        if old["rp_id"] != new["rp_id"] {
+            self.dangers.push("passkeys for another relying party ID stop working".to_owned());
+        }
+        for origin in missing_from(&old["rp_origins"], &new["rp_origins"]) {
+            self.opens.push(format!("pages at {origin} can use passkeys"));
+        }
+        let can_send = to["smtp_url"].is_string() || to["hooks"]["send_email"].is_object();
+        if from["smtp_url"].is_string() && !can_send && to["autoconfirm"] != true {
             self.opens.push("without an SMTP server, email addresses are not verified".to_owned());
         }
         let site = Some(&to["site_url"]).filter(|url| **url != from["site_url"]);

@@ -39,6 +39,18 @@ fn render_labels(definition: &Value) -> String {
     if labels.is_empty() { "never".to_owned() } else { labels.join(" | ") }
 }
 
+/// Names the table whose rows a function returns, so that `select()` can embed related tables.
+fn render_row_source(function: &Value) -> String {
+    let (collection, is_set) = (&function["result_collection"], function["returns_set"] == true);
+    if collection.as_str().is_none_or(|name| name.starts_with('_')) {
+        return String::new();
+    }
+    format!(
+        r#"; SetofOptions: {{ from: "*"; to: {collection}; isOneToOne: {}; isSetofReturn: {is_set} }}"#,
+        !is_set
+    )
+}
+
 impl SqlDefinitions {
     /// The row type of a collection; `None` unless SQL declared its columns.
     pub(super) fn render_columns(&self, collection: &str, kind: RowTypeKind) -> Option<String> {
@@ -69,8 +81,16 @@ impl SqlDefinitions {
         )
     }
 
-    /// The functions that `rpc()` can call. Overloads form a union.
-    pub(super) fn render_functions(&self) -> String {
+    /// The members of `Constants.public.Enums`, each after a line break.
+    pub(super) fn render_enum_values(&self) -> String {
+        let enums = list(&self.0["enums"]).filter(|it| it["schema"] == PUBLIC);
+        let render =
+            |it: &Value| format!("\n      {}: {},", key(read_string(&it["name"])), it["labels"]);
+        enums.map(render).collect::<Vec<_>>().concat()
+    }
+
+    /// The functions that `rpc()` can call, including `others`. Overloads form a union.
+    pub(super) fn render_functions<'a>(&'a self, others: BTreeMap<&'a str, String>) -> String {
         let mut overloads: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for function in list(&self.0["functions"]) {
             let arguments = &function["arguments"];
@@ -79,9 +99,13 @@ impl SqlDefinitions {
             if function["schema"] == PUBLIC && function["is_trigger"] != true && is_callable {
                 let (arguments, result) =
                     (self.render_arguments(arguments), self.render_result(function));
-                let signature = format!("{{ Args: {arguments}; Returns: {result} }}");
+                let source = render_row_source(function);
+                let signature = format!("{{ Args: {arguments}; Returns: {result}{source} }}");
                 overloads.entry(read_string(&function["name"])).or_default().push(signature);
             }
+        }
+        for (name, signature) in others {
+            overloads.entry(name).or_insert_with(|| vec![signature]);
         }
         render_section(
             overloads.iter().map(|(name, all)| format!("{}: {}", key(name), all.join(" | "))),
@@ -200,11 +224,14 @@ mod tests {
     fn only_callable_functions_get_types() {
         let expected = [
             "{",
-            r#"      find: { Args: { since?: string }; Returns: Database["public"]["Tables"]["notes"]["Row"][] }"#,
+            r#"      find: { Args: { since?: string }; Returns: Database["public"]["Tables"]["notes"]["Row"][]; SetofOptions: { from: "*"; to: "notes"; isOneToOne: false; isSetofReturn: true } }"#,
             "      ping: { Args: Record<PropertyKey, never>; Returns: undefined }",
             "    }",
         ];
-        assert_eq!(define().render_functions(), expected.join("\n"));
-        assert_eq!(SqlDefinitions(Value::Null).render_functions(), "{ [_ in never]: never }");
+        assert_eq!(define().render_functions(BTreeMap::new()), expected.join("\n"));
+        assert_eq!(
+            SqlDefinitions(Value::Null).render_functions(BTreeMap::new()),
+            "{ [_ in never]: never }"
+        );
     }
 }

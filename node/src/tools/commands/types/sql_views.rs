@@ -1,5 +1,7 @@
 //! Views as TypeScript, with the relationships that supabase-js needs to type an embedded resource.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use super::sql_definitions::{
@@ -12,9 +14,15 @@ impl SqlDefinitions {
         list(&self.0["views"]).filter(|view| view["schema"] == PUBLIC)
     }
 
-    /// Every column of a view can be null, as in Supabase's types.
-    pub(super) fn render_views(&self, collections: &[Value]) -> String {
-        render_section(self.list_views().map(|view| {
+    /// Every column of a view can be null, as in Supabase's types. `others` are stored queries.
+    pub(super) fn render_views(
+        &self,
+        collections: &[Value],
+        mut others: BTreeMap<&str, String>,
+    ) -> String {
+        others.retain(|name, _| self.list_views().all(|view| view["name"] != *name));
+        let others = others.iter().map(|(name, shape)| format!("{}: {shape}", key(name)));
+        let views = self.list_views().map(|view| {
             let row = render_object(list(&view["columns"]).map(|column| {
                 let shape = self.render_type(read_string(&column["type"]));
                 match read_string(&column["name"]) {
@@ -29,7 +37,8 @@ impl SqlDefinitions {
             let relationships = relationships.collect::<Vec<_>>().join(", ");
             let name = key(read_string(&view["name"]));
             format!("{name}: {{ Row: {row}; Relationships: [{relationships}] }}")
-        }))
+        });
+        render_section(views.chain(others))
     }
 
     /// The relationships from a collection's references to views, each after a comma.
@@ -108,7 +117,8 @@ mod tests {
             "source_collection": "books", "source_column": "shelf_id",
         });
         let view = json!({ "schema": "public", "name": "stock", "columns": [column] });
-        let text = SqlDefinitions(json!({ "views": [view] })).render_views(&collections);
+        let text =
+            SqlDefinitions(json!({ "views": [view] })).render_views(&collections, BTreeMap::new());
         assert!(text.contains("stock: { Row: { shelf: number | null };"), "{text}");
         let link = r#"columns: ["shelf"]; isOneToOne: false; referencedRelation: "shelves""#;
         assert!(text.contains(link), "{text}");

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use serde_json::json;
-
 use crate::shared::accounts::{
     PASSWORD_VARIABLE, generated, given_password, new_admin, with_words,
 };
 use crate::shared::client::{ApiRequest, ClusterClient, LocalNode, Options};
+use crate::shared::dev_project::build_dev_auth_settings;
 use crate::shared::secret::Secret;
 
 /// Variable with the address of a new cluster's first admin.
@@ -47,14 +46,10 @@ impl FirstAdmin {
     }
 }
 
-/// Has a cluster for development keep mails, for `/admin/mails`, instead of sending them. Addresses
-/// still count as confirmed at once, and sign-ins may end at any app of this machine.
+/// Gives a new development cluster its auth settings.
 pub(crate) async fn store_mails_locally(node: &LocalNode, key: &str) -> anyhow::Result<()> {
-    let settings = json!({
-        "public_url": node.url, "mail_sender": "AeroDB <no-reply@aerodb.example>", "smtp_url": "keep:", "autoconfirm": true,
-        "redirect_urls": ["http://localhost:*/**", "http://127.0.0.1:*/**"],
-        "limits": { "mail_pause_seconds": 0, "mails_per_recipient_max": 1_000_000 },
-    });
+    let mut settings = build_dev_auth_settings();
+    settings["public_url"] = node.url.as_str().into();
     local_client(node, key)?
         .send(&ApiRequest::patch("/admin/settings/auth").json(&settings)?)
         .await?;

@@ -20,17 +20,23 @@ pub(crate) mod supervisor;
 mod traces;
 mod validate;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use aerodb_api::NodeSettings;
 use aerodb_api::telemetry::Telemetry;
 use aerodb_api::telemetry::records::{RecordLimits, RecordLog};
 use clap::Args;
+use tokio_util::sync::CancellationToken;
 
 pub(crate) use config::{NodeMode, ServerConfig};
 pub(crate) use settings::ServerArguments;
 
 use crate::shared::data_folder;
+use crate::shared::dev_project::{
+    DevProject, PROJECT_DATA_DIR, check_project_directory, load_service_key,
+};
+use crate::shared::exit::UserError;
 use crate::shared::node_config::{ConfigLayer, LogFormat};
 use crate::shared::output::CommandOutput;
 use run::ShutdownReason;
@@ -47,7 +53,7 @@ const FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct ServerCommand {
     /// TOML configuration file. Keys are the flag names with `_` instead of `-`
     #[arg(long, env = "AERODB_CONFIG", value_name = "FILE")]
-    config: Option<std::path::PathBuf>,
+    config: Option<PathBuf>,
     /// Print the effective configuration, with secrets hidden, and exit
     #[arg(long)]
     print_config: bool,
@@ -58,9 +64,18 @@ pub(crate) struct ServerCommand {
 /// Arguments of `aerodb dev`.
 #[derive(Debug, Args)]
 pub(crate) struct DevCommand {
-    /// Data directory
-    #[arg(long, env = "AERODB_DATA_DIR", value_name = "DIR", default_value = "./aerodb-data")]
-    data_dir: std::path::PathBuf,
+    /// Project directory to apply at the start and after each change
+    #[arg(long, value_name = "DIR")]
+    project: Option<PathBuf>,
+    /// Delete resources that are not defined in the project directory, including their data
+    #[arg(long, requires = "project")]
+    delete: bool,
+    /// Apply destructive changes to the project without asking for confirmation
+    #[arg(long, short, requires = "project")]
+    yes: bool,
+    /// Data directory [default: ./aerodb-data, or .data in the project directory]
+    #[arg(long, env = "AERODB_DATA_DIR", value_name = "DIR")]
+    data_dir: Option<PathBuf>,
     /// HTTP port on the loopback interface
     #[arg(long, env = "AERODB_HTTP_PORT", value_name = "PORT", default_value_t = 7400)]
     http_port: u16,
@@ -73,6 +88,30 @@ pub(crate) struct DevCommand {
     /// Private networks that functions may connect to, such as 10.1.0.0/16 [default: none]
     #[arg(long, env = "AERODB_PRIVATE_NETWORKS", value_name = "RANGE", value_delimiter = ',')]
     private_networks: Option<Vec<String>>,
+}
+
+impl DevCommand {
+    fn choose_data_dir(&self) -> PathBuf {
+        let in_project = || self.project.as_ref().map(|project| project.join(PROJECT_DATA_DIR));
+        self.data_dir.clone().or_else(in_project).unwrap_or_else(|| "./aerodb-data".into())
+    }
+
+    /// The project to apply, if there is one. Creates the service key of a new data directory.
+    pub(crate) fn open_project(&self) -> Result<Option<DevProject>, UserError> {
+        let Some(directory) = self.project.clone() else { return Ok(None) };
+        check_project_directory(&directory)?;
+        let given = std::env::var("AERODB_SERVICE_KEY").ok();
+        let (key, key_file) = load_service_key(&self.choose_data_dir(), given.as_deref())?;
+        Ok(Some(DevProject {
+            directory,
+            url: format!("http://127.0.0.1:{}", self.http_port),
+            key,
+            key_file,
+            deletes: self.delete,
+            is_confirmed: self.yes,
+            ready: CancellationToken::new(),
+        }))
+    }
 }
 
 /// Runs one node of a cluster, or prints what it would run with.
@@ -90,12 +129,13 @@ pub(crate) async fn server(
         return print::print(&config, output);
     }
     let settings = settings::of_node(&config, arguments, command.config.as_deref())?;
-    start(config, settings).await
+    start(config, settings, None).await
 }
 
 /// Runs a node on its own, for development.
 pub(crate) async fn dev(
     command: DevCommand,
+    project: Option<DevProject>,
     log: Option<String>,
     log_format: Option<LogFormat>,
     arguments: &ServerArguments,
@@ -104,7 +144,7 @@ pub(crate) async fn dev(
         log,
         log_format,
         node_id: Some(1),
-        data_dir: Some(command.data_dir),
+        data_dir: Some(command.choose_data_dir()),
         http_addr: Some(format!("127.0.0.1:{}", command.http_port)),
         peer_addr: Some(format!("127.0.0.1:{}", command.peer_port)),
         peers: Some(
@@ -115,12 +155,22 @@ pub(crate) async fn dev(
         private_networks: command.private_networks,
         ..ConfigLayer::default()
     };
-    let config = config::resolve(layer, None, &|name| std::env::var(name).ok())?;
+    let read_variable = |name: &str| match &project {
+        Some(project) if name == "AERODB_SERVICE_KEY" => Some(project.key.expose().to_owned()),
+        _ => std::env::var(name).ok(),
+    };
+    let config = config::resolve(layer, None, &read_variable)?;
     let settings = settings::of_node(&config, arguments, None)?;
-    start(ServerConfig { mode: NodeMode::Dev, ..config }, settings).await
+    start(ServerConfig { mode: NodeMode::Dev, ..config }, settings, project.map(|it| it.ready))
+        .await
 }
 
-async fn start(config: ServerConfig, settings: NodeSettings) -> anyhow::Result<()> {
+/// `project_ready` is cancelled when a project can be applied to the node.
+async fn start(
+    config: ServerConfig,
+    settings: NodeSettings,
+    project_ready: Option<CancellationToken>,
+) -> anyhow::Result<()> {
     // Before anything in the folder is touched: another node may run on it.
     let _lock = data_folder::lock(&config.data_dir)?;
     let opened = RecordLog::open(&config.data_dir.join("records"), RecordLimits::default());
@@ -148,7 +198,7 @@ async fn start(config: ServerConfig, settings: NodeSettings) -> anyhow::Result<(
         traces: traces.clone(),
         ..Telemetry::default()
     };
-    let outcome = run::run(config, settings, telemetry).await;
+    let outcome = run::run(config, settings, telemetry, project_ready).await;
     traces.flush(FLUSH_TIME_MAX).await;
     records.flush(FLUSH_TIME_MAX);
     match outcome {

@@ -62,6 +62,7 @@ pub(super) async fn run(
     config: ServerConfig,
     node_settings: NodeSettings,
     telemetry: Telemetry,
+    project_ready: Option<CancellationToken>,
 ) -> anyhow::Result<ShutdownReason> {
     let lacking = crate::shared::os::lacking_instructions();
     if !lacking.is_empty() {
@@ -161,7 +162,7 @@ pub(super) async fn run(
     }
     door.open(aerodb_api::service(state));
     handle.set_serving(true);
-    tokio::spawn(announce(config.clone(), handle.clone(), key, generated));
+    tokio::spawn(announce(config.clone(), handle.clone(), key, generated, project_ready));
 
     let wait = Duration::from_millis(config.drain_wait_ms);
     let mut outcome = tokio::select! {
@@ -397,7 +398,13 @@ fn not_started(error: StartError, mode: NodeMode) -> anyhow::Error {
 }
 
 /// Says, once it serves, where this node is and what to try next.
-async fn announce(config: ServerConfig, handle: Handle, key: String, generated: bool) {
+async fn announce(
+    config: ServerConfig,
+    handle: Handle,
+    key: String,
+    generated: bool,
+    project_ready: Option<CancellationToken>,
+) {
     let named_here = handle.wait_cluster_id().await;
     handle.wait_recovered().await;
     let url = config.url();
@@ -422,7 +429,18 @@ async fn announce(config: ServerConfig, handle: Handle, key: String, generated: 
             None => None,
         };
         let link = link.unwrap_or_else(|| format!("{url}/_/"));
-        output.note(dev_banner(&url, &link, &config, shown.as_deref(), admin.as_ref()));
+        let has_project = project_ready.is_some();
+        output.note(dev_banner(
+            &url,
+            &link,
+            &config,
+            shown.as_deref(),
+            admin.as_ref(),
+            has_project,
+        ));
+        if let Some(ready) = project_ready {
+            ready.cancel();
+        }
         return;
     }
     if let Some(key) = shown {
@@ -480,6 +498,7 @@ fn dev_banner(
     config: &ServerConfig,
     key: Option<&str>,
     admin: Option<&FirstAdmin>,
+    has_project: bool,
 ) -> String {
     let (key_line, token) = match key {
         Some(key) => (format!("\n  service key   {key}   (shown only once; save it)"), key),
@@ -488,12 +507,19 @@ fn dev_banner(
     };
     let admin_line = admin
         .map_or_else(String::new, |admin| format!("\n  admin         {}", admin.summary_line()));
+    // A project prints its own next steps.
+    let examples = if has_project {
+        String::new()
+    } else {
+        format!(
+            "Try:\n  export AERODB_URL={url} AERODB_TOKEN={token}\n  aerodb collection create \
+             notes\n  curl -s -H \"Authorization: Bearer $AERODB_TOKEN\" -H 'Content-Type: \
+             application/json' \\\n       -d '{{\"text\":\"hello\"}}' {url}/api/notes\n\n"
+        )
+    };
     format!(
         "\nAeroDB is ready.\n\n  dashboard     {link}\n  API           {url}\n  data          \
-         {}{key_line}{admin_line}\n\nTry:\n  export AERODB_URL={url} AERODB_TOKEN={token}\n  \
-         aerodb collection create notes\n  curl -s -H \"Authorization: Bearer $AERODB_TOKEN\" -H \
-         'Content-Type: application/json' \\\n       -d '{{\"text\":\"hello\"}}' \
-         {url}/api/notes\n\nPress Ctrl-C to stop. The data is kept.\n",
+         {}{key_line}{admin_line}\n\n{examples}Press Ctrl-C to stop. The data is kept.\n",
         config.data_dir.display()
     )
 }

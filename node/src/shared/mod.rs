@@ -5,6 +5,7 @@ pub(crate) mod address;
 pub(crate) mod client;
 pub(crate) mod dashboard;
 pub(crate) mod data_folder;
+pub(crate) mod dev_project;
 pub(crate) mod exit;
 pub(crate) mod keys;
 pub(crate) mod node_config;

@@ -98,9 +98,8 @@ impl CommandOutput {
         if !io::stdin().is_terminal() {
             return Ok(false);
         }
-        let mut stderr = io::stderr().lock();
-        write!(stderr, "{} [y/N] ", sanitize(question))?;
-        stderr.flush()?;
+        // Standard error must not stay locked: a node in this process logs to it.
+        self.prompt(&format!("{question} [y/N] "))?;
         let mut answer = String::new();
         io::stdin().read_line(&mut answer)?;
         Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))

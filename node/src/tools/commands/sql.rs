@@ -21,6 +21,11 @@ use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, Error};
 use crate::shared::exit::UserError;
 use crate::shared::output::{self, CommandOutput};
 
+/// Whether `script` has more than white space and comments.
+pub(super) fn has_statements(script: &str) -> bool {
+    scan_input(script) != InputState::Empty
+}
+
 /// The statements to run.
 #[derive(Debug, Args)]
 #[command(after_help = r#"Examples:

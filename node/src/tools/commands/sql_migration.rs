@@ -1,5 +1,6 @@
 //! `aerodb migration up | status | resume | revert | mark`.
 
+mod development;
 mod exposed_schemas;
 mod files;
 mod session;
@@ -9,6 +10,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+pub(super) use self::development::DevMigrator;
 use self::exposed_schemas::expose_configured;
 use self::files::{FileState, MigrationFile, compare_files, read_directory, read_seed};
 use self::session::MigrationSession;
@@ -85,7 +87,7 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
         MigrationCommand::Up { include_seed, include_all, dry_run, source } => {
             let mut files = read_directory(&source.dir, output)?;
             if include_seed {
-                files.push(read_seed(&source.dir)?);
+                files.push(read_seed(&source.dir.join("..").join("seed.sql"))?);
             }
             let versions = apply_pending(&session, &files, include_all, dry_run).await?;
             // A schema opens only when the migrations have given it its policies.

@@ -19,14 +19,16 @@ use super::read::{
     FoundFile, TOOL_FILES, choose_ending, decode_script, entries, files_of, is_foreign, misplaced,
     parsed, unreadable,
 };
+use crate::shared::dev_project::PROJECT_MARKER as MARKER;
 use crate::shared::exit::UserError;
 use crate::tools::commands::function::source::{SourceFile, is_bundle, needs_bundling};
+use crate::tools::commands::sql::has_statements;
 
 /// Files as the API has them: `KIND/NAME` and the value.
 pub(super) type SetupFiles = BTreeMap<String, Value>;
 
 /// Folders of a project.
-const KINDS: [&str; 12] = [
+pub(super) const KINDS: [&str; 12] = [
     "alert_receivers",
     "alert_rules",
     "buckets",
@@ -42,15 +44,22 @@ const KINDS: [&str; 12] = [
 ];
 pub(super) const FUNCTIONS: &str = "functions";
 pub(super) const SQL: &str = "sql";
-/// The file by which a folder is known as a project. Only there does a pull remove files.
-const MARKER: &str = "project.json";
-const FORMAT: u64 = 1;
+pub(super) const MIGRATIONS: &str = "migrations";
+pub(super) const SEED_FILE: &str = "seed.sql";
+pub(super) const TYPES_FILE: &str = "database.types.ts";
+/// The entries that `aerodb dev` and `aerodb migration` use, and a push does not.
+const DEVELOPMENT_FILES: [&str; 4] = [MIGRATIONS, SEED_FILE, TYPES_FILE, "config.toml"];
+/// The field with which a file names its JSON Schema. It is not sent to the cluster.
+const SCHEMA_LINK: &str = "$schema";
+pub(super) const FORMAT: u64 = 1;
 
 /// The folder of a project.
 pub(super) struct ProjectFolder {
     path: PathBuf,
     /// The files of things that it has, and the names of these.
     found: Vec<FoundFile>,
+    /// Whether `migrations/` has SQL files. They then define all SQL, in place of `sql/`.
+    pub(super) has_migrations: bool,
 }
 
 /// The code of a function, as it is deployed.
@@ -154,7 +163,7 @@ impl ProjectFolder {
             Err(error) => return Err(unreadable(path, &error)),
         };
         match is_empty {
-            true => Ok(Self { path: path.to_owned(), found: Vec::new() }),
+            true => Ok(Self { path: path.to_owned(), found: Vec::new(), has_migrations: false }),
             false => Self::open(path),
         }
     }
@@ -166,8 +175,8 @@ impl ProjectFolder {
             UserError::usage(format!("{} is not a project directory", path.display()))
                 .why(format!("{}: {error}", marker.display()))
                 .remedy(
-                    "specify another directory, or initialize an empty one with `aerodb project \
-                     pull FOLDER`",
+                    "specify another directory, or create a project with `aerodb init` or `aerodb \
+                     project pull`",
                 )
         })?;
         let format = parsed(&marker, &text)?["format"].as_u64();
@@ -181,17 +190,39 @@ impl ProjectFolder {
         }
         let mut found = Vec::new();
         for (entry, name) in entries(path)? {
-            if name == MARKER || is_foreign(&name) || TOOL_FILES.contains(&name.as_str()) {
+            let is_listed = TOOL_FILES.iter().chain(&DEVELOPMENT_FILES).any(|it| *it == name);
+            if name == MARKER || is_foreign(&name) || is_listed {
                 continue;
             }
             match KINDS.into_iter().find(|kind| *kind == name).filter(|_| entry.is_dir()) {
                 Some(kind) => found.extend(files_of(kind, &entry)?),
-                None => return Err(misplaced(&entry, &name, KINDS.into_iter())),
+                None => {
+                    return Err(misplaced(&entry, &name, KINDS.into_iter().chain([MIGRATIONS])));
+                }
             }
         }
-        let folder = Self { path: path.to_owned(), found };
+        let migrations = path.join(MIGRATIONS);
+        let is_script = |(_, name): &(PathBuf, String)| name.to_ascii_lowercase().ends_with(".sql");
+        let has_migrations = migrations.is_dir() && entries(&migrations)?.iter().any(is_script);
+        let folder = Self { path: path.to_owned(), found, has_migrations };
         folder.check_twins()?;
+        folder.check_sql_source()?;
         Ok(folder)
+    }
+
+    /// Refuses definitions in `sql/` next to migrations: a push would undo what they have added.
+    fn check_sql_source(&self) -> Result<(), UserError> {
+        for file in self.found.iter().filter(|file| self.has_migrations && file.kind == SQL) {
+            let bytes = fs::read(&file.path).map_err(|error| unreadable(&file.path, &error))?;
+            if has_statements(&decode_script(&file.path, &bytes)?) {
+                return Err(UserError::usage("a project cannot use both sql/ and migrations/")
+                    .why(format!("pushing {} would undo the migrations", file.path.display()))
+                    .remedy(
+                        "move the statements in sql/ into a migration, or remove migrations/",
+                    ));
+            }
+        }
+        Ok(())
     }
 
     /// Refuses two files for one thing, and code without a file.
@@ -256,7 +287,11 @@ impl ProjectFolder {
                 let content = if file.kind == SQL {
                     decode_script(&file.path, &text)?.into()
                 } else {
-                    parsed(&file.path, &text)?
+                    let mut content = parsed(&file.path, &text)?;
+                    if let Some(members) = content.as_object_mut() {
+                        members.remove(SCHEMA_LINK);
+                    }
+                    content
                 };
                 Ok((format!("{}/{}", file.kind, file.name), content))
             })
@@ -307,7 +342,12 @@ impl ProjectFolder {
                 // The code itself is beside it.
                 members.remove("code");
             }
-            files.insert(path.join(format!("{stem}.json")), pretty(&value));
+            let target = path.join(format!("{stem}.json"));
+            if let (Some(members), Some(link)) = (value.as_object_mut(), read_schema_link(&target))
+            {
+                members.insert(SCHEMA_LINK.to_owned(), link);
+            }
+            files.insert(target, pretty(&value));
             if let Some((_, source)) =
                 sources.iter().find(|(function, _)| kind == FUNCTIONS && function == name)
             {
@@ -333,13 +373,9 @@ impl ProjectFolder {
             pulled.removed.push(self.relative(&old.path));
         }
         for (path, content) in &files {
-            if fs::read(path).is_ok_and(|known| known == *content) {
-                continue;
+            if write_if_changed(path, content)? {
+                pulled.written.push(self.relative(path));
             }
-            let folder = path.parent().unwrap_or(&self.path);
-            fs::create_dir_all(folder).map_err(|error| unwritable(folder, &error))?;
-            fs::write(path, content).map_err(|error| unwritable(path, &error))?;
-            pulled.written.push(self.relative(path));
         }
         Ok(pulled)
     }
@@ -349,14 +385,35 @@ impl ProjectFolder {
     }
 }
 
-fn pretty(value: &Value) -> Bytes {
+/// Whether `file`, a path of the API, holds SQL definitions.
+pub(super) fn is_sql_file(file: &str) -> bool {
+    file.split_once('/').is_some_and(|(kind, _)| kind == SQL)
+}
+
+fn read_schema_link(path: &Path) -> Option<Value> {
+    parsed(path, &fs::read(path).ok()?).ok()?.get(SCHEMA_LINK).cloned()
+}
+
+/// Writes a file unless it has this content. Returns whether it did.
+pub(super) fn write_if_changed(path: &Path, content: &[u8]) -> Result<bool, UserError> {
+    if fs::read(path).is_ok_and(|known| known == content) {
+        return Ok(false);
+    }
+    if let Some(parent) = path.parent() {
+        fs::create_dir_all(parent).map_err(|error| unwritable(parent, &error))?;
+    }
+    fs::write(path, content).map_err(|error| unwritable(path, &error))?;
+    Ok(true)
+}
+
+pub(super) fn pretty(value: &Value) -> Bytes {
     // A value has no keys that JSON lacks.
     let mut text = serde_json::to_string_pretty(value).unwrap_or_default();
     text.push('\n');
     text.into()
 }
 
-fn unwritable(path: &Path, error: &io::Error) -> UserError {
+pub(super) fn unwritable(path: &Path, error: &io::Error) -> UserError {
     UserError::failed(format!("cannot write {}", path.display())).why(error.to_string())
 }
 
@@ -436,6 +493,34 @@ mod tests {
         let other = tempfile::tempdir().unwrap();
         fs::write(other.path().join("index.ts"), "").unwrap();
         assert!(ProjectFolder::prepare(other.path()).is_err(), "a pull removes nothing there");
+    }
+
+    #[test]
+    fn schema_links_stay_in_the_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let (files, sources) = setup();
+        ProjectFolder::prepare(dir.path()).unwrap().write(&files, &sources, &[]).unwrap();
+        let path = dir.path().join("collections/notes.json");
+        fs::write(&path, r#"{"$schema":"../.schemas/collections.json"}"#).unwrap();
+        let folder = ProjectFolder::open(dir.path()).unwrap();
+        assert_eq!(folder.files().unwrap()["collections/notes"], json!({}));
+        folder.write(&files, &sources, &[]).unwrap();
+        assert_eq!(read_schema_link(&path), Some(json!("../.schemas/collections.json")));
+    }
+
+    #[test]
+    fn migrations_exclude_sql_definitions() {
+        let dir = tempfile::tempdir().unwrap();
+        let write = |file: &str, content: &str| {
+            write_if_changed(&dir.path().join(file), content.as_bytes()).unwrap();
+        };
+        write(MARKER, r#"{"format":1}"#);
+        write("sql/_definitions.sql", "-- Nothing yet.");
+        write("migrations/1_notes.sql", "create table notes (id int primary key);");
+        assert!(ProjectFolder::open(dir.path()).unwrap().has_migrations);
+        write("sql/tags.sql", "create table tags (id int primary key);");
+        let error = ProjectFolder::open(dir.path()).map(drop).unwrap_err().to_string();
+        assert!(error.contains("both sql/ and migrations/"), "{error}");
     }
 
     #[test]

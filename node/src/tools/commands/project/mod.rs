@@ -1,11 +1,15 @@
-//! `aerodb project pull | diff | push`: the whole setup of a cluster as files in a folder.
+//! `aerodb project`, `aerodb init` and `aerodb dev --project`: a cluster's configuration as files.
 
+mod dev;
+mod editor;
 mod file_names;
 mod folder;
+mod init;
 mod pull;
 mod push;
 mod read;
 mod shown;
+mod watch;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,7 +20,9 @@ use serde_json::Value;
 
 use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs};
 use crate::shared::output::CommandOutput;
+pub(crate) use dev::watch as watch_project;
 use folder::SetupFiles;
+pub(crate) use init::{InitCommand, init as init_project};
 
 const PROJECT: &str = "/admin/project";
 /// How long one request may take: all nodes compile the code of a new function.
@@ -48,6 +54,12 @@ pub(crate) enum ProjectCommand {
         #[arg(long, short)]
         yes: bool,
     },
+    /// Write JSON Schemas with which editors complete and check the project's files
+    Schemas {
+        /// Project directory
+        #[arg(value_name = "DIR", default_value = "aerodb")]
+        directory: PathBuf,
+    },
 }
 
 /// The project directory and the cluster connection.
@@ -74,6 +86,7 @@ pub(crate) async fn run(command: ProjectCommand, output: CommandOutput) -> anyho
         ProjectCommand::Push { project, choice, yes } => {
             push::push(&project, &choice, yes, output).await
         }
+        ProjectCommand::Schemas { directory } => editor::run(&directory, output),
     }
 }
 

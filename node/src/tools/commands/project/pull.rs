@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::folder::{FUNCTIONS, FunctionSource, KeptSource, LocalCode, ProjectFolder};
+use super::folder::{FUNCTIONS, FunctionSource, KeptSource, LocalCode, ProjectFolder, is_sql_file};
 use super::{ProjectArgs, read_setup};
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::output::CommandOutput;
@@ -13,7 +13,10 @@ const DIFFERS: &str = "the cluster runs different code";
 pub(super) async fn pull(project: &ProjectArgs, output: CommandOutput) -> anyhow::Result<()> {
     let client = project.connect.query_client(None)?;
     let folder = ProjectFolder::prepare(&project.folder)?;
-    let setup = read_setup(&client).await?;
+    let mut setup = read_setup(&client).await?;
+    if folder.has_migrations {
+        setup.retain(|file, _| !is_sql_file(file));
+    }
     let (mut sources, mut preserved, mut kept) = (Vec::new(), Vec::new(), Vec::new());
     let mut preserve = |name: &str, local: &LocalCode, mismatch: Option<String>| {
         preserved.push(name.to_owned());

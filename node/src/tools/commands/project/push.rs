@@ -2,11 +2,13 @@
 //! of it in one write. New code of functions is uploaded before, and called by nobody until then.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::folder::{FunctionSource, ProjectFolder, SQL, SetupFiles};
+use super::dev::adapt_auth_settings;
+use super::folder::{FunctionSource, MIGRATIONS, ProjectFolder, SQL, SetupFiles, is_sql_file};
 use super::shown::{SetupDifferences, SetupWarning};
 use super::{PROJECT, ProjectArgs, TIME, read_setup, text};
 use crate::shared::client::{self, ApiRequest, ClusterClient, segment};
@@ -16,6 +18,9 @@ use crate::shared::output::CommandOutput;
 
 /// How the names of variables with secrets begin.
 const SECRET: &str = "AERODB_SECRET_";
+/// Files that are never applied to a development node: it would write to production's backup
+/// destination, and notify its operators.
+const PRODUCTION_FILES: [&str; 3] = ["settings/backups", "alert_receivers", "alert_rules"];
 
 /// Selects the parts of the project directory to use.
 #[derive(Debug, Args)]
@@ -31,9 +36,16 @@ pub(crate) struct PushChoiceArgs {
     /// Exclude a file or directory, such as settings/auth or webhooks (repeatable)
     #[arg(long, value_name = "PATH")]
     except: Vec<String>,
+    /// Whether the target is the node of `aerodb dev --project`.
+    #[arg(skip)]
+    is_development: bool,
 }
 
 impl PushChoiceArgs {
+    pub(super) fn for_development(delete: bool) -> Self {
+        Self { delete, except: PRODUCTION_FILES.map(str::to_owned).to_vec(), is_development: true }
+    }
+
     fn is_excluded(&self, file: &str) -> bool {
         self.except.iter().any(|except| {
             let rest = file.strip_prefix(except.trim_end_matches('/'));
@@ -48,19 +60,22 @@ struct LocalSetup {
     files: SetupFiles,
     secrets: BTreeMap<String, String>,
     sources: BTreeMap<String, FunctionSource>,
-    /// Whether the cluster has SQL definitions.
+    /// Whether the cluster has SQL definitions that `sql/` describes.
     has_cluster_sql: bool,
 }
 
 impl LocalSetup {
     /// Reads the directory and bundles its functions. `known` is the cluster's configuration.
     async fn read(
-        project: &ProjectArgs,
+        directory: &Path,
         choice: &PushChoiceArgs,
         known: &SetupFiles,
     ) -> anyhow::Result<Self> {
-        let folder = ProjectFolder::open(&project.folder)?;
+        let folder = ProjectFolder::open(directory)?;
         let (mut files, mut sources) = (folder.files()?, BTreeMap::new());
+        if let Some(settings) = files.get_mut("settings/auth").filter(|_| choice.is_development) {
+            adapt_auth_settings(settings);
+        }
         let secrets = named_secrets(&files, environment());
         for (file, value) in &mut files {
             let Some(name) = file.strip_prefix("functions/") else { continue };
@@ -88,7 +103,7 @@ impl LocalSetup {
             }
             sources.insert(name.to_owned(), source);
         }
-        let has_cluster_sql = known.keys().any(|file| file.starts_with(&format!("{SQL}/")));
+        let has_cluster_sql = !folder.has_migrations && known.keys().any(|file| is_sql_file(file));
         Ok(Self { folder, files, secrets, sources, has_cluster_sql })
     }
 
@@ -100,8 +115,9 @@ impl LocalSetup {
         is_trial: bool,
         invalid: Exit,
     ) -> anyhow::Result<SetupDifferences> {
-        let mut body =
-            json!({ "files": self.files, "secrets": self.secrets, "except": choice.except });
+        let mut except = choice.except.clone();
+        except.extend(self.folder.has_migrations.then(|| SQL.to_owned()));
+        let mut body = json!({ "files": self.files, "secrets": self.secrets, "except": except });
         // Versions without SQL reject the field.
         if self.has_cluster_sql {
             body["sql"] = true.into();
@@ -184,12 +200,12 @@ pub(super) async fn diff(
     output: CommandOutput,
 ) -> anyhow::Result<()> {
     let client = project.connect.query_client(None)?;
-    let local = LocalSetup::read(project, choice, &read_setup(&client).await?).await?;
+    let local = LocalSetup::read(&project.folder, choice, &read_setup(&client).await?).await?;
     // Exit code 1 is reserved for differences.
     let differences = local.send(&client, choice, true, Exit::Usage).await?;
     let count = differences.changes.len();
     output.result(&differences, || match count {
-        0 => describe_no_changes(project, &differences),
+        0 => describe_no_changes(&project.folder, &differences),
         _ => differences.table().to_string(),
     })?;
     local.print_warnings(&differences, output);
@@ -204,8 +220,8 @@ pub(super) async fn diff(
     }
 }
 
-fn describe_no_changes(project: &ProjectArgs, differences: &SetupDifferences) -> String {
-    let directory = project.folder.display();
+fn describe_no_changes(directory: &Path, differences: &SetupDifferences) -> String {
+    let directory = directory.display();
     if differences.kept.is_empty() {
         format!("No changes: the cluster matches {directory}")
     } else {
@@ -236,13 +252,30 @@ pub(super) async fn push(
     output: CommandOutput,
 ) -> anyhow::Result<()> {
     let client = project.connect.query_client(Some(TIME))?;
-    let known = read_setup(&client).await?;
-    let local = LocalSetup::read(project, choice, &known).await?;
-    let planned = local.send(&client, choice, true, Exit::Failed).await?;
+    push_directory(&client, &project.folder, choice, is_confirmed, output).await
+}
+
+/// Applies `directory` atomically, after confirmation of its destructive changes.
+pub(super) async fn push_directory(
+    client: &ClusterClient,
+    directory: &Path,
+    choice: &PushChoiceArgs,
+    is_confirmed: bool,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
+    let known = read_setup(client).await?;
+    let local = LocalSetup::read(directory, choice, &known).await?;
+    if local.folder.has_migrations && !choice.is_development {
+        output.hint(format!(
+            "a push does not apply migrations; use `aerodb migration up --dir {}`",
+            directory.join(MIGRATIONS).display()
+        ));
+    }
+    let planned = local.send(client, choice, true, Exit::Failed).await?;
     local.print_warnings(&planned, output);
     print_effects(&planned, output);
     if planned.changes.is_empty() {
-        let same = || describe_no_changes(project, &planned);
+        let same = || describe_no_changes(directory, &planned);
         return Ok(output.result(&planned, same)?);
     }
     if !planned.missing_secrets.is_empty() {
@@ -261,14 +294,14 @@ pub(super) async fn push(
             continue;
         };
         output.hint(format!("uploading {name} and compiling it on all nodes"));
-        upload(&client, name, source).await.map_err(|error| {
+        upload(client, name, source).await.map_err(|error| {
             let place = local.folder.place(&change.file);
             let exit = error.exit();
             let what = format!("cannot upload the code for {place}; nothing was changed");
             UserError::failed(what).why(error.to_string()).with_exit(exit)
         })?;
     }
-    let done = local.send(&client, choice, false, Exit::Failed).await?;
+    let done = local.send(client, choice, false, Exit::Failed).await?;
     // A repetition whose first answer was lost finds nothing to do.
     let done = if done.changes.is_empty() { planned } else { done };
     for name in &done.snapshots {

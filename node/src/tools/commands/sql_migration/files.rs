@@ -11,6 +11,8 @@ use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::tools::commands::sql::read_script;
 
+/// The start of a seed's version.
+pub(super) const SEED_PREFIX: &str = "seed-";
 /// The hexadecimal digits of a checksum that identify a seed.
 const SEED_DIGITS: usize = 12;
 /// What can follow the version in a file name.
@@ -39,6 +41,7 @@ pub(super) struct MigrationStatus {
     pub(super) current: Option<CurrentMigration>,
     pub(super) notices: Vec<String>,
     pub(super) needs_migration: bool,
+    pub(super) dangers: Vec<String>,
     pub(super) buckets: Vec<Value>,
     pub(super) restores: Vec<String>,
 }
@@ -192,10 +195,10 @@ pub(super) fn read_directory(
     Ok(files)
 }
 
-/// The seed next to `directory`. Its version depends on its content, so each content runs once.
-pub(super) fn read_seed(directory: &Path) -> Result<MigrationFile, UserError> {
-    let sql = read_script(&directory.join("..").join("seed.sql"))?;
-    let version = format!("seed-{}", &compute_checksum(&sql)[..SEED_DIGITS]);
+/// Reads a seed file. Its version depends on its content, so each content runs once.
+pub(super) fn read_seed(path: &Path) -> Result<MigrationFile, UserError> {
+    let sql = read_script(path)?;
+    let version = format!("{SEED_PREFIX}{}", &compute_checksum(&sql)[..SEED_DIGITS]);
     Ok(MigrationFile { version, name: "seed".to_owned(), sql, file_name: "seed.sql".to_owned() })
 }
 

@@ -10,6 +10,7 @@ mod freed_memory;
 mod limits;
 pub(crate) mod logs;
 mod machine_memory;
+mod manual;
 pub(crate) mod panics;
 mod print;
 pub(crate) mod quickstart;

@@ -320,6 +320,7 @@ fn api_options(config: &ServerConfig) -> ApiOptions {
     let defaults = ApiOptions::default();
     ApiOptions {
         version: version::NUMBER.to_owned(),
+        manual: super::manual::PAGES,
         request_timeout: Duration::from_millis(config.limits.request_ms_max),
         requests_in_flight_max: config.limits.requests_in_flight_max as usize,
         body_bytes_max: config.limits.body_bytes_max as usize,

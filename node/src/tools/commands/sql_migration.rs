@@ -4,6 +4,7 @@ mod development;
 mod exposed_schemas;
 mod files;
 mod session;
+mod single;
 
 use std::path::PathBuf;
 
@@ -14,6 +15,7 @@ pub(super) use self::development::DevMigrator;
 use self::exposed_schemas::expose_configured;
 use self::files::{FileState, MigrationFile, compare_files, read_directory, read_seed};
 use self::session::MigrationSession;
+pub(crate) use self::single::CheckedMigration;
 use crate::shared::client::{ClusterClient, ConnectArgs};
 use crate::shared::exit::UserError;
 use crate::shared::output::{Align, CommandOutput, TextTable};

@@ -112,6 +112,21 @@ impl CurrentMigration {
 }
 
 impl MigrationFile {
+    /// The migration that a file `VERSION_NAME.sql` with this content would be.
+    pub(super) fn new(version: String, name: String, sql: &str) -> anyhow::Result<Self> {
+        anyhow::ensure!(
+            !version.is_empty() && version.bytes().all(|byte| byte.is_ascii_digit()),
+            "invalid version {version:?}: expected digits, such as 20270131120000"
+        );
+        anyhow::ensure!(
+            !name.is_empty()
+                && name.chars().all(|c| c.is_alphanumeric() || SEPARATORS.contains(&c)),
+            "invalid name {name:?}: expected letters, digits, underscores and hyphens"
+        );
+        let file_name = format!("{version}_{name}.sql");
+        Ok(Self { version, name, sql: sql.replace("\r\n", "\n"), file_name })
+    }
+
     pub(super) fn of_script(script: &str) -> Self {
         let version = format!("script-{:08x}", rand::random::<u32>());
         Self {

@@ -12,7 +12,7 @@ pub(crate) struct CheckedMigration {
     file: MigrationFile,
     /// Whether this version was applied before, with the same SQL.
     pub(crate) is_applied: bool,
-    /// Warnings about its definitions.
+    /// What it can destroy, and warnings about its definitions.
     pub(crate) notices: Vec<String>,
 }
 
@@ -52,7 +52,8 @@ impl CheckedMigration {
             FileState::Pending | FileState::Unfinished | FileState::Missing => {}
         }
         let request = json!({ "action": "check", "files": [&file] });
-        let notices = session.send(&request, &[]).await?.notices;
+        let checked = session.send(&request, &[]).await?;
+        let notices = [checked.dangers, checked.notices].concat();
         Ok(Self { file, is_applied: false, notices })
     }
 

@@ -3,6 +3,8 @@
 //! Reads and decide ask the same function. So a key that was revoked, a session that has ended, a
 //! ban and a changed role count for both, on every node, from the revision that wrote them.
 
+mod third_party;
+
 use std::sync::LazyLock;
 
 use aerodb_proto as proto;
@@ -81,7 +83,7 @@ pub enum Principal {
 pub struct SessionUser {
     /// The user's id.
     pub id: String,
-    /// The id of the session that asks.
+    /// The id of the session that asks. Empty for the holder of a third-party JWT.
     pub session_id: String,
     /// `authenticated`, `admin`, or a role of the app.
     pub role: String,
@@ -169,13 +171,23 @@ pub enum CredentialError {
     Session,
     /// The user is banned.
     Banned,
+    /// The issuer of a third-party JWT is not trusted.
+    Issuer,
+    /// A third-party JWT was issued for another app.
+    Audience,
+    /// A third-party JWT does not name a signed-in user.
+    Subject,
+    /// The subject of a third-party JWT is the ID of a local user.
+    LocalSubject,
 }
 
 impl CredentialError {
     /// The code of the refusal.
     pub fn code(self) -> &'static str {
         match self {
-            Self::Key => "unauthorized",
+            Self::Key | Self::Issuer | Self::Audience | Self::Subject | Self::LocalSubject => {
+                "unauthorized"
+            }
             Self::Session => "session_not_found",
             Self::Banned => "user_banned",
         }
@@ -187,6 +199,13 @@ impl CredentialError {
             Self::Key => "the API key is invalid, expired or revoked",
             Self::Session => "the session has expired or was revoked: sign in again",
             Self::Banned => "the user is banned",
+            Self::Issuer => "invalid third-party token: its issuer is not trusted",
+            Self::Audience => "invalid third-party token: it names none of the accepted audiences",
+            Self::Subject => {
+                "invalid third-party token: `sub` must have 1 to 255 bytes, and `role` must not \
+                 be `anon`"
+            }
+            Self::LocalSubject => "invalid third-party token: `sub` is the ID of a local user",
         }
     }
 }
@@ -295,7 +314,10 @@ pub(crate) fn identify<E: From<Error>>(
     now_ms: u64,
     find: impl Fn(&str, &str) -> Result<Option<Bytes>, E>,
 ) -> Result<Result<Principal, CredentialError>, E> {
-    let proto::Caller { key_id, session_id, client_key_id, operates: _ } = caller;
+    let proto::Caller { key_id, session_id, client_key_id, external_claims, operates: _ } = caller;
+    if !external_claims.is_empty() {
+        return third_party::identify_third_party(external_claims, find);
+    }
     if !key_id.is_empty() {
         return Ok(find(SERVICE_KEYS.name, key_id)?
             .map(|_| Principal::Service)

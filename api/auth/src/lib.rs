@@ -132,8 +132,9 @@ pub fn open_routes() -> OpenApiRouter<ApiState> {
 }
 
 /// Stands around all routes of this service: gives errors the form that its clients read, and
-/// shares what handlers do.
+/// shares what handlers do. It also makes all services accept the JWTs of trusted issuers.
 pub fn with_layers(state: &ApiState, routes: Router<ApiState>) -> Router<ApiState> {
+    state.install_third_party_verifier(flows::third_party::verify_third_party);
     let shared = AuthServiceState {
         shown: UserCache::default(),
         hasher: password::HashWorker::new(HASHES_RUNNING_MAX, HASHES_WAITING_MAX),

@@ -39,6 +39,9 @@ pub(super) struct StoredCredential {
     client_key_id: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     session_id: String,
+    /// The claims of a third-party JWT. From feature level 8 on.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    external_claims: String,
     /// `iss` of the user's access token.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     issuer: Value,
@@ -79,7 +82,8 @@ pub(super) async fn take(
         if is_limited && state.local()?.feature_level() < proto::FEATURE_LEVEL_8 {
             continue;
         }
-        let proto::Caller { key_id, client_key_id, session_id, operates: _ } = caller.identity();
+        let proto::Caller { key_id, client_key_id, session_id, external_claims, operates: _ } =
+            caller.identity();
         let issuer = unverified_claims(secret).unwrap_or_default()["iss"].clone();
         let header = name.to_string();
         taken.push(StoredCredential {
@@ -87,6 +91,7 @@ pub(super) async fn take(
             key_id,
             client_key_id,
             session_id,
+            external_claims,
             issuer,
             is_limited,
         });
@@ -120,10 +125,12 @@ pub(super) async fn restore(
             key_id,
             client_key_id,
             session_id,
+            external_claims,
             issuer,
             is_limited,
         } = credential.clone();
-        let caller = proto::Caller { key_id, client_key_id, session_id, ..Default::default() };
+        let caller =
+            proto::Caller { key_id, client_key_id, session_id, external_claims, operates: false };
         let delegation = Delegation { caller, is_limited, issuer };
         let token = issue_token(state, &view, delegation, wall_ms_max).await?;
         let scheme = if name == header::AUTHORIZATION.as_str() { "Bearer " } else { "" };

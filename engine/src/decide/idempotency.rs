@@ -54,13 +54,22 @@ impl IdempotencyDigest {
     }
 }
 
+/// The issuer and subject of a third-party JWT, which stay the same when the token is renewed.
+fn name_third_party_user(caller: &aerodb_proto::Caller) -> Option<String> {
+    let claims = Some(caller.external_claims.as_bytes()).filter(|claims| !claims.is_empty())?;
+    let claims = crate::json::parse(claims, &crate::json::STORED).ok()?;
+    let (issuer, subject) = (claims.get("iss")?.as_str()?, claims.get("sub")?.as_str()?);
+    Some(format!("{} {issuer} {subject}", issuer.len()))
+}
+
 pub(super) fn look_up(overlay: &Overlay, command: &Command) -> Result<IdempotencyState, Error> {
     let Some(key) = &command.idempotency else { return Ok(IdempotencyState::Unused) };
     let caller = command.caller.as_ref().map_or("", |caller| {
         let ids = [&caller.key_id, &caller.session_id, &caller.client_key_id];
         ids.into_iter().find(|id| !id.is_empty()).map_or("", String::as_str)
     });
-    let digest = digest(&[caller, &key.scope, &key.key]);
+    let third_party = command.caller.as_ref().and_then(name_third_party_user);
+    let digest = digest(&[third_party.as_deref().unwrap_or(caller), &key.scope, &key.key]);
     match overlay.idempotency(&digest)? {
         _ if planted!("idempotency-forgotten") => {
             Ok(IdempotencyState::New(IdempotencyDigest::new(digest, key)))

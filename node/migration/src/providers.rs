@@ -12,8 +12,8 @@ pub(crate) fn describe_providers(identities: &BTreeMap<String, u64>) -> Option<P
     let listed: Vec<String> =
         identities.iter().map(|(provider, count)| format!("{provider} ({count})")).collect();
     let text = format!(
-        "users have identities from {}. AeroDB supports GitHub and OIDC providers; users cannot \
-         sign in through a provider that offers only plain OAuth 2.0",
+        "users have identities from {}. AeroDB supports OIDC providers and the OAuth providers \
+         that its manual lists; users cannot sign in through any other",
         listed.join(", ")
     );
     let advice = "configure each supported provider under the same name, and ask users of the \

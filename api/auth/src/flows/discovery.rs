@@ -13,6 +13,7 @@ use serde::Deserialize;
 
 use super::provider_requests::{HTTP, ask, failed};
 use crate::model::error::AuthError;
+use crate::model::provider_presets::APPLE_ISSUER;
 use aerodb_api_http::panics;
 
 /// For how long a discovery document and its keys are kept.
@@ -20,10 +21,35 @@ pub(crate) const KEPT: Duration = Duration::from_secs(600);
 /// How old they may be when a token names another key. Forged tokens do so, too.
 pub(crate) const KEPT_FOR_NEW_KEYS: Duration = Duration::from_secs(2);
 
+/// Other names under which an issuer signs.
+const ISSUER_ALIASES: [(&str, &str); 2] = [
+    (APPLE_ISSUER, "https://account.apple.com"),
+    ("https://accounts.google.com", "accounts.google.com"),
+];
+/// Microsoft's tenant of personal accounts.
+const CONSUMER_TENANT: &str = "9188040d-6c67-4c5b-b112-36a304b66dad";
+
+/// Whether `claimed` names the `configured` issuer. Microsoft's multi-tenant endpoints issue tokens
+/// in the name of the user's `tenant`.
+pub(crate) fn is_same_issuer(configured: &str, claimed: &str, tenant: Option<&str>) -> bool {
+    let claimed = claimed.trim_end_matches('/');
+    if claimed == configured || ISSUER_ALIASES.contains(&(configured, claimed)) {
+        return true;
+    }
+    let split = configured.strip_suffix("/v2.0").and_then(|rest| rest.rsplit_once('/'));
+    let (base, tenant) = match (split, tenant) {
+        (Some((base, "consumers")), _) => (base, CONSUMER_TENANT),
+        (Some((base, "common")), Some(tenant)) => (base, tenant),
+        (Some((base, "organizations")), Some(id)) if id != CONSUMER_TENANT => (base, id),
+        _ => return false,
+    };
+    claimed == format!("{base}/{tenant}/v2.0")
+}
+
 /// Where a provider is asked for what.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct ProviderEndpoints {
-    pub(crate) issuer: String,
+    issuer: String,
     pub(crate) authorization_endpoint: String,
     pub(crate) token_endpoint: String,
     jwks_uri: String,
@@ -101,7 +127,7 @@ fn metadata_of(name: String, issuer: String) -> SharedMetadata {
 async fn ask_provider(name: String, issuer: String) -> Result<ProviderMetadata, AuthError> {
     let address = format!("{issuer}/.well-known/openid-configuration");
     let endpoints: ProviderEndpoints = ask(&name, HTTP.get(address)).await?;
-    if endpoints.issuer.trim_end_matches('/') != issuer {
+    if !is_same_issuer(&issuer, &endpoints.issuer, Some("{tenantid}")) {
         let what = format!(
             "the discovery document has issuer {:?}, expected {issuer:?}",
             endpoints.issuer

@@ -5,7 +5,7 @@ use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use serde_json::{Map, Value};
 
-use super::discovery::ProviderMetadata;
+use super::discovery::{ProviderMetadata, is_same_issuer};
 use super::providers::{ProviderGrant, ProviderProfile};
 use crate::model::account::fill;
 use crate::model::error::AuthError;
@@ -52,13 +52,14 @@ fn refused(what: &str) -> IdTokenError {
     IdTokenError::Refused(bad_token(what))
 }
 
-/// Profile in an id token, if the provider has signed it for one of these `clients`.
-pub(crate) fn profile_in(
+/// The claims of an ID token, if `issuer` has signed it for one of these `clients`.
+pub(crate) fn verify_id_token(
     token: &str,
+    issuer: &str,
     metadata: &ProviderMetadata,
     clients: &[&str],
     nonce: Option<&str>,
-) -> Result<ProviderProfile, IdTokenError> {
+) -> Result<Map<String, Value>, IdTokenError> {
     let header =
         jsonwebtoken::decode_header(token).map_err(|_| refused("the token is malformed"))?;
     // Not what the token says: a secret of the provider's must not be taken for a signature.
@@ -67,7 +68,6 @@ pub(crate) fn profile_in(
     }
     let mut validation = Validation::new(header.alg);
     validation.set_audience(clients);
-    validation.set_issuer(&[&metadata.endpoints.issuer]);
     validation.set_required_spec_claims(&["exp", "aud", "iss", "sub"]);
     let keys = metadata.keys.keys.iter();
     let is_named = |key: &&Jwk| header.kid.is_none() || header.kid == key.common.key_id;
@@ -76,13 +76,17 @@ pub(crate) fn profile_in(
         .filter_map(|key| DecodingKey::from_jwk(key).ok())
         .find_map(|key| signed_claims(token, &key, &validation))
         .ok_or(IdTokenError::UnknownKey)??;
+    let text = |name: &str| claims.get(name).and_then(Value::as_str);
+    if !text("iss").is_some_and(|claimed| is_same_issuer(issuer, claimed, text("tid"))) {
+        return Err(refused("the token is from another issuer"));
+    }
     match (claims.get("nonce").and_then(Value::as_str), nonce) {
         (Some(_), None) => return Err(refused("the token has a nonce but the request does not")),
         (None, Some(_)) => return Err(refused("the request has a nonce but the token does not")),
         (found, nonce) if found != nonce => return Err(refused("the nonce does not match")),
         _ => {}
     }
-    Ok(profile_of(claims))
+    Ok(claims)
 }
 
 /// Claims that `key` has signed; `None` if it has not signed the token.
@@ -99,7 +103,6 @@ fn signed_claims(
             | ErrorKind::InvalidClaimFormat(_)
             | ErrorKind::ExpiredSignature
             | ErrorKind::ImmatureSignature
-            | ErrorKind::InvalidIssuer
             | ErrorKind::InvalidAudience
             | ErrorKind::Json(_) => Some(Err(refused(&error.to_string()))),
             _ => None,
@@ -109,14 +112,11 @@ fn signed_claims(
 
 /// Reads a profile from a provider's claims. Some providers tell of hundreds of groups, or send a
 /// whole picture: what there is no room for is left out.
-pub(crate) fn profile_of(mut claims: Map<String, Value>) -> ProviderProfile {
+pub(crate) fn profile_of(mut claims: Map<String, Value>, is_verified: bool) -> ProviderProfile {
     let text = |claims: &Map<String, Value>, name: &str| {
         claims.get(name).and_then(Value::as_str).map(str::to_owned)
     };
     let subject = text(&claims, "sub").unwrap_or_default();
-    // Some write it as a text.
-    let is_verified = matches!(claims.get("email_verified"), Some(Value::Bool(true)))
-        || text(&claims, "email_verified").as_deref() == Some("true");
     let email = text(&claims, "email").filter(|_| is_verified);
     for name in OF_THE_TOKEN {
         claims.remove(name);
@@ -128,7 +128,7 @@ pub(crate) fn profile_of(mut claims: Map<String, Value>) -> ProviderProfile {
         claims.insert("avatar_url".to_owned(), picture);
     }
     claims.insert("provider_id".to_owned(), subject.clone().into());
-    claims.insert("email_verified".to_owned(), is_verified.into());
+    claims.insert("email_verified".to_owned(), email.is_some().into());
     let mut data = Map::new();
     fill(&mut data, &claims);
     ProviderProfile { subject, email, data, grant: ProviderGrant::default() }

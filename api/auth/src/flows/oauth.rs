@@ -27,11 +27,13 @@ use super::service::{
 use super::session::find_session;
 use super::sign_in::AccountOrigin;
 use super::verify::{redirected, with_query, with_session};
-use crate::model::account::{SECRETS, UserAccount, UserSecrets, identity_key, normal_email};
+use crate::model::account::{SECRETS, UserAccount, UserSecrets, fill, identity_key, normal_email};
+use crate::model::apple::parse_posted_name;
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::flow_initiator::FlowInitiator;
 use crate::model::mail_templates::page;
 use crate::model::one_time_tokens::PkceChallenge;
+use crate::model::provider_presets::APPLE;
 use crate::model::settings::{AuthSecrets, AuthSettings};
 use crate::model::url_query::query_of;
 use aerodb_api_core::audit::with_audit_entry;
@@ -215,8 +217,11 @@ impl AuthService {
             .take("code")
             .ok_or_else(|| AuthError::new(400, "bad_oauth_callback", "OAuth code missing"))?;
         let name = &flow.began.provider;
-        let profile =
+        let mut profile =
             EnabledProvider::of(name, settings, hidden)?.finish(&code, &flow.began).await?;
+        if let Some(user) = params.take("user").filter(|_| name == APPLE) {
+            fill(&mut profile.data, &parse_posted_name(&user));
+        }
         let grant = profile.grant.clone();
         // The session may have ended while the provider was responding.
         let used = match &flow.initiator {

@@ -1,4 +1,4 @@
-//! Identity providers: every OpenID Connect provider, by its discovery document, and GitHub.
+//! Identity providers: the authorization code flow, with OpenID Connect or an OAuth preset.
 
 use std::time::Duration;
 
@@ -6,14 +6,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::discovery::{KEPT, KEPT_FOR_NEW_KEYS, ProviderMetadata, discover};
-use super::id_tokens::{IdTokenError, profile_in, profile_of};
+use super::id_tokens::{IdTokenError, profile_of, verify_id_token};
 use super::provider_requests::{HTTP, ask, failed};
+use crate::model::apple::sign_client_secret;
 use crate::model::error::{AuthError, AuthFailure};
+use crate::model::provider_presets::{ProviderPreset, ProviderProtocol};
 use crate::model::providers::OidcProvider;
 use crate::model::settings::{AuthSecrets, AuthSettings};
 use crate::model::url_query::{percent_encoded, query_of};
 
-const GITHUB: &str = "github";
 /// What a provider says when it finds no secret, or a wrong one.
 const INVALID_CLIENT: &str = "invalid_client";
 /// Parameters that belong to the sign-in itself, or would replace it. An app cannot set them.
@@ -126,9 +127,10 @@ pub(crate) fn unsupported(name: &str) -> AuthError {
 
 /// A provider that is set, with its secret.
 pub(crate) struct EnabledProvider<'a> {
-    name: &'a str,
-    provider: &'a OidcProvider,
-    secret: &'a str,
+    pub(super) name: &'a str,
+    pub(super) provider: &'a OidcProvider,
+    pub(super) preset: &'static ProviderPreset,
+    pub(super) secret: &'a str,
     callback: String,
 }
 
@@ -143,7 +145,7 @@ impl<'a> EnabledProvider<'a> {
         let provider = provider.ok_or_else(|| unsupported(name))?;
         let secret = hidden.client_secrets.get(name).map_or("", String::as_str);
         let callback = format!("{}/auth/v1/callback", settings.public_url.trim_end_matches('/'));
-        Ok(Self { name, provider, secret, callback })
+        Ok(Self { name, provider, preset: provider.find_preset(name), secret, callback })
     }
 
     /// Where the browser is sent.
@@ -155,29 +157,35 @@ impl<'a> EnabledProvider<'a> {
         wanted: &ProviderRequest,
     ) -> Result<String, AuthFailure> {
         let mut scopes: Vec<&str> = self.provider.scopes.iter().map(String::as_str).collect();
-        let endpoint = if self.name == GITHUB {
-            scopes.push("user:email");
-            format!("{}/login/oauth/authorize", self.github_url())
-        } else {
-            scopes.extend(["openid", "email", "profile"]);
-            self.discovered(KEPT).await?.endpoints.authorization_endpoint
-        };
+        scopes.extend_from_slice(self.preset.scopes);
         for scope in wanted.scopes() {
             if !scopes.contains(&scope) {
                 scopes.push(scope);
             }
         }
         let scopes = scopes.join(" ");
-        let own: [(&str, &str); 8] = [
-            ("client_id", &self.provider.client_id),
-            ("redirect_uri", &self.callback),
+        let mut own: Vec<(&str, &str)> = vec![
+            ("client_id", self.provider.client_id.as_str()),
+            ("redirect_uri", self.callback.as_str()),
             ("response_type", "code"),
-            ("scope", &scopes),
+            ("scope", scopes.as_str()),
             ("state", state),
-            ("nonce", &began.nonce),
-            ("code_challenge", challenge),
-            ("code_challenge_method", "S256"),
         ];
+        let endpoint = match &self.preset.protocol {
+            ProviderProtocol::OAuth(api) => {
+                self.provider.resolve_endpoint(self.name, api.authorize_url)
+            }
+            ProviderProtocol::Oidc(_) => {
+                own.push(("nonce", began.nonce.as_str()));
+                self.discovered(KEPT).await?.endpoints.authorization_endpoint
+            }
+        };
+        if self.preset.has_pkce {
+            own.extend([("code_challenge", challenge), ("code_challenge_method", "S256")]);
+        }
+        if self.preset.posts_form {
+            own.push(("response_mode", "form_post"));
+        }
         let all: Vec<(&str, &str)> = own.into_iter().chain(wanted.parameters()).collect();
         let query = query_of(&all);
         let sign = if endpoint.contains('?') { '&' } else { '?' };
@@ -190,9 +198,11 @@ impl<'a> EnabledProvider<'a> {
         code: &str,
         began: &OidcSignIn,
     ) -> Result<ProviderProfile, AuthFailure> {
-        let (endpoint, wants_basic) = match self.name {
-            GITHUB => (format!("{}/login/oauth/access_token", self.github_url()), false),
-            _ => {
+        let (endpoint, wants_basic) = match &self.preset.protocol {
+            ProviderProtocol::OAuth(api) => {
+                (self.provider.resolve_endpoint(self.name, api.token_url), self.preset.wants_basic)
+            }
+            ProviderProtocol::Oidc(_) => {
                 let endpoints = self.discovered(KEPT).await?.endpoints;
                 let wants_basic = endpoints.wants_basic();
                 (endpoints.token_endpoint, wants_basic)
@@ -206,16 +216,16 @@ impl<'a> EnabledProvider<'a> {
         if let Some(error) = tokens.error_description.or(tokens.error) {
             return Err(failed(self.name, error).into());
         }
-        if self.name == GITHUB {
-            return self.github(tokens.access_token.unwrap_or_default()).await;
-        }
-        let id_token =
-            tokens.id_token.ok_or_else(|| failed(self.name, "the response has no id_token"))?;
-        let profile = self.read(&id_token, Some(&began.nonce)).await?;
         let grant = ProviderGrant {
             access_token: tokens.access_token,
             refresh_token: tokens.refresh_token,
         };
+        if let ProviderProtocol::OAuth(api) = &self.preset.protocol {
+            return Ok(self.fetch_profile(api, grant).await?);
+        }
+        let id_token =
+            tokens.id_token.ok_or_else(|| failed(self.name, "the response has no id_token"))?;
+        let profile = self.read(&id_token, Some(&began.nonce)).await?;
         let profile = ProviderProfile { grant, ..profile };
         if profile.email.is_some() { Ok(profile) } else { self.asked(profile).await }
     }
@@ -228,22 +238,32 @@ impl<'a> EnabledProvider<'a> {
         began: &OidcSignIn,
         is_basic: bool,
     ) -> Result<ProviderTokens, AuthError> {
-        let client_id = self.provider.client_id.as_str();
+        let (client_id, secret) = (self.provider.client_id.as_str(), self.client_secret()?);
         let mut form = vec![
             ("grant_type", "authorization_code"),
             ("code", code),
             ("redirect_uri", self.callback.as_str()),
-            ("code_verifier", began.verifier.as_str()),
         ];
+        if self.preset.has_pkce {
+            form.push(("code_verifier", began.verifier.as_str()));
+        }
         let mut request = HTTP.post(endpoint).header("accept", "application/json");
         if is_basic {
             // Both are encoded before they are joined (RFC 6749, 2.3.1).
-            let secret = percent_encoded(self.secret);
+            let secret = percent_encoded(&secret);
             request = request.basic_auth(percent_encoded(client_id), Some(secret));
         } else {
-            form.extend([("client_id", client_id), ("client_secret", self.secret)]);
+            form.extend([("client_id", client_id), ("client_secret", secret.as_str())]);
         }
         ask(self.name, request.form(&form)).await
+    }
+
+    fn client_secret(&self) -> Result<String, AuthError> {
+        if self.provider.team_id.is_empty() {
+            return Ok(self.secret.to_owned());
+        }
+        sign_client_secret(self.provider, self.secret, jsonwebtoken::get_current_timestamp())
+            .ok_or_else(|| failed(self.name, "client_secret is not a .p8 private key"))
     }
 
     /// Profile in an id token, if the provider has signed it for this app.
@@ -254,16 +274,21 @@ impl<'a> EnabledProvider<'a> {
     ) -> Result<ProviderProfile, AuthFailure> {
         let clients = self.provider.other_client_ids.iter().chain([&self.provider.client_id]);
         let clients: Vec<&str> = clients.map(String::as_str).collect();
-        let known = self.discovered(KEPT).await?;
-        let profile = match profile_in(token, &known, &clients, nonce) {
+        let (issuer, known) = (self.issuer()?, self.discovered(KEPT).await?);
+        let claims = match verify_id_token(token, issuer, &known, &clients, nonce) {
             // The provider may have changed its keys.
             Err(IdTokenError::UnknownKey) => {
                 let renewed = self.discovered(KEPT_FOR_NEW_KEYS).await?;
-                profile_in(token, &renewed, &clients, nonce)
+                verify_id_token(token, issuer, &renewed, &clients, nonce)
             }
             other => other,
         };
-        Ok(profile.map_err(AuthError::from)?)
+        Ok(self.read_claims(claims.map_err(AuthError::from)?))
+    }
+
+    fn read_claims(&self, claims: Map<String, Value>) -> ProviderProfile {
+        let is_verified = self.provider.is_email_verified(self.preset, &claims.clone().into());
+        profile_of(claims, is_verified)
     }
 
     /// Profile from the provider's userinfo endpoint: it may tell more of the user than the id
@@ -276,7 +301,7 @@ impl<'a> EnabledProvider<'a> {
         let (Some(endpoint), Some(token)) = (endpoint, token) else { return Ok(known) };
         let told: Map<String, Value> =
             ask(self.name, HTTP.get(endpoint).bearer_auth(token)).await?;
-        let told = profile_of(told);
+        let told = self.read_claims(told);
         // The answer counts only if it is about the subject of the id token.
         Ok(if told.subject == known.subject {
             ProviderProfile { grant: known.grant, ..told }
@@ -285,73 +310,28 @@ impl<'a> EnabledProvider<'a> {
         })
     }
 
-    /// GitHub itself, or a company's own.
-    fn github_url(&self) -> &str {
-        match self.provider.issuer.trim_end_matches('/') {
-            "" => "https://github.com",
-            own => own,
+    /// The OIDC issuer, without a trailing slash.
+    fn issuer(&self) -> Result<&str, AuthError> {
+        match (&self.preset.protocol, self.provider.issuer.trim_end_matches('/')) {
+            (ProviderProtocol::OAuth(_), _) => Err(AuthError::invalid(format!(
+                "Sign-in with an ID token is not supported for {}: use signInWithOAuth",
+                self.name
+            ))),
+            (ProviderProtocol::Oidc(""), "") => Err(unsupported(self.name)),
+            (ProviderProtocol::Oidc(default), "") => Ok(*default),
+            (ProviderProtocol::Oidc(_), configured) => Ok(configured),
         }
-    }
-
-    async fn github(&self, token: String) -> Result<ProviderProfile, AuthFailure> {
-        let api = github_api(self.github_url());
-        let get = |path: &str| HTTP.get(format!("{api}/{path}")).bearer_auth(&token);
-        let user: Map<String, Value> = ask(self.name, get("user")).await?;
-        let emails: Vec<Value> = ask(self.name, get("user/emails")).await?;
-        let primary = emails.iter().find(|one| one["primary"] == true && one["verified"] == true);
-        let email = primary.and_then(|one| one["email"].as_str()).map(str::to_owned);
-        let subject = user
-            .get("id")
-            .map(Value::to_string)
-            .ok_or_else(|| failed(self.name, "the response has no user ID"))?;
-        let take = |name: &str| user.get(name).cloned().unwrap_or_default();
-        let data = serde_json::json!({
-            "sub": subject, "provider_id": subject, "email": email, "email_verified": email.is_some(),
-            "name": take("name"), "full_name": take("name"), "user_name": take("login"),
-            "preferred_username": take("login"), "avatar_url": take("avatar_url"),
-        });
-        Ok(ProviderProfile {
-            subject,
-            email,
-            data: data.as_object().cloned().unwrap_or_default(),
-            grant: ProviderGrant { access_token: Some(token), refresh_token: None },
-        })
     }
 
     /// What the provider says of itself, or has said within `age_max`.
     async fn discovered(&self, age_max: Duration) -> Result<ProviderMetadata, AuthError> {
-        match self.provider.issuer.trim_end_matches('/') {
-            "" => Err(unsupported(self.name)),
-            issuer => discover(self.name, issuer, age_max).await,
-        }
-    }
-}
-
-/// The REST API of the GitHub at `url`: GitHub itself, `company.ghe.com` and GitHub Enterprise
-/// Server each have it elsewhere.
-fn github_api(url: &str) -> String {
-    match url.strip_prefix("https://") {
-        Some(host) if host == "github.com" || host.ends_with(".ghe.com") => {
-            format!("https://api.{host}")
-        }
-        _ => format!("{url}/api/v3"),
+        discover(self.name, self.issuer()?, age_max).await
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn github_api_url_follows_from_the_server_url() {
-        for (url, api) in [
-            ("https://github.com", "https://api.github.com"),
-            ("https://company.ghe.com", "https://api.company.ghe.com"),
-            ("https://git.company.example", "https://git.company.example/api/v3"),
-        ] {
-            assert_eq!(github_api(url), api);
-        }
-    }
 
     #[test]
     fn apps_set_only_parameters_that_leave_the_sign_in_as_it_is() {

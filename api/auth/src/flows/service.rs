@@ -165,6 +165,10 @@ impl AuthService {
 
 /// The calling user, as it is stored in `view`.
 pub(crate) fn user_of(caller: &Caller, view: &StateView) -> Result<SessionUser, AuthFailure> {
+    if caller.is_third_party() {
+        let message = "This user is managed by a third-party issuer and has no account here";
+        return Err(AuthError::new(403, "user_not_found", message).into());
+    }
     match caller.who(view)? {
         Principal::User(user) => Ok(user),
         _ => Err(AuthError::new(

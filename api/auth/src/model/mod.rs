@@ -1,6 +1,7 @@
 //! Stored data, settings and the rules that apply to them. Imports neither `flows` nor `routes`.
 
 pub(crate) mod account;
+pub(crate) mod apple;
 pub(crate) mod authenticators;
 pub(crate) mod captured_mails;
 pub(crate) mod error;
@@ -14,9 +15,11 @@ pub(crate) mod one_time_tokens;
 pub(crate) mod password;
 pub(crate) mod phone;
 pub(crate) mod profiles;
+pub(crate) mod provider_presets;
 pub(crate) mod providers;
 pub(crate) mod redirect_urls;
 pub(crate) mod relying_party;
 pub(crate) mod settings;
 pub(crate) mod smtp;
+pub(crate) mod trusted_issuers;
 pub(crate) mod url_query;

@@ -22,6 +22,7 @@ use super::providers::OidcProvider;
 use super::redirect_urls;
 use super::relying_party::RelyingParty;
 use super::smtp::check_server;
+use super::trusted_issuers::{TrustedIssuer, check_issuers};
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -75,8 +76,12 @@ pub(crate) struct AuthSettings {
     pub(crate) session_idle_days: u64,
     /// The email sender, such as `App <no-reply@app.example>`.
     pub(crate) mail_sender: String,
-    /// Sign-in providers by name: `github` or any OpenID Connect (OIDC) provider.
+    /// Sign-in providers by name: a built-in one such as `apple`, `google` or `github`, or any
+    /// OpenID Connect (OIDC) provider.
     pub(crate) providers: BTreeMap<String, OidcProvider>,
+    /// Issuers whose JWTs are accepted as access tokens, under names of your choice.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) third_party: BTreeMap<String, TrustedIssuer>,
     /// Custom email templates: `signup`, `invite`, `magiclink`, `recovery`, `email_change`,
     /// `email_change_current`, `reauthentication`, `email_changed`, `password_changed`,
     /// `factors_changed`, `passkeys_changed`, `session_stolen` and `welcome`. The welcome email is
@@ -109,6 +114,7 @@ impl Default for AuthSettings {
             session_idle_days: 180,
             mail_sender: String::new(),
             providers: BTreeMap::new(),
+            third_party: BTreeMap::new(),
             templates: BTreeMap::new(),
             hooks: AuthHooks::default(),
             webauthn: None,
@@ -287,6 +293,7 @@ pub(crate) fn check(
         return Err(Problem::new(Code::UpgradeUnfinished, detail.err().unwrap_or_default()));
     }
     check_extensions(view, changed, secrets)?;
+    check_external_identity(view, changed, secrets)?;
     let checked = changed.check().and_then(|()| match &secrets.smtp_url {
         Some(url) => check_server(url, &changed.mail_sender),
         None => Ok(()),
@@ -312,6 +319,25 @@ fn check_extensions(
     changed.hooks.check(&secrets.hook_secrets)?;
     changed.limits.sms.check()?;
     changed.webauthn.as_ref().map_or(Ok(()), RelyingParty::check)
+}
+
+/// Checks providers and third-party issuers.
+fn check_external_identity(
+    view: &StateView,
+    changed: &AuthSettings,
+    secrets: &AuthSecrets,
+) -> Result<(), Problem> {
+    let has_presets = changed.providers.values().any(OidcProvider::has_preset_settings);
+    if has_presets || !changed.third_party.is_empty() {
+        aerodb_engine::levels::check(view.feature_level(), proto::FEATURE_LEVEL_8, "This setting")
+            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
+    }
+    let invalid = |message: String| Problem::new(Code::InvalidParameter, message);
+    for (name, provider) in &changed.providers {
+        let secret = secrets.client_secrets.get(name).map(String::as_str);
+        provider.check(name, secret).map_err(invalid)?;
+    }
+    check_issuers(&changed.third_party).map_err(invalid)
 }
 
 /// `write` with the settings in the place of those of `revision`.

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use aerodb_engine::InCollection;
-use aerodb_engine::credential::{AccessOperation, CLIENT_KEYS, SERVICE_KEYS, SESSIONS, USERS};
+use aerodb_engine::credential::{
+    AccessOperation, CLIENT_KEYS, SERVICE_KEYS, SESSIONS, SIGN_IN_SETTINGS, USERS,
+};
 use aerodb_engine::filter::Filter;
 use aerodb_engine::policy::{DocumentAccess, PolicySide};
 use aerodb_engine::view::StateView;
@@ -242,11 +244,13 @@ fn compile_condition(condition: &RowCondition, types: &TableSchema) -> Result<Fi
         .map_err(|error| invalid(error.to_string()))
 }
 
-/// A counter that changes whenever keys, sessions or users do, which can affect permissions.
+/// A counter that changes whenever keys, sessions, users or trusted issuers do, which can affect
+/// permissions.
 pub fn callers_version(state: &ApiState) -> Result<u64, Problem> {
     let view = state.local()?;
-    let systems = [SERVICE_KEYS, CLIENT_KEYS, USERS, SESSIONS];
-    let collections = systems.iter().filter_map(|system| view.system_collection(system.name));
+    let systems =
+        [SERVICE_KEYS.name, CLIENT_KEYS.name, USERS.name, SESSIONS.name, SIGN_IN_SETTINGS.0];
+    let collections = systems.into_iter().filter_map(|name| view.system_collection(name));
     Ok(collections.map(|collection| view.events_mark(&collection)).sum::<Result<u64, _>>()?)
 }
 

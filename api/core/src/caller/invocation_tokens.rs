@@ -36,6 +36,8 @@ pub struct InvocationGrant {
     key_id: String,
     client_key_id: String,
     session_id: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    external_claims: String,
     is_limited_to_developer: bool,
     /// When the invocation times out. It bounds streams that were opened with the token.
     until_ms: u64,
@@ -44,14 +46,23 @@ pub struct InvocationGrant {
 impl InvocationGrant {
     /// Grants the permissions of `caller`, optionally limited to those of a developer.
     pub fn new(caller: proto::Caller, is_limited_to_developer: bool, until_ms: u64) -> Self {
-        let proto::Caller { key_id, client_key_id, session_id, operates: _ } = caller;
-        Self { key_id, client_key_id, session_id, is_limited_to_developer, until_ms }
+        let proto::Caller { key_id, client_key_id, session_id, external_claims, operates: _ } =
+            caller;
+        Self {
+            key_id,
+            client_key_id,
+            session_id,
+            external_claims,
+            is_limited_to_developer,
+            until_ms,
+        }
     }
 
     /// Resolves the grant in `view`. It is valid only as long as the caller's key or session is.
     pub(crate) fn identify(&self, state: &ApiState, view: &StateView) -> Result<Identity, Problem> {
-        let Self { key_id, client_key_id, session_id, .. } = self.clone();
-        let caller = proto::Caller { key_id, client_key_id, session_id, operates: false };
+        let Self { key_id, client_key_id, session_id, external_claims, .. } = self.clone();
+        let caller =
+            proto::Caller { key_id, client_key_id, session_id, external_claims, operates: false };
         let identity = Identity::of(caller, Some(self.until_ms), view, state.clock())?;
         let limit = self.is_limited_to_developer.then_some(RightsLimit::Developer);
         Ok(Identity { limit, is_invocation: true, ..identity })

@@ -9,6 +9,7 @@ pub(crate) mod invocation_tokens;
 mod keys;
 mod operators;
 mod read_only_keys;
+mod third_party;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -36,6 +37,7 @@ pub use invocation_tokens::{
     InvocationGrant, InvocationToken, NODE_CLAIM, opaque_token_issuer, serve_token_lookups,
 };
 pub use keys::{AUDIENCE, KeySet, KeySetCache, RefreshToken, TokenClaims, create as create_keys};
+pub use third_party::{ThirdPartyToken, ThirdPartyVerifier};
 
 /// The request header that keeps SQL triggers from firing for the request's writes.
 pub const SKIP_TRIGGERS: &str = "aerodb-skip-triggers";
@@ -44,7 +46,7 @@ pub const KEY_BYTES_MAX: usize = 1_024;
 /// Maximum staleness of the state that a node uses to authorize a caller.
 pub(crate) const RIGHTS_AGE_MAX: Duration = Duration::from_secs(5);
 /// Maximum length of an access token, which includes the user's metadata.
-const TOKEN_BYTES_MAX: usize = 16 << 10;
+pub const TOKEN_BYTES_MAX: usize = 16 << 10;
 
 /// A caller that is authorized for the route. Cheap to clone.
 #[derive(Clone)]
@@ -246,6 +248,11 @@ impl Caller {
             Principal::User(user) => Some(&user.id),
             _ => None,
         }
+    }
+
+    /// Whether the caller is a user of a third-party issuer, who has no account or session here.
+    pub fn is_third_party(&self) -> bool {
+        !self.known.identity.external_claims.is_empty()
     }
 
     /// Whether this is a service key.

@@ -124,6 +124,11 @@ impl SubscriptionRequest {
     /// was restored.
     fn confirm(&self, view: &StateView) -> Result<(), Problem> {
         self.caller.confirm(view)?;
+        // There is no session whose revocation would end the stream.
+        if self.caller.is_third_party() && self.caller.has_expired() {
+            let detail = "the access token has expired: reconnect with a new one";
+            return Err(Problem::new(Code::Unauthorized, detail));
+        }
         if !is_there(&self.collection, view) {
             return Err(Problem::collection_not_found(&self.collection.name));
         }

@@ -17,7 +17,7 @@ use crate::caller::{
     AccessTable, Caller, Identity, KEY_BYTES_MAX, Preauthenticated, RouteAccess, invalid_key,
     opaque_token_issuer, secret, state_position,
 };
-use crate::state::{ApiState, CallerQuota};
+use crate::state::{ApiState, CallerQuota, VerifiedToken};
 use aerodb_api_http::address;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::route::{begin_stage, record_caller, record_route};
@@ -126,7 +126,8 @@ pub async fn caller(
             // Boxed to keep the future small when the caller is cached.
             let known = Arc::new(Box::pin(identify(state, secret, &view)).await?);
             state.note_use(known.identity());
-            if !known.is_invocation() {
+            // Neither an invocation's end nor an issuer's key rotation changes the revision.
+            if !known.is_invocation() && known.identity().external_claims.is_empty() {
                 state.last_caller().keep(secret, known.clone());
             }
             known
@@ -165,15 +166,23 @@ pub async fn credential_holder(state: &ApiState, secret: &str) -> Result<Caller,
 /// Resolves `secret` to an identity.
 async fn identify(state: &ApiState, secret: &str, local: &StateView) -> Result<Identity, Problem> {
     let token = state.read_token(secret).await?;
-    let issuer =
-        token.as_ref().map_or_else(|| opaque_token_issuer(secret), |claims| claims.invocation_node);
+    let issuer = match &token {
+        Some(VerifiedToken::Own(claims)) => claims.invocation_node,
+        Some(VerifiedToken::ThirdParty(_)) => None,
+        None => opaque_token_issuer(secret),
+    };
     let grant = match issuer {
         Some(node) => Some(find_grant(state, node, secret).await?),
         None => None,
     };
     let find = |view: &StateView| match (&grant, &token) {
         (Some(grant), _) => grant.identify(state, view),
-        (None, Some(claims)) => {
+        (None, Some(VerifiedToken::ThirdParty(token))) => {
+            let identity =
+                proto::Caller { external_claims: token.claims.clone(), ..Default::default() };
+            Identity::of(identity, Some(token.until_ms), view, state.clock())
+        }
+        (None, Some(VerifiedToken::Own(claims))) => {
             let identity =
                 proto::Caller { session_id: claims.session_id.clone(), ..Default::default() };
             Identity::of(identity, Some(claims.until_ms()), view, state.clock())

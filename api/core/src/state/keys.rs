@@ -11,12 +11,19 @@ use aerodb_raft::ReadConsistency;
 
 use super::ApiState;
 use crate::audit::with_audit_entry;
-use crate::caller::{Caller, Identity, KeySet, TokenClaims, create_keys};
+use crate::caller::{Caller, Identity, KeySet, ThirdPartyToken, TokenClaims, create_keys};
 use aerodb_api_http::error::{Code, Problem};
 
 const HOUR_MS: u64 = 3_600_000;
 /// Maximum API keys whose last use this node tracks.
 const KEYS_USED_MAX: usize = 10_000;
+
+/// A JWT with a valid signature that has not expired.
+pub(crate) enum VerifiedToken {
+    /// An access token or invocation token of this cluster.
+    Own(TokenClaims),
+    ThirdParty(ThirdPartyToken),
+}
 
 impl ApiState {
     /// Returns the signing keys from this node's local state, without creating them.
@@ -140,9 +147,9 @@ impl ApiState {
         Ok(Arc::new(Identity::of(key, None, &view, self.clock())?))
     }
 
-    /// Verifies `token` and returns its claims, or `None` if it is not an access token of this
-    /// cluster.
-    pub(crate) async fn read_token(&self, token: &str) -> Result<Option<TokenClaims>, Problem> {
+    /// Verifies `token` and returns its claims, or `None` if neither this cluster nor a trusted
+    /// third party issued it.
+    pub(crate) async fn read_token(&self, token: &str) -> Result<Option<VerifiedToken>, Problem> {
         // A JWT has three base64 parts and starts with a JSON object. Anything else is an API key.
         if !token.starts_with("ey") || token.bytes().filter(|byte| *byte == b'.').count() != 2 {
             return Ok(None);
@@ -151,10 +158,16 @@ impl ApiState {
         let known =
             self.0.keys.of(&*self.local()?)?.and_then(|keys| keys.verify(token, now_seconds));
         if let Some(found) = known {
-            return found.map(Some);
+            return found.map(VerifiedToken::Own).map(Some);
         }
-        // This node may not have applied a new signing key yet.
+        if let Some(found) = self.verify_third_party(token).await? {
+            return Ok(Some(VerifiedToken::ThirdParty(found)));
+        }
+        // This node may not have applied a new signing key or issuer yet.
         let fresh = self.0.keys.of(&self.fresh(ReadConsistency::Linearizable).await?.view)?;
-        fresh.and_then(|keys| keys.verify(token, now_seconds)).transpose()
+        match fresh.and_then(|keys| keys.verify(token, now_seconds)) {
+            Some(found) => found.map(VerifiedToken::Own).map(Some),
+            None => Ok(self.verify_third_party(token).await?.map(VerifiedToken::ThirdParty)),
+        }
     }
 }

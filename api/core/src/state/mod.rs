@@ -48,6 +48,7 @@ use background::BackgroundThreads;
 pub use caller_quota::CallerQuota;
 use caller_quota::CallerQuotas;
 pub use freshness::{Freshness, FreshnessMode};
+pub(crate) use keys::VerifiedToken;
 pub use node_info::NodeInfo;
 pub use node_settings::{LiveLimits, NodeSetting, NodeSettings, SettingSource};
 pub use options::ApiOptions;

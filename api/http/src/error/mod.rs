@@ -180,6 +180,7 @@ codes! {
     UnknownOperation "unknown_operation" 503 "Unknown operation": "The leader runs an older version that does not support this request.";
     UpgradeUnfinished "upgrade_unfinished" 503 "Upgrade incomplete": "The request needs a feature that some nodes do not support yet. Find them with `GET /cluster` and upgrade them.";
     ContentUnavailable "content_unavailable" 503 "File content unavailable": "Part of the file is not stored on any reachable node. Retry when more nodes are available.";
+    IssuerUnavailable "issuer_unavailable" 503 "Token issuer unavailable": "The node could not fetch the public keys of a third-party token's issuer. Retry later. The node's log has the cause.";
     StoreUnavailable "store_unavailable" 503 "Object store unavailable": "A request to the bucket's external object store failed. Retry later. The node's log has the cause.";
     StorageFull "storage_full" 507 "File storage full": "There is no disk space for more files; the remaining space is reserved for documents. Delete files or add disk space.";
     OutcomeUnknown "outcome_unknown" 504 "Outcome unknown": "The write may or may not have been applied. Retry with the same `Idempotency-Key` to apply it exactly once.";

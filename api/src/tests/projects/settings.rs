@@ -28,7 +28,7 @@ const SCHEMAS: [(&str, &str, &str); 13] = [
 const NOT_IN_FILES: [&str; 4] =
     ["collections/name", "buckets/id", "buckets/name", "settings/auth/public_url"];
 /// The keys that the table uses in maps. They are not names of settings.
-const MAP_KEYS: [&str; 2] = ["github", "invite"];
+const MAP_KEYS: [&str; 5] = ["apple", "clerk", "gitlab", "github", "invite"];
 
 /// A row of `settings.txt`.
 #[derive(Debug)]

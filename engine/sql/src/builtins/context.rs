@@ -60,7 +60,11 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("localtime", "-> time", |c, _| Ok(Time(c.session.host.now_micros().rem_euclid(DAY))));
 
     r.add("auth.uid", "-> uuid", |c, _| {
-        read_claim(c, "sub").cast(&SqlType::Text, &SqlType::Uuid, c.meter())
+        // Null would make a check such as `auth.uid() <> owner` pass, so this fails instead.
+        read_claim(c, "sub").cast(&SqlType::Text, &SqlType::Uuid, c.meter()).map_err(|mut error| {
+            error.hint = Some("Use auth.jwt() ->> 'sub' if user IDs are not UUIDs.".to_owned());
+            error
+        })
     });
     r.add("auth.role", "-> text", |c, _| Ok(read_claim(c, "role")));
     r.add("auth.email", "-> text", |c, _| Ok(read_claim(c, "email")));

@@ -231,10 +231,23 @@ impl ChangeRisks {
         let providers = to["providers"].as_object().into_iter().flatten();
         for (name, provider) in providers {
             let old = &from["providers"][name];
-            if ["client_id", "issuer"].into_iter().any(|it| old[it] != provider[it])
+            if ["client_id", "issuer", "base_url"].into_iter().any(|it| old[it] != provider[it])
                 || missing_from(&old["other_client_ids"], &provider["other_client_ids"]).count() > 0
             {
                 self.opens.push(format!("accepts sign-ins from new clients of provider {name}"));
+            }
+            if provider["trust_email"] == true && old["trust_email"] != true {
+                self.opens.push(format!("treats email addresses from provider {name} as verified"));
+            }
+        }
+        for (name, issuer) in to["third_party"].as_object().into_iter().flatten() {
+            let old = &from["third_party"][name];
+            let has_more = |list: &str| missing_from(&old[list], &issuer[list]).count() > 0;
+            if ["issuer", "jwks_url", "audience_claim"].into_iter().any(|it| old[it] != issuer[it])
+                || has_more("audiences")
+                || has_more("roles")
+            {
+                self.opens.push(format!("accepts new tokens or roles from issuer {name}"));
             }
         }
         for (name, old) in from["providers"].as_object().into_iter().flatten() {

@@ -12,6 +12,7 @@ mod catalog;
 pub mod credential;
 mod date_time;
 pub mod decide;
+pub mod delayed_jobs;
 mod derived_cache;
 mod document_cache;
 mod engine;

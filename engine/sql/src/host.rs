@@ -191,6 +191,21 @@ pub struct ChannelMessage<'a> {
     pub is_private: bool,
 }
 
+/// A delayed job of `jobs.schedule`.
+#[derive(Clone, Debug)]
+pub struct NewJob<'a> {
+    /// The function or webhook that it invokes.
+    pub target: &'a str,
+    /// Identifies it among the pending jobs of the target.
+    pub key: &'a str,
+    /// The body that the target receives, as JSON text.
+    pub payload: String,
+    /// When it is due, in milliseconds since 1970. The time can be in the past.
+    pub due_ms: u64,
+    /// Whether it overwrites a pending job with its key. Otherwise that job is kept.
+    pub replaces: bool,
+}
+
 /// Identifies a scheduled job.
 #[derive(Clone, Copy, Debug)]
 pub enum CronJobKey<'a> {
@@ -411,6 +426,16 @@ pub trait SqlHost {
         _change: &CronChange<'_>,
         _meter: &mut SqlMeter,
     ) -> SqlResult<i64> {
+        Err(read_only())
+    }
+
+    /// Stores a delayed job. The interpreter has checked the privilege.
+    fn schedule_job(&mut self, _job: NewJob<'_>, _meter: &mut SqlMeter) -> SqlResult<()> {
+        Err(read_only())
+    }
+
+    /// Deletes a delayed job that has not started, and returns whether there was one.
+    fn cancel_job(&mut self, _target: &str, _key: &str, _meter: &mut SqlMeter) -> SqlResult<bool> {
         Err(read_only())
     }
 

@@ -29,7 +29,7 @@ pub use host::{
     CascadeAction, HttpRequest, RowOperation, ScanCondition, ScanOperator, ScanOrder, ScanPage,
     ScanRequest, ScanSearch, SearchKind, SqlCaller, SqlHost, StoredRow, TableField,
 };
-pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse};
+pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse, NewJob};
 pub use limits::{SqlLimits, SqlMeter};
 pub use run::condition::RowCondition;
 pub use run::dynamic::BlockQuery;

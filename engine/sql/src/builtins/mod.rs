@@ -11,6 +11,7 @@ mod cron;
 mod crypto;
 mod datetime;
 mod fuzzy;
+mod jobs;
 mod json;
 mod math;
 mod ordered_sets;
@@ -311,6 +312,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         crypto::register,
         datetime::register,
         fuzzy::register,
+        jobs::register,
         json::register,
         math::register,
         ordered_sets::register,

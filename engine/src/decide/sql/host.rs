@@ -374,6 +374,14 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.attempt(|host| host.stage_cron_change(change, meter))
     }
 
+    fn schedule_job(&mut self, job: aerodb_sql::NewJob<'_>, meter: &mut SqlMeter) -> SqlResult<()> {
+        self.attempt(|host| host.stage_new_job(job, meter))
+    }
+
+    fn cancel_job(&mut self, target: &str, key: &str, meter: &mut SqlMeter) -> SqlResult<bool> {
+        self.attempt(|host| host.stage_job_cancellation((target, key), meter))
+    }
+
     fn enqueue_broadcast(&mut self, message: &aerodb_sql::ChannelMessage<'_>) -> SqlResult<()> {
         self.attempt(|host| host.queue_broadcast(message))
     }

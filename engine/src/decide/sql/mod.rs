@@ -6,6 +6,7 @@
 
 mod constraints;
 mod cron;
+mod delayed_jobs;
 mod foreign_keys;
 mod host;
 pub(super) mod native;

@@ -475,6 +475,74 @@ fn audited_reads_are_reported_by_failures_and_recorded_by_triggers() {
     assert_eq!(view.stats(&view.system_collection("_audit").unwrap()).unwrap().documents, 1);
 }
 
+/// Like [`prepare`], with the function `remind` as a target for jobs.
+fn prepare_with_job_target(functions: &[&str]) -> TestLeader {
+    use crate::prepare::{SystemCollection, SystemWrite};
+    let mut leader = prepare(SHOP, functions);
+    let deployed = SystemCollection { name: "_functions", indexes: &[], history_seconds: 0 };
+    let write = SystemWrite::new().put(&deployed, "remind", &serde_json::json!({}));
+    leader.submit(&write.unwrap().command(None));
+    leader
+}
+
+#[test]
+fn delayed_jobs_are_staged_like_rows() {
+    use crate::delayed_jobs::{PENDING_JOBS, PendingJob, compute_job_id};
+    let mut leader = prepare_with_job_target(&[]);
+    let undone = "do $$ begin
+        begin perform jobs.schedule('remind', key => 'undone'); raise exception 'no';
+        exception when others then null; end;
+    end $$";
+    let cancel_undone = "select jobs.cancel('remind', 'undone')";
+    let cases: &[(&[&str], &str)] = &[
+        (&["select jobs.schedule('remind', '1', delay => '1 hour', key => 'a')"], r#"[["a"]]"#),
+        (&["select jobs.schedule('remind', '2', key => 'a')"], r#"[["a"]]"#),
+        (&["select jobs.schedule('remind', '3', key => 'b')"], r#"[["b"]]"#),
+        (&["select jobs.schedule('remind', '4', key => 'b', replace => true)"], r#"[["b"]]"#),
+        (&["select length(jobs.schedule('remind'))"], "[[32]]"),
+        (&["select jobs.schedule('remind', key => 'c')"], r#"[["c"]]"#),
+        (&["select jobs.cancel('remind', 'c')", "select 1 / 0"], "22012"),
+        (&["select jobs.cancel('remind', 'c'), jobs.cancel('remind', 'c')"], "[[true,false]]"),
+        (&[undone, cancel_undone], "[[false]]"),
+        (&["select jobs.schedule('missing')"], "42704"),
+        (&["select jobs.schedule('remind', run_at => null)"], "22004"),
+        (&["select jobs.schedule('remind', '{}', now(), '1 hour')"], "22023"),
+        (&["select jobs.schedule('remind', delay => '11 years')"], "22023"),
+    ];
+    for (statements, expected) in cases {
+        expect(&mut leader, &script(statements), expected);
+    }
+    leader.append();
+    leader.apply();
+    let view = leader.node.view();
+    let pending = view.system_collection(PENDING_JOBS.name).unwrap();
+    assert_eq!(view.stats(&pending).unwrap().documents, 3);
+    for (key, payload, delay_ms) in [("a", "1", 3_600_000), ("b", "4", 0)] {
+        let stored = view.get(&pending, &compute_job_id("remind", key)).unwrap().unwrap();
+        let job: PendingJob = serde_json::from_slice(&stored.body).unwrap();
+        assert_eq!((job.payload.as_str(), job.due_ms - job.created_ms), (payload, delay_ms));
+    }
+    assert_eq!(replay(&leader.log, &mut SeededRandom::new(1)).digest(), leader.node.digest());
+}
+
+#[test]
+fn delayed_jobs_need_a_definer_function() {
+    let mut leader = prepare_with_job_target(&[
+        "create function plan() returns text language sql as $$ select jobs.schedule('remind') $$",
+        "create function undo() returns bool language sql as $$ select jobs.cancel('remind', 'k') $$",
+        "create function plan_as_owner() returns text language sql security definer as
+         $$ select jobs.schedule('remind', key => 'k') $$",
+    ]);
+    expect(&mut leader, &call_as("ann", "plan_as_owner"), r#""k""#);
+    for function in ["plan", "undo", "plan_as_owner"] {
+        let by_key = call_with_key(&mut leader, &["insert"], function);
+        expect(&mut leader, &by_key, "42501");
+    }
+    for (user, function) in [("", "plan"), ("ann", "plan"), ("", "undo"), ("ann", "undo")] {
+        expect(&mut leader, &call_as(user, function), "42501");
+    }
+}
+
 #[test]
 fn the_bytes_of_requests_and_arguments_count_as_steps() {
     let accept = "create function accept(t text) returns int language sql as $$ select 1 $$";

@@ -1,0 +1,76 @@
+//! Delayed jobs: `jobs.schedule` and `jobs.cancel`. The host stores the jobs and runs them.
+
+use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
+use crate::SqlValue::{self, *};
+use crate::value::time::add_interval;
+use crate::{NewJob, SqlResult, TimeInterval};
+
+/// A job invokes its target regardless of the target's `access` setting, and keys are not private
+/// to a user. The project's own code must therefore decide what a user can schedule and cancel.
+fn authorize(context: &CallContext<'_, '_>) -> SqlResult<()> {
+    if context.session.is_definer || context.session.host.caller().is_owner {
+        return Ok(());
+    }
+    let mut error = error!("42501", "permission denied for schema jobs");
+    error.hint = Some("Call it from a security definer function.".to_owned());
+    Err(error)
+}
+
+fn schedule_job(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    authorize(context)?;
+    // A null time often comes from an empty column, and must not run the job immediately.
+    let (Text(target), TimestampTz(run_at), Interval(delay)) = (&a[0], &a[2], &a[3]) else {
+        bail!("22004", "the target, run_at and delay of a job must not be null")
+    };
+    let session = &mut *context.session;
+    let due_micros = if *delay == TimeInterval::default() {
+        *run_at
+    } else if *run_at == 0 {
+        add_interval(session.host.now_micros(), *delay)?
+    } else {
+        bail!("22023", "a job can have run_at or delay, but not both")
+    };
+    session.meter.count_request(SqlValue::count_bytes(a))?;
+    let key = if a[4].is_null() {
+        let mut bytes = [0; 16];
+        session.host.fill_random(&mut bytes);
+        SqlValue::text(format!("{:032x}", u128::from_be_bytes(bytes)))
+    } else {
+        a[4].clone()
+    };
+    let job = NewJob {
+        target,
+        key: key.str(),
+        payload: a[1].to_json()?.to_string(),
+        due_ms: due_micros.max(0).cast_unsigned().div_ceil(1_000),
+        replaces: a[5].is_true(),
+    };
+    session.host.schedule_job(job, &mut session.meter)?;
+    Ok(key)
+}
+
+fn cancel_job(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    authorize(context)?;
+    let (Text(target), Text(key)) = (&a[0], &a[1]) else { return Ok(Bool(false)) };
+    let session = &mut *context.session;
+    session.meter.count_write(0)?;
+    session.host.cancel_job(target, key, &mut session.meter).map(Bool)
+}
+
+pub(super) fn register(r: &mut FunctionRegistry) {
+    for (name, signature, body) in [
+        (
+            "jobs.schedule",
+            "target: text, payload: jsonb = {}, run_at: timestamptz = 1970-01-01, \
+             delay: interval = 0, key: text = null, replace: bool = false -> text",
+            schedule_job as ScalarBody,
+        ),
+        ("jobs.cancel", "target: text, key: text -> bool", cancel_job),
+    ] {
+        r.register(name, signature, FunctionBody::Scalar(body), |it| {
+            (it.is_volatile, it.is_writing, it.is_strict) = (true, true, false);
+            // A project can have its own schema `jobs`.
+            it.is_extension = true;
+        });
+    }
+}

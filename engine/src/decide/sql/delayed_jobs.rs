@@ -1,0 +1,89 @@
+//! Schedules and cancels delayed jobs for `jobs.schedule` and `jobs.cancel`. They are staged like
+//! rows, so they commit and roll back with the statement's other writes.
+
+use aerodb_sql::{NewJob, SqlError, SqlMeter};
+
+use super::host::{HostError, OverlayHost, stage_system_document};
+use crate::delayed_jobs::{
+    InvalidJob, JobTarget, PENDING_JOBS, PendingJob, STARTED_JOBS, check_job_capacity,
+    compute_job_id,
+};
+use crate::error::Error;
+use crate::state::{self, record::DocumentRecord};
+
+/// The SQL steps for looking up a document, and the bytes of it that cost one more.
+const LOOKUP_STEPS: usize = 16;
+const BYTES_PER_STEP: usize = 256;
+
+fn refuse_argument(InvalidJob { argument, message }: InvalidJob) -> SqlError {
+    SqlError::new("22023", format!("invalid job: {argument}: {message}"))
+}
+
+impl OverlayHost<'_, '_> {
+    pub(super) fn stage_new_job(
+        &mut self,
+        new: NewJob<'_>,
+        meter: &mut SqlMeter,
+    ) -> Result<(), HostError> {
+        let target = JobTarget::parse(new.target).map_err(refuse_argument)?;
+        let times = (new.due_ms, self.writer.stamp.time_ms);
+        let job = PendingJob::new((new.target, new.key), new.payload, times, self.writer.limits)
+            .map_err(refuse_argument)?;
+        if self.find_system_document(target.collection, target.name, meter)?.is_none() {
+            return Err(SqlError::new("42704", target.describe_missing()).into());
+        }
+        let existing = self.find_system_document(PENDING_JOBS.name, &job.id, meter)?;
+        if existing.is_none() {
+            self.check_room_for_job()?;
+        } else if !new.replaces {
+            return Ok(());
+        }
+        let to = self.ensure_collection(&PENDING_JOBS)?;
+        let fields = serde_json::to_vec(&job).map_err(|error| Error::malformed("a job", error))?;
+        Ok(stage_system_document(self.writer, &to, (job.id, fields), existing)?)
+    }
+
+    /// Returns whether the job was pending.
+    pub(super) fn stage_job_cancellation(
+        &mut self,
+        (target, key): (&str, &str),
+        meter: &mut SqlMeter,
+    ) -> Result<bool, HostError> {
+        let id = compute_job_id(target, key);
+        let existing = self.find_system_document(PENDING_JOBS.name, &id, meter)?;
+        if existing.is_none() {
+            return Ok(false);
+        }
+        let to = self.ensure_collection(&PENDING_JOBS)?;
+        self.writer.overlay.stage_document(to.id, &id, existing, None);
+        Ok(true)
+    }
+
+    fn find_system_document(
+        &self,
+        collection: &str,
+        id: &str,
+        meter: &mut SqlMeter,
+    ) -> Result<Option<DocumentRecord>, HostError> {
+        let overlay = &*self.writer.overlay;
+        let Some(collection) = overlay.catalog().get(collection) else { return Ok(None) };
+        let found = overlay.document(collection.id, id)?;
+        meter
+            .spend(LOOKUP_STEPS + found.as_ref().map_or(0, |it| it.body.len()) / BYTES_PER_STEP)?;
+        Ok(found)
+    }
+
+    /// The counts are those of the applied state, so commands in flight can exceed the limit.
+    fn check_room_for_job(&self) -> Result<(), HostError> {
+        let overlay = &*self.writer.overlay;
+        let (snapshot, mut jobs, mut bytes) = (overlay.snapshot(), 0, 0);
+        for name in [PENDING_JOBS.name, STARTED_JOBS.name] {
+            let Some(queue) = overlay.catalog().get(name) else { continue };
+            let counts = state::collection_counts(&|key| snapshot.get(state::META, key), queue.id)?;
+            jobs += counts.documents;
+            bytes += counts.bytes;
+        }
+        // `WHEN OTHERS` can catch this, so that an application can write without its job.
+        check_job_capacity(jobs, bytes).map_err(|message| SqlError::new("54000", message).into())
+    }
+}

@@ -34,7 +34,7 @@ pub(crate) struct Invocation {
     pub(super) request_id: String,
     pub(super) function: String,
     pub(super) version: u64,
-    /// `http`, `database`, `signup`, `schedule` or `async`.
+    /// `http`, `database`, `signup`, `schedule`, `job` or `async`.
     pub(super) cause: String,
     pub(super) node: u64,
     /// The HTTP status of the response, or null if there was no response.

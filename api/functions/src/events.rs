@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use aerodb_engine::StateView;
+use aerodb_engine::delayed_jobs::DELAYED_JOB;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_raft::ReadConsistency;
 use axum::body::Body;
@@ -25,6 +25,7 @@ use super::record::find;
 use super::redaction::redact;
 use super::run::{INSIDE, run};
 use super::webhook_requests;
+use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::outbox::{self, JobOutcome, OutboxJob};
 use aerodb_api_core::request::params::NoQuery;
@@ -41,7 +42,7 @@ pub(super) const ASYNC_CALL: &str = "function_async";
 /// Bytes of the answer to an asynchronous call, which no client reads.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// How long a call may take that is a job: less than the outbox waits for one.
-const JOB_MS_MAX: u64 = 45_000;
+pub(super) const JOB_MS_MAX: u64 = 45_000;
 /// Headers that concern a connection, or a client that is gone.
 const LEFT_OUT: [&str; 6] =
     ["host", "connection", "content-length", "transfer-encoding", "prefer", "expect"];
@@ -172,12 +173,33 @@ pub(super) async fn enqueue(
     Ok(event.id)
 }
 
-/// Calls that have failed so far, the oldest first.
-fn failed(view: &StateView) -> Result<Vec<OutboxJob>, Problem> {
-    let mut jobs = outbox::failed(view, CALL)?;
-    jobs.extend(outbox::failed(view, ASYNC_CALL)?);
+/// The invocations of `function` that have failed so far, oldest first.
+async fn read_failures(
+    state: &ApiState,
+    caller: &Caller,
+    function: &str,
+) -> Result<Vec<OutboxJob>, Problem> {
+    let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
+    let function = function.to_owned();
+    let list = move |kind| outbox::list_failed_where(&view, kind, ("data.function", &function));
+    let mut jobs = Vec::new();
+    for of_kind in state.fetching(move || Ok([CALL, ASYNC_CALL, DELAYED_JOB].map(list))).await? {
+        jobs.extend(of_kind?);
+    }
     jobs.sort_by_key(|job| job.created_ms);
     Ok(jobs)
+}
+
+async fn find_failure(
+    state: &ApiState,
+    caller: &Caller,
+    (function, id): (&str, &str),
+) -> Result<OutboxJob, Problem> {
+    let found = read_failures(state, caller, function).await?.into_iter().find(|job| job.id == id);
+    found.ok_or_else(|| {
+        let detail = format!("function {function:?} has no failed invocation with this ID");
+        Problem::new(Code::NotFound, detail)
+    })
 }
 
 /// Makes the call of a job.
@@ -248,8 +270,11 @@ pub(crate) struct FailedCall {
     id: String,
     /// The event's `ce-id`, or the ID returned for a `respond-async` request.
     event: String,
-    /// `database`, `signup`, `schedule` or `async`.
+    /// `database`, `signup`, `schedule`, `job` or `async`.
     cause: String,
+    /// The key of a delayed job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key: Option<String>,
     attempts: u32,
     /// The error from the last attempt.
     error: Option<String>,
@@ -264,8 +289,8 @@ pub(crate) struct FailedCalls {
     items: Vec<FailedCall>,
 }
 
-/// Lists failed trigger and asynchronous invocations. They are retried for two days and then
-/// retained for a week.
+/// Lists the failed invocations of triggers, delayed jobs and asynchronous requests. They are
+/// retried for two days and then retained for a week.
 #[utoipa::path(
     get, path = "/admin/functions/{name}/failures", tag = "functions", operation_id = "listFailedCalls",
     params(("name" = String, Path, description = "The function name")),
@@ -277,12 +302,12 @@ pub(crate) async fn list(
     Path(name): Path<String>,
     _: NoQuery,
 ) -> Result<Response, Problem> {
-    let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
-    let jobs = failed(&view)?.into_iter().filter(|job| job.data["function"] == *name);
+    let jobs = read_failures(&state, &caller, &name).await?.into_iter();
     let text = |job: &OutboxJob, name: &str| job.data[name].as_str().unwrap_or_default().to_owned();
     let items = jobs.map(|job| FailedCall {
         event: text(&job, "id"),
         cause: text(&job, "cause"),
+        key: job.data["key"].as_str().map(str::to_owned),
         attempts: job.attempts,
         error: job.error.clone(),
         created_at: aerodb_engine::rfc3339(job.created_ms),
@@ -306,15 +331,29 @@ pub(crate) async fn resend(
     caller: Caller,
     Path((name, id)): Path<(String, String)>,
 ) -> Result<Response, Problem> {
-    let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
-    let found =
-        failed(&view)?.into_iter().find(|job| job.id == id && job.data["function"] == *name);
-    let job = found.ok_or_else(|| {
-        Problem::new(
-            Code::NotFound,
-            format!("function {name:?} has no failed invocation with this ID"),
-        )
-    })?;
+    let job = find_failure(&state, &caller, (&name, &id)).await?;
     state.write_as_service(outbox::retry_job(job, state.now_ms())?, Some(&caller)).await?;
     Ok(StatusCode::ACCEPTED.into_response())
+}
+
+/// Discards a failed invocation, so that it is not retried. An attempt in progress still finishes.
+#[utoipa::path(
+    delete, path = "/admin/functions/{name}/failures/{id}", tag = "functions", operation_id = "discardFailedCall",
+    params(
+        ("name" = String, Path, description = "The function name"),
+        ("id" = String, Path, description = "The ID of the failed invocation"),
+    ),
+    responses((status = 204, description = "The invocation was discarded"), ProblemResponses)
+)]
+pub(crate) async fn discard(
+    State(state): State<ApiState>,
+    caller: Caller,
+    Path((name, id)): Path<(String, String)>,
+    _: NoQuery,
+) -> Result<Response, Problem> {
+    let write = outbox::discard_jobs(&[find_failure(&state, &caller, (&name, &id)).await?])?;
+    let detail = serde_json::json!({ "invocation": id });
+    let write = with_audit_entry(write, &caller, "invocation_discarded", &name, detail)?;
+    state.write_as_service(write, Some(&caller)).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }

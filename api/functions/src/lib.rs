@@ -19,6 +19,7 @@
 //! - `webhooks`: URLs as trigger targets; `webhook_requests`: signed requests;
 //!   `webhook_deliveries`: delivery history and test deliveries
 //! - `sql_requests`: HTTP requests that SQL has queued; `cron_jobs`: scheduled SQL
+//! - `jobs`: delayed jobs
 
 // This crate stands outside of what replicas decide: it reads the clock and draws ids.
 #![allow(clippy::disallowed_methods)]
@@ -36,6 +37,7 @@ mod events;
 mod images;
 mod invoke;
 mod javascript;
+mod jobs;
 mod logs;
 mod manage;
 mod metrics;
@@ -60,6 +62,7 @@ mod webhook_requests;
 mod webhooks;
 
 use aerodb_engine::decide::SQL_HTTP_JOB;
+use aerodb_engine::delayed_jobs::DELAYED_JOB;
 use axum::Router;
 use axum::middleware::from_fn;
 use axum::routing::{any, get};
@@ -85,6 +88,9 @@ pub fn admin_routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(logs::invocations))
         .routes(routes!(events::list))
         .routes(routes!(events::resend))
+        .routes(routes!(events::discard))
+        .routes(routes!(jobs::routes::list_jobs, jobs::routes::schedule_job))
+        .routes(routes!(jobs::routes::show_job, jobs::routes::cancel_job))
         .routes(routes!(webhooks::list))
         .routes(routes!(webhooks::put, webhooks::delete))
         .routes(routes!(webhook_deliveries::list))
@@ -119,10 +125,11 @@ pub use webhook_requests::{reach_webhook, send_webhook};
 pub use webhooks::{check_webhook_secret, check_webhook_url};
 
 /// The jobs of the outbox that this service does.
-pub fn outbox_jobs() -> [(&'static str, JobHandler); 3] {
+pub fn outbox_jobs() -> [(&'static str, JobHandler); 4] {
     [
         (events::CALL, events::call),
         (events::ASYNC_CALL, events::call),
         (SQL_HTTP_JOB, sql_requests::send),
+        (DELAYED_JOB, jobs::attempt::invoke_target),
     ]
 }

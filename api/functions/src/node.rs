@@ -112,6 +112,7 @@ pub fn start(state: &ApiState, api: LocalApi) {
     tokio::spawn(serve_token_lookups(state.clone()));
     tokio::spawn(load_all(state.clone()));
     watch::start(state.clone());
+    super::jobs::dispatcher::start(state.clone());
     let (stopped, state) = (state.shutdown().clone(), state.clone());
     tokio::spawn(async move {
         stopped.cancelled().await;

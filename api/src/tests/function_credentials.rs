@@ -82,6 +82,7 @@ async fn invocation_tokens_have_the_rights_of_both_caller_and_deployer() {
     let user = api.sign_up("ann@x.example", "authenticated").await;
     api.create("notes").await;
     let none = json!({});
+    let job = r#"{"target":"by-owner","delay_seconds":3600}"#;
     for (function, caller, method, path, body, status) in [
         ("by-owner", KEY, "GET", "/admin/api-keys", "", 200),
         ("by-owner", &owner, "GET", "/admin/api-keys", "", 200),
@@ -91,6 +92,8 @@ async fn invocation_tokens_have_the_rights_of_both_caller_and_deployer() {
         ("by-developer", KEY, "POST", "/api/notes", "{}", 201),
         ("by-developer", &owner, "GET", "/admin/api-keys", "", 403),
         ("by-developer", &owner, "GET", "/admin/webhooks", "", 200),
+        ("by-developer", KEY, "POST", "/admin/jobs", job, 201),
+        ("by-developer", &user, "POST", "/admin/jobs", job, 403),
         ("by-developer", &owner, "GET", "/auth/v1/user", "", 200),
         ("by-developer", &owner, "PUT", "/auth/v1/user", r#"{"password":"taken over 1"}"#, 403),
         ("by-developer", &owner, "POST", "/auth/v1/factors", r#"{"factor_type":"totp"}"#, 403),

@@ -23,6 +23,7 @@ mod hidden_data;
 mod hidden_fields;
 mod identities;
 mod imports;
+mod jobs;
 mod layers;
 mod mails;
 mod manual;

@@ -32,7 +32,7 @@ async fn start_with_receiver(private_networks: &[&str]) -> (TestApi, TcpListener
 }
 
 /// Responds to the next request with `status`, and returns the request.
-async fn receive(listener: &TcpListener, status: &str) -> String {
+pub(super) async fn receive(listener: &TcpListener, status: &str) -> String {
     let (mut connection, _) = timeout(PATIENCE, listener.accept()).await.unwrap().unwrap();
     let mut request = Vec::new();
     while !request.ends_with(b"}") {

@@ -36,6 +36,7 @@ const ROUTES: &[(&str, &[OperatorRole], &[OperatorRole])] = &[
     ("/admin/functions/{name}/logs", &[Developer, Viewer], &[]),
     ("/admin/functions/{name}/invocations", &[Developer, Viewer], &[]),
     ("/admin/webhooks", &[Developer], &[Developer]),
+    ("/admin/jobs", &[Developer], &[Developer]),
     ("/admin/sql/failures", &[Developer], &[Developer]),
     ("/admin/storage", &[Developer], &[]),
     ("/admin/storage/signed-urls", &[Developer], &[Developer]),

@@ -5,8 +5,10 @@
 //! again, so jobs run at least once. The leader takes jobs immediately; other nodes take only
 //! overdue ones.
 //!
-//! HTTP requests from SQL have a queue and a worker of their own, because any user's write can
-//! create them and a backlog must not delay authentication emails.
+//! HTTP requests from SQL and delayed jobs each have a queue and a worker of their own, because any
+//! user's write can create them and a backlog must not delay authentication emails.
+
+mod watch;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,6 +16,7 @@ use std::time::Duration;
 
 use aerodb_engine::StateView;
 use aerodb_engine::decide::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
+use aerodb_engine::delayed_jobs::{DELAYED_JOB, STARTED_JOBS};
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json;
 use aerodb_engine::order::SortOrder;
@@ -24,7 +27,7 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
@@ -32,6 +35,7 @@ use crate::access::TypedCollection;
 use crate::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::panics;
+pub use watch::QueueWatch;
 
 const OUTBOX: SystemCollection = SystemCollection {
     name: "_outbox",
@@ -46,11 +50,13 @@ const OUTBOX: SystemCollection = SystemCollection {
 const LEASE_MS: u64 = 60_000;
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(50);
 /// How long followers wait for the leader to take a due job.
-const LEFT_TO_LEADER_MS: u64 = 3_000;
+pub const LEFT_TO_LEADER_MS: u64 = 3_000;
 /// Maximum concurrent jobs per node, and the number fetched at a time.
 const RUNNING_MAX: usize = 8;
 /// The same for HTTP requests from SQL.
 const SQL_RUNNING_MAX: usize = 32;
+/// The same for retries of delayed jobs.
+const DELAYED_RUNNING_MAX: usize = 16;
 /// The delay after the first failure. It doubles with each further failure.
 const RETRY_MS_MIN: u64 = 2_000;
 const RETRY_MS_MAX: u64 = 3_600_000;
@@ -58,9 +64,9 @@ const RETRY_MS_MAX: u64 = 3_600_000;
 const GIVEN_UP_AFTER_MS: u64 = 2 * 86_400_000;
 /// How long a permanently failed job is retained.
 const KEPT_MS: u64 = 7 * 86_400_000;
-/// The permanently failed HTTP requests from SQL that are retained. The engine's limit on the
-/// backlog leaves room for them.
-const SQL_FAILED_KEPT_MAX: usize = 1_000;
+/// The permanently failed jobs that each queue except [`OUTBOX`] retains. The engine's limit on the
+/// backlog of HTTP requests leaves room for them.
+const FAILED_KEPT_MAX: usize = 1_000;
 /// How often older ones are deleted, and how many in one write.
 const TRIM_INTERVAL: Duration = Duration::from_secs(1);
 const TRIMMED_PER_WRITE_MAX: usize = 100;
@@ -68,8 +74,6 @@ const TRIMMED_PER_WRITE_MAX: usize = 100;
 const LISTED_MAX: usize = 1_000;
 /// The polling interval when nothing is due. A write to the outbox wakes the worker earlier.
 const IDLE: Duration = Duration::from_secs(30);
-/// How long to wait for further writes after a wakeup.
-const GATHER: Duration = Duration::from_millis(20);
 
 /// A stored job.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -98,6 +102,23 @@ pub struct OutboxJob {
     expires_at: Option<String>,
 }
 
+impl OutboxJob {
+    /// A job that is due now.
+    fn new(id: String, kind: &str, data: Value, now_ms: u64) -> Self {
+        Self {
+            id,
+            revision: 0,
+            kind: kind.to_owned(),
+            data,
+            created_ms: now_ms,
+            due_ms: Some(now_ms),
+            attempts: 0,
+            error: None,
+            expires_at: None,
+        }
+    }
+}
+
 /// Result of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JobOutcome {
@@ -114,7 +135,11 @@ pub type JobHandler = fn(ApiState, OutboxJob) -> BoxFuture<'static, JobOutcome>;
 
 /// The collection that holds jobs of this kind.
 fn find_queue(kind: &str) -> &'static SystemCollection {
-    if [SQL_HTTP_JOB, SQL_BROADCAST_JOB].contains(&kind) { &SQL_OUTBOX } else { &OUTBOX }
+    match kind {
+        SQL_HTTP_JOB | SQL_BROADCAST_JOB => &SQL_OUTBOX,
+        DELAYED_JOB => &STARTED_JOBS,
+        _ => &OUTBOX,
+    }
 }
 
 /// Adds a job to `write`.
@@ -136,40 +161,61 @@ pub fn enqueue_with_id(
     data: Value,
     now_ms: u64,
 ) -> Result<SystemWrite, Problem> {
-    let job = OutboxJob {
-        id: String::new(),
-        revision: 0,
-        kind: kind.to_owned(),
-        data,
-        created_ms: now_ms,
-        due_ms: Some(now_ms),
-        attempts: 0,
-        error: None,
-        expires_at: None,
-    };
-    Ok(write.insert(find_queue(kind), id, &job)?)
+    Ok(write.insert(find_queue(kind), id, &OutboxJob::new(id.to_owned(), kind, data, now_ms))?)
+}
+
+/// A new job whose first attempt belongs to the node that creates it, which saves a write. If that
+/// node does not record a result, the job runs when its lease expires.
+pub struct LeasedJob(OutboxJob);
+
+impl LeasedJob {
+    /// A job whose lease and retry period begin at `now_ms`.
+    pub fn new(id: String, kind: &str, data: Value, now_ms: u64) -> Self {
+        let job = OutboxJob::new(id, kind, data, now_ms);
+        Self(OutboxJob { due_ms: Some(now_ms + LEASE_MS), attempts: 1, ..job })
+    }
+
+    /// Adds the job to `write`.
+    pub fn add_to(&self, write: SystemWrite) -> Result<SystemWrite, Problem> {
+        Ok(write.insert(find_queue(&self.0.kind), &self.0.id, &self.0)?)
+    }
+
+    /// Makes the first attempt, after the write has committed as `revision`.
+    pub async fn run(self, state: &ApiState, work: JobHandler, revision: u64) {
+        run_attempt(state, work, OutboxJob { revision, ..self.0 }).await;
+    }
 }
 
 /// Lists the jobs of this kind that have failed at least once, oldest first.
 pub fn failed(view: &StateView, kind: &str) -> Result<Vec<OutboxJob>, Problem> {
-    list_jobs_with_field(view, kind, "error")
+    list_jobs_with_field(view, kind, "error", None)
+}
+
+/// Like [`failed`], for the jobs that have the string `value` at a path such as `data.function`.
+pub fn list_failed_where(
+    view: &StateView,
+    kind: &str,
+    (path, value): (&str, &str),
+) -> Result<Vec<OutboxJob>, Problem> {
+    list_jobs_with_field(view, kind, "error", Some((path, value)))
 }
 
 /// Lists the jobs of this kind that are running or will be attempted again.
 pub fn list_pending(view: &StateView, kind: &str) -> Result<Vec<OutboxJob>, Problem> {
-    list_jobs_with_field(view, kind, "due_ms")
+    list_jobs_with_field(view, kind, "due_ms", None)
 }
 
 fn list_jobs_with_field(
     view: &StateView,
     kind: &str,
     field: &str,
+    equality: Option<(&str, &str)>,
 ) -> Result<Vec<OutboxJob>, Problem> {
     let text = |text: &str| json::Value::from(text);
     let exists = json::Value::Object(vec![("$exists".to_owned(), true.into())]);
-    let filter =
-        json::Value::Object(vec![("kind".to_owned(), text(kind)), (field.to_owned(), exists)]);
-    let filter = Filter::parse(&filter).map_err(Problem::internal)?;
+    let mut conditions = vec![("kind".to_owned(), text(kind)), (field.to_owned(), exists)];
+    conditions.extend(equality.map(|(path, value)| (path.to_owned(), text(value))));
+    let filter = Filter::parse(&json::Value::Object(conditions)).map_err(Problem::internal)?;
     find_queue(kind).list(view, &ListQuery { filter: Some(filter), ..ListQuery::of(LISTED_MAX) })
 }
 
@@ -204,7 +250,11 @@ pub fn discard_jobs(jobs: &[OutboxJob]) -> Result<SystemWrite, Problem> {
 /// Starts this node's outbox workers, which run until shutdown.
 pub fn start(state: ApiState, work: HashMap<&'static str, JobHandler>) {
     let work = Arc::new(work);
-    for (queue, running_max) in [(&OUTBOX, RUNNING_MAX), (&SQL_OUTBOX, SQL_RUNNING_MAX)] {
+    for (queue, running_max) in [
+        (&OUTBOX, RUNNING_MAX),
+        (&SQL_OUTBOX, SQL_RUNNING_MAX),
+        (&STARTED_JOBS, DELAYED_RUNNING_MAX),
+    ] {
         let (stopped, running) = (state.shutdown().clone(), Arc::new(Semaphore::new(running_max)));
         let worker =
             OutboxWorker { state: state.clone(), queue, work: work.clone(), running, running_max };
@@ -222,30 +272,18 @@ struct OutboxWorker {
 
 impl OutboxWorker {
     async fn run(self) {
-        let (mut changed, mut next_trim) = (self.state.changed(), Instant::now());
+        let mut next_trim = Instant::now();
         loop {
-            // Mark before reading, so that no later write is missed.
-            changed.mark_unchanged();
-            let mark = self.read_write_counter();
+            let watch = QueueWatch::begin(&self.state, self.queue);
             let mut wait = self.take_due().await.unwrap_or(Duration::from_secs(1));
-            if self.queue.name == SQL_OUTBOX.name && self.state.handle().is_leader() {
+            if self.queue.name != OUTBOX.name && self.state.handle().is_leader() {
                 if Instant::now() >= next_trim && self.trim_failed().await.is_ok() {
                     next_trim = Instant::now() + TRIM_INTERVAL;
                 } else {
                     wait = wait.min(TRIM_INTERVAL);
                 }
             }
-            let woken = async {
-                while changed.changed().await.is_ok() {
-                    sleep(GATHER).await;
-                    changed.mark_unchanged();
-                    if self.read_write_counter() != mark {
-                        return;
-                    }
-                }
-            };
-            // The loop checks again after either a wakeup or a timeout.
-            let _ = timeout(wait, woken).await;
+            watch.wait(wait).await;
         }
     }
 
@@ -263,12 +301,6 @@ impl OutboxWorker {
             }
             self.state.write_as_service(write, None).await?;
         }
-    }
-
-    /// A counter that changes with every write to the outbox.
-    fn read_write_counter(&self) -> Option<u64> {
-        let view = self.state.local().ok()?;
-        view.events_mark(&*view.system_collection(self.queue.name)?).ok()
     }
 
     /// Starts the due jobs and returns the delay until the next check.
@@ -367,7 +399,7 @@ fn list_surplus(
     queue: &'static SystemCollection,
 ) -> Result<Vec<OutboxJob>, Problem> {
     let Some(collection) = view.system_collection(queue.name) else { return Ok(Vec::new()) };
-    if view.stats(&collection)?.documents <= SQL_FAILED_KEPT_MAX as u64 {
+    if view.stats(&collection)?.documents <= FAILED_KEPT_MAX as u64 {
         return Ok(Vec::new());
     }
     let is_set =
@@ -375,7 +407,7 @@ fn list_surplus(
     let filter = Filter::parse(&json::Value::Object(vec![("expires_at".to_owned(), is_set)]))
         .map_err(Problem::internal)?;
     let order = SortOrder::parse("expires_at.desc").map_err(Problem::internal)?;
-    let page = ListQuery { offset: SQL_FAILED_KEPT_MAX, ..ListQuery::of(TRIMMED_PER_WRITE_MAX) };
+    let page = ListQuery { offset: FAILED_KEPT_MAX, ..ListQuery::of(TRIMMED_PER_WRITE_MAX) };
     queue.list(view, &ListQuery { filter: Some(filter), order, ..page })
 }
 

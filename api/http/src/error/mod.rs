@@ -131,6 +131,7 @@ codes! {
     PolicyExists "policy_exists" 409 "Policy already exists": "The collection already has a policy with this name. Use `PUT` to replace it.";
     TooManyPolicies "too_many_policies" 409 "Too many policies": "A collection can have at most 64 policies.";
     SnapshotExists "snapshot_exists" 409 "Snapshot already exists": "A snapshot with this name already exists. Delete it or choose another name.";
+    TooManyJobs "too_many_jobs" 409 "Too many jobs": "The cluster has reached the maximum number or size of unfinished delayed jobs. Cancel jobs, or fix the targets that fail.";
     TooManySnapshots "too_many_snapshots" 409 "Too many snapshots": "The cluster has reached the maximum number of snapshots. Delete one first.";
     CollectionExists "collection_exists" 409 "Collection already exists": "A collection with this name already exists.";
     TooManyCollections "too_many_collections" 409 "Too many collections": "The cluster has reached the maximum number of collections.";

@@ -13,7 +13,7 @@ use crate::shared::output::{self, CommandOutput, OutputFormat};
 use crate::shared::{os, version};
 use crate::tools::commands::{
     admin, api_key, audit, bulk, cert, cluster, collection, dashboard, explain, function, index,
-    logs as node_logs, policy, project, query, rate_limit, snapshot, sql, sql_migration,
+    job, logs as node_logs, policy, project, query, rate_limit, snapshot, sql, sql_migration,
     transaction, types,
 };
 use crate::tools::{backup, bench, export, import, mcp, migration};
@@ -134,6 +134,9 @@ enum AerodbCommand {
     /// Create, deploy, invoke and monitor functions
     #[command(subcommand)]
     Function(function::FunctionCommand),
+    /// Schedule, list and cancel delayed jobs
+    #[command(subcommand)]
+    Job(job::JobCommand),
     /// Compile a WebAssembly component (used internally by nodes)
     #[command(name = server::COMPILE, hide = true)]
     CompileFunction(function::CompileCommand),
@@ -254,6 +257,7 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
         AerodbCommand::Audit(command) => on_one_core(audit::run(command, output)),
         AerodbCommand::Snapshot(command) => on_one_core(snapshot::run(command, output)),
         AerodbCommand::Function(command) => on_one_core(function::run(command, output)),
+        AerodbCommand::Job(command) => on_one_core(job::run(command, output)),
         AerodbCommand::CompileFunction(command) => function::compile(&command, output),
         AerodbCommand::Logs(command) => on_one_core(node_logs::run(command, output)),
         AerodbCommand::Import(command) => on_one_core(import::run(command, output)),

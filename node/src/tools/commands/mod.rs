@@ -11,6 +11,7 @@ pub(crate) mod dashboard;
 pub(crate) mod explain;
 pub(crate) mod function;
 pub(crate) mod index;
+pub(crate) mod job;
 pub(crate) mod logs;
 mod members;
 mod node_settings;

@@ -18,6 +18,7 @@
 //!   credentials from logs
 //! - `webhooks`: URLs as trigger targets; `webhook_requests`: signed requests;
 //!   `webhook_deliveries`: delivery history and test deliveries
+//! - `auth_hooks`: requests of the auth service to functions and URLs
 //! - `sql_requests`: HTTP requests that SQL has queued; `cron_jobs`: scheduled SQL
 //! - `jobs`: delayed jobs
 
@@ -26,6 +27,7 @@
 
 mod activity;
 mod async_limit;
+pub mod auth_hooks;
 mod change_triggers;
 mod changes;
 mod content;

@@ -24,6 +24,7 @@ use super::sign_in_failures::SignInFailureLog;
 use crate::model::account::{SECRETS, UserAccount, UserSecrets, identity_key};
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::password::HashWorker;
+use crate::model::phone::PHONE_PROVIDER;
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body;
@@ -272,6 +273,25 @@ pub(crate) fn find_by_identity(
     subject: &str,
 ) -> Result<Option<UserAccount>, AuthFailure> {
     Ok(find_by(view, "identity_keys", &identity_key(provider, subject), 1)?.pop())
+}
+
+/// The user who has this number, confirmed or not.
+pub(crate) fn find_by_phone(
+    view: &StateView,
+    phone: &str,
+) -> Result<Option<UserAccount>, AuthFailure> {
+    find_by_identity(view, PHONE_PROVIDER, phone)
+}
+
+/// The user with this email address, or with this phone number after a `+`.
+pub(crate) fn find_by_login(
+    view: &StateView,
+    login: &str,
+) -> Result<Option<UserAccount>, AuthFailure> {
+    match login.strip_prefix('+').filter(|_| !login.contains('@')) {
+        Some(phone) => find_by_phone(view, phone),
+        None => find_by_email(view, login),
+    }
 }
 
 /// Random id, which cannot be guessed.

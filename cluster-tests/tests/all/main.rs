@@ -20,6 +20,7 @@ mod commands;
 mod connections;
 mod corruption;
 mod data;
+mod delayed_jobs;
 mod disk_full;
 mod expensive_writes;
 mod expiry;

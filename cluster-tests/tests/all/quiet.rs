@@ -16,7 +16,7 @@ const CPU_MAX: f64 = 0.25;
 const LOG_BYTES_MAX: u64 = 40_000;
 
 /// Processor time of a node so far, in seconds, and the size of its log.
-fn used(cluster: &Cluster, id: NodeId) -> (f64, u64) {
+pub(crate) fn used(cluster: &Cluster, id: NodeId) -> (f64, u64) {
     let pid = cluster.node(id).pid().unwrap();
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
     // Behind the name, which may hold anything: the state, ten figures, then user and system time

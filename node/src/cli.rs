@@ -7,6 +7,7 @@ use clap::{Arg, Args, Command, CommandFactory, FromArgMatches, Parser, Subcomman
 
 use crate::server::{self, ServerArguments, logs, panics, quickstart, supervisor};
 use crate::shared::client::Error;
+use crate::shared::dev_project::DevProject;
 use crate::shared::exit::{self, Exit};
 use crate::shared::node_config::LogFormat;
 use crate::shared::output::{self, CommandOutput, OutputFormat};
@@ -75,7 +76,9 @@ struct GlobalArgs {
 enum AerodbCommand {
     /// Start a three-node cluster with sample data in the background
     Quickstart(quickstart::QuickstartCommand),
-    /// Run a single node for development
+    /// Create a project directory
+    Init(project::InitCommand),
+    /// Run a single node for development, and apply a project directory to it
     Dev(server::DevCommand),
     /// Run one node of a cluster
     Server(Box<server::ServerCommand>),
@@ -215,7 +218,11 @@ fn run(cli: AerodbCli, arguments: &ServerArguments, output: CommandOutput) -> an
             on_all_cores(server::server(*command, log, log_format, arguments, output))
         }
         AerodbCommand::Dev(command) => {
-            on_all_cores(server::dev(command, log, log_format, arguments))
+            let opened = command.open_project()?;
+            if let Some(watched) = opened.clone() {
+                spawn_project_watcher(watched, output)?;
+            }
+            on_all_cores(server::dev(command, opened, log, log_format, arguments))
         }
         command => {
             panics::exit_on_panic();
@@ -223,6 +230,18 @@ fn run(cli: AerodbCli, arguments: &ServerArguments, output: CommandOutput) -> an
             client(command, output)
         }
     }
+}
+
+/// The watcher is a client of the node. It has its own thread, because prompts block.
+fn spawn_project_watcher(watched: DevProject, output: CommandOutput) -> std::io::Result<()> {
+    let watch = move || {
+        if let Err(error) = on_one_core(project::watch_project(watched, output)) {
+            report(&error, output);
+            // A node that ignores its project would mislead. Acknowledged writes are durable.
+            os::end_process(exit::code_of(&error) as u8);
+        }
+    };
+    std::thread::Builder::new().name("project-watcher".to_owned()).spawn(watch).map(drop)
 }
 
 /// Everything that is not a server runs on one thread, and leaves the others to the cluster that it
@@ -243,6 +262,7 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
         AerodbCommand::Policy(command) => on_one_core(policy::run(command, output)),
         AerodbCommand::RateLimit(command) => on_one_core(rate_limit::run(command, output)),
         AerodbCommand::Project(command) => on_one_core(project::run(command, output)),
+        AerodbCommand::Init(command) => project::init_project(&command, output),
         AerodbCommand::Query(command) => on_one_core(query::run(command, output)),
         AerodbCommand::Explain(command) => on_one_core(explain::run(command, output)),
         AerodbCommand::Update(command) => on_one_core(bulk::update(command, output)),

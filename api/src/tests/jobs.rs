@@ -167,13 +167,14 @@ async fn delayed_jobs_from_a_trigger_commit_with_the_write() {
     // The guest stores the events that it receives here.
     api.create("effects").await;
     api.load_rpc_script(
-        "create table orders (id text primary key, wait interval not null);
-         grant all on orders to authenticated;
+        "create table orders (id text primary key, wait int not null);
+         alter table orders enable row level security;
+         create policy signed_in on orders for all to authenticated using (true) with check (true);
          create function remind() returns trigger language plpgsql security definer as $$
          begin
            if tg_op = 'DELETE' then perform jobs.cancel('guest', old.id); return old; end if;
            perform jobs.schedule('guest', jsonb_build_object('order', new.id),
-                                 delay => new.wait, key => new.id);
+                                 delay => new.wait * interval '1 second', key => new.id);
            if new.id = 'refused' then raise exception 'refused'; end if;
            return new;
          end $$;
@@ -182,12 +183,9 @@ async fn delayed_jobs_from_a_trigger_commit_with_the_write() {
     )
     .await;
     let user = api.sign_up("ann@x.example", "authenticated").await;
-    for (id, wait, status) in [
-        ("later", "01:00:00", 201),
-        ("refused", "01:00:00", 400),
-        ("deleted", "01:00:00", 201),
-        ("now", "00:00:00", 201),
-    ] {
+    for (id, wait, status) in
+        [("later", 3_600, 201), ("refused", 3_600, 400), ("deleted", 3_600, 201), ("now", 0, 201)]
+    {
         let order = json!({ "id": id, "wait": wait }).to_string();
         let response = api.ask("POST", "/rest/v1/orders", Some(&user), &order).await;
         assert_eq!(response.status.as_u16(), status, "{response:?}");

@@ -97,7 +97,7 @@ async fn delayed_jobs_run_on_time_while_two_leaders_are_killed() {
     let due_ms = |number: i64| start_ms + number * STEP_MS;
     schedule_jobs(&cluster, 0..count, start_ms).await;
 
-    // Every tenth job is cancelled through some node, from 40 ms before its due time to 20 ms after.
+    // Every tenth job is cancelled, between 40 ms before its due time and 20 ms after it.
     let cancel = |number: i64| {
         let (client, turn) = (cluster.client(number.unsigned_abs() % 3 + 1), number / 10);
         (number, tokio::spawn(cancel_at(client, number, due_ms(number) + turn % 7 * 10 - 40)))

@@ -116,8 +116,10 @@ async fn delayed_jobs_are_deduplicated_listed_and_cancelled() {
 #[tokio::test(flavor = "multi_thread")]
 async fn delayed_jobs_run_when_due_and_retry_into_the_failure_list() {
     let (api, listener) = start_with_sink().await;
-    let payload = json!({ "n": 1 });
-    let job = |wait: f64| json!({ "target": SINK, "key": "k", "payload": payload, "delay_seconds": wait });
+    let job = |wait: f64| {
+        let payload = json!({ "n": 1 });
+        json!({ "target": SINK, "key": "k", "payload": payload, "delay_seconds": wait })
+    };
     let earliest_ms = api.state.now_ms() + 300;
     let scheduled = schedule(&api, job(0.3)).await.json();
     let first = receive(&listener, "503 Service Unavailable").await;

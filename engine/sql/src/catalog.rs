@@ -612,7 +612,7 @@ impl SqlCatalog {
         if schema == "pg_catalog"
             || syntax.name.schema.is_some()
                 && builtins::is_function(&syntax.name)
-                && schema != "public"
+                && !matches!(schema, "public" | "jobs")
         {
             bail!("42723", "function {} is built in and cannot be replaced", syntax.name);
         }

@@ -526,6 +526,13 @@ fn delayed_jobs_are_staged_like_rows() {
 }
 
 #[test]
+fn delayed_jobs_leave_a_projects_own_functions_alone() {
+    let own =
+        "create function jobs.cancel(a text, b text) returns int language sql as $$ select 7 $$";
+    expect(&mut prepare(SHOP, &[own]), &script(&["select jobs.cancel('a', 'b')"]), "[[7]]");
+}
+
+#[test]
 fn delayed_jobs_need_a_definer_function() {
     let mut leader = prepare_with_job_target(&[
         "create function plan() returns text language sql as $$ select jobs.schedule('remind') $$",

@@ -21,6 +21,7 @@ mod connections;
 mod corruption;
 mod data;
 mod delayed_jobs;
+mod dev_projects;
 mod disk_full;
 mod expensive_writes;
 mod expiry;

@@ -110,6 +110,11 @@ async fn supabase_js_and_py_sign_users_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn supabase_js_signs_in_by_phone_through_javascript_hooks() {
+    run("auth_hooks.cjs").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn whole_apps_for_supabase_run() {
     run_all(&["apps/accounts.cjs", "apps/chat.cjs", "apps/shop.cjs"]).await;
 }

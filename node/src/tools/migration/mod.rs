@@ -8,6 +8,7 @@
 //! Every record has its id from the source, so a move can be repeated at any time. What a document
 //! was when it was moved is told by its revision (`ledger`).
 
+mod auth_hooks;
 mod cluster;
 mod compare;
 mod definitions;
@@ -71,6 +72,11 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     let functions = match command.is_whole() || command.functions.is_some() {
         true => functions::find_functions(command.functions.as_deref(), &source.folders())?,
         false => Vec::new(),
+    };
+    let hooks = if command.is_whole() {
+        auth_hooks::find_hooks(command.functions.as_deref(), &source.folders(), &functions)?
+    } else {
+        Vec::new()
     };
     output.hint("reading the project …");
     let is_postgres =
@@ -155,7 +161,7 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     };
     let mut project =
         ProjectMove { command: &command, plan, native: &native, sql, known, transfer };
-    let done = project.run(&functions, storage.as_ref()).await;
+    let done = project.run(&functions, &hooks, storage.as_ref()).await;
     let announced = report.verdict.as_ref().map(MoveVerdict::text);
     (report.plan, report.verdict) = (project.plan, judge(project.plan));
     let mut result = project.transfer.result;
@@ -344,6 +350,7 @@ impl ProjectMove<'_> {
     async fn run(
         &mut self,
         functions: &[ProjectFunction],
+        hooks: &[auth_hooks::ProjectHook],
         storage: Option<&ProjectStorage>,
     ) -> anyhow::Result<()> {
         create_ledger(self.transfer.client()).await?;
@@ -380,6 +387,8 @@ impl ProjectMove<'_> {
             sql.verify_keys(&clients[0], result).await?;
             sql.schedule_jobs(&clients[0], self.command.replace, result).await?;
         }
+        let ProjectTransfer { clients, result, .. } = &mut self.transfer;
+        auth_hooks::set_hooks(hooks, &clients[0], self.command.replace, result).await?;
         self.count(&collections).await
     }
 

@@ -35,12 +35,17 @@ pub(super) fn find_hooks(
     let directories = named_functions.map(|named| named.join("..")).into_iter().chain(projects);
     let mut paths = directories.map(|directory| directory.join("config.toml"));
     let Some(path) = paths.find(|path| path.is_file()) else { return Ok(Vec::new()) };
-    // A hook can restrict who signs in, so a file that may have one is not skipped.
     let unreadable =
         |why: String| UserError::failed(format!("cannot read {}", path.display())).why(why);
-    let text = std::fs::read_to_string(&path).map_err(|error| unreadable(error.to_string()))?;
+    let bytes = std::fs::read(&path).map_err(|error| unreadable(error.to_string()))?;
+    let text = String::from_utf8_lossy(&bytes);
     let names: Vec<&str> = functions.iter().map(|function| function.name.as_str()).collect();
-    parse_hooks(&text, &names).map_err(|error| unreadable(error.message().to_owned()))
+    // A hook can restrict who signs in, so an invalid file that has one stops the migration.
+    let has_hooks = text.lines().any(|line| line.trim_start().starts_with("[auth.hook"));
+    match parse_hooks(&text, &names) {
+        Err(error) if has_hooks => Err(unreadable(error.message().to_owned())),
+        parsed => Ok(parsed.unwrap_or_default()),
+    }
 }
 
 fn parse_hooks(text: &str, functions: &[&str]) -> Result<Vec<ProjectHook>, toml::de::Error> {
@@ -146,6 +151,8 @@ mod tests {
         std::fs::write(&path, config).unwrap();
         assert_eq!(find_hooks(None, &beside, &[]).unwrap().len(), 3);
         std::fs::write(&path, "[auth").unwrap();
+        assert!(find_hooks(None, &beside, &[]).unwrap().is_empty());
+        std::fs::write(&path, "[auth.hook.send_sms").unwrap();
         assert!(find_hooks(None, &beside, &[]).is_err());
 
         let hooks = parse_hooks(config, &["send"]).unwrap();

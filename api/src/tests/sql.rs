@@ -375,3 +375,38 @@ async fn restore_adds_only_the_definitions_that_a_table_uses() {
     assert_eq!(listed["functions"].as_array().unwrap().len(), 1, "{listed}");
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_keep_a_table_append_only_for_every_writer() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create table tills (id text primary key);
+         create table receipts (
+           id text primary key, till text references tills on delete cascade, total int);
+         create rule no_edits as on update to receipts do instead nothing;
+         create rule no_removals as on delete to receipts do instead nothing;
+         alter table receipts disable trigger all;
+         insert into tills values ('t'); insert into receipts values ('r', 't', 5);
+         update receipts set total = 0; delete from receipts",
+    )
+    .await;
+    for sql in [
+        "delete from receipts returning id",
+        "insert into receipts values ('r', 't', 0) on conflict (id) do update set total = 0",
+        "delete from tills",
+        "create rule large as on insert to receipts where new.total > 9 do instead nothing",
+    ] {
+        assert_eq!(api.fail_sql(sql, 400).await["sqlstate"], "0A000", "{sql}");
+    }
+    for path in ["/rest/v1/receipts?id=eq.r", "/api/receipts/r", "/api/tills/t"] {
+        let response = api.send(Method::DELETE, path, &[], String::new()).await;
+        assert!(response.json().to_string().contains("DO INSTEAD NOTHING"), "{response:?}");
+    }
+    assert_eq!(api.run_sql("select total from receipts").await, json!([[5]]));
+    let edit = "alter table receipts disable rule no_edits;
+                update receipts set total = 6 returning total";
+    assert_eq!(api.run_sql(edit).await, json!([[6]]));
+    let removal = "drop rule no_removals on receipts; delete from receipts returning id";
+    assert_eq!(api.run_sql(removal).await, json!([["r"]]));
+    api.end().await;
+}

@@ -76,6 +76,10 @@ pub(crate) enum TriggerAction {
     Touch(usize),
     /// `supabase_functions.http_request`.
     Webhook,
+    /// `aerodb_guards.do_nothing`, the stored form of a `DO INSTEAD NOTHING` rule.
+    DoNothing,
+    /// `aerodb_guards.refuse_write`, which stands in for a guard that was not migrated.
+    RefuseWrite,
 }
 
 /// The resolved types and the plans of one program.
@@ -248,6 +252,15 @@ impl SqlCatalog {
     /// Whether a function has this name.
     pub fn has_function(&self, schema: &str, name: &str) -> bool {
         self.functions.get(&(schema.to_owned(), name.to_owned())).is_some_and(|all| !all.is_empty())
+    }
+
+    /// Whether an enabled `DO INSTEAD NOTHING` rule replaces this operation on a table.
+    pub(crate) fn has_rule(&self, table: &SqlTable, operation: crate::RowOperation) -> bool {
+        self.triggers(table).iter().any(|trigger| {
+            trigger.action == TriggerAction::DoNothing
+                && trigger.syntax.condition.is_none()
+                && trigger.fires_on(operation)
+        })
     }
 
     /// The triggers of a table.
@@ -665,6 +678,8 @@ impl SqlCatalog {
             {
                 TriggerAction::Webhook
             }
+            (None, "do_nothing") if key.0 == "aerodb_guards" => TriggerAction::DoNothing,
+            (None, "refuse_write") if key.0 == "aerodb_guards" => TriggerAction::RefuseWrite,
             (None, _) => bail!("42883", "function {function}() does not exist"),
         };
         let triggers = self.triggers.entry(table.definition.id).or_default();

@@ -17,12 +17,15 @@ impl DefinitionReader {
         if cursor.is_at("trigger") {
             return self.define_routine(cursor);
         }
+        if cursor.eat("rule") {
+            return self.drop_rule(cursor);
+        }
         if cursor.eat_any(&["role", "user"]).is_some() {
             return self.drop_roles(cursor);
         }
         // None of these is stored.
         if cursor.eat_any(&["publication", "statistics", "event trigger if exists"]).is_some()
-            || cursor.eat_any(&["materialized view if exists", "rule if exists"]).is_some()
+            || cursor.eat("materialized view if exists")
         {
             cursor.take_until(&[]);
             return Ok(());

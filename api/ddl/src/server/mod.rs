@@ -30,6 +30,7 @@ mod rewrites;
 mod roles;
 mod routines;
 mod row_constraints;
+mod rules;
 mod script;
 mod search_indexes;
 mod sequences;
@@ -59,6 +60,7 @@ pub use migration::{
 };
 pub use render::{render_definitions_file, render_table_file};
 pub use restrictions::{CreatedObjects, list_early_restrictions};
+pub(crate) use rules::lower_rule;
 pub use script::{ScriptStatement, StatementKind, classify_script};
 
 use crate::CollectionPlan;

@@ -197,6 +197,9 @@ impl DefinitionReader {
         if cursor.is_at("trigger") || cursor.is_at("constraint trigger") {
             return self.create_trigger(cursor);
         }
+        if cursor.is_at("rule") {
+            return self.create_rule(cursor);
+        }
         let kinds = [
             "table",
             "unlogged table",
@@ -421,7 +424,7 @@ pub(super) fn refuse_object(cursor: &StatementCursor<'_>) -> SqlError {
     } else if is_any(&["aggregate", "operator", "cast"]) {
         "Use a function."
     } else if is_any(&["rule"]) {
-        "Use a row trigger."
+        "Drop the rule and create it again."
     } else if is_any(&["event"]) {
         "Run its statements in each migration."
     } else if is_any(&["temp", "temporary"]) {

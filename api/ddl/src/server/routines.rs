@@ -73,7 +73,7 @@ impl DefinitionReader {
         Ok(self.compiled.insert(compiled))
     }
 
-    fn define(&mut self, source: &str) -> SqlResult<()> {
+    pub(super) fn define(&mut self, source: &str) -> SqlResult<()> {
         let compiled = self.compile()?;
         compiled.define(source)?;
         let count = compiled.catalog().functions().count();

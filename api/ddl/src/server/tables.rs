@@ -250,6 +250,10 @@ impl DefinitionReader {
         if let Some(switch) = cursor.eat_any(&switches) {
             return self.switch_triggers(cursor, key, switch.starts_with("enable"));
         }
+        if let Some(switch) = cursor.eat_any(&["enable rule", "enable always rule", "disable rule"])
+        {
+            return self.switch_rule(cursor, key, switch.starts_with("enable"));
+        }
         if cursor.is_at("owner to") {
             return read_owner(cursor);
         }

@@ -9,6 +9,7 @@ use super::model::{ObjectKey, is_key, name_collection};
 use super::query_names::apply_edits;
 use super::reader::{DefinitionReader, report_missing_relation};
 use super::render::{quote_key, quote_name};
+use super::rules::RULE_PREFIX;
 use crate::definitions::tokens::tokenize;
 
 /// A disabled trigger has a condition that starts with this, and so never fires.
@@ -146,9 +147,20 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         let is_all = cursor.eat_any(&["all", "user"]).is_some();
         let name = (!is_all).then(|| cursor.read_name()).transpose()?;
+        self.switch_named_triggers(key, name, is_enabled)
+    }
+
+    /// Enables or disables one trigger, or without a name all that do not stand for rules.
+    pub(super) fn switch_named_triggers(
+        &mut self,
+        key: &ObjectKey,
+        name: Option<String>,
+        is_enabled: bool,
+    ) -> SqlResult<()> {
         let mut is_found = false;
         self.edit_triggers(key, |source, parts| {
-            if name.as_ref().is_some_and(|name| *name != parts.name) {
+            let is_rule = parts.name.starts_with(RULE_PREFIX);
+            if name.as_ref().map_or(is_rule, |name| *name != parts.name) {
                 return Ok(Some(source.to_owned()));
             }
             is_found = true;

@@ -100,6 +100,16 @@ impl QueryBinder<'_> {
                     .any(|slot| (plan.base..=marker).contains(slot));
             }
         }
+        if modify.returning.is_some() && self.catalog.has_rule(table, plan.operation) {
+            bail!(
+                "0A000",
+                "cannot use RETURNING on relation \"{}\", which has a DO INSTEAD NOTHING rule",
+                table.definition.name
+            );
+        }
+        if plan.conflict.is_some() && self.catalog.has_rule(table, RowOperation::Update) {
+            bail!("0A000", "ON CONFLICT cannot be used with a table that has an UPDATE rule");
+        }
         self.record_writes(&plan);
         self.system_columns.retain(|(slot, _)| *slot != marker);
         self.system_columns.push((marker, SystemColumn::WasUpdated));

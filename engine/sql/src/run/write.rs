@@ -190,6 +190,22 @@ impl<'a> SqlSession<'a> {
                 )?;
                 Ok(SqlValue::row(&change.table.row_type, row))
             }
+            // A statement that a rule replaces has no rows, so this is a request or a cascade.
+            // PostgreSQL fails both: PostgREST always uses `RETURNING`.
+            TriggerAction::DoNothing => Err(error!(
+                "0A000",
+                "cannot perform {} on relation \"{}\", which has a DO INSTEAD NOTHING rule",
+                super::function::name_operation(change.operation),
+                change.table.definition.name
+            )),
+            TriggerAction::RefuseWrite => Err(error!(
+                "42501",
+                "{} on table \"{}\" is closed because a guard of the source was not migrated; \
+                 replace the guard, then drop trigger \"{}\"",
+                super::function::name_operation(change.operation),
+                change.table.definition.name,
+                trigger.name()
+            )),
             TriggerAction::Webhook => {
                 let (arguments, table) = (&trigger.syntax.arguments, &change.table.definition);
                 let argument = |at: usize, default| {
@@ -364,6 +380,9 @@ impl<'a> SqlSession<'a> {
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
         let (table, slots) = (&modify.table, modify.base..modify.base + modify.table.width());
+        if self.catalog.has_rule(table, modify.operation) && !self.host.skips_triggers() {
+            return Ok(true);
+        }
         let update = modify.conflict.as_ref().and_then(|conflict| conflict.assignments.as_ref());
         let parts = [(modify.operation, modify.rows.first()), (RowOperation::Update, update)];
         for (operation, assignments) in parts {

@@ -129,3 +129,10 @@ fn statements_without_their_effect_are_reported() {
         assert_eq!(count, 1, "{:?}", adoption.plan.notes);
     }
 }
+
+#[test]
+fn a_rule_that_does_nothing_is_installed() {
+    let adoption = adopt(&["CREATE RULE keep AS ON DELETE TO public.boats DO INSTEAD NOTHING;"]);
+    assert!(!is_rebuilt(&adoption) && adoption.script.contains("CREATE RULE keep"));
+    assert!(adoption.plan.notes.is_empty(), "{:?}", adoption.plan.notes);
+}

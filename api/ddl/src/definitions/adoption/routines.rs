@@ -296,13 +296,12 @@ impl<'s> PartSelection<'s> {
         if !self.has_table(table) {
             return Some("its table is not a SQL table".to_owned());
         }
-        let TriggerAction::Function(name) = &trigger.action else {
-            return Some("rules are not supported".to_owned());
-        };
         // Another table can have the old name, and would get the trigger.
         if trigger.source.as_deref().and_then(find_trigger_table).is_some_and(|it| it != *table) {
             return Some("its table was renamed".to_owned());
         }
+        // A rule that the server cannot store has already been left out as unreadable.
+        let TriggerAction::Function(name) = &trigger.action else { return None };
         let mut routines = self.schema.routines.iter();
         let function = routines.find(|it| it.name == *name && it.arguments == 0)?;
         if let Some(reason) = self.rejected.get(&name_function(function)) {

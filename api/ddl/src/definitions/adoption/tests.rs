@@ -184,3 +184,14 @@ create function api.one() returns int language sql as 'select 1'";
         assert!(notes.iter().any(|note| note.subject.starts_with(subject)), "{subject}: {notes:?}");
     }
 }
+
+#[test]
+fn only_unconditional_rules_that_do_nothing_are_installed() {
+    let rule = "create rule keep as on update to docs do instead nothing";
+    let adoption = adopt(&[DOCS, rule], &[]);
+    assert!(adoption.script.contains("do_nothing()"), "{}", adoption.script);
+    let both = adopt(&[DOCS, GUARD, rule], &[]).script;
+    assert!(both.contains("do_nothing()") && both.contains("create trigger keep"), "{both}");
+    let adoption = adopt(&[DOCS, &rule.replace(" do ", " where old.role = 'a' do ")], &[]);
+    assert!(!adoption.script.contains("do_nothing()") && !allows_updates(&adoption, "docs"));
+}

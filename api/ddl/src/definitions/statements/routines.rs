@@ -8,6 +8,11 @@ use crate::definitions::routines::called_bodies;
 use crate::definitions::tokens::{TokenCursor, WrittenName, tokenize};
 use crate::{ROW_OPERATIONS, Routine, SqlStatement, TableTrigger, TriggerAction};
 
+/// A rule and a trigger of one table can have the same name.
+fn is_rule(trigger: &TableTrigger) -> bool {
+    trigger.action == TriggerAction::Instead
+}
+
 impl SchemaReader {
     /// Records what a statement does to functions, triggers and rules.
     pub(super) fn read_code(
@@ -17,7 +22,8 @@ impl SchemaReader {
         source: &SqlStatement,
     ) -> Option<()> {
         if let Some((table, trigger)) = parse_trigger(statement, source) {
-            let trigger = TableTrigger { source: Some(text.to_owned()), ..trigger };
+            let stored = crate::server::lower_rule(text).unwrap_or_else(|_| text.to_owned());
+            let trigger = TableTrigger { source: Some(stored), ..trigger };
             self.add_trigger(&table.resolve(), trigger);
         } else if let Some(mut routine) = parse_routine(statement, text) {
             // With another search path, a name without a schema is not in `public`.
@@ -38,13 +44,16 @@ impl SchemaReader {
         } else if statement.eat_any(&["drop function", "drop routine", "drop procedure"]) {
             statement.eat("if exists");
             self.drop_routines(statement);
-        } else if statement.eat_any(&["drop trigger", "drop rule"]) {
+        } else if statement.starts_with("drop trigger") || statement.starts_with("drop rule") {
+            let drops_rule = statement.eat("drop rule");
+            statement.eat("drop trigger");
             statement.eat("if exists");
             let name = statement.name()?;
             statement.eat("on");
             let table = statement.qualified_name()?.resolve();
-            self.schema.service_triggers.retain(|(of, it)| *of != table || it.name != name);
-            self.table_named(&table)?.triggers.retain(|trigger| trigger.name != name);
+            let is_kept = |it: &TableTrigger| it.name != name || is_rule(it) != drops_rule;
+            self.schema.service_triggers.retain(|(of, it)| *of != table || is_kept(it));
+            self.table_named(&table)?.triggers.retain(is_kept);
         } else if statement.eat("create event trigger") {
             // It enables row-level security on each table that is created later.
             let bodies = called_bodies(&self.schema, statement.0);
@@ -58,11 +67,13 @@ impl SchemaReader {
     }
 
     pub(super) fn add_trigger(&mut self, table: &(String, String), trigger: TableTrigger) {
+        let is_other =
+            |it: &TableTrigger| it.name != trigger.name || is_rule(it) != is_rule(&trigger);
         if !is_app_schema(&table.0) && (table.0 != "storage" || table.1 != "objects") {
-            self.schema.service_triggers.retain(|(of, it)| of != table || it.name != trigger.name);
+            self.schema.service_triggers.retain(|(of, it)| of != table || is_other(it));
             self.schema.service_triggers.push((table.clone(), trigger));
         } else if let Some(table) = self.table_or_objects(table, &trigger.place) {
-            table.triggers.retain(|known| known.name != trigger.name || known.name.contains('%'));
+            table.triggers.retain(|known| is_other(known) || known.name.contains('%'));
             table.triggers.push(trigger);
         }
     }

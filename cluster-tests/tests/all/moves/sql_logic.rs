@@ -148,6 +148,10 @@ async fn writes_stay_closed_without_their_guard() {
     check_refused(&user, "/rest/v1/jobs", json!({ "item": "lamp" }), "42501").await;
     assert!(user.post("/rest/v1/rpc/book_job", &json!({})).await.unwrap().ok().is_err());
     assert!(user.post("/rest/v1/rpc/count_customers", &json!({})).await.unwrap().ok().is_err());
+    let job = json!({ "item": "lamp", "customer_id": "00000000-0000-4000-8000-000000000001" });
+    check_refused(&service, "/rest/v1/jobs", job.clone(), "42501").await;
     assert_eq!(query_rows(&service, "select count(*) from jobs").await, json!([[1]]));
     assert_eq!(post(&user, "/rest/v1/rpc/earn_credit", json!({})).await, 1);
+    query_rows(&service, "drop trigger \"!unmigrated\" on jobs").await;
+    post(&service, "/rest/v1/jobs", job).await;
 }

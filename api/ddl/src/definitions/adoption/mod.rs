@@ -37,7 +37,7 @@ use crate::{
     StoredCatalog, StoredCollection, TableSchema, TableTrigger, classify_script, plan_statements,
 };
 pub use rows::{IdCounter, KeyCheck};
-use script::PartStatement;
+use script::{CLOSING_TRIGGER, PartStatement};
 
 /// How often the script is planned. Each round leaves out at least one part.
 const ROUNDS_MAX: usize = 1_000;
@@ -345,7 +345,18 @@ impl<'s> PartSelection<'s> {
             return Ok(None);
         }
         let script = statements.iter().flat_map(|it| [it.text.as_str(), "\n;\n"]).collect();
-        let plan = self.revise_plan(base, wanted, &defined);
+        let mut plan = self.revise_plan(base, wanted, &defined);
+        for ((schema, table), operations) in self.list_closed_writes(&rights) {
+            let text = format!(
+                "a guard is not migrated, so every {} fails, even with the service key",
+                operations.join(" or ")
+            );
+            let advice = format!(
+                "replace the guard, then run `drop trigger {CLOSING_TRIGGER} on {schema}.{table}`"
+            );
+            let subject = format!("writes to {schema}.{table}");
+            plan.notes.push(crate::PlanNote::new(NoteKind::Missing, subject, text).advise(&advice));
+        }
         Ok(Some(self.complete_plan(script, &defined, plan, source)))
     }
 

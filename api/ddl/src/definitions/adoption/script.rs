@@ -14,6 +14,9 @@ use crate::definitions::routines::may_use_schema;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::{DefinitionPlan, PolicyStatement, TableColumn, TableIndex, TableSchema};
 
+/// The quoted name of the trigger that stands in for the missing guards of a table.
+pub(super) const CLOSING_TRIGGER: &str = "\"!unmigrated\"";
+
 /// One statement of the script.
 pub(super) struct PartStatement {
     /// What is left out if the server refuses it. `None`: the whole script.
@@ -162,10 +165,36 @@ impl PartSelection<'_> {
         for objects in self.schema.tables.iter().filter(|table| is_objects(table)) {
             writer.add_policies(objects);
         }
+        for (key, operations) in self.list_closed_writes(rights) {
+            let text = format!(
+                "create or replace trigger {CLOSING_TRIGGER} before {} on {} for each row \
+                 execute function aerodb_guards.refuse_write()",
+                operations.join(" or "),
+                quote_key(key)
+            );
+            writer.statements.push(PartStatement { part: None, text, label: String::new() });
+        }
         // The server blames the last statement for an error that concerns no single one.
         let (text, label) = ("set check_function_bodies = false".to_owned(), String::new());
         writer.statements.push(PartStatement { part: None, text, label });
         writer.statements
+    }
+
+    /// The SQL tables whose guards are left out, with the operations that those restrict. Policies
+    /// do not bind the service key or cascades, so a trigger has to refuse these operations.
+    pub(super) fn list_closed_writes<'r>(
+        &self,
+        rights: &'r BTreeMap<ObjectKey, TableRights>,
+    ) -> Vec<(&'r ObjectKey, Vec<&'static str>)> {
+        let mut closed = Vec::new();
+        for (key, rights) in rights {
+            let mut operations = vec!["insert", "update", "delete"];
+            operations.retain(|operation| rights.guarded.contains(operation));
+            if !operations.is_empty() && self.has_table(key) {
+                closed.push((key, operations));
+            }
+        }
+        closed
     }
 
     /// The sequences of the source that are not replaced by a collection's counter of IDs.

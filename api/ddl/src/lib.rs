@@ -18,13 +18,14 @@ pub use definitions::{
 };
 pub use plan::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 pub use server::{
-    BlockContext, MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer,
-    RowSampler, RowSelection, StepAction, TemporaryColumn, list_write_targets, plan_migration,
+    AccessSnapshot, CollectionChange, DefinitionError, DefinitionPlan, EarlyRestrictions,
+    ScriptStatement, SqlFile, StatementKind, StoredCatalog, StoredCollection, classify_script,
+    list_early_restrictions, plan_files, plan_statements, render_definitions_file,
+    render_table_file, translate_stored,
 };
 pub use server::{
-    CollectionChange, CreatedObjects, DefinitionError, DefinitionPlan, ScriptStatement, SqlFile,
-    StatementKind, StoredCatalog, StoredCollection, classify_script, list_early_restrictions,
-    plan_files, plan_statements, render_definitions_file, render_table_file, translate_stored,
+    BlockContext, MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer,
+    RowSampler, RowSelection, StepAction, TemporaryColumn, list_write_targets, plan_migration,
 };
 pub use tables::SourceView;
 pub use tables::{

@@ -137,6 +137,44 @@ async fn script_that_fails_before_it_protects_its_objects_leaves_them_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn failed_script_opens_nothing_that_is_closed_before_and_after_it() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create table safes (pin text); alter table safes enable row level security;
+         insert into safes values ('hush')",
+    )
+    .await;
+    let sql = "create policy briefly on safes using (true);
+               create table cards (id text primary key, pin text); revoke all on cards from anon;
+               grant select (id, pin) on cards to anon;
+               create table drafts (pin text);
+               create function peek() returns text language sql security definer
+                 as 'select pin from safes';
+               insert into cards values ('a', 'hush');
+               create index on cards (pin);
+               select 1 / 0;
+               drop policy briefly on safes; revoke select (pin) on cards from anon;
+               alter table drafts rename to vault; revoke all on vault from anon;
+               create table drafts (pin text);
+               alter function peek rename to look; revoke execute on function look from public, anon";
+    assert_eq!(api.fail_sql(sql, 400).await["sqlstate"], "22012");
+    api.run_sql("insert into drafts values ('hush')").await;
+    for path in ["safes", "cards?select=pin", "drafts", "rpc/peek"] {
+        let response = api.ask("GET", &format!("/rest/v1/{path}"), None, "").await;
+        assert!(!response.json().to_string().contains("hush"), "{path}: {response:?}");
+    }
+    // A script that succeeds keeps the privileges of a table that it renames.
+    api.run_sql(
+        "create table old_news (title text); select 1; alter table old_news rename to news;
+         insert into news values ('open')",
+    )
+    .await;
+    let response = api.ask("GET", "/rest/v1/news?select=title", None, "").await;
+    assert_eq!(response.json(), json!([{ "title": "open" }]));
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn naming_a_function_requires_usage_on_its_schema() {
     let api = TestApi::start().await;
     api.run_sql(

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::model::ObjectKey;
 use super::render::{quote_key, quote_name};
-use super::script::classify_script;
 use crate::TableGrant;
 
 /// The columns on which each role has each operation. No set is empty.
@@ -44,6 +43,13 @@ impl ColumnGrants {
         self.0.keys()
     }
 
+    /// Each role, operation and column.
+    pub(super) fn list_entries(&self) -> impl Iterator<Item = (&str, &'static str, &str)> {
+        self.0.iter().flat_map(|((role, operation), columns)| {
+            columns.iter().map(move |column| (role.as_str(), *operation, column.as_str()))
+        })
+    }
+
     /// The statements that grant these privileges on `table`.
     pub(super) fn render(&self, table: &ObjectKey) -> Vec<String> {
         let table = quote_key(table);
@@ -66,18 +72,4 @@ impl ColumnGrants {
         });
         grants.collect()
     }
-}
-
-/// The statements that [`ColumnGrants::render`] added to the source of a table.
-pub(super) fn find_column_grants(source: &str) -> Vec<String> {
-    const MARK: &str = ") on table ";
-    if !source.contains(MARK) {
-        return Vec::new();
-    }
-    let statements = classify_script(source).unwrap_or_default();
-    let texts = statements.iter().map(|statement| statement.text.trim().trim_end_matches(';'));
-    texts
-        .filter(|text| text.starts_with("grant ") && text.contains(MARK))
-        .map(str::to_owned)
-        .collect()
 }

@@ -59,7 +59,7 @@ pub use migration::{
     StepAction, TemporaryColumn, list_write_targets, plan_migration,
 };
 pub use render::{render_definitions_file, render_table_file};
-pub use restrictions::{CreatedObjects, list_early_restrictions};
+pub use restrictions::{AccessSnapshot, EarlyRestrictions, list_early_restrictions};
 pub(crate) use rules::lower_rule;
 pub use script::{ScriptStatement, StatementKind, classify_script};
 

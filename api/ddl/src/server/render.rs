@@ -267,7 +267,7 @@ fn render_index(index: &ModelIndex, table: &str) -> String {
     statement
 }
 
-fn render_policy(policy: &PolicyStatement, table: &str) -> String {
+pub(super) fn render_policy(policy: &PolicyStatement, table: &str) -> String {
     let kind = if policy.restrictive { " as restrictive" } else { "" };
     let name = quote_name(&policy.name);
     let mut statement = format!("create policy {name} on {table}{kind} for {}", policy.operation);

@@ -1,8 +1,9 @@
-//! Keeps new tables and functions closed while a script has not yet protected them.
+//! Keeps tables, views and functions closed while a script has not yet protected them.
 //!
-//! A script with data statements commits in several transactions. A table that the first one
-//! creates would be open to clients until a later one enables row-level security, and would stay
-//! open if the script failed in between.
+//! A script with data statements commits in several transactions, and can fail between them. So a
+//! transaction of definitions ends by withdrawing the access that clients have neither before nor
+//! after the script, and the next one starts by restoring it. No definition runs in between, so
+//! both use the same names, and the script's result does not change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,109 +11,176 @@ use aerodb_proto::{SqlFunctionSource, SqlViewSource};
 use aerodb_sql::SqlResult;
 
 use super::load::load_stored;
-use super::model::{DefinitionModel, ObjectKey};
-use super::render::{quote_key, quote_name};
+use super::model::{ModelTable, ObjectKey, name_collection};
+use super::render::{quote_key, quote_name, render_policy};
 use super::routines::find_signature;
 use super::{DefinitionPlan, StoredCatalog, run_guarded};
-use crate::ROW_OPERATIONS;
 
-/// The tables and functions that one transaction creates.
+/// The role that scripts and the service key have, which is never restricted.
+const SERVICE_ROLE: &str = "service_role";
+
+/// A role, an operation, and the column unless the privilege is on the whole table.
+type TablePrivilege = (String, &'static str, Option<String>);
+
+/// Who can access one table.
+#[derive(Clone, Debug)]
+struct TableOpening {
+    privileges: BTreeSet<TablePrivilege>,
+    has_row_security: bool,
+    permissive: BTreeSet<String>,
+    restrictive: BTreeSet<String>,
+}
+
+/// Who can access what, before a script or after one of its transactions.
 #[derive(Debug)]
-pub struct CreatedObjects {
-    tables: Vec<ObjectKey>,
-    views: Vec<SqlViewSource>,
-    /// The statements that grant privileges on their columns.
-    column_grants: Vec<String>,
-    /// Signatures, with the roles that can execute them.
-    functions: Vec<(String, Vec<String>)>,
+pub struct AccessSnapshot {
+    tables: BTreeMap<ObjectKey, TableOpening>,
+    views: BTreeMap<ObjectKey, SqlViewSource>,
+    functions: Vec<SqlFunctionSource>,
+    /// The collections that the transaction dropped, renamed or created again.
+    replaced: BTreeSet<String>,
 }
 
-impl CreatedObjects {
-    /// What `plan` adds to `stored`.
-    pub fn find(stored: &StoredCatalog, plan: &DefinitionPlan) -> Self {
-        let created = plan.collections.iter().filter(|it| it.before.is_none() || it.is_recreated);
-        let sources = created.clone().filter(|it| it.after.is_some()).flat_map(|it| &it.table);
-        let column_grants =
-            sources.flat_map(|it| super::column_grants::find_column_grants(&it.source)).collect();
-        let tables = created.filter(|it| it.after.is_some()).filter_map(|change| {
-            let table = change.table.as_ref()?;
-            Some(if table.schema.is_empty() {
-                ("public".to_owned(), change.name.clone())
-            } else {
-                (table.schema.clone(), table.name.clone())
-            })
-        });
-        let known: BTreeSet<_> = stored.definitions.functions.iter().map(|it| &it.source).collect();
-        let functions = plan.definitions.iter().flat_map(|it| &it.functions);
-        let functions = functions.filter(|function| !known.contains(&function.source));
-        let describe = |it: &SqlFunctionSource| (find_signature(&it.source), it.grantees.clone());
-        let functions = functions.map(describe).collect();
-        let views = plan.definitions.iter().flat_map(|it| &it.views);
-        let views = views.filter(|it| !stored.definitions.views.contains(it)).cloned().collect();
-        Self { tables: tables.collect(), views, column_grants, functions }
-    }
+/// The statements that are added around the gap after one transaction of definitions.
+#[derive(Debug, Default)]
+pub struct EarlyRestrictions {
+    /// They end that transaction.
+    pub closing: Vec<String>,
+    /// They start the next transaction of definitions, and undo `closing`.
+    pub reopening: Vec<String>,
 }
 
-/// For each transaction, the statements that take from its new objects the access that they lack in
-/// `last`, the catalog at the end of the script. They do not change the script's result.
-pub fn list_early_restrictions(
-    transactions: &[CreatedObjects],
-    last: &StoredCatalog,
-) -> SqlResult<Vec<Vec<String>>> {
-    run_guarded(|| {
-        let model = load_stored(last)?;
-        let index = |it: &SqlFunctionSource| (find_signature(&it.source), it.grantees.clone());
-        let kept: BTreeMap<_, _> = model.functions.iter().map(index).collect();
-        let restrict = |created: &CreatedObjects| -> Vec<String> {
-            let tables = created.tables.iter().flat_map(|key| restrict_table(&model, key));
-            let mut statements: Vec<_> = tables.collect();
-            // Revoking a privilege on a table has also revoked it on the columns.
-            statements.extend(created.column_grants.iter().cloned());
-            statements.extend(created.views.iter().flat_map(|view| restrict_view(&model, view)));
-            for (signature, grantees) in &created.functions {
-                let Some(kept) = kept.get(signature) else { continue };
-                statements.extend(grantees.iter().filter(|role| !kept.contains(role)).map(
-                    |role| {
-                        format!("revoke execute on function {signature} from {}", quote_name(role))
-                    },
-                ));
-            }
-            statements
+impl TableOpening {
+    fn describe(table: &ModelTable) -> Self {
+        let whole = table.grants.iter().map(|(role, operation)| (role.clone(), *operation, None));
+        let columns = table.column_grants.list_entries();
+        let columns = columns
+            .map(|(role, operation, column)| (role.to_owned(), operation, Some(column.to_owned())));
+        let list_policies = |is_restrictive: bool| -> BTreeSet<String> {
+            let policies = table.policies.iter().filter(|it| it.restrictive == is_restrictive);
+            policies.map(|policy| render_policy(policy, "")).collect()
         };
-        Ok(transactions.iter().map(restrict).collect())
-    })
-    .map_err(|failure| failure.error)
-}
-
-/// A view that the script drops again loses all privileges.
-fn restrict_view(model: &DefinitionModel, view: &SqlViewSource) -> Vec<String> {
-    let key = (view.schema.clone(), view.name.clone());
-    let (name, last) = (quote_key(&key), model.views.get(&key));
-    let lost =
-        view.grantees.iter().filter(|role| last.is_none_or(|it| !it.grantees.contains(role)));
-    let mut statements: Vec<_> = lost
-        .map(|role| format!("revoke select on table {name} from {}", quote_name(role)))
-        .collect();
-    if last.is_some_and(|it| it.is_invoker) && !view.is_invoker {
-        statements.push(format!("alter view {name} set (security_invoker = on)"));
-    }
-    statements
-}
-
-/// A table that the script drops again loses all privileges.
-fn restrict_table(model: &DefinitionModel, key: &ObjectKey) -> Vec<String> {
-    let (name, table, mut statements) = (quote_key(key), model.tables.get(key), Vec::new());
-    for role in ["public", "anon", "authenticated"] {
-        let is_lost = |operation: &&'static str| {
-            table.is_none_or(|table| !table.grants.contains(&(role.to_owned(), *operation)))
-        };
-        let lost: Vec<_> = ROW_OPERATIONS.into_iter().filter(is_lost).collect();
-        if !lost.is_empty() {
-            statements.push(format!("revoke {} on table {name} from {role}", lost.join(", ")));
+        Self {
+            privileges: whole.chain(columns).filter(|it| it.0 != SERVICE_ROLE).collect(),
+            has_row_security: table.has_row_security,
+            permissive: list_policies(false),
+            restrictive: list_policies(true),
         }
     }
-    if table.is_some_and(|table| table.has_row_security) {
-        statements.push(format!("alter table {name} enable row level security"));
+
+    /// Whether `other` allows every row that this state allows.
+    fn has_rows_within(&self, other: &Self) -> bool {
+        let has_fewer = self.permissive.is_subset(&other.permissive)
+            && (self.permissive.is_empty() || other.restrictive.is_subset(&self.restrictive));
+        !other.has_row_security || (self.has_row_security && has_fewer)
     }
-    statements
+
+    /// The privileges that allow something which none of `bounds` allows.
+    fn list_excess(&self, bounds: &[&Self]) -> Vec<TablePrivilege> {
+        let bounds: Vec<_> = bounds.iter().filter(|bound| self.has_rows_within(bound)).collect();
+        let excess = self.privileges.iter().filter(|privilege| {
+            let whole: TablePrivilege = (privilege.0.clone(), privilege.1, None);
+            !bounds
+                .iter()
+                .any(|it| it.privileges.contains(*privilege) || it.privileges.contains(&whole))
+        });
+        excess.cloned().collect()
+    }
+}
+
+impl AccessSnapshot {
+    /// Describes `catalog`, which is the result of `plan` if there is one.
+    pub fn take(catalog: &StoredCatalog, plan: Option<&DefinitionPlan>) -> SqlResult<Self> {
+        let model = run_guarded(|| load_stored(catalog)).map_err(|failure| failure.error)?;
+        let changes = plan.into_iter().flat_map(|plan| &plan.collections);
+        let replaced = changes.filter(|it| it.is_recreated || it.after.is_none());
+        let tables = model.tables.iter().map(|(key, it)| (key.clone(), TableOpening::describe(it)));
+        Ok(Self {
+            tables: tables.collect(),
+            views: model.views,
+            functions: model.functions,
+            replaced: replaced.map(|change| change.name.clone()).collect(),
+        })
+    }
+}
+
+impl EarlyRestrictions {
+    fn withdraw(&mut self, privilege: &str, role: &str) {
+        let role = quote_name(role);
+        self.closing.push(format!("revoke {privilege} from {role}"));
+        self.reopening.push(format!("grant {privilege} to {role}"));
+    }
+
+    fn restrict_table(&mut self, key: &ObjectKey, table: &TableOpening, bounds: &[&TableOpening]) {
+        let (name, mut excess) = (quote_key(key), table.list_excess(bounds));
+        if !excess.is_empty()
+            && !table.has_row_security
+            && bounds.iter().any(|bound| bound.has_row_security)
+        {
+            self.closing.push(format!("alter table {name} enable row level security"));
+            self.reopening.push(format!("alter table {name} disable row level security"));
+            excess = TableOpening { has_row_security: true, ..table.clone() }.list_excess(bounds);
+        }
+        for privilege in &table.privileges {
+            let (role, operation, column) = privilege;
+            // Revoking a privilege on a table also revokes it on the columns.
+            if excess.contains(privilege) || excess.contains(&(role.clone(), *operation, None)) {
+                let column = column.as_ref().map(|it| format!(" ({})", quote_name(it)));
+                let column = column.unwrap_or_default();
+                self.withdraw(&format!("{operation}{column} on table {name}"), role);
+            }
+        }
+    }
+
+    fn restrict_code(&mut self, current: &AccessSnapshot, bounds: [&AccessSnapshot; 2]) {
+        for (key, view) in &current.views {
+            for role in view.grantees.iter().filter(|role| *role != SERVICE_ROLE) {
+                let is_allowed = bounds.iter().filter_map(|it| it.views.get(key)).any(|it| {
+                    it.query == view.query
+                        && (view.is_invoker || !it.is_invoker)
+                        && it.grantees.contains(role)
+                });
+                if !is_allowed {
+                    self.withdraw(&format!("select on table {}", quote_key(key)), role);
+                }
+            }
+        }
+        let known = bounds.map(|bound| {
+            let functions = bound.functions.iter();
+            functions.map(|it| (&it.source, &it.grantees)).collect::<BTreeMap<_, _>>()
+        });
+        for function in &current.functions {
+            for role in function.grantees.iter().filter(|role| *role != SERVICE_ROLE) {
+                let mut kept = known.iter().filter_map(|it| it.get(&function.source));
+                if !kept.any(|grantees| grantees.contains(role)) {
+                    let signature = find_signature(&function.source);
+                    self.withdraw(&format!("execute on function {signature}"), role);
+                }
+            }
+        }
+    }
+}
+
+/// The restrictions after each transaction of definitions but the last. `snapshots` has the state
+/// before the script, and then the state after each of these transactions.
+pub fn list_early_restrictions(snapshots: &[AccessSnapshot]) -> Vec<EarlyRestrictions> {
+    let [first, between @ .., last] = snapshots else { return Vec::new() };
+    let mut all = Vec::new();
+    for (index, current) in between.iter().enumerate() {
+        let (earlier, later) = snapshots.split_at(index + 2);
+        let mut restrictions = EarlyRestrictions::default();
+        for (key, table) in &current.tables {
+            // A table that has the same name after a rename is another table.
+            let (collection, mut bounds) = (name_collection(key), Vec::new());
+            for (bound, steps) in [(first, earlier), (last, later)] {
+                if steps.iter().all(|step| !step.replaced.contains(&collection)) {
+                    bounds.extend(bound.tables.get(key));
+                }
+            }
+            restrictions.restrict_table(key, table, &bounds);
+        }
+        restrictions.restrict_code(current, [first, last]);
+        all.push(restrictions);
+    }
+    all
 }

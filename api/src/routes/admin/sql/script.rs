@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use aerodb_ddl::{
-    CreatedObjects, DefinitionPlan, ScriptStatement, StatementKind, StoredCatalog, classify_script,
+    AccessSnapshot, DefinitionPlan, ScriptStatement, StatementKind, StoredCatalog, classify_script,
     list_early_restrictions, plan_statements,
 };
 use aerodb_engine::StateView;
@@ -53,9 +53,11 @@ pub(super) struct ScriptTransaction {
 pub(super) struct CheckedScript {
     pub(super) statements: Vec<OwnedStatement>,
     pub(super) transactions: Vec<ScriptTransaction>,
-    /// The statements that protect a transaction's new objects as later transactions will, by the
-    /// position of its first statement.
-    restrictions: BTreeMap<usize, Vec<String>>,
+    /// The statements that end a transaction by withdrawing access that only later transactions
+    /// would, by the position of its first statement.
+    closing: BTreeMap<usize, Vec<String>>,
+    /// The statements that start a transaction by undoing the previous one's `closing`.
+    reopening: BTreeMap<usize, Vec<String>>,
 }
 
 impl OwnedStatement {
@@ -77,7 +79,8 @@ impl CheckedScript {
             .map_err(|problem| problem.with_sql_member("committed_statements", 0))?;
         let transactions =
             group_statements(&statements).map_err(|failure| failure.into_problem(&statements))?;
-        let mut script = Self { statements, transactions, restrictions: BTreeMap::new() };
+        let (closing, reopening) = (BTreeMap::new(), BTreeMap::new());
+        let mut script = Self { statements, transactions, closing, reopening };
         let notices = script
             .parse_data_statements(is_read_only, view)
             .and_then(|()| script.plan_all_definitions(state, view))
@@ -96,16 +99,21 @@ impl CheckedScript {
         stored: &StoredCatalog,
         range: Range<usize>,
     ) -> Result<DefinitionPlan, Problem> {
-        let mut statements: Vec<_> =
-            self.statements[range.clone()].iter().map(OwnedStatement::as_borrowed).collect();
-        let first = self.statements[range.start].as_borrowed();
-        for text in self.restrictions.get(&range.start).into_iter().flatten() {
+        let (first, mut statements) = (self.statements[range.start].as_borrowed(), Vec::new());
+        for text in self.reopening.get(&range.start).into_iter().flatten() {
+            statements.push(ScriptStatement { text, ..first.clone() });
+        }
+        let added = statements.len();
+        statements.extend(self.statements[range.clone()].iter().map(OwnedStatement::as_borrowed));
+        for text in self.closing.get(&range.start).into_iter().flatten() {
             statements.push(ScriptStatement { text, ..first.clone() });
         }
         plan_statements(stored, &statements).map_err(|failure| {
             let problem = convert_error(&failure.error);
             match failure.statement {
-                Some(index) => problem.with(STATEMENT, index),
+                Some(index) => {
+                    problem.with(STATEMENT, index.saturating_sub(added).min(range.len() - 1))
+                }
                 None => problem,
             }
         })
@@ -149,7 +157,12 @@ impl CheckedScript {
         view: &StateView,
     ) -> Result<Vec<proto::SqlNotice>, ScriptFailure> {
         let (mut catalog, mut notices) = (None, Vec::new());
-        let (mut starts, mut created) = (Vec::new(), Vec::new());
+        let (mut starts, mut snapshots) = (Vec::new(), Vec::new());
+        let has_gaps = self.transactions.iter().filter(|found| found.is_definition).count() > 1;
+        let take_snapshot = |catalog: &StoredCatalog, plan: Option<&DefinitionPlan>| {
+            AccessSnapshot::take(catalog, plan)
+                .map_err(|error| ScriptFailure::before_start(convert_error(&error), 0))
+        };
         for transaction in self.transactions.iter().filter(|found| found.is_definition) {
             super::migrations::check_idle(view).map_err(|problem| {
                 ScriptFailure::before_start(problem, transaction.statements.start)
@@ -162,17 +175,19 @@ impl CheckedScript {
                     ScriptFailure::of_definitions(problem, transaction, &self.statements)
                         .with_nothing_committed()
                 })?;
+            if has_gaps && starts.is_empty() {
+                snapshots.push(take_snapshot(catalog, None)?);
+            }
             starts.push(transaction.statements.start);
-            created.push(CreatedObjects::find(catalog, &plan));
             *catalog = stored::apply_plan(catalog, &plan);
+            if has_gaps {
+                snapshots.push(take_snapshot(catalog, Some(&plan))?);
+            }
             notices.extend(plan.notices);
         }
-        // Nothing follows the last transaction.
-        created.pop();
-        if let Some(last) = catalog.filter(|_| !created.is_empty()) {
-            let restrictions = list_early_restrictions(&created, &last)
-                .map_err(|error| ScriptFailure::before_start(convert_error(&error), 0))?;
-            self.restrictions = starts.into_iter().zip(restrictions).collect();
+        for (pair, restrictions) in starts.windows(2).zip(list_early_restrictions(&snapshots)) {
+            self.closing.insert(pair[0], restrictions.closing);
+            self.reopening.insert(pair[1], restrictions.reopening);
         }
         Ok(notices)
     }

@@ -448,3 +448,16 @@ async fn rules_keep_a_table_append_only_for_every_writer() {
     assert_eq!(api.run_sql(removal).await, json!([["r"]]));
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_adoption_notices_other_file_policies() {
+    let api = TestApi::start().await;
+    let open = "create policy seen on storage.objects for select using (bucket_id = 'covers')";
+    let narrowed = open.replace("using", "to authenticated using");
+    for (sql, is_installed) in [(open, false), (open, true), (narrowed.as_str(), false)] {
+        let body = json!({ "sql": sql, "collections": [] }).to_string();
+        let response = api.send(Method::POST, "/admin/sql/adopt", &[JSON], body).await;
+        assert_eq!(response.json()["was_installed"] == true, is_installed, "{sql}: {response:?}");
+    }
+    api.end().await;
+}

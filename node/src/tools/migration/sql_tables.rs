@@ -119,13 +119,17 @@ impl SqlMigration {
         Ok(())
     }
 
-    /// Adapts the plan without SQL to a cluster that refuses the definitions. Tables that an
-    /// earlier migration has installed keep their policies.
+    /// Adapts the plan without SQL to a cluster that refuses the definitions. If an earlier
+    /// migration has installed tables, they and the files keep their policies.
     pub(super) fn adapt_fallback(&self, plan: &mut ProjectPlan) {
         let SqlState::Refused(reason) = &self.state else { return };
         plan.notes.insert(0, describe_refusal(reason));
-        for collection in plan.collections.iter_mut().filter(|it| self.tables.contains(&it.name)) {
-            collection.policies.clear();
+        let was_installed = self.adoption.collections.iter().any(|it| self.tables.contains(it));
+        for collection in &mut plan.collections {
+            let is_files = collection.name == "_objects";
+            if self.tables.contains(&collection.name) || (was_installed && is_files) {
+                collection.policies.clear();
+            }
         }
     }
 

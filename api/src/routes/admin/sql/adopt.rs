@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use aerodb_ddl::{
     DefinitionPlan, StoredCatalog, StoredCollection, classify_script, plan_statements,
+    translate_stored,
 };
 use aerodb_engine::StateView;
 use aerodb_raft::ReadConsistency;
@@ -80,7 +81,8 @@ impl SqlAdoption {
         Ok(plan)
     }
 
-    /// Whether an earlier request has installed the same tables, views, functions and triggers.
+    /// Whether an earlier request has installed the same tables, views, functions, triggers and
+    /// file policies.
     fn is_installed(&self, catalog: &StoredCatalog) -> Result<bool, Problem> {
         let find_table = |name: &String| {
             catalog.collections.iter().find(|found| found.name == *name)?.table.as_ref()
@@ -91,6 +93,10 @@ impl SqlAdoption {
         let native = catalog.collections.iter().filter(|found| found.table.is_none());
         let collections = native.cloned().collect();
         let plan = self.plan_creation(StoredCatalog { collections, ..StoredCatalog::default() })?;
+        let translated = translate_stored(catalog).map_err(|error| convert_error(&error))?;
+        if translated.get("_objects").is_some_and(|it| it.policies != plan.file_policies_after) {
+            return Ok(false);
+        }
         let (wanted, present) = (plan.definitions.unwrap_or_default(), &catalog.definitions);
         Ok(plan.collections.iter().all(|change| change.table.as_ref() == find_table(&change.name))
             && wanted.functions.iter().all(|it| present.functions.contains(it))

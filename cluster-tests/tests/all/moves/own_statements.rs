@@ -60,6 +60,18 @@ async fn a_dump_brings_its_defaults_counters_and_jobs() {
     assert_eq!(query_rows(&service, jobs).await, json!([]));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_of_another_database_is_reported_and_not_scheduled() {
+    let jobs = "COPY cron.job (jobid, schedule, command, database, jobname) FROM stdin;\n\
+                1\t0 3 1 1 *\tdelete from public.boats\tstaging\twipe\n\\.\n";
+    let (target, _directory) = start_target(&format!("{HARBOR}{jobs}")).await;
+    let output = target.run().await;
+    let (_, verdict) = output.split_once("the following needs work:").expect(&output);
+    assert!(verdict.contains("job wipe"), "{output}");
+    let service = target.cluster.client(1);
+    assert_eq!(query_rows(&service, "select jobname from cron.job").await, json!([]));
+}
+
 /// Starts a cluster for a dump that has enough trips for their keys to precede them.
 async fn start_with_trips(last_trip: &str) -> (MoveTarget, TempDir) {
     let trips: String = (1..5_000).map(|number| format!("t{number}\t1\tGull\n")).collect();

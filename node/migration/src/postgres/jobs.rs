@@ -9,6 +9,8 @@ use crate::{NoteKind, PlanNote, SourceError};
 const EXTENSION: &str = "extension pg_cron";
 /// The roles whose rights a job has in AeroDB.
 const OWNERS: [&str; 2] = ["postgres", "supabase_admin"];
+/// The database of a Supabase project. A job for another one must not run on the migrated tables.
+const DATABASE: &str = "postgres";
 
 /// A row of `cron.job`.
 struct SourceJob {
@@ -16,6 +18,7 @@ struct SourceJob {
     schedule: String,
     command: String,
     role: String,
+    database: String,
     is_active: bool,
 }
 
@@ -32,6 +35,7 @@ fn read_job(row: &NamedRow<'_>) -> Result<SourceJob, SourceError> {
         schedule: require("schedule")?,
         command: require("command")?,
         role: row.text("username").unwrap_or_else(|| OWNERS[0].to_owned()),
+        database: row.text("database").unwrap_or_else(|| DATABASE.to_owned()),
         is_active: !matches!(row.get("active"), Some("f" | "false")),
     })
 }
@@ -64,7 +68,7 @@ pub(crate) fn add_jobs(mut rows: TableReader<'_>, adoption: &mut AdoptionPlan) {
         };
         let subject = format!("job {}", job.name);
         // Several dumps can contain the same job.
-        if !seen.insert([&job.name, &job.role, &job.command].map(String::clone)) {
+        if !seen.insert([&job.name, &job.role, &job.database, &job.command].map(String::clone)) {
             continue;
         }
         if notes.iter().any(|note| note.subject == subject) {
@@ -79,6 +83,10 @@ pub(crate) fn add_jobs(mut rows: TableReader<'_>, adoption: &mut AdoptionPlan) {
                 subject,
                 "it is skipped without effect: it is inactive",
             )
+        } else if job.database != DATABASE {
+            let text = format!("it runs in the database {}, not in {DATABASE}", job.database);
+            PlanNote::new(NoteKind::Missing, subject, text)
+                .advise("if that is the migrated database, call `cron.schedule` with `aerodb sql`")
         } else if OWNERS.contains(&job.role.as_str()) {
             let arguments = [&job.name, &job.schedule, &job.command].map(|it| quote_string(it));
             let statement = format!("select cron.schedule({})", arguments.join(", "));

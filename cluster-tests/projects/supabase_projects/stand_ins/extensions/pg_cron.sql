@@ -8,7 +8,7 @@ create table cron.job (
   command text not null,
   nodename text not null default 'localhost',
   nodeport integer not null default 5432,
-  database text not null default current_database(),
+  database text not null default 'postgres',
   username text not null default current_user,
   active boolean not null default true,
   jobname text,

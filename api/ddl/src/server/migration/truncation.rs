@@ -1,12 +1,13 @@
 //! `TRUNCATE`, as deletions in batches that fire no triggers.
 
-use aerodb_sql::SqlResult;
+use aerodb_proto::SqlNotice;
+use aerodb_sql::{SourcePosition, SqlResult};
 
 use super::super::ScriptStatement;
 use super::super::cursor::{StatementCursor, refuse};
 use super::super::model::{DefinitionModel, ObjectKey, describe_key, mentions, name_collection};
-use super::super::records::describe_table;
-use super::super::render::{quote_always, quote_key};
+use super::super::records::{describe_table, is_id_counter};
+use super::super::render::{quote_always, quote_key, quote_string};
 use super::rewrite::has_text_key;
 use super::{MigrationPlanner, RowSelection, StepAction};
 use crate::definitions::tokens::tokenize;
@@ -75,6 +76,39 @@ impl MigrationPlanner<'_, '_> {
             };
             let head = format!("delete from {}", quote_key(&key));
             self.push(statement.position, StepAction::Write { rows, head, fires_triggers: false });
+            if restarts {
+                self.restart_sequences(model, &key, statement.position)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Restarts the sequences that a table owns. A collection's counter of IDs never decreases, so
+    /// that one gets a warning.
+    fn restart_sequences(
+        &mut self,
+        model: &DefinitionModel,
+        table: &ObjectKey,
+        position: SourcePosition,
+    ) -> SqlResult<()> {
+        for (key, sequence) in &model.sequences {
+            if sequence.owner.as_ref().is_none_or(|owner| owner.0 != *table) {
+                continue;
+            }
+            if is_id_counter(model, key) {
+                let message = format!(
+                    "RESTART IDENTITY does not reset the IDs of {}; new rows continue after the \
+                     highest ID that was ever assigned",
+                    describe_key(table)
+                );
+                let mut plan = self.plan(&[])?;
+                plan.notices.push(SqlNotice { level: "warning".to_owned(), message });
+                (self.review)(self.catalog, &plan)?;
+            } else {
+                let name = quote_string(&quote_key(key));
+                let statement = format!("select setval({name}, {}, false)", sequence.start);
+                self.push(position, StepAction::Run(vec![statement]));
+            }
         }
         Ok(())
     }

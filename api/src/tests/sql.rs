@@ -450,6 +450,21 @@ async fn rules_keep_a_table_append_only_for_every_writer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn every_way_to_change_a_setting_ignores_the_same_ones() {
+    let api = TestApi::start().await;
+    for name in ["application_name", "transaction_timeout", "random_page_cost"] {
+        let sql = format!(
+            "set {name} = '1';
+             create or replace function tuned() returns int language plpgsql set {name} = '1'
+               as $$ begin set local {name} = '1'; return 1; end $$;
+             select tuned(), set_config('{name}', '1', true)"
+        );
+        assert_eq!(api.run_sql(&sql).await, json!([[1, "1"]]));
+    }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn repeated_adoption_notices_other_file_policies() {
     let api = TestApi::start().await;
     let open = "create policy seen on storage.objects for select using (bucket_id = 'covers')";

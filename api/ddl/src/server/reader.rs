@@ -20,15 +20,13 @@ const DEFINITION_STEPS_MAX: usize = 5_000_000;
 /// The notices of one plan.
 const NOTICES_MAX: usize = 200;
 
-/// Settings that cannot change what a definition means.
-const INERT_SETTINGS: [&str; 8] = [
+/// Further settings that a script can change, because they cannot change what a definition means.
+const INERT_SETTINGS: [&str; 6] = [
     "check_function_bodies",
     "default_table_access_method",
     "default_tablespace",
     "default_with_oids",
-    "idle_in_transaction_session_timeout",
     "row_security",
-    "transaction_timeout",
     "xmloption",
 ];
 /// Further extensions that do nothing until SQL names their functions or types, which fails.

@@ -5,22 +5,10 @@ use std::sync::Arc;
 
 use super::{CallContext, FunctionBody, FunctionRegistry};
 use crate::SqlValue::{self, *};
-use crate::{JsonValue, SqlResult};
+use crate::{JsonValue, SqlResult, is_tuning_setting};
 
 /// The parameters that one session can set.
 const SETTINGS_MAX: usize = 64;
-/// Parameters that tune PostgreSQL and never change a result. So do all that start with `enable_`.
-const TUNING_PARAMETERS: [&str; 9] = [
-    "application_name",
-    "client_min_messages",
-    "idle_in_transaction_session_timeout",
-    "jit",
-    "lock_timeout",
-    "maintenance_work_mem",
-    "statement_timeout",
-    "synchronous_commit",
-    "work_mem",
-];
 
 /// The parameters that a session has set, by lowercase name. A savepoint keeps a clone.
 pub(crate) type SessionSettings = Arc<BTreeMap<Arc<str>, Arc<str>>>;
@@ -52,9 +40,8 @@ fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
     // Policies and the host would not follow a change of the caller or of the response.
     let is_custom =
         name.contains('.') && !name.starts_with("request.") && !name.starts_with("response.");
-    let is_inert = TUNING_PARAMETERS.contains(&&*name)
-        || name.starts_with("enable_")
-        || name == "timezone" && value.eq_ignore_ascii_case("utc");
+    let is_inert =
+        is_tuning_setting(&name) || name == "timezone" && value.eq_ignore_ascii_case("utc");
     if !is_custom && !is_inert {
         refuse!(format!("setting \"{name}\""), "Set only custom parameters, such as app.mode.");
     }

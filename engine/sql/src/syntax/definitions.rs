@@ -14,10 +14,12 @@ use crate::{RowOperation, SqlResult, SqlType};
 const STATEMENT_PARAMETERS_MAX: usize = 100;
 
 /// The starts of the names of the settings that only tune PostgreSQL.
-const TUNING_SETTINGS: [&str; 16] = [
+const TUNING_SETTINGS: [&str; 19] = [
+    "application_name",
     "client_min_messages",
     "enable_",
     "hnsw.",
+    "idle_in_transaction_session_timeout",
     "ivfflat.",
     "jit",
     "lock_timeout",
@@ -30,6 +32,7 @@ const TUNING_SETTINGS: [&str; 16] = [
     "statement_timeout",
     "synchronous_commit",
     "temp_buffers",
+    "transaction_timeout",
     "work_mem",
 ];
 

@@ -136,3 +136,12 @@ fn a_rule_that_does_nothing_is_installed() {
     assert!(!is_rebuilt(&adoption) && adoption.script.contains("CREATE RULE keep"));
     assert!(adoption.plan.notes.is_empty(), "{:?}", adoption.plan.notes);
 }
+
+#[test]
+fn a_function_that_supabase_auth_can_call_is_reported_as_a_hook() {
+    let function = "CREATE FUNCTION public.add_rank(event jsonb) RETURNS jsonb
+        LANGUAGE sql AS 'select event';";
+    assert!(list_subjects(&adopt(&[function])).is_empty());
+    let grant = "GRANT ALL ON FUNCTION public.add_rank(event jsonb) TO supabase_auth_admin;";
+    assert_eq!(list_subjects(&adopt(&[function, grant])), ["auth hook add_rank"]);
+}

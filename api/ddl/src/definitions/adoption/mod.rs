@@ -378,6 +378,7 @@ impl<'s> PartSelection<'s> {
             ));
         }
         unenforced::describe_unenforced(source, &mut plan.notes);
+        unenforced::describe_auth_hooks(self.schema, &mut plan.notes);
         let adopted = self.list_adopted();
         let generated = adopted.iter().map(|(table, name)| {
             let columns = table.columns.iter().filter(|column| column.generated);

@@ -2,7 +2,7 @@
 
 use crate::definitions::names::is_app_schema;
 use crate::definitions::tokens::{TokenCursor, tokenize};
-use crate::{NoteKind, PlanNote, SqlStatement};
+use crate::{DatabaseSchema, NoteKind, PlanNote, SqlStatement};
 
 /// Adds a note for each such statement in `source`, unless `notes` has one with its subject.
 pub(super) fn describe_unenforced(source: &[SqlStatement], notes: &mut Vec<PlanNote>) {
@@ -13,6 +13,26 @@ pub(super) fn describe_unenforced(source: &[SqlStatement], notes: &mut Vec<PlanN
             && notes.iter().all(|known| known.subject != note.subject)
         {
             notes.push(note.at(&statement.place));
+        }
+    }
+}
+
+/// Adds a note for each function that looks like an Auth hook: Supabase Auth can execute it, and it
+/// takes one JSON event.
+pub(super) fn describe_auth_hooks(schema: &DatabaseSchema, notes: &mut Vec<PlanNote>) {
+    for function in schema.routines.iter().filter(|it| is_app_schema(&it.name.0)) {
+        let takes_event = matches!(&function.types[..], [only] if only.contains("json"));
+        let is_hook = function.executors.contains("supabase_auth_admin")
+            || function.name.1 == "custom_access_token_hook";
+        if takes_event && is_hook {
+            let text = "Auth hooks do not run, so this function cannot change claims or reject a \
+                        sign-up or sign-in";
+            let place = function.source.as_ref().map_or("", |source| source.place.as_str());
+            let note =
+                PlanNote::new(NoteKind::Missing, format!("auth hook {}", function.name.1), text);
+            notes.push(
+                note.at(place).advise("put claims in `app_metadata`, and checks in triggers"),
+            );
         }
     }
 }

@@ -172,22 +172,13 @@ fn reaches_threshold(
 }
 
 fn count_edits(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
-    let [from, to] = [&a[0], &a[1]]
-        .map(|it| it.str().chars().take(LEVENSHTEIN_CHARS_MAX + 1).collect::<Vec<_>>());
-    if from.len().max(to.len()) > LEVENSHTEIN_CHARS_MAX {
+    let [from, to] =
+        [&a[0], &a[1]].map(|it| it.str().chars().take(LEVENSHTEIN_CHARS_MAX + 1).count());
+    if from.max(to) > LEVENSHTEIN_CHARS_MAX {
         bail!("22023", "levenshtein argument exceeds {LEVENSHTEIN_CHARS_MAX} characters");
     }
-    context.meter().spend(from.len() * to.len() / 8)?;
-    let mut costs: Vec<i64> = (0..=to.len() as i64).collect();
-    for (row, source) in (1..).zip(&from) {
-        let mut diagonal = std::mem::replace(&mut costs[0], row);
-        for (at, target) in to.iter().enumerate() {
-            let cost =
-                (diagonal + i64::from(source != target)).min(costs[at].min(costs[at + 1]) + 1);
-            diagonal = std::mem::replace(&mut costs[at + 1], cost);
-        }
-    }
-    Ok(Int(costs[to.len()]))
+    context.meter().spend(from * to / 8)?;
+    Ok(Int(strsim::levenshtein(a[0].str(), a[1].str()) as i64))
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {

@@ -117,9 +117,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         Ok(Float((u64::from_le_bytes(draw_bytes(c)) >> 11) as f64 / (1_u64 << 53) as f64))
     });
     add_volatile("gen_random_uuid uuid_generate_v4", "-> uuid", |c, _| {
-        let mut bytes: [u8; 16] = draw_bytes(c);
-        (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x40, bytes[8] & 0x3f | 0x80);
-        Ok(Uuid(bytes))
+        Ok(Uuid(uuid::Builder::from_random_bytes(draw_bytes(c)).into_uuid().into_bytes()))
     });
     add_volatile("gen_random_bytes", "int4 -> bytea", |c, a| {
         if !(1..=RANDOM_BYTES_MAX).contains(&a[0].int()) {

@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::alphabet::BCRYPT;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+use uuid::Builder;
 
 use super::{CallContext, FunctionBody, FunctionRegistry};
 use crate::SqlResult;
@@ -86,29 +87,28 @@ fn hash_password(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult
     Ok(SqlValue::text([&setting[..4], &hash[4..]].concat()))
 }
 
-fn derive_uuid(a: &[SqlValue], algorithm: &str, version: u8) -> SqlResult<SqlValue> {
+fn derive_uuid(
+    a: &[SqlValue],
+    algorithm: &str,
+    build: fn([u8; 16]) -> Builder,
+) -> SqlResult<SqlValue> {
     let Uuid(mut bytes) = a[0] else { return Ok(Null) };
     let digest = compute_digest(&[&bytes[..], a[1].bytes()].concat(), algorithm)?;
     bytes.copy_from_slice(&digest[..16]);
-    (bytes[6], bytes[8]) = (bytes[6] & 0x0f | version << 4, bytes[8] & 0x3f | 0x80);
-    Ok(Uuid(bytes))
+    Ok(Uuid(build(bytes).into_uuid().into_bytes()))
 }
 
 /// A time-based UUID with a random clock sequence and multicast address.
 fn generate_timed_uuid(context: &mut CallContext<'_, '_>, _: &[SqlValue]) -> SqlResult<SqlValue> {
     /// Units of 100 ns from 1582-10-15 to 1970.
     const EPOCH_TICKS: i64 = 122_192_928_000_000_000;
-    let t = (context.session.host.now_micros() * 10 + EPOCH_TICKS).to_be_bytes();
-    let mut bytes = [0; 16];
+    let ticks = (context.session.host.now_micros() * 10 + EPOCH_TICKS).cast_unsigned();
+    let mut bytes = [0_u8; 16];
     context.session.host.fill_random(&mut bytes);
-    bytes[..8].copy_from_slice(&[t[4], t[5], t[6], t[7], t[2], t[3], t[0] | 0x10, t[1]]);
-    (bytes[8], bytes[10]) = (bytes[8] & 0x3f | 0x80, bytes[10] | 0x03);
-    Ok(Uuid(bytes))
-}
-
-/// One of the namespaces of RFC 9562, which differ only in their first group.
-fn build_namespace(number: u128) -> SqlResult<SqlValue> {
-    Ok(Uuid((0x6ba7_b810_9dad_11d1_80b4_00c0_4fd4_30c8 + (number << 96)).to_be_bytes()))
+    let [_, _, _, _, _, _, _, _, high, low, mut node @ ..] = bytes;
+    node[0] |= 0x03;
+    let built = Builder::from_gregorian_timestamp(ticks, u16::from_be_bytes([high, low]), &node);
+    Ok(Uuid(built.into_uuid().into_bytes()))
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
@@ -135,10 +135,20 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             (it.is_volatile, it.is_extension) = (true, true);
         });
     }
-    r.add_extension("uuid_generate_v3", "uuid, text -> uuid", |_, a| derive_uuid(a, "md5", 3));
-    r.add_extension("uuid_generate_v5", "uuid, text -> uuid", |_, a| derive_uuid(a, "sha1", 5));
+    r.add_extension("uuid_generate_v3", "uuid, text -> uuid", |_, a| {
+        derive_uuid(a, "md5", Builder::from_md5_bytes)
+    });
+    r.add_extension("uuid_generate_v5", "uuid, text -> uuid", |_, a| {
+        derive_uuid(a, "sha1", Builder::from_sha1_bytes)
+    });
     r.add_extension("uuid_nil", "-> uuid", |_, _| Ok(Uuid([0; 16])));
-    r.add_extension("uuid_ns_dns", "-> uuid", |_, _| build_namespace(0));
-    r.add_extension("uuid_ns_url", "-> uuid", |_, _| build_namespace(1));
-    r.add_extension("uuid_ns_oid", "-> uuid", |_, _| build_namespace(2));
+    r.add_extension("uuid_ns_dns", "-> uuid", |_, _| {
+        Ok(Uuid(uuid::Uuid::NAMESPACE_DNS.into_bytes()))
+    });
+    r.add_extension("uuid_ns_url", "-> uuid", |_, _| {
+        Ok(Uuid(uuid::Uuid::NAMESPACE_URL.into_bytes()))
+    });
+    r.add_extension("uuid_ns_oid", "-> uuid", |_, _| {
+        Ok(Uuid(uuid::Uuid::NAMESPACE_OID.into_bytes()))
+    });
 }

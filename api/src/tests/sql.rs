@@ -156,7 +156,8 @@ async fn failed_script_opens_nothing_that_is_closed_before_and_after_it() {
                drop policy briefly on safes; revoke select (pin) on cards from anon;
                alter table drafts rename to vault; revoke all on vault from anon;
                create table drafts (pin text);
-               alter function peek rename to look; revoke execute on function look from public, anon";
+               alter function peek rename to look;
+               revoke execute on function look from public, anon";
     assert_eq!(api.fail_sql(sql, 400).await["sqlstate"], "22012");
     api.run_sql("insert into drafts values ('hush')").await;
     for path in ["safes", "cards?select=pin", "drafts", "rpc/peek"] {

@@ -93,6 +93,22 @@ fn guards_that_skipped_code_may_switch_keep_writes_closed() {
 }
 
 #[test]
+fn rules_that_skipped_code_may_switch_keep_writes_closed() {
+    let rule = "create rule keep as on update to docs do instead nothing";
+    for (before, change) in [
+        ("alter table docs disable rule keep", "alter table docs enable rule keep"),
+        ("", "alter table docs disable rule keep"),
+        ("", "drop rule if exists keep on public.docs"),
+    ] {
+        let block = format!("do $$ begin if true then {change}; end if; end $$");
+        let adoption = adopt(&[DOCS, rule, before, &block], &[]);
+        assert!(!adoption.script.contains("do_nothing()"), "{change}");
+        assert!(adoption.script.contains("refuse_write()"), "{change}");
+        assert!(!allows_updates(&adoption, "docs"), "{change}");
+    }
+}
+
+#[test]
 fn a_guard_is_not_installed_on_the_successor_of_its_table() {
     let renaming = "alter table docs rename to papers\n\ncreate table docs (id uuid primary key)";
     let adoption = adopt(&[DOCS, GUARD, renaming], &[]);

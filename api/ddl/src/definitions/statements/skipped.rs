@@ -19,12 +19,16 @@ const STATEMENT_OPENERS: [&str; 4] = ["begin", "then", "else", "loop"];
 /// With these, code can select other tables than those that it names.
 const OPEN_SELECTIONS: [&str; 11] =
     ["< >", "! =", "not in", "like", "ilike", "~", "except", "or", "not (", "columns", "attname"];
-/// The actions of `ALTER TABLE` that switch a trigger, and whether it then fires.
-const TRIGGER_SWITCHES: [(&str, bool); 4] = [
+/// The actions of `ALTER TABLE` that switch a trigger or rule, and whether it then fires.
+const TRIGGER_SWITCHES: [(&str, bool); 8] = [
     ("enable trigger", true),
     ("enable always trigger", true),
     ("enable replica trigger", false),
     ("disable trigger", false),
+    ("enable rule", true),
+    ("enable always rule", true),
+    ("enable replica rule", false),
+    ("disable rule", false),
 ];
 /// What to do about skipped code.
 pub(in crate::definitions) const USE_DUMP: &str =
@@ -173,12 +177,13 @@ impl SchemaReader {
         Some(())
     }
 
-    /// Forgets the source of the triggers that a statement may drop, enable or disable. They are
-    /// then not installed, but still count as guards.
+    /// Forgets the source of the triggers and rules that a statement may drop, enable or disable.
+    /// They are then not installed, but still count as guards.
     fn assume_changed_triggers(&mut self, mut statement: TokenCursor<'_>) -> Option<()> {
         // Pairs of a trigger's name, if only one is meant, and whether it then fires.
         let mut changes = Vec::new();
-        let table = if statement.eat_any(&["drop trigger if exists", "drop trigger"]) {
+        let table = if statement.eat_any(&["drop trigger", "drop rule"]) {
+            statement.eat("if exists");
             changes.push((statement.take_until(&["on"]).name(), false));
             statement.eat("on");
             statement.qualified_name()

@@ -16,8 +16,8 @@ use super::ranked::{FirstOnes, RankedId};
 use super::word_postings::{RangePostings, WordPostings};
 use crate::view::QueryError;
 
-/// Documents scored between two checks of the deadline.
-const DOCUMENTS_PER_CHECK: usize = 1_024;
+/// Documents scored and blocks bounded between two checks of the deadline.
+const STEPS_PER_CHECK: usize = 1_024;
 
 /// A word that contributes to the score.
 pub(super) struct ScoredWord<'a> {
@@ -42,7 +42,7 @@ pub(super) fn find_best(
     words.sort_by_key(|word| (!word.is_required, word.postings.entries));
     let best = FirstOnes::new(wanted);
     let mut search =
-        TopSearch { words: &words, cursors: Vec::new(), behind, wanted, best, scored: 0, expired };
+        TopSearch { words: &words, cursors: Vec::new(), behind, wanted, best, steps: 0, expired };
     if let Some(ids) = preselected {
         search.score_all(ids.iter().map(Vec::as_slice))?;
     } else {
@@ -98,7 +98,7 @@ struct TopSearch<'a> {
     behind: Option<&'a RankedId>,
     wanted: usize,
     best: FirstOnes,
-    scored: usize,
+    steps: usize,
     expired: DeadlineCheck<'a>,
 }
 
@@ -109,6 +109,14 @@ impl<'a> TopSearch<'a> {
         let words = self.words.iter();
         self.cursors = words.map(|word| word.postings.ranges.iter().map(open).collect()).collect();
         deadline::check(self.expired)
+    }
+
+    fn count_step(&mut self) -> Result<(), QueryError> {
+        self.steps += 1;
+        if self.steps.is_multiple_of(STEPS_PER_CHECK) {
+            deadline::check(self.expired)?;
+        }
+        Ok(())
     }
 
     fn score_all<'i>(&mut self, mut ids: impl Iterator<Item = &'i [u8]>) -> Result<(), QueryError> {
@@ -130,6 +138,8 @@ impl<'a> TopSearch<'a> {
             if list_bound.total_with(block_score) < needed {
                 continue;
             }
+            // This visits every other list, and may be all the work if the block is then skipped.
+            self.count_step()?;
             let bound = self.bound(lead, done, |own| own.cursor.collect_weights(&block));
             if bound.total_with(block_score) < needed {
                 continue;
@@ -183,10 +193,7 @@ impl<'a> TopSearch<'a> {
     /// Computes the exact score of a document and offers it to the results. Scoring a document
     /// twice has no effect.
     fn score(&mut self, id: &[u8]) -> Result<(), QueryError> {
-        self.scored += 1;
-        if self.scored.is_multiple_of(DOCUMENTS_PER_CHECK) {
-            deadline::check(self.expired)?;
-        }
+        self.count_step()?;
         let mut total: Option<i64> = None;
         for (word, cursors) in self.words.iter().zip(&mut self.cursors) {
             match cursors.iter_mut().filter_map(|cursor| cursor.seek(id)).max() {

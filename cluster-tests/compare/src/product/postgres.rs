@@ -195,7 +195,10 @@ impl Postgres {
         documents: &[StoredDocument],
     ) -> Result<()> {
         let client = self.connect().await?;
-        let create = format!("CREATE TABLE {table} (id text PRIMARY KEY, doc jsonb NOT NULL)");
+        // The other products compare IDs as bytes. The environment's locale could be much slower.
+        let create = format!(
+            r#"CREATE TABLE {table} (id text COLLATE "C" PRIMARY KEY, doc jsonb NOT NULL)"#
+        );
         client.batch_execute(&create).await?;
         let insert = format!(
             "INSERT INTO {table} SELECT id, doc::jsonb \

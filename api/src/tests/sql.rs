@@ -137,6 +137,45 @@ async fn script_that_fails_before_it_protects_its_objects_leaves_them_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn failed_script_opens_nothing_that_is_closed_before_and_after_it() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create table safes (pin text); alter table safes enable row level security;
+         insert into safes values ('hush')",
+    )
+    .await;
+    let sql = "create policy briefly on safes using (true);
+               create table cards (id text primary key, pin text); revoke all on cards from anon;
+               grant select (id, pin) on cards to anon;
+               create table drafts (pin text);
+               create function peek() returns text language sql security definer
+                 as 'select pin from safes';
+               insert into cards values ('a', 'hush');
+               create index on cards (pin);
+               select 1 / 0;
+               drop policy briefly on safes; revoke select (pin) on cards from anon;
+               alter table drafts rename to vault; revoke all on vault from anon;
+               create table drafts (pin text);
+               alter function peek rename to look;
+               revoke execute on function look from public, anon";
+    assert_eq!(api.fail_sql(sql, 400).await["sqlstate"], "22012");
+    api.run_sql("insert into drafts values ('hush')").await;
+    for path in ["safes", "cards?select=pin", "drafts", "rpc/peek"] {
+        let response = api.ask("GET", &format!("/rest/v1/{path}"), None, "").await;
+        assert!(!response.json().to_string().contains("hush"), "{path}: {response:?}");
+    }
+    // A script that succeeds keeps the privileges of a table that it renames.
+    api.run_sql(
+        "create table old_news (title text); select 1; alter table old_news rename to news;
+         insert into news values ('open')",
+    )
+    .await;
+    let response = api.ask("GET", "/rest/v1/news?select=title", None, "").await;
+    assert_eq!(response.json(), json!([{ "title": "open" }]));
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn naming_a_function_requires_usage_on_its_schema() {
     let api = TestApi::start().await;
     api.run_sql(
@@ -373,5 +412,68 @@ async fn restore_adds_only_the_definitions_that_a_table_uses() {
     assert_eq!(rows, json!([[1]]));
     let listed = api.get("/admin/sql/definitions").await.json();
     assert_eq!(listed["functions"].as_array().unwrap().len(), 1, "{listed}");
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_keep_a_table_append_only_for_every_writer() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create table tills (id text primary key);
+         create table receipts (
+           id text primary key, till text references tills on delete cascade, total int);
+         create rule no_edits as on update to receipts do instead nothing;
+         create rule no_removals as on delete to receipts do instead nothing;
+         alter table receipts disable trigger all;
+         insert into tills values ('t'); insert into receipts values ('r', 't', 5);
+         update receipts set total = 0; delete from receipts",
+    )
+    .await;
+    for sql in [
+        "delete from receipts returning id",
+        "insert into receipts values ('r', 't', 0) on conflict (id) do update set total = 0",
+        "delete from tills",
+        "create rule large as on insert to receipts where new.total > 9 do instead nothing",
+    ] {
+        assert_eq!(api.fail_sql(sql, 400).await["sqlstate"], "0A000", "{sql}");
+    }
+    for path in ["/rest/v1/receipts?id=eq.r", "/api/receipts/r", "/api/tills/t"] {
+        let response = api.send(Method::DELETE, path, &[], String::new()).await;
+        assert!(response.json().to_string().contains("DO INSTEAD NOTHING"), "{response:?}");
+    }
+    assert_eq!(api.run_sql("select total from receipts").await, json!([[5]]));
+    let edit = "alter table receipts disable rule no_edits;
+                update receipts set total = 6 returning total";
+    assert_eq!(api.run_sql(edit).await, json!([[6]]));
+    let removal = "drop rule no_removals on receipts; delete from receipts returning id";
+    assert_eq!(api.run_sql(removal).await, json!([["r"]]));
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_way_to_change_a_setting_ignores_the_same_ones() {
+    let api = TestApi::start().await;
+    for name in ["application_name", "transaction_timeout", "random_page_cost"] {
+        let sql = format!(
+            "set {name} = '1';
+             create or replace function tuned() returns int language plpgsql set {name} = '1'
+               as $$ begin set local {name} = '1'; return 1; end $$;
+             select tuned(), set_config('{name}', '1', true)"
+        );
+        assert_eq!(api.run_sql(&sql).await, json!([[1, "1"]]));
+    }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_adoption_notices_other_file_policies() {
+    let api = TestApi::start().await;
+    let open = "create policy seen on storage.objects for select using (bucket_id = 'covers')";
+    let narrowed = open.replace("using", "to authenticated using");
+    for (sql, is_installed) in [(open, false), (open, true), (narrowed.as_str(), false)] {
+        let body = json!({ "sql": sql, "collections": [] }).to_string();
+        let response = api.send(Method::POST, "/admin/sql/adopt", &[JSON], body).await;
+        assert_eq!(response.json()["was_installed"] == true, is_installed, "{sql}: {response:?}");
+    }
     api.end().await;
 }

@@ -129,3 +129,19 @@ fn statements_without_their_effect_are_reported() {
         assert_eq!(count, 1, "{:?}", adoption.plan.notes);
     }
 }
+
+#[test]
+fn a_rule_that_does_nothing_is_installed() {
+    let adoption = adopt(&["CREATE RULE keep AS ON DELETE TO public.boats DO INSTEAD NOTHING;"]);
+    assert!(!is_rebuilt(&adoption) && adoption.script.contains("CREATE RULE keep"));
+    assert!(adoption.plan.notes.is_empty(), "{:?}", adoption.plan.notes);
+}
+
+#[test]
+fn a_function_that_supabase_auth_can_call_is_reported_as_a_hook() {
+    let function = "CREATE FUNCTION public.add_rank(event jsonb) RETURNS jsonb
+        LANGUAGE sql AS 'select event';";
+    assert!(list_subjects(&adopt(&[function])).is_empty());
+    let grant = "GRANT ALL ON FUNCTION public.add_rank(event jsonb) TO supabase_auth_admin;";
+    assert_eq!(list_subjects(&adopt(&[function, grant])), ["auth hook add_rank"]);
+}

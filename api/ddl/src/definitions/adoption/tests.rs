@@ -93,6 +93,22 @@ fn guards_that_skipped_code_may_switch_keep_writes_closed() {
 }
 
 #[test]
+fn rules_that_skipped_code_may_switch_keep_writes_closed() {
+    let rule = "create rule keep as on update to docs do instead nothing";
+    for (before, change) in [
+        ("alter table docs disable rule keep", "alter table docs enable rule keep"),
+        ("", "alter table docs disable rule keep"),
+        ("", "drop rule if exists keep on public.docs"),
+    ] {
+        let block = format!("do $$ begin if true then {change}; end if; end $$");
+        let adoption = adopt(&[DOCS, rule, before, &block], &[]);
+        assert!(!adoption.script.contains("do_nothing()"), "{change}");
+        assert!(adoption.script.contains("refuse_write()"), "{change}");
+        assert!(!allows_updates(&adoption, "docs"), "{change}");
+    }
+}
+
+#[test]
 fn a_guard_is_not_installed_on_the_successor_of_its_table() {
     let renaming = "alter table docs rename to papers\n\ncreate table docs (id uuid primary key)";
     let adoption = adopt(&[DOCS, GUARD, renaming], &[]);
@@ -183,4 +199,15 @@ create function api.one() returns int language sql as 'select 1'";
     for subject in ["create rule log", "trigger screen", "function one"] {
         assert!(notes.iter().any(|note| note.subject.starts_with(subject)), "{subject}: {notes:?}");
     }
+}
+
+#[test]
+fn only_unconditional_rules_that_do_nothing_are_installed() {
+    let rule = "create rule keep as on update to docs do instead nothing";
+    let adoption = adopt(&[DOCS, rule], &[]);
+    assert!(adoption.script.contains("do_nothing()"), "{}", adoption.script);
+    let both = adopt(&[DOCS, GUARD, rule], &[]).script;
+    assert!(both.contains("do_nothing()") && both.contains("create trigger keep"), "{both}");
+    let adoption = adopt(&[DOCS, &rule.replace(" do ", " where old.role = 'a' do ")], &[]);
+    assert!(!adoption.script.contains("do_nothing()") && !allows_updates(&adoption, "docs"));
 }

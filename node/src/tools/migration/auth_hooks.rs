@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use aerodb_migration::{NoteKind, PlanNote};
 use serde_json::{Value, json};
 
 use super::functions::ProjectFunction;
@@ -12,6 +13,7 @@ use crate::shared::exit::UserError;
 const SETTINGS: &str = "/admin/settings/auth";
 const SUPPORTED_HOOKS: [&str; 4] =
     ["custom_access_token", "before_user_created", "send_email", "send_sms"];
+const UNSUPPORTED: &str = "this hook is not supported, so its checks do not apply";
 /// The hosts at which a local Supabase project reaches its own Edge Functions.
 const LOCAL_HOSTS: [&str; 4] = ["host.docker.internal", "localhost", "127.0.0.1", "kong"];
 
@@ -64,6 +66,19 @@ fn parse_hooks(text: &str, functions: &[&str]) -> Result<Vec<ProjectHook>, toml:
     Ok(hooks)
 }
 
+/// Reports the unsupported `hooks`, and withdraws the notes about the functions that `hooks` name.
+pub(super) fn revise_notes(hooks: &[ProjectHook], notes: &mut Vec<PlanNote>) {
+    for ProjectHook { name, uri, .. } in hooks {
+        if let Some(path) = uri.strip_prefix("pg-functions://") {
+            let subject = format!("auth hook {}", path.rsplit('/').next().unwrap_or(path));
+            notes.retain(|note| note.subject != subject);
+        }
+        if !SUPPORTED_HOOKS.contains(&name.as_str()) {
+            notes.push(PlanNote::new(NoteKind::Missing, format!("auth hook {name}"), UNSUPPORTED));
+        }
+    }
+}
+
 /// Replaces the URL of one of the project's own `functions` with its name.
 fn translate_uri(uri: &str, functions: &[&str]) -> String {
     let Ok(url) = reqwest::Url::parse(uri) else { return uri.to_owned() };
@@ -97,7 +112,7 @@ pub(super) async fn set_hooks(
     for ProjectHook { name, uri, secrets } in hooks {
         let place = format!("auth hook {name}");
         if !SUPPORTED_HOOKS.contains(&name.as_str()) {
-            result.refuse(place, "this hook is not supported, so its checks do not apply");
+            result.refuse(place, UNSUPPORTED);
             continue;
         }
         if settings["hooks"][name].is_object() && !replaces {
@@ -124,6 +139,23 @@ pub(super) async fn set_hooks(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_hooks_that_will_not_run_are_reported() {
+        let config = r#"
+            [auth.hook.custom_access_token]
+            enabled = true
+            uri = "pg-functions://postgres/public/add_rank"
+            [auth.hook.mfa_verification_attempt]
+            enabled = true
+            uri = "pg-functions://postgres/public/limit_attempts"
+        "#;
+        let note = |name| PlanNote::new(NoteKind::Missing, format!("auth hook {name}"), "");
+        let mut notes = vec![note("add_rank"), note("limit_attempts"), note("unlisted")];
+        revise_notes(&parse_hooks(config, &[]).unwrap(), &mut notes);
+        let subjects: Vec<&str> = notes.iter().map(|note| note.subject.as_str()).collect();
+        assert_eq!(subjects, ["auth hook unlisted", "auth hook mfa_verification_attempt"]);
+    }
 
     #[test]
     fn enabled_auth_hooks_are_read_from_the_config() {

@@ -81,11 +81,6 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     output.hint("reading the project …");
     let is_postgres =
         matches!(source, ProjectSource::PostgresDump(_) | ProjectSource::PostgresDatabase(_));
-    let hooks = if is_postgres {
-        auth_hooks::describe_auth_hooks(&source.folders(), command.functions.as_deref())
-    } else {
-        Vec::new()
-    };
     let lacks_files = source.lacks_file_content() && storage.is_none();
     let options = SourceOptions {
         exposed_schemas: command.expose_schema.clone(),
@@ -95,14 +90,14 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     // The plan without SQL, which is the fallback if the cluster refuses the SQL definitions.
     let mut native = reader.run(|project| project.plan()).await?.map_err(unreadable)?;
     complete_plan(&command, &mut native, lacks_files)?;
-    native.notes.extend(hooks.iter().cloned());
+    auth_hooks::revise_notes(&hooks, &mut native.notes);
     let (absent, mut sql, mut with_sql) = (command.without.clone(), None, None);
     if command.is_whole() {
         match reader.run(move |project| project.plan_sql(&absent)).await? {
             Some(Ok(mut adoption)) => {
                 let mut plan = std::mem::take(&mut adoption.plan);
                 complete_plan(&command, &mut plan, lacks_files)?;
-                plan.notes.extend(hooks);
+                auth_hooks::revise_notes(&hooks, &mut plan.notes);
                 (sql, with_sql) = (Some(SqlMigration::new(adoption)), Some(plan));
             }
             Some(Err(reason)) => native.notes.insert(0, sql_tables::describe_refusal(&reason)),

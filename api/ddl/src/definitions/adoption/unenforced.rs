@@ -25,13 +25,14 @@ pub(super) fn describe_auth_hooks(schema: &DatabaseSchema, notes: &mut Vec<PlanN
         let is_hook = function.executors.contains("supabase_auth_admin")
             || function.name.1 == "custom_access_token_hook";
         if takes_event && is_hook {
-            let text = "Auth hooks do not run, so this function cannot change claims or reject a \
-                        sign-up or sign-in";
+            let text = "this function looks like an Auth hook, but no config.toml enables it, so it \
+                        will not change claims or reject a sign-up or sign-in";
             let place = function.source.as_ref().map_or("", |source| source.place.as_str());
             let note =
                 PlanNote::new(NoteKind::Missing, format!("auth hook {}", function.name.1), text);
             notes.push(
-                note.at(place).advise("put claims in `app_metadata`, and checks in triggers"),
+                note.at(place)
+                    .advise("if the project uses it, add it to `hooks` in the auth settings"),
             );
         }
     }

@@ -39,6 +39,7 @@ pub(super) fn create(
     }
     if !create.defaults.is_empty() {
         overlay.require_level(proto::FEATURE_LEVEL_6, "Defaults")?;
+        overlay.require_claims_level(&create.defaults)?;
     }
     if create.audit() != proto::AuditScope::None {
         overlay.require_level(proto::FEATURE_LEVEL_7, "Auditing documents")?;

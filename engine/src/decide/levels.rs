@@ -7,7 +7,8 @@ use proto::{Command, Refusal, outcome};
 use super::documents::DecideError;
 use super::overlay::Overlay;
 use super::{OperationDecision, refusal};
-use crate::levels;
+use crate::policy::has_custom_claim;
+use crate::{json, levels};
 
 /// Whether the command may raise the level: it then begins an entry of its own, which is applied at
 /// the new level.
@@ -46,5 +47,14 @@ impl Overlay {
     pub(super) fn require_level(&self, needed: u32, what: &str) -> Result<(), Refusal> {
         levels::check(self.feature_level(), needed, what)
             .map_err(|detail| refusal(levels::UPGRADE_UNFINISHED, detail))
+    }
+
+    /// Refuses a policy's filter or a collection's defaults if older nodes cannot resolve their
+    /// variables.
+    pub(super) fn require_claims_level(&self, template: &[u8]) -> Result<(), Refusal> {
+        if json::parse(template, &json::STORED).is_ok_and(|parsed| has_custom_claim(&parsed)) {
+            self.require_level(proto::FEATURE_LEVEL_8, "A custom claim")?;
+        }
+        Ok(())
     }
 }

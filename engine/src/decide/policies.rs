@@ -79,6 +79,10 @@ pub(super) fn change(
     if wanted.map(policy::has_predicates).transpose()?.unwrap_or_default() {
         overlay.require_level(proto::FEATURE_LEVEL_8, policy::SQL_PREDICATES)?;
     }
+    if let Some(policy) = wanted {
+        overlay.require_claims_level(&policy.using)?;
+        overlay.require_claims_level(&policy.check)?;
+    }
     for membership in wanted.map(policy::memberships).transpose()?.unwrap_or_default() {
         let name = &*membership.collection;
         let found = overlay.catalog().get(name);

@@ -104,6 +104,7 @@ pub(super) fn change(
     }
     if let Some(defaults) = &change.defaults {
         overlay.require_level(proto::FEATURE_LEVEL_6, "Defaults")?;
+        overlay.require_claims_level(defaults)?;
         after.defaults = new_defaults(defaults);
     }
     if change.drop_schema {

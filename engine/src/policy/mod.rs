@@ -52,7 +52,7 @@ pub use trial::{
     principal_from_claims as assumed_caller,
 };
 pub(crate) use variables::{
-    PolicyValidation, PolicyVariables, check_variable_name as known_variable,
+    PolicyValidation, PolicyVariables, check_variable_name as known_variable, has_custom_claim,
 };
 
 /// The role of anonymous callers.

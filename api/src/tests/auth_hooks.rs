@@ -10,6 +10,7 @@ use serde_json::json;
 use tokio::net::TcpListener;
 
 use super::auth::refused;
+use super::third_party::ShiftedClock;
 use super::*;
 use crate::router::in_process;
 
@@ -193,6 +194,28 @@ async fn token_hook_gives_policies_claims_from_a_table() {
     let plain = refresh(&editor).await;
     assert_eq!(read_claims(&plain).get("rank"), None);
     assert_eq!(read(&plain, "/rest/v1/rpc/own_role").await, "authenticated");
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn change_stream_with_hook_claims_ends_when_the_token_expires() {
+    let (api, clock) = ShiftedClock::start_api().await;
+    api.load_rpc_script(ROLES).await;
+    api.set_sql_hook("custom_access_token", "add_rank").await;
+    api.create("notes").await;
+    let using = json!({ "rank": "$auth.claims.rank" });
+    let policy = json!({ "name": "ranked", "operation": "select", "using": using });
+    api.done("POST", "/admin/collections/notes/policies", Some(KEY), &policy).await;
+    let session = api.done("POST", "/auth/v1/signup", None, &credentials("ada@x.example")).await;
+    let bearer = format!("Bearer {}", session["access_token"].as_str().unwrap());
+    let headers = [("authorization", bearer.as_str()), ("accept", "text/event-stream")];
+    let response = api.open(Method::GET, "/api/notes/_changes", &headers, Body::empty()).await;
+    assert_eq!(response.status(), 200);
+    clock.advance(session["expires_in"].as_u64().unwrap() + 60);
+    api.write(Method::PUT, "/api/notes/too-late", r#"{"rank":"reader"}"#).await;
+    let body = axum::body::to_bytes(Body::new(response.into_body()), 1 << 20);
+    let sent = tokio::time::timeout(PATIENCE, body).await.expect("the stream ends").unwrap();
+    assert!(!String::from_utf8_lossy(&sent).contains("too-late"));
     api.end().await;
 }
 

@@ -98,7 +98,7 @@ fn now_seconds() -> u64 {
 }
 
 /// The system clock, which a test can move forward.
-struct ShiftedClock {
+pub(super) struct ShiftedClock {
     system: SystemClock,
     ahead_ms: AtomicU64,
 }
@@ -114,13 +114,13 @@ impl Clock for ShiftedClock {
 }
 
 impl ShiftedClock {
-    async fn start_api() -> (TestApi, Arc<Self>) {
+    pub(super) async fn start_api() -> (TestApi, Arc<Self>) {
         let clock = Arc::new(Self { system: SystemClock::new(), ahead_ms: AtomicU64::new(0) });
         let (options, limits) = (ApiOptions::default(), Limits::default());
         (TestApi::with_clock(options, limits, Router::new(), clock.clone()).await, clock)
     }
 
-    fn advance(&self, seconds: u64) {
+    pub(super) fn advance(&self, seconds: u64) {
         self.ahead_ms.fetch_add(seconds * 1_000, Ordering::Relaxed);
     }
 }

@@ -255,6 +255,20 @@ impl Caller {
         !self.known.identity.external_claims.is_empty()
     }
 
+    /// Whether the caller has claims from a third-party issuer or an access token hook. They are
+    /// renewed only with the token, so they must not outlive it.
+    pub(crate) fn has_token_bound_claims(&self) -> bool {
+        #[derive(serde::Deserialize)]
+        struct SessionClaims {
+            role: Option<serde::de::IgnoredAny>,
+            claims: Option<serde::de::IgnoredAny>,
+        }
+        let Principal::User(user) = &self.known.who else { return false };
+        serde_json::from_slice::<SessionClaims>(&user.session)
+            .is_ok_and(|session| session.role.is_some() || session.claims.is_some())
+            || self.is_third_party()
+    }
+
     /// Whether this is a service key.
     pub fn is_service(&self) -> bool {
         matches!(self.known.who, Principal::Service)

@@ -124,8 +124,8 @@ impl SubscriptionRequest {
     /// was restored.
     fn confirm(&self, view: &StateView) -> Result<(), Problem> {
         self.caller.confirm(view)?;
-        // There is no session whose revocation would end the stream.
-        if self.caller.is_third_party() && self.caller.has_expired() {
+        // Otherwise a client that never renews its token would keep a withdrawn claim.
+        if self.caller.has_expired() && self.caller.has_token_bound_claims() {
             let detail = "the access token has expired: reconnect with a new one";
             return Err(Problem::new(Code::Unauthorized, detail));
         }

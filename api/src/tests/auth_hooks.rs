@@ -300,6 +300,33 @@ async fn email_hook_replaces_the_smtp_server() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn promotion_revokes_the_codes_and_sessions_that_a_hook_saw() {
+    let limits = json!({ "mail_pause_seconds": 0, "sms": { "pause_seconds": 0 } });
+    for (hook, login, kind, pointer) in [
+        ("send_email", json!({ "email": "ada@x.example" }), "email", "/email_data/token"),
+        ("send_sms", json!({ "phone": "15555550100" }), "sms", "/sms/otp"),
+    ] {
+        let (api, mock) = TestApi::with_hook_mock(hook, json!({ "limits": limits })).await;
+        let request_code = async || {
+            api.done("POST", "/auth/v1/otp", None, &login).await;
+            let mut proof = login.clone();
+            proof["type"] = kind.into();
+            proof["token"] = mock.take_one().pointer(pointer).unwrap().clone();
+            proof
+        };
+        let session = api.done("POST", "/auth/v1/verify", None, &request_code().await).await;
+        let unused = request_code().await;
+        let user = format!("/auth/v1/admin/users/{}", session["user"]["id"].as_str().unwrap());
+        api.done("PUT", &user, Some(KEY), &json!({ "role": "admin" })).await;
+        let response = api.ask("GET", SETTINGS, session["access_token"].as_str(), "").await;
+        assert_eq!(response.json()["code"], "session_not_found", "{hook}");
+        let late = api.refusal("POST", "verify", None, &unused).await;
+        assert_eq!(late, refused(403, "otp_expired"), "{hook}");
+        api.end().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn sql_hook_can_queue_an_email_in_a_table() {
     let api = TestApi::start().await;
     api.load_rpc_script(

@@ -26,6 +26,7 @@ use crate::model::account::{
     AUTHENTICATED, SECRETS, UserAccount, UserSecrets, invalid_email, normal_email, takes_mails,
 };
 use crate::model::error::{AuthError, AuthFailure};
+use crate::model::hooks::HookKind;
 use crate::model::password::check_imported;
 use crate::model::phone::{parse_phone, phone_exists};
 use crate::model::settings::AuthSettings;
@@ -222,7 +223,14 @@ impl AuthService {
                 secrets.password_hash = awaited;
                 secrets.one_time.clear();
             }
-            if moves || sets_password || is_vouched {
+            // A developer can read what the email hook was given, and must not sign in as an admin.
+            let has_exposed_links = account.role == ADMIN
+                && former_role.is_none()
+                && AuthSettings::of(&view)?.hooks.has(HookKind::SendEmail);
+            if has_exposed_links {
+                secrets.one_time.clear();
+            }
+            if moves || sets_password || is_vouched || has_exposed_links {
                 write = write.put(&SECRETS, id, &secrets)?.when(secrets.unchanged());
             }
             let is_promoted = account.role == ADMIN

@@ -349,7 +349,9 @@ impl AuthService {
         let write = write.put(&SECRETS, &account.id, &secrets)?.when(secrets.unchanged());
         let unchanged = Condition::IfRevision(account.revision);
         let write = write.put(&USERS, &account.id, &account)?.when(unchanged);
-        self.begin(account, write, AccountOrigin::Known, LINK_METHOD, settings).await
+        // A developer can read the code in the hook, so a promotion must revoke this session.
+        self.begin_session(account, write, AccountOrigin::Known, (LINK_METHOD, true), settings)
+            .await
     }
 }
 

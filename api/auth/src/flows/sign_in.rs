@@ -299,7 +299,7 @@ impl AuthService {
         self.begin_session(account, write, origin, (method, false), settings).await
     }
 
-    /// Like [`Self::begin`]. `is_impersonated`: an operator other than an owner was given the link.
+    /// Like [`Self::begin`]. `is_impersonated`: an operator other than an owner may know the link.
     pub(crate) async fn begin_session(
         &self,
         mut account: UserAccount,
@@ -317,6 +317,7 @@ impl AuthService {
         session.address = self.address;
         session.has_trusted_link = method == LINK_METHOD
             && !is_impersonated
+            && !settings.runs_hook(HookKind::SendEmail, &account)
             && self.state.local()?.feature_level() >= aerodb_proto::FEATURE_LEVEL_8;
         let write = match origin {
             AccountOrigin::New => {

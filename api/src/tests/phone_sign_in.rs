@@ -64,6 +64,27 @@ async fn phone_code_signs_in_once_and_confirms_a_new_number() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn phone_change_is_reserved_for_one_user_and_notified() {
+    let settings = json!({
+        "public_url": "https://db.example", "mail_sender": "App <app@x.example>",
+        "smtp_url": "keep:", "limits": { "sms": { "pause_seconds": 0 } },
+    });
+    let (api, mock) = TestApi::with_hook_mock("send_sms", settings).await;
+    aerodb_api_core::outbox::start(api.state.clone(), aerodb_api_auth::outbox_jobs().into());
+    let owner = api.sign_up("ada@x.example", "authenticated").await;
+    let other = api.sign_up("bob@x.example", "authenticated").await;
+    let change = json!({ "phone": NUMBER });
+    api.done("PUT", "/auth/v1/user", Some(&owner), &change).await;
+    let second = api.refusal("PUT", "user", Some(&other), &change).await;
+    assert_eq!(second, refused(422, "phone_exists"));
+    let session =
+        api.done("POST", "/auth/v1/verify", None, &take_code(&mock, "phone_change")).await;
+    assert_eq!(session["user"]["email"], "ada@x.example");
+    api.mail_to("ada@x.example", "phone number was changed").await;
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn phone_password_counts_only_with_the_code_of_its_sign_up() {
     let (api, mock) = start_with_limits(json!({ "pause_seconds": 0 })).await;
     let own = json!({ "phone": NUMBER, "password": "correct horse" });

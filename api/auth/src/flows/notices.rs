@@ -18,6 +18,8 @@ pub(crate) enum AccountNotice<'a> {
     EmailChanged { new_email: &'a str },
     /// The password is another one now.
     PasswordChanged,
+    /// The user has confirmed a new phone number, which can now sign in.
+    PhoneChanged,
     /// A second factor was added or removed.
     FactorsChanged,
     /// A passkey was added or removed.
@@ -32,6 +34,7 @@ impl AccountNotice<'_> {
         match self {
             Self::EmailChanged { .. } => "email_changed",
             Self::PasswordChanged => "password_changed",
+            Self::PhoneChanged => "phone_changed",
             Self::FactorsChanged => "factors_changed",
             Self::PasskeysChanged => "passkeys_changed",
             Self::SessionStolen => "session_stolen",
@@ -50,6 +53,11 @@ impl AccountNotice<'_> {
                 "Your password was changed",
                 "The password for your account at {{ .SiteURL }} was changed.",
                 "If you did not make this change, reset your password from the sign-in page.",
+            ),
+            Self::PhoneChanged => MailTemplate::of_text(
+                "Your phone number was changed",
+                "A new phone number can now sign in to your account at {{ .SiteURL }}.",
+                "If you did not make this change, contact the site's administrator.",
             ),
             Self::FactorsChanged => MailTemplate::of_text(
                 "Your multi-factor authentication settings were changed",

@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::factors::check_level;
 use super::mail_sign_in::{MailRequest, NewToken};
+use super::notices::{AccountNotice, with_notice};
 use super::profiles::insert_user;
 use super::rate_limits::ProofTarget;
 use super::service::{
@@ -38,7 +39,7 @@ const PHONE_CHANGES: SystemCollection = SystemCollection {
 
 #[derive(Serialize, Deserialize)]
 struct PhoneChange {
-    /// The user who most recently asked for the number.
+    /// The user who asked for the number. Nobody else can until the change expires.
     user: String,
     expires_at: String,
 }
@@ -263,6 +264,11 @@ impl AuthService {
         if find_by_phone(&view, &phone)?.is_some_and(|other| other.id != account.id) {
             return Err(phone_exists().into());
         }
+        // The owner of the number would enter the newer code, and so give it to the other account.
+        if find_by_new_phone(&view, &phone)?.is_some_and(|other| other.id != account.id) {
+            let message = "Another user is verifying this phone number: retry in ten minutes";
+            return Err(AuthError::new(422, "phone_exists", message).into());
+        }
         let initiator = FlowInitiator::of(&self.caller, &view);
         self.send_change_code(&account, &phone, initiator, &settings).await
     }
@@ -341,6 +347,9 @@ impl AuthService {
         if is_change {
             let detail = json!({ "phone": phone });
             write = with_audit_entry(write, &self.caller, "phone_changed", &account.id, detail)?;
+            let email = account.email.as_deref().filter(|_| account.email_confirmed_ms.is_some());
+            write =
+                with_notice(write, AccountNotice::PhoneChanged, email, (view, settings, now_ms))?;
         }
         account.set_phone_confirmed(account.phone_confirmed_ms.or(Some(now_ms)));
         if used.password_hash.is_some() {

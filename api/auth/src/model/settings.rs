@@ -84,8 +84,8 @@ pub(crate) struct AuthSettings {
     pub(crate) third_party: BTreeMap<String, TrustedIssuer>,
     /// Custom email templates: `signup`, `invite`, `magiclink`, `recovery`, `email_change`,
     /// `email_change_current`, `reauthentication`, `email_changed`, `password_changed`,
-    /// `factors_changed`, `passkeys_changed`, `session_stolen` and `welcome`. The welcome email is
-    /// sent only if its template is set.
+    /// `phone_changed`, `factors_changed`, `passkeys_changed`, `session_stolen` and `welcome`. The
+    /// welcome email is sent only if its template is set.
     pub(crate) templates: BTreeMap<String, MailTemplate>,
     /// SQL functions, deployed functions or URLs that take part in sign-up and sign-in.
     #[serde(skip_serializing_if = "AuthHooks::is_empty")]

@@ -477,3 +477,16 @@ async fn repeated_adoption_notices_other_file_policies() {
     }
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn migration_check_reports_the_deletion_of_users() {
+    let api = TestApi::start().await;
+    let file = json!({ "version": "1", "name": "reset", "sql": "delete from auth.users" });
+    let check = json!({ "action": "check", "files": [file] });
+    let checked = api.done("POST", "/admin/sql/migrations", Some(KEY), &check).await;
+    assert_eq!(checked["dangers"], json!([]));
+    api.sign_up("ada@x.example", "authenticated").await;
+    let checked = api.done("POST", "/admin/sql/migrations", Some(KEY), &check).await;
+    assert_eq!(checked["dangers"], json!(["1: line 1 can delete rows"]));
+    api.end().await;
+}

@@ -8,6 +8,7 @@ use aerodb_ddl::{
     StoredCatalog, StoredCollection, list_write_targets, plan_migration,
 };
 use aerodb_engine::StateView;
+use aerodb_engine::credential::USERS;
 use aerodb_engine::sql::interpreter::{SqlError, SqlResult};
 
 use super::super::errors::convert_error;
@@ -46,9 +47,14 @@ pub(super) fn check_files(
     files: &[SqlMigrationFile],
 ) -> Result<SqlMigrationStatus, Problem> {
     let (mut cluster, mut needs_migration) = (SimulatedCluster::read(state, caller, view)?, false);
+    // SQL can also delete users, which no snapshot contains.
+    let has_users = match view.system_collection(USERS.name) {
+        Some(users) => view.stats(&users)?.documents > 0,
+        None => false,
+    };
     for file in files {
         let script = cluster.plan_file(file)?.script;
-        if !cluster.populated_at_start.is_empty() {
+        if has_users || !cluster.populated_at_start.is_empty() {
             let deletes = script.steps.iter().filter(|step| can_delete_rows(&step.action));
             let describe = |step: &MigrationStep| {
                 format!("{}: line {} can delete rows", file.version, step.line)

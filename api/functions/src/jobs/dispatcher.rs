@@ -54,15 +54,23 @@ struct JobDispatcher {
 
 impl JobDispatcher {
     async fn run(self) {
+        let mut logged_code = None;
         loop {
             let watch = QueueWatch::begin(&self.state, &PENDING_JOBS);
             let wait = match self.start_due_jobs().await {
-                Ok(wait) => wait,
+                Ok(wait) => {
+                    logged_code = None;
+                    wait
+                }
                 Err(problem) if matches!(problem.code(), Code::Conflict | Code::NotFound) => {
                     CONFLICT_PAUSE
                 }
                 Err(problem) => {
-                    tracing::debug!(code = problem.code().name(), "failed to start delayed jobs");
+                    // A 503 is normal during an election. Other errors can block every job.
+                    let code = problem.code();
+                    if code.status() != 503 && logged_code.replace(code) != Some(code) {
+                        tracing::warn!(code = code.name(), "failed to start delayed jobs");
+                    }
                     RECHECK
                 }
             };

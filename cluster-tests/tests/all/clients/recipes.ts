@@ -175,12 +175,23 @@ async function checkReminders(ada: User, ben: User): Promise<void> {
   const job = jobs.find((pending) => pending.key === "1")
   assert.ok(job)
   assert.ok(Math.abs(Date.parse(job.run_at) - Date.now() - HOUR_MS) < HOUR_MS / 6, job.run_at)
-  const direct = await ben.shop.functions.invoke("remind", { body: { order: 7, user: ben.id } })
+  const direct = await ben.shop.functions.invoke("remind", { body: { order: 3 } })
   assert.ok(direct.error)
+
+  // A job that starts despite the payment must not notify.
+  const deadline = Date.now() + 60_000
+  await callAsOperator("/admin/jobs", { target: "remind", payload: { order: 2 } })
+  for (;;) {
+    const calls = (await callAsOperator("/admin/functions/remind/invocations")) as {
+      items: { status: number | null }[]
+    }
+    if (calls.items.some((call) => call.status === 204)) break
+    assert.ok(Date.now() < deadline, JSON.stringify(calls))
+    await sleep(100)
+  }
 
   const due = { target: "remind", key: job.key, payload: job.payload, replace: true }
   await callAsOperator("/admin/jobs", due)
-  const deadline = Date.now() + 60_000
   for (;;) {
     const { data } = await ben.shop.from("notifications").select("message").throwOnError()
     if (data.length > 0) return assert.deepEqual(data, [{ message: "Order 1 is unpaid" }])

@@ -67,6 +67,9 @@ const ACTIONS = [
   'function_changed',
   'function_rolled_back',
   'function_deleted',
+  'invocation_discarded',
+  'job_scheduled',
+  'job_cancelled',
   'webhook_changed',
   'webhook_deleted',
 ];

@@ -29,10 +29,10 @@ impl OverlayHost<'_, '_> {
         let times = (new.due_ms, self.writer.stamp.time_ms);
         let job = PendingJob::new((new.target, new.key), new.payload, times, self.writer.limits)
             .map_err(refuse_argument)?;
-        if self.find_system_document(target.collection, target.name, meter)?.is_none() {
+        if self.find_job_document(target.collection, target.name, meter)?.is_none() {
             return Err(SqlError::new("42704", target.describe_missing()).into());
         }
-        let existing = self.find_system_document(PENDING_JOBS.name, &job.id, meter)?;
+        let existing = self.find_job_document(PENDING_JOBS.name, &job.id, meter)?;
         if existing.is_none() {
             self.check_room_for_job()?;
         } else if !new.replaces {
@@ -50,7 +50,7 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<bool, HostError> {
         let id = compute_job_id(target, key);
-        let existing = self.find_system_document(PENDING_JOBS.name, &id, meter)?;
+        let existing = self.find_job_document(PENDING_JOBS.name, &id, meter)?;
         if existing.is_none() {
             return Ok(false);
         }
@@ -59,7 +59,7 @@ impl OverlayHost<'_, '_> {
         Ok(true)
     }
 
-    fn find_system_document(
+    fn find_job_document(
         &self,
         collection: &str,
         id: &str,

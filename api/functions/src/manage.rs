@@ -349,7 +349,7 @@ pub(crate) async fn roll_back(
             format!("function {name:?} has no version earlier than version {}", function.version),
         )
     })?;
-    load_everywhere(&state, function.version(wanted)?).await?;
+    load_everywhere(&state, &function.name, function.version(wanted)?).await?;
     let mut detail = json!({ "version": wanted });
     // An owner may have replaced that version because it was unsafe.
     if !caller.is_owner() && wanted != function.version {

@@ -602,11 +602,9 @@ async fn oauth_providers_sign_users_in() {
             api.ask("GET", &format!("/auth/v1/authorize?provider={provider}"), None, "").await;
         let to = begun.header("location").to_owned();
         assert!(begun.status == 302 && to.contains("/authorize?client_id=app&"), "{begun:?}");
-        let back = format!(
-            "/auth/v1/callback?state={}&code={}",
-            parameter(&to, "state"),
-            parameter(&to, "nonce")
-        );
+        // The mock issuer copies the code into the ID token's nonce. GitHub has no ID tokens.
+        let code = if provider == "github" { "code".to_owned() } else { parameter(&to, "nonce") };
+        let back = format!("/auth/v1/callback?state={}&code={code}", parameter(&to, "state"));
         let ended = api.ask("GET", &back, None, "").await.header("location").to_owned();
         let again = api.ask("GET", &back, None, "").await;
         assert!(again.header("location").contains("error_code=bad_oauth_state"), "{again:?}");

@@ -211,7 +211,7 @@ async fn change_stream_with_hook_claims_ends_when_the_token_expires() {
     let headers = [("authorization", bearer.as_str()), ("accept", "text/event-stream")];
     let response = api.open(Method::GET, "/api/notes/_changes", &headers, Body::empty()).await;
     assert_eq!(response.status(), 200);
-    clock.advance(session["expires_in"].as_u64().unwrap() + 60);
+    clock.advance(&api, session["expires_in"].as_u64().unwrap() + 60).await;
     api.write(Method::PUT, "/api/notes/too-late", r#"{"rank":"reader"}"#).await;
     let body = axum::body::to_bytes(Body::new(response.into_body()), 1 << 20);
     let sent = tokio::time::timeout(PATIENCE, body).await.expect("the stream ends").unwrap();

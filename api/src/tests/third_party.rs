@@ -13,6 +13,7 @@ use ring::hmac;
 use serde_json::json;
 use tokio::net::TcpListener;
 
+use super::budgets::wait_until;
 use super::functions::with_functions;
 use super::sockets::SocketServer;
 use super::*;
@@ -120,8 +121,11 @@ impl ShiftedClock {
         (TestApi::with_clock(options, limits, Router::new(), clock.clone()).await, clock)
     }
 
-    pub(super) fn advance(&self, seconds: u64) {
+    /// Cluster time follows a jump only after the next comparison of clocks, so this waits for it.
+    pub(super) async fn advance(&self, api: &TestApi, seconds: u64) {
         self.ahead_ms.fetch_add(seconds * 1_000, Ordering::Relaxed);
+        let target_ms = self.now_ms();
+        wait_until("cluster time follows", || api.state.now_ms() >= target_ms).await;
     }
 }
 
@@ -182,7 +186,6 @@ async fn third_party_tokens_are_verified_on_every_service() {
     assert_eq!(notes, json!([{ "id": "function" }, { "id": "native" }, { "id": "rest" }]));
     for (request, body) in [
         ("PUT /api/notes/forged", r#"{"owner":"someone else"}"#),
-        ("POST /storage/v1/object/b/other/a.json", "{}"),
         ("GET /admin/settings/auth", ""),
         ("GET /auth/v1/admin/users", ""),
         ("GET /auth/v1/user", ""),
@@ -190,6 +193,9 @@ async fn third_party_tokens_are_verified_on_every_service() {
     ] {
         assert_eq!(send_as(api, &valid, request, body).await.status, 403, "{request}");
     }
+    // Like Supabase Storage, this reports the actual status in the body.
+    let upload = send_as(api, &valid, "POST /storage/v1/object/b/other/a.json", "{}").await;
+    assert_eq!(upload.json()["statusCode"], "403");
     assert_eq!(client.join("other", join(&valid)).await["status"], "error");
 
     let bearer = format!("Bearer {valid}");
@@ -306,19 +312,19 @@ async fn third_party_keys_rotate_and_outlast_an_outage() {
     // A new key is fetched on first use, and a withdrawn one is dropped when the cache expires.
     let next_jwks = json!(next.to_jwks());
     issuer.jwks.lock()["keys"].as_array_mut().unwrap().push(next_jwks["keys"][0].clone());
-    clock.advance(3);
+    clock.advance(&api, 3).await;
     assert_eq!((read_status(&api, &new).await, read_status(&api, &old).await), (200, 200));
     *issuer.jwks.lock() = next_jwks.clone();
-    clock.advance(601);
+    clock.advance(&api, 601).await;
     assert_eq!((read_status(&api, &old).await, read_status(&api, &new).await), (401, 200));
 
     *issuer.jwks.lock() = Value::Null;
-    clock.advance(601);
+    clock.advance(&api, 601).await;
     assert_eq!(read_status(&api, &new).await, 200);
-    clock.advance(6 * 3_600);
+    clock.advance(&api, 6 * 3_600).await;
     send_as(&api, &new, "GET /api/notes", "").await.refused(503, "issuer_unavailable");
     *issuer.jwks.lock() = next_jwks;
-    clock.advance(3);
+    clock.advance(&api, 3).await;
     assert_eq!(read_status(&api, &new).await, 200);
     api.end().await;
 }
@@ -331,7 +337,7 @@ async fn third_party_change_stream_ends_when_the_token_expires() {
     let headers = [("authorization", bearer.as_str()), ("accept", "text/event-stream")];
     let response = api.open(Method::GET, "/api/notes/_changes", &headers, Body::empty()).await;
     assert_eq!(response.status(), 200);
-    clock.advance(400);
+    clock.advance(&api, 400).await;
     api.write(Method::PUT, "/api/notes/too-late", json!({ "owner": SUBJECT }).to_string()).await;
     let parts = response.into_body().into_data_stream().map(|part| part.unwrap().to_vec());
     let sent = timeout(PATIENCE, parts.concat()).await.expect("the stream ends");

@@ -17,7 +17,7 @@ use crate::model::hooks::HookKind;
 use crate::model::settings::AuthSettings;
 use aerodb_api_core::caller::{AUDIENCE, NODE_CLAIM};
 
-/// The size of a hook's claims as JSON. Encoded and signed, they fit the limit of 16 KiB for tokens.
+/// The size of a hook's claims as JSON. Encoded and signed, they fit the token limit of 16 KiB.
 const CLAIMS_BYTES_MAX: usize = 11 << 10;
 /// The longest lifetime that a hook can give a token, as for `access_token_seconds`.
 const LIFETIME_SECONDS_MAX: u64 = 86_400;

@@ -43,8 +43,8 @@ fn build_email_data(
 }
 
 impl AuthService {
-    /// Adds `emails` to `write`, or passes them to the hook now, so that its error fails the request
-    /// before anything is stored. There are two emails only for a secure email change.
+    /// Adds `emails` to `write`, or passes them to the hook now, so that its error fails the
+    /// request before anything is stored. There are two emails only for a secure email change.
     pub(crate) async fn deliver_links(
         &self,
         mut write: SystemWrite,

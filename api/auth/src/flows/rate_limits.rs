@@ -172,7 +172,8 @@ impl AuthService {
         Ok(vec![of_account.times(weight), of_address])
     }
 
-    /// Whether the user with this address, `+` and phone number, or id has signed in from the client's network before.
+    /// Whether the user with this email address, `+` and phone number, or ID has signed in from
+    /// the client's network before.
     fn is_known_place(&self, view: &StateView, account: &str) -> Result<bool, AuthFailure> {
         let user = if account.contains('@') || account.starts_with('+') {
             find_by_login(view, account)?.map(|account| account.id)

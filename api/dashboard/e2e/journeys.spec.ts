@@ -18,7 +18,7 @@ test('by keyboard: sign in, filter, edit while the leader dies, undo', async ({ 
   await expect(page.locator('input[name=key]')).toBeFocused();
   await page.keyboard.type(process.env.AERODB_TOKEN ?? '');
   await page.keyboard.press('Enter');
-  await expect(page.getByRole('heading', { name: 'Home' })).toBeVisible();
+  await expect(page.getByRole('heading', { name: 'Overview' })).toBeVisible();
   expect(bytes).toBeLessThan(400_000);
 
   await page.keyboard.press('Control+k');
@@ -61,7 +61,7 @@ test('two people edit one document, and neither overwrites the other unseen', as
   signedIn: page,
 }) => {
   await ask('PUT', '/api/cities/shared', { name: 'A', note: 'old', big: 1 });
-  await page.goto(`${pages()}/documents/cities?filter={"name":"A"}&doc=shared`);
+  await page.goto(`${pages()}/collections/cities?filter={"name":"A"}&doc=shared`);
   await page.getByLabel('name', { exact: true }).fill('Mine');
   await ask('PATCH', '/api/cities/shared', { note: 'theirs' });
   await expect(page.getByText('Saving keeps both')).toBeVisible();
@@ -79,12 +79,12 @@ test('two people edit one document, and neither overwrites the other unseen', as
 
 test('a deleted document comes back', async ({ signedIn: page }) => {
   const before = await (await ask('GET', '/api/cities/3143244')).text();
-  await page.goto(`${pages()}/documents/cities?doc=3143244`);
+  await page.goto(`${pages()}/collections/cities?doc=3143244`);
   await page.getByRole('button', { name: 'Delete' }).click();
   await expect(page.getByText('Deleted Oslo')).toBeVisible();
-  await page.goto(`${pages()}/documents/cities?doc=3143244`);
+  await page.goto(`${pages()}/collections/cities?doc=3143244`);
   await page.getByRole('button', { name: 'Restore' }).first().click();
-  await expect(page.getByText(/Restored the version/)).toBeVisible();
+  await expect(page.getByText(/Restored Oslo to the version/)).toBeVisible();
   const own = (text: string) => text.replaceAll(/"_\w+":[^,]+,/g, '');
   expect(own(await (await ask('GET', '/api/cities/3143244')).text())).toBe(own(before));
 });
@@ -92,7 +92,7 @@ test('a deleted document comes back', async ({ signedIn: page }) => {
 test('a history begins with the newest versions', async ({ signedIn: page }) => {
   await ask('POST', '/admin/collections', { name: 'counters' });
   for (let n = 1; n <= 60; n += 1) await ask('PUT', '/api/counters/a', { n });
-  await page.goto(`${pages()}/documents/counters?doc=a&tab=history`);
+  await page.goto(`${pages()}/collections/counters?doc=a&panel=history`);
   const restore = page.getByRole('button', { name: 'Restore', exact: true });
   await expect(restore).toHaveCount(48);
   await page.getByRole('button', { name: 'Older versions' }).click();
@@ -106,7 +106,7 @@ test('a history begins with the newest versions', async ({ signedIn: page }) => 
 test('the focus returns once documents are deleted together', async ({ signedIn: page }) => {
   await ask('POST', '/admin/collections', { name: 'leftovers' });
   for (const id of ['a', 'b', 'c']) await ask('PUT', `/api/leftovers/${id}`, { n: 1 });
-  await page.goto(`${pages()}/documents/leftovers`);
+  await page.goto(`${pages()}/collections/leftovers`);
   const grid = page.getByRole('grid');
   const form = page.getByRole('dialog', { name: 'Delete documents' });
   const row = (id: string) => page.getByLabel(`Select ${id}`, { exact: true });
@@ -170,7 +170,7 @@ test('a file keeps its ids when its dates are read later', async ({ signedIn: pa
 });
 
 test('copied code returns what the page shows', async ({ signedIn: page }) => {
-  await page.goto(`${pages()}/documents/cities?filter=${NORWAY}&order=population.desc`);
+  await page.goto(`${pages()}/collections/cities?filter=${NORWAY}&order=population.desc`);
   await expect(page.getByRole('grid').getByText('Oslo').first()).toBeVisible();
   await page.getByRole('button', { name: 'Code' }).click();
   const env = {
@@ -286,7 +286,7 @@ test('a table that comes back shows what has changed meanwhile', async ({ signed
   await ask('PUT', '/api/returns/a', { kind: 'tea', price: 'old price' });
   await ask('PUT', '/api/returns/b', { kind: 'milk', price: 'fair' });
   const table = page.getByRole('grid');
-  await page.goto(`${pages()}/documents/returns`);
+  await page.goto(`${pages()}/collections/returns`);
   await expect(table.getByText('old price')).toBeVisible();
   await page.getByLabel('Filter', { exact: true }).fill('{"kind":"milk"}');
   await page.keyboard.press('Enter');

@@ -25,13 +25,13 @@ const LONGEST = { timeout: 60_000 };
 
 /** Pages that other journeys have no data for. */
 const MORE = [
-  '/documents/chores',
-  '/documents/chores?doc=chore-1',
-  '/documents/chores?doc=chore-1&tab=history',
-  '/documents/chores?text=cat',
-  '/documents/chores?similar=chore-1&vector=vector',
-  '/documents/chores?map=place',
-  ...['fields', 'indexes', 'references', 'policies', 'import'].map(
+  '/collections/chores',
+  '/collections/chores?doc=chore-1',
+  '/collections/chores?doc=chore-1&panel=history',
+  '/collections/chores?text=cat',
+  '/collections/chores?similar=chore-1&vector=vector',
+  '/collections/chores?map=place',
+  ...['fields', 'indexes', 'references', 'policies', 'triggers', 'import'].map(
     (tab) => `/collections/chores?tab=${tab}`,
   ),
   '/queries?collection=cities&group=continent,country&figures={"n":{"count":"*"}}',
@@ -40,7 +40,9 @@ const MORE = [
   '/files?bucket=pictures&folder=chores/',
   '/files?bucket=pictures&tab=links',
   '/functions/hello',
-  '/sign-in?tab=providers',
+  '/sign-in',
+  ...['providers', 'kept'].map((tab) => `/sign-in?tab=${tab}`),
+  ...['channels', 'connections', 'topics', 'past', 'policies'].map((tab) => `/realtime?tab=${tab}`),
 ];
 
 async function ready(page: Page) {
@@ -158,9 +160,9 @@ test('a million documents open like a thousand', async ({ signedIn: page }) => {
   await makeCollection('small', 1);
   await makeCollection('large', 1_000);
   await page.addInitScript(noteReady);
-  for (const path of ['/documents/', '/collections/']) {
-    const small = await openingTime(page, `${path}small`);
-    const large = await openingTime(page, `${path}large`);
+  for (const path of ['/collections/NAME', '/collections/NAME?tab=fields']) {
+    const small = await openingTime(page, path.replace('NAME', 'small'));
+    const large = await openingTime(page, path.replace('NAME', 'large'));
     const line = `${path}: ready after ${small} ms, with a million documents ${large} ms`;
     noteTime(line);
     if (large > small + DRAWN_MS_MAX) appendFileSync(join(folder, 'faults.txt'), `${line}\n`);

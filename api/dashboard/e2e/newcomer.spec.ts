@@ -78,7 +78,8 @@ test('a newcomer builds a shared list without JSON, in few clicks', async ({ sig
     clicks += 1;
   });
   await page.addInitScript('addEventListener("pointerdown", () => countClick(), true)');
-  const menu = (name: string) => page.getByRole('link', { name, exact: true }).first().click();
+  const menu = (name: string) =>
+    page.getByRole('navigation', { name: 'Main' }).getByRole('link', { name, exact: true }).click();
   const hook = await receiver();
 
   await page.goto(`${pages()}/collections`);
@@ -98,7 +99,7 @@ test('a newcomer builds a shared list without JSON, in few clicks', async ({ sig
   await form.getByRole('button', { name: 'Create' }).click();
   await expect(page.getByText('No documents yet')).toBeVisible();
 
-  await menu('Users');
+  await menu('Auth');
   await newUser(page, 'mia@example.org');
   await newUser(page, 'leo@example.org');
 
@@ -112,14 +113,13 @@ test('a newcomer builds a shared list without JSON, in few clicks', async ({ sig
   await webhook.getByRole('button', { name: 'Create' }).click();
   await expect(page.getByText('Created shop')).toBeVisible();
 
+  await menu('Data');
   await menu('chores');
   await newItem(page, 'Feed the cat', 'mia@example.org', Buffer.from(PIXEL, 'base64'));
   await newItem(page, 'Walk the dog', 'leo@example.org');
 
-  await menu('Collections');
-  await page.getByRole('table').getByRole('link', { name: 'chores', exact: true }).click();
   await page.getByRole('tab', { name: 'Policies' }).click();
-  await page.getByRole('button', { name: 'New rule' }).click();
+  await page.getByRole('button', { name: 'New policy' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Save' }).click();
   await expect(page.getByRole('heading', { name: 'own documents' })).toBeVisible();
   const caller = page.getByRole('combobox', { name: 'User' }).first();

@@ -1,9 +1,9 @@
 /** Every page, with what its URL can hold. */
 export const PAGES = [
   '/',
-  '/documents/cities?doc=3161732',
+  '/collections/cities?doc=3161732',
   '/collections',
-  '/collections/cities',
+  '/collections/cities?tab=fields',
   '/collections/cities?tab=schema',
   '/collections/cities?tab=policies',
   '/collections/cities?tab=api',
@@ -17,6 +17,7 @@ export const PAGES = [
   '/files?bucket=pictures&file=a.json',
   '/functions',
   '/realtime',
+  '/realtime?tab=statistics',
   '/users',
   '/sign-in?tab=mails',
   '/second-factor',

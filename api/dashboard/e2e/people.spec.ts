@@ -109,7 +109,7 @@ test('an admin adds a second factor and signs in with it', async ({ page }) => {
   // No code counts twice.
   await page.getByRole('textbox', { name: 'Code' }).fill(totp(secret, 1));
   await page.getByRole('button', { name: 'Sign in', exact: true }).click();
-  await expect(page.getByRole('heading', { name: 'Home' })).toBeVisible();
+  await expect(page.getByRole('heading', { name: 'Overview' })).toBeVisible();
   expect(errors).toEqual([]);
 });
 

@@ -24,7 +24,7 @@ test('indexes find words, similar documents and places', async ({ signedIn: page
   await newIndex(page, 'Geospatial', 'at', 'geospatial: at');
   await newIndex(page, 'Vector', 'vector', 'vector: vector');
 
-  await page.goto(`${pages()}/documents/shops`);
+  await page.goto(`${pages()}/collections/shops`);
   await page.getByLabel('Filter', { exact: true }).fill('breads');
   await expect(page.getByText('Full-text search in text.')).toBeVisible();
   await expect(page.getByRole('gridcell', { name: 'Garage' })).toBeHidden();

@@ -4,8 +4,8 @@ test('a rule opens a collection, and a refusal is explained', async ({ signedIn:
   await ask('POST', '/admin/collections', { name: 'notes' });
   await ask('POST', '/api/notes', { text: 'hello', owner: 'somebody' });
   await page.goto(`${pages()}/collections/notes?tab=policies`);
-  await page.getByRole('button', { name: 'New rule' }).click();
-  const rule = page.getByRole('dialog', { name: 'New rule for notes' });
+  await page.getByRole('button', { name: 'New policy' }).click();
+  const rule = page.getByRole('dialog', { name: 'New policy' });
   await rule.getByLabel('Owner only').check();
   await rule.getByRole('button', { name: 'Save' }).click();
   await expect(page.getByRole('heading', { name: 'own documents' })).toBeVisible();
@@ -25,7 +25,7 @@ test('a file is uploaded, looked at, linked and deleted', async ({ signedIn: pag
   const form = page.getByRole('dialog', { name: 'New bucket' });
   await form.getByLabel('Name').fill('letters');
   await form.getByRole('button', { name: 'Create' }).click();
-  await page.getByRole('link', { name: 'letters' }).click();
+  await page.getByRole('main').getByRole('link', { name: 'letters' }).click();
   const files = ['1', '2'].map((number) => ({
     name: `${number}.txt`,
     mimeType: 'text/plain',
@@ -51,7 +51,7 @@ test('Ctrl+K finds files of any folder by a part of their names', async ({ signe
   await ask('POST', '/storage/v1/bucket', { name: 'albums' });
   await ask('POST', '/storage/v1/object/albums/2026/summer/lighthouse.json', {});
   await page.goto(`${pages()}/files`);
-  await expect(page.getByRole('link', { name: 'albums' })).toBeVisible();
+  await expect(page.getByRole('main').getByRole('link', { name: 'albums' })).toBeVisible();
   await page.keyboard.press('Control+k');
   await page.getByPlaceholder('Search pages, documents, users, files and actions').fill('house');
   await page.getByText('2026/summer/lighthouse.json').click();
@@ -92,6 +92,10 @@ test('a channel shows changes of documents and messages', async ({ signedIn: pag
   await expect(page.getByRole('row', { name: /change update/ })).toBeVisible();
   await page.getByRole('button', { name: 'Send' }).click();
   await expect(page.getByRole('row', { name: /broadcast hello/ })).toBeVisible();
+
+  const other = await page.context().newPage();
+  await other.goto(`${pages()}/realtime?tab=statistics`);
+  await expect(other.getByRole('row', { name: /^Node \d+ 1 1 1 / })).toBeVisible();
 });
 
 test('a function is deployed from a file and called', async ({ signedIn: page }) => {
@@ -108,4 +112,35 @@ test('a function is deployed from a file and called', async ({ signedIn: page })
   await expect(page.getByRole('region', { name: 'Response' })).toContainText('Ada');
   await page.getByRole('tab', { name: 'Invocations' }).click();
   await expect(page.getByRole('row', { name: /http/ })).toBeVisible();
+});
+
+test('the warnings of a custom policy are fixed with their buttons', async ({ signedIn: page }) => {
+  const path = '/admin/collections/memos';
+  await ask('POST', '/admin/collections', { name: 'memos' });
+  await page.goto(`${pages()}/collections/memos?tab=policies`);
+  await page.getByRole('button', { name: 'New policy' }).click();
+  const form = page.getByRole('dialog', { name: 'New policy' });
+  await form.getByLabel('Custom').check();
+  await form.getByRole('textbox', { name: 'Name' }).fill('authors');
+  await page.reload();
+  await page.getByRole('button', { name: 'New policy' }).click();
+  await expect(form.getByRole('textbox', { name: 'Name' })).toHaveValue('authors');
+  await form.getByRole('combobox', { name: 'Documents' }).click();
+  await page.getByRole('option', { name: 'documents that match a filter' }).click();
+  await form
+    .getByRole('textbox', { name: 'Documents', exact: true })
+    .fill('{"author":"auth.uid()"}');
+  await form.getByRole('textbox', { name: 'Written documents' }).fill('');
+  await form.getByRole('button', { name: 'Save' }).click();
+
+  for (const name of ['Use $auth.uid', 'Reject arrays', 'Create index'])
+    await page.getByRole('button', { name }).click();
+  await expect(page.getByText('Review “authors”')).toBeHidden();
+  const { items } = await (await ask('GET', `${path}/policies`)).json();
+  const check = { author: { $eq: '$auth.uid', $not: { $type: 'array' } } };
+  expect(items).toMatchObject([{ using: { author: '$auth.uid' }, check }]);
+  expect((await (await ask('GET', `${path}/stats`)).json()).indexes).toMatchObject([
+    { name: 'by_author' },
+  ]);
+  await ask('DELETE', path);
 });

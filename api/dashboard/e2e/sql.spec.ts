@@ -36,7 +36,7 @@ test('a script writes only after a confirmation, and shows a result for each sta
   signedIn: page,
 }) => {
   await page.goto(`${pages()}/`);
-  await page.getByRole('link', { name: 'SQL', exact: true }).click();
+  await page.getByRole('link', { name: 'SQL editor', exact: true }).click();
   await run(page, SCHEMA);
   const dialog = page.getByRole('dialog');
   await expect(dialog.getByRole('list', { name: 'Notices' })).toContainText('row-level security');
@@ -131,7 +131,7 @@ test('scripts are saved for all admins, and the history survives a reload', asyn
 
 test('the pages of a SQL table lead to the editor', async ({ signedIn: page }) => {
   await runSql(`${SCHEMA} create index by_seats on gigs (seats)`);
-  await page.goto(`${pages()}/collections/gigs`);
+  await page.goto(`${pages()}/collections/gigs?tab=fields`);
   await expect(page.getByText('Defined in SQL.')).toBeVisible();
   await expect(page.getByRole('row', { name: /^seats/ })).toContainText('integer');
 
@@ -190,7 +190,7 @@ test('a viewer sees definitions without their literals, and no editor', async ({
   const { id } = await (await ask('POST', '/auth/v1/admin/users', viewer)).json();
   try {
     await signInAsAdmin(page, account.email, account.password);
-    await page.getByRole('link', { name: 'SQL', exact: true }).click();
+    await page.getByRole('link', { name: 'SQL editor', exact: true }).click();
     await expect(page.getByRole('tab')).toHaveText(['Functions', 'Triggers']);
     await page.getByRole('button', { name: /^tidy_gig/ }).click();
     const source = page.getByRole('textbox', { name: 'Source of tidy_gig' });

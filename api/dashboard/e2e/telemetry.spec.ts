@@ -1,6 +1,6 @@
 import { api, ask, expect, pages, test } from './user';
 
-test('a failed request of an app is found from Home, with its reason', async ({
+test('a failed request of an app is found from the overview, with its reason', async ({
   signedIn: page,
 }) => {
   await ask('POST', '/admin/collections', {

@@ -25,8 +25,8 @@ test('documents, names and file names with markup stay text on every page', asyn
   await ask('POST', `/storage/v1/object/offers/${file}`, { note: TYPED });
 
   const shown = [
-    '/documents/offers',
-    '/documents/offers?doc=a&tab=history',
+    '/collections/offers',
+    '/collections/offers?doc=a&panel=history',
     '/queries?collection=offers&group=title',
     '/realtime?tab=past&collection=offers',
     '/files?bucket=offers',

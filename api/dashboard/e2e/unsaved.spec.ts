@@ -10,18 +10,18 @@ test('what was typed outlives a reload, a closed tab and a dead node', async ({
 }) => {
   await ask('POST', '/admin/collections', { name: 'drafts' });
   await ask('PUT', '/api/drafts/a', { title: 'Old', note: 'short' });
-  await page.goto(`${pages()}/documents/drafts`);
+  await page.goto(`${pages()}/collections/drafts`);
   await page.getByRole('grid').getByText('short').dblclick();
   await page.getByLabel('note of a').fill('half a sentence');
   await page.reload();
   const cell = page.getByRole('status', { name: 'Unsaved note of a' });
   await expect(cell).toContainText('half a sentence');
 
-  await page.goto(`${pages()}/documents/drafts?doc=a`);
+  await page.goto(`${pages()}/collections/drafts?doc=a`);
   await titleOf(page).fill('Half a title');
   await page.close();
   const next = await context.newPage();
-  await next.goto(`${pages()}/documents/drafts?doc=a`);
+  await next.goto(`${pages()}/collections/drafts?doc=a`);
   await expect(titleOf(next)).toHaveValue('Half a title');
   await expect(next.getByRole('status').getByText('live')).toBeVisible();
 
@@ -42,7 +42,7 @@ test('what was typed outlives a reload, a closed tab and a dead node', async ({
 /** The forms of a new app: page, button, window, and a field with a text of it. */
 const FORMS = [
   ['collections', 'New collection', 'New collection', /^Name/, 'chores'],
-  ['documents/steps', 'New', 'New document in steps', 'title', 'Feed the cat'],
+  ['collections/steps', 'New', 'New document in steps', 'title', 'Feed the cat'],
   ['functions', 'New webhook', 'New webhook', 'Name', 'shop'],
   ['functions', 'New function', 'New function', 'Name', 'reader'],
 ] as const;
@@ -110,7 +110,7 @@ test('a form goes on after a new sign-in with a second factor', async ({ page })
   };
   await signInAsAdmin(page, email, password);
   await enter(0);
-  await page.getByRole('link', { name: 'Collections', exact: true }).click();
+  await page.getByRole('link', { name: 'Data', exact: true }).click();
   await page.getByRole('button', { name: 'New collection' }).click();
   const form = page.getByRole('dialog', { name: 'New collection' });
   await form.getByRole('textbox', { name: /^Name/ }).fill('resumed');

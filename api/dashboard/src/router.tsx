@@ -1,14 +1,17 @@
 /** Every page and what its URL holds. `README.md` says how to add one. */
+
 import {
   createRootRoute,
   createRoute,
   createRouter,
   lazyRouteComponent,
   parseSearchWith,
+  redirect,
   retainSearchParams,
   stringifySearchWith,
 } from '@tanstack/react-router';
 import { PREFIX } from './api/site';
+import { Configuration, Documents } from './collections/lazyTabs';
 import { Shell } from './frame/Shell';
 import { Failure } from './ui/Failure';
 
@@ -42,26 +45,39 @@ const home = createRoute({
   component: lazyRouteComponent(() => import('./home/HomePage'), 'HomePage'),
 });
 
+/** The URL parameters of a collection's page. */
+const collectionSearch = texts(
+  'tab',
+  'filter',
+  'text',
+  'whole',
+  'as',
+  'order',
+  'columns',
+  'at',
+  // The document that others are compared with, and its vector field.
+  'similar',
+  'vector',
+  // The geo point field that the map shows.
+  'map',
+  // The document in the side panel, and the panel's tab.
+  'doc',
+  'panel',
+);
+
+/** The former URL of a collection's documents, where `tab` was the tab of the side panel. */
 const documents = createRoute({
   getParentRoute: () => root,
   path: '/documents/$collection',
-  validateSearch: texts(
-    'filter',
-    'text',
-    'whole',
-    'as',
-    'order',
-    'columns',
-    'at',
-    // The document that others are to be like, and its field with the vector.
-    'similar',
-    'vector',
-    // The field whose places are on a map.
-    'map',
-    'doc',
-    'tab',
-  ),
-  component: lazyRouteComponent(() => import('./documents/DocumentsPage'), 'DocumentsPage'),
+  validateSearch: collectionSearch,
+  beforeLoad: ({ params, search: { tab, ...search } }) => {
+    throw redirect({
+      to: '/collections/$collection',
+      params,
+      search: { ...search, panel: tab },
+      replace: true,
+    });
+  },
 });
 
 const collections = createRoute({
@@ -73,7 +89,10 @@ const collections = createRoute({
 const collection = createRoute({
   getParentRoute: () => root,
   path: '/collections/$collection',
-  validateSearch: texts('tab'),
+  validateSearch: collectionSearch,
+  beforeLoad: async ({ search }) => {
+    await (search.tab ? Configuration : Documents).preload?.();
+  },
   component: lazyRouteComponent(() => import('./collections/CollectionPage'), 'CollectionPage'),
 });
 

@@ -4,6 +4,7 @@ import { useEditable } from '../frame/settings';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
 import { time } from '../ui/format';
+import { PageHeader } from '../ui/PageHeader';
 import { type AlertOverview, alerts } from './alerts';
 import { Receivers } from './Receivers';
 import { Rules } from './Rules';
@@ -16,7 +17,10 @@ export function AlertsPage() {
   const editable = useEditable('collections');
   return (
     <Stack maw={1200}>
-      <Title order={1}>Alerts</Title>
+      <PageHeader
+        title="Alerts"
+        description="Get notified by email or webhook when something needs attention."
+      />
       {error && <Failure error={error} />}
       {!data && !error && <Loader size="sm" />}
       {data && (

@@ -1,4 +1,4 @@
-import { Button, Group, Loader, Stack, Table, Text, TextInput, Title } from '@mantine/core';
+import { Button, Group, Loader, Stack, Table, Text, TextInput } from '@mantine/core';
 import { useInfiniteQuery, useMutation } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
 import type { Json } from '../api/json';
@@ -8,6 +8,7 @@ import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
 import { FilterInput } from '../ui/FilterInput';
 import { time } from '../ui/format';
+import { PageHeader } from '../ui/PageHeader';
 import { useTypedFilter } from '../ui/useTypedFilter';
 import { CallerName } from '../users/CallerName';
 import { callerOfId, useNamedId } from '../users/callerId';
@@ -108,10 +109,12 @@ export function AuditPage() {
     navigate({ search: (before) => ({ ...before, [name]: value || undefined }), replace: true });
   return (
     <Stack maw={1200}>
-      <Group justify="space-between">
-        <Title order={1}>Audit log</Title>
+      <PageHeader
+        title="Audit log"
+        description="Sign-ins and administrative changes, newest first."
+      >
         <Verify />
-      </Group>
+      </PageHeader>
       <Group align="flex-end" gap="sm">
         <FilterInput label="Action" value={search.action} data={ACTIONS} onChange={set('action')} />
         <FilterInput
@@ -132,8 +135,8 @@ export function AuditPage() {
       {error && <Failure error={error} />}
       {data && entries.length === 0 && (
         <Empty title="No entries found">
-          The audit log records sign-ins and changes to users, keys and settings. Entries are
-          retained for 90 days.
+          Clear the filters to see more. The audit log records sign-ins and changes to users, keys
+          and settings. Entries are retained for 90 days.
         </Empty>
       )}
       {entries.length > 0 && (

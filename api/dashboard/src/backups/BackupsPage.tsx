@@ -1,4 +1,4 @@
-import { Alert, Button, FileButton, Group, Progress, Stack, Text, Title } from '@mantine/core';
+import { Alert, Button, FileButton, Group, Progress, Stack, Text } from '@mantine/core';
 import { IconDownload, IconShieldCheck } from '@tabler/icons-react';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { useEffect, useRef, useState } from 'react';
@@ -12,6 +12,7 @@ import { confirm } from '../ui/confirm';
 import { Failure } from '../ui/Failure';
 import { bytes, count, duration, time } from '../ui/format';
 import { failed } from '../ui/notify';
+import { PageHeader } from '../ui/PageHeader';
 import { PageLink } from '../ui/PageLink';
 import { connect } from '../ui/snippets';
 import { AGE_MAX_MS, backups, type Checked, download, note, verify } from './backups';
@@ -32,7 +33,10 @@ export function BackupsPage() {
   const age = last ? Date.now() - last.time_ms : Number.POSITIVE_INFINITY;
   return (
     <Stack maw={900}>
-      <Title order={1}>Backups</Title>
+      <PageHeader
+        title="Backups"
+        description="Create, schedule and verify backups of all documents and files."
+      />
       {error && <Failure error={error} />}
       {data?.outside_effects_held && <Held />}
       {data && (

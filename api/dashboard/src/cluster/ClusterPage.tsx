@@ -1,4 +1,4 @@
-import { Group, Stack, Text, Title } from '@mantine/core';
+import { Stack, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { useAccess } from '../api/account';
 import { cluster } from '../api/queries';
@@ -6,6 +6,7 @@ import { Problems } from '../frame/Problems';
 import { useEditable } from '../frame/settings';
 import { Failure } from '../ui/Failure';
 import { count } from '../ui/format';
+import { PageHeader } from '../ui/PageHeader';
 import { AddNode } from './AddNode';
 import { Backups } from './Backups';
 import { Commands } from './Commands';
@@ -22,14 +23,13 @@ export function ClusterPage() {
   const isKnown = !error;
   return (
     <Stack maw={1200}>
-      <Group justify="space-between">
-        <Title order={1}>Cluster</Title>
+      <PageHeader title="Nodes">
         {data && isKnown && (
           <Text size="sm" c="dimmed">
             term {data.term} · revision {count(data.revision)} · feature level {data.feature_level}
           </Text>
         )}
-      </Group>
+      </PageHeader>
       <Problems />
       {data ? (
         <>

@@ -1,9 +1,10 @@
-import { Button, Group, List, Loader, Modal, Stack, Text, ThemeIcon } from '@mantine/core';
+import { Button, List, Loader, Modal, Stack, Text, ThemeIcon } from '@mantine/core';
 import { useDisclosure } from '@mantine/hooks';
 import { IconCheck, IconX } from '@tabler/icons-react';
 import { useMutation, useQuery, useQueryClient } from '@tanstack/react-query';
 import { cluster, type Node } from '../api/queries';
 import { read, type Schemas, write } from '../api/request';
+import { DialogActions } from '../ui/DialogActions';
 import { Failure } from '../ui/Failure';
 import { duration } from '../ui/format';
 import { done } from '../ui/notify';
@@ -71,7 +72,10 @@ function Wizard({ node, onDone }: { node: Node; onDone: () => void }) {
         ))}
       </List>
       {promote.error && <Failure error={promote.error} title="The leader did not change" />}
-      <Group>
+      <DialogActions>
+        <Button variant="default" onClick={onDone}>
+          Cancel
+        </Button>
         <Button
           disabled={!data?.eligible}
           loading={promote.isPending}
@@ -80,10 +84,7 @@ function Wizard({ node, onDone }: { node: Node; onDone: () => void }) {
         >
           Promote to leader
         </Button>
-        <Button variant="default" onClick={onDone}>
-          Cancel
-        </Button>
-      </Group>
+      </DialogActions>
     </Stack>
   );
 }

@@ -1,10 +1,13 @@
-import { Alert, Badge, Group, Stack, Table, Text, Title } from '@mantine/core';
+import { Badge, Group, Stack, Table, Text, Title } from '@mantine/core';
 import { useQueries, useQuery } from '@tanstack/react-query';
 import { lazy, Suspense } from 'react';
 import { type Collection, collections, stats } from '../api/queries';
 import { useEditable } from '../frame/settings';
+import { ButtonLink } from '../ui/ButtonLink';
+import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
 import { bytes, count } from '../ui/format';
+import { PageHeader } from '../ui/PageHeader';
 import { PageLink } from '../ui/PageLink';
 import { ImportNew } from './ImportNew';
 import { NewCollection } from './NewCollection';
@@ -17,21 +20,32 @@ export function CollectionsPage() {
   const editable = useEditable('collections');
   return (
     <Stack maw={1200}>
-      <Group justify="space-between">
-        <Title order={1}>Collections</Title>
+      <PageHeader
+        title="Collections"
+        description="Select a collection to see its documents, schema and policies."
+      >
         {editable && (
           <Group gap="xs">
             <ImportNew />
             <NewCollection />
           </Group>
         )}
-      </Group>
+      </PageHeader>
       {error && <Failure error={error} />}
       {data?.length === 0 && (
-        <Alert color="gray" title="No collections yet">
+        <Empty
+          title="No collections yet"
+          action={
+            editable && (
+              <ButtonLink to="/collections" hash="new">
+                Create your first collection
+              </ButtonLink>
+            )
+          }
+        >
           A collection stores documents, such as tasks or customers. Create one and define its
           fields, or drop a CSV or JSON file on this page.
-        </Alert>
+        </Empty>
       )}
       {data && data.length > 0 && (
         <Table.ScrollContainer minWidth={600} className="card">
@@ -44,7 +58,6 @@ export function CollectionsPage() {
                 <Table.Th className="number">History</Table.Th>
                 <Table.Th className="number">Indexes</Table.Th>
                 <Table.Th>Schema</Table.Th>
-                <Table.Td />
               </Table.Tr>
             </Table.Thead>
             <Table.Tbody>
@@ -67,15 +80,6 @@ export function CollectionsPage() {
                     <Table.Td className="number">{figure?.indexes.length ?? '–'}</Table.Td>
                     <Table.Td>
                       <State collection={collection} />
-                    </Table.Td>
-                    <Table.Td className="number">
-                      <PageLink
-                        size="sm"
-                        to="/documents/$collection"
-                        params={{ collection: collection.name }}
-                      >
-                        Documents
-                      </PageLink>
                     </Table.Td>
                   </Table.Tr>
                 );

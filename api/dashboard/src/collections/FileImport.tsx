@@ -14,6 +14,7 @@ import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { useCallback, useEffect, useRef, useState } from 'react';
 import { collections } from '../api/queries';
 import { write } from '../api/request';
+import { DialogActions } from '../ui/DialogActions';
 import { Failure } from '../ui/Failure';
 import { count, plural } from '../ui/format';
 import { useLatest } from '../ui/useLatest';
@@ -231,10 +232,7 @@ export function FileImport(props: {
               />
             </>
           )}
-          <Group>
-            <Button onClick={start} loading={busy} disabled={seen.accepted === 0 || wanted === ''}>
-              Import {plural(seen.accepted, 'document')}
-            </Button>
+          <DialogActions>
             {collection !== undefined && (
               <Checkbox
                 label="Replace existing documents with the same ID"
@@ -242,7 +240,10 @@ export function FileImport(props: {
                 onChange={(event) => setUpsert(event.currentTarget.checked)}
               />
             )}
-          </Group>
+            <Button onClick={start} loading={busy} disabled={seen.accepted === 0 || wanted === ''}>
+              Import {plural(seen.accepted, 'document')}
+            </Button>
+          </DialogActions>
         </>
       )}
       {progress && (

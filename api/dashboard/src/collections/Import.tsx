@@ -81,7 +81,7 @@ function FromFile({ collection }: { collection: string }) {
           key={choice}
           collection={collection}
           file={file}
-          onShow={(to) => navigate({ to: '/documents/$collection', params: { collection: to } })}
+          onShow={(to) => navigate({ to: '/collections/$collection', params: { collection: to } })}
         />
       )}
     </Stack>

@@ -36,7 +36,7 @@ export function ImportNew({ collection }: { collection?: string }) {
           {...(collection === undefined ? {} : { collection })}
           onShow={(to) => {
             modals.close(window);
-            void navigate({ to: '/documents/$collection', params: { collection: to } });
+            void navigate({ to: '/collections/$collection', params: { collection: to } });
           }}
         />
       ),

@@ -1,4 +1,4 @@
-import { Button, Group, Modal, Stack, Text, TextInput, Title } from '@mantine/core';
+import { Button, Modal, Stack, Text, TextInput, Title } from '@mantine/core';
 import { useDisclosure } from '@mantine/hooks';
 import { IconPlus } from '@tabler/icons-react';
 import { useQueryClient } from '@tanstack/react-query';
@@ -12,8 +12,8 @@ import { createCollection } from '../fields/save';
 import { TitleSelect } from '../fields/TitleSelect';
 import { collectionEdit } from '../fields/write';
 import { useOpening } from '../frame/opening';
+import { DialogActions } from '../ui/DialogActions';
 import { DraftNotice } from '../ui/DraftNotice';
-import { Failure } from '../ui/Failure';
 import { done } from '../ui/notify';
 
 interface Draft {
@@ -67,9 +67,8 @@ function CollectionForm({ onClose }: { onClose: () => void }) {
       done(`Created ${collection}`);
       onClose();
       // What follows is a first document, or a file to import.
-      await (named.length > 0
-        ? navigate({ to: '/documents/$collection', params: { collection } })
-        : navigate({ to: '/collections/$collection', params: { collection } }));
+      const search = named.length > 0 ? {} : { tab: 'fields' };
+      await navigate({ to: '/collections/$collection', params: { collection }, search });
     } catch (failure) {
       setError(failure);
     } finally {
@@ -114,17 +113,16 @@ function CollectionForm({ onClose }: { onClose: () => void }) {
             onChange={(to) => change({ ...value, title: to })}
           />
         </Stack>
-        {error !== null && <Failure error={error} title="Could not create" />}
-        <Group>
-          <Button type="submit" loading={busy} disabled={isWrong}>
-            Create
-          </Button>
+        <DialogActions error={error} failed="Could not create">
           {(name !== '' || named.length > 0) && (
             <Button variant="default" onClick={discard}>
               Clear
             </Button>
           )}
-        </Group>
+          <Button type="submit" loading={busy} disabled={isWrong}>
+            Create
+          </Button>
+        </DialogActions>
       </Stack>
     </form>
   );

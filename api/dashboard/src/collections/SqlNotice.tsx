@@ -60,7 +60,6 @@ export function AdditionsSwitch(props: {
   return (
     <Switch
       size="sm"
-      mb="md"
       label={`Manage ${props.things} outside SQL`}
       description="Add and change them here. Only SQL can change those that it created."
       checked={props.checked}

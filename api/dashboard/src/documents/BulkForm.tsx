@@ -2,6 +2,7 @@ import { Alert, Button, Checkbox, Group, Modal, Stack, Text } from '@mantine/cor
 import { useQuery } from '@tanstack/react-query';
 import { useState } from 'react';
 import type { Json, JsonObject } from '../api/json';
+import { DialogActions } from '../ui/DialogActions';
 import { Failure } from '../ui/Failure';
 import { count, plural } from '../ui/format';
 import { done } from '../ui/notify';
@@ -138,17 +139,22 @@ function Bulk(props: BulkProps) {
         </Text>
       )}
       {(counted.error ?? error) !== null && <Failure error={counted.error ?? error} />}
-      <Button
-        color={deletes ? 'red.9' : 'aero'}
-        disabled={!isReady || busy}
-        loading={!isMarked && counted.isPending}
-        data-autofocus={deletes || undefined}
-        onClick={run}
-      >
-        {busy
-          ? `${count(outcome?.documents ?? 0)} of ${count(matched ?? 0)} …`
-          : `${deletes ? 'Delete' : 'Update'} ${plural(matched ?? 0, 'document')}`}
-      </Button>
+      <DialogActions>
+        <Button variant="default" disabled={busy} onClick={props.onClose}>
+          Cancel
+        </Button>
+        <Button
+          color={deletes ? 'red.9' : 'aero'}
+          disabled={!isReady || busy}
+          loading={!isMarked && counted.isPending}
+          data-autofocus={deletes || undefined}
+          onClick={run}
+        >
+          {busy
+            ? `${count(outcome?.documents ?? 0)} of ${count(matched ?? 0)} …`
+            : `${deletes ? 'Delete' : 'Update'} ${plural(matched ?? 0, 'document')}`}
+        </Button>
+      </DialogActions>
     </Stack>
   );
 }

@@ -1,10 +1,11 @@
 import { useVirtualizer } from '@tanstack/react-virtual';
 import { type KeyboardEvent, type RefObject, useEffect, useMemo, useRef, useState } from 'react';
 import { at, type Json } from '../api/json';
-import { type NamedFields, NamedValue } from '../fields/NamedValue';
+import type { NamedFields } from '../fields/NamedValue';
 import { CellEditor } from './CellEditor';
 import type { CellPlace } from './CellMenu';
-import type { Column } from './columns';
+import { CellValue } from './CellValue';
+import { type Column, cellText } from './columns';
 import classes from './DocumentTable.module.css';
 import { type Marks, NO_MARKS, ranged, shownMarked, toggled } from './marks';
 import { type Document, isShortened } from './store';
@@ -224,6 +225,11 @@ export function DocumentTable(props: TableProps) {
               <MarkCell
                 id={document.id}
                 isMarked={isMarked(document.id)}
+                onOpen={() => {
+                  scroll.current?.focus({ preventScroll: true });
+                  setActive({ row: index, column: active.column });
+                  open(index);
+                }}
                 onMark={(isRange) => {
                   // The keys stay with the table.
                   scroll.current?.focus({ preventScroll: true });
@@ -242,7 +248,13 @@ export function DocumentTable(props: TableProps) {
                     role="gridcell"
                     className={cellClass(column, value, here)}
                     // A cell may be narrower than its text.
-                    title={typeof value === 'string' ? value : undefined}
+                    title={
+                      typeof value === 'string'
+                        ? value
+                        : typeof value === 'object'
+                          ? cellText(value)
+                          : undefined
+                    }
                     style={{ width: column.width }}
                     onClick={() => {
                       setActive({ row: index, column: place });
@@ -272,7 +284,7 @@ export function DocumentTable(props: TableProps) {
                         }}
                       />
                     ) : (
-                      <NamedValue fields={props.named} name={column.path} value={value} />
+                      <CellValue column={column} named={props.named} value={value} />
                     )}
                   </div>
                 );

@@ -1,6 +1,8 @@
 import { Button, Group, Loader, Stack, Text, Timeline } from '@mantine/core';
-import { useInfiniteQuery, useQueryClient } from '@tanstack/react-query';
+import { useInfiniteQuery, useQuery, useQueryClient } from '@tanstack/react-query';
 import { useEffect, useRef } from 'react';
+import { collection as collectionQuery } from '../api/queries';
+import { documentTitle, titleSchema } from '../fields/titles';
 import { Failure } from '../ui/Failure';
 import { time } from '../ui/format';
 import { done, failed } from '../ui/notify';
@@ -24,6 +26,7 @@ export function History(props: {
     getNextPageParam: (last) => last.next_cursor,
     staleTime: 0,
   });
+  const schema = titleSchema(useQuery(collectionQuery(collection)).data);
   // A new version joins those that are shown, however many these are.
   const read = useRef(current);
   useEffect(() => {
@@ -36,7 +39,8 @@ export function History(props: {
   async function putBack(version: Version) {
     try {
       const { revision } = await restore(collection, version.document, current);
-      done(`Restored the version of ${time(version.document._updated_at)}`, () =>
+      const title = documentTitle(version.document, schema);
+      done(`Restored ${title} to the version of ${time(version.document._updated_at)}`, () =>
         undo(collection, revision),
       );
       await client.invalidateQueries({ queryKey: ['document', collection, id] });

@@ -10,7 +10,7 @@ import { DocumentFields } from '../fields/DocumentFields';
 import { mistakesByField, withFields } from '../fields/mistakes';
 import { documentTitle, titleSchema } from '../fields/titles';
 import { fieldsOfDocument, missingFields, newDocument } from '../fields/values';
-import { Failure } from '../ui/Failure';
+import { DialogActions } from '../ui/DialogActions';
 import { time } from '../ui/format';
 import { JsonEditor } from '../ui/LazyJsonEditor';
 import { done } from '../ui/notify';
@@ -136,10 +136,14 @@ function Form(props: Props & { described: Collection | undefined; onClose: () =>
             </Text>
           </Tabs.Panel>
         </Tabs>
-        {error !== null && <Failure error={error} title="Insert failed" />}
-        <Button type="submit" loading={busy}>
-          Insert
-        </Button>
+        <DialogActions error={error} failed="Insert failed">
+          <Button variant="default" onClick={onClose}>
+            Cancel
+          </Button>
+          <Button type="submit" loading={busy}>
+            Insert
+          </Button>
+        </DialogActions>
       </Stack>
     </form>
   );

@@ -1,3 +1,4 @@
+import { IconArrowsDiagonal } from '@tabler/icons-react';
 import type { Json } from '../api/json';
 import type { Column } from './columns';
 import classes from './DocumentTable.module.css';
@@ -7,16 +8,16 @@ export function cellClass(column: Column, value: Json | undefined, active: boole
   if (column.numeric) names.push(classes.numeric);
   if (active) names.push(classes.active);
   if (value === undefined) names.push(classes.missing);
-  if (value === null) names.push(classes.nothing);
   if (column.path === 'id') names.push(classes.link);
   return names.join(' ');
 }
 
-/** The mark of a row. With Shift it is a range of rows. */
+/** The checkbox of a row, where Shift selects a range, and the button that opens the row. */
 export function MarkCell(props: {
   id: string;
   isMarked: boolean;
   onMark: (isRange: boolean) => void;
+  onOpen: () => void;
 }) {
   const { id, isMarked, onMark } = props;
   return (
@@ -32,6 +33,16 @@ export function MarkCell(props: {
           onMark(nativeEvent instanceof MouseEvent && nativeEvent.shiftKey)
         }
       />
+      <button
+        type="button"
+        tabIndex={-1}
+        className={classes.expand}
+        aria-label="Open document"
+        title="Open in the side panel (Enter)"
+        onClick={props.onOpen}
+      >
+        <IconArrowsDiagonal size={14} />
+      </button>
     </div>
   );
 }

@@ -33,7 +33,7 @@ export function TableHead(props: {
           onChange={props.onMark}
         />
       </div>
-      {columns.map(({ path, width, numeric }) => {
+      {columns.map(({ path, width, numeric, label }) => {
         const place = keys.findIndex((key) => key.path === path);
         const key = keys[place];
         const sorted = !key ? 'none' : key.descending ? 'descending' : 'ascending';
@@ -62,7 +62,8 @@ export function TableHead(props: {
             >
               {path}
               {key && (key.descending ? ' ↓' : ' ↑')}
-              {key && keys.length > 1 && <sub>{place + 1}</sub>}
+              {key && keys.length > 1 && <sub>{place + 1}</sub>}{' '}
+              <span className={classes.type}>{label}</span>
             </button>
             <span
               className={classes.resize}

@@ -1,18 +1,25 @@
-import { Alert, Badge, Tooltip } from '@mantine/core';
+import { Badge, Tooltip } from '@mantine/core';
+import type { ReactNode } from 'react';
+import { Empty } from '../ui/Empty';
 
 /** What stands in the place of a table without rows. */
-export function Nothing({ isFiltered, text }: { isFiltered: boolean; text: string | undefined }) {
+export function Nothing(props: {
+  isFiltered: boolean;
+  text: string | undefined;
+  action: ReactNode;
+}) {
+  const { isFiltered, text, action } = props;
   const title = text
     ? `No results for “${text}”`
     : isFiltered
       ? 'No documents match the filter'
       : 'No documents yet';
   return (
-    <Alert color="gray" title={title}>
+    <Empty title={title} action={action}>
       {isFiltered
         ? 'Change or clear the filter.'
         : 'Select “New” to insert a document, or import a file.'}
-    </Alert>
+    </Empty>
   );
 }
 

@@ -1,14 +1,27 @@
 /** Which columns a table shows, and how wide they are. */
+
 import { useLocalStorage } from '@mantine/hooks';
 import { at, isNumber, isObject, type Json, stringify } from '../api/json';
+import type { FieldKind } from './fieldInfo';
 import { DISTANCE } from './searchIndexes';
+import { chooseShortener, ID_LETTERS } from './shortIds';
 import type { Document } from './store';
 
-export interface Column {
+export interface ColumnType {
+  kind: FieldKind;
+  /** The type as the column header shows it. */
+  label: string;
+  /** Whether cells show titles instead of the IDs that they store. */
+  isNamed: boolean;
+}
+
+export interface Column extends Partial<ColumnType> {
   path: string;
   width: number;
   /** Numbers stand to the right. */
   numeric: boolean;
+  /** Set if the column is too narrow for its IDs. */
+  shorten?: (id: string) => string;
 }
 
 /** Columns that are shown unless the view names them. */
@@ -19,8 +32,11 @@ const LETTER = 7.8;
 const SPACE = 30;
 /** Letters of what documents and users are called, about. */
 const TITLE_LETTERS = 22;
-/** Letters of an id that are shown where it is long: people look for titles. */
-const ID_LETTERS = 12;
+/** The width of a character of a type label, and of the icon in a cell. */
+const TYPE_LETTER = 6.6;
+const ICON = 18;
+/** Characters of a timestamp in local time. */
+const TIME_LETTERS = 19;
 /** Letters of a value that a cell holds. */
 const PREVIEW = 200;
 /** Items or fields beyond which a cell tells their number. */
@@ -69,8 +85,7 @@ export function columns(
   documents: Document[],
   chosen: string[] | undefined,
   widths: Record<string, number>,
-  /** Fields that show titles in the place of ids. */
-  named: { has: (path: string) => boolean } = new Set<string>(),
+  types: ReadonlyMap<string, ColumnType> = new Map(),
 ): Column[] {
   const paths =
     chosen ??
@@ -83,11 +98,24 @@ export function columns(
     const letters = values.map((value) => cellText(value).length).sort((a, b) => a - b);
     const common = letters[Math.floor(letters.length * 0.9)] ?? 0;
     const isLongId = path === 'id' && common > TITLE_LETTERS;
-    const usual = isLongId ? ID_LETTERS : named.has(path) ? TITLE_LETTERS : common;
-    const wanted = Math.max(path.length + 3, usual) * LETTER + SPACE;
+    const type = types.get(path);
+    const usual = isLongId
+      ? ID_LETTERS + 2
+      : type?.isNamed
+        ? TITLE_LETTERS
+        : type?.kind === 'time'
+          ? TIME_LETTERS
+          : common;
+    const hasIcon = type !== undefined && ['boolean', 'date', 'time'].includes(type.kind);
+    const header = (path.length + 1) * LETTER + (type?.label.length ?? 2) * TYPE_LETTER;
+    const wanted = Math.max(header, usual * LETTER + (hasIcon ? ICON : 0)) + SPACE;
+    const width = widths[path] ?? Math.round(Math.min(Math.max(wanted, WIDTH_MIN), WIDTH_MAX));
+    const isCut = isLongId && width < common * LETTER;
     return {
+      ...type,
       path,
-      width: widths[path] ?? Math.round(Math.min(Math.max(wanted, WIDTH_MIN), WIDTH_MAX)),
+      width,
+      shorten: isCut ? chooseShortener(sample.map(({ id }) => id)) : undefined,
       numeric: values.length > 0 && values.every((value) => isNumber(value)),
     };
   });

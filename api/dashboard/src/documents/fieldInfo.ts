@@ -27,7 +27,7 @@ export const KIND_NAMES: Record<FieldKind, string> = {
   text: 'text',
   number: 'number',
   boolean: 'boolean',
-  time: 'time',
+  time: 'timestamp',
   date: 'date',
   choice: 'choice',
   object: 'object',

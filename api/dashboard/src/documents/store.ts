@@ -245,6 +245,19 @@ export interface Event {
 }
 
 /**
+ * For each document version that an undo brought back, the revision that now holds it. Undoing the
+ * edit before it expects that revision.
+ */
+const restoredAt = new Map<string, number>();
+
+function findCurrentRevision(collection: string, id: string, revision: number): number {
+  const later = restoredAt.get(`${collection}/${revision}/${id}`);
+  return later !== undefined && later > revision
+    ? findCurrentRevision(collection, id, later)
+    : revision;
+}
+
+/**
  * Takes back all that one revision did to a collection. Documents that have changed since stay as
  * they are, and all with them: the transaction is refused.
  */
@@ -257,13 +270,15 @@ export async function undo(collection: string, revision: number): Promise<void> 
     .map((line) => parse(line) as unknown as Event)
     .filter((event) => event.revision === revision && event.type !== 'bookmark');
   const operations = events.map(({ type, id, previous }): JsonObject => {
-    if (type === 'insert') return { op: 'delete', collection, id, if_revision: revision };
-    const condition: JsonObject =
-      type === 'delete' ? { if_absent: true } : { if_revision: revision };
+    const if_revision = findCurrentRevision(collection, id, revision);
+    if (type === 'insert') return { op: 'delete', collection, id, if_revision };
+    const condition: JsonObject = type === 'delete' ? { if_absent: true } : { if_revision };
     return { op: 'put', collection, id, document: own(previous ?? {}), ...condition };
   });
   for (let start = 0; start < operations.length; start += OPERATIONS_MAX) {
     const part = operations.slice(start, start + OPERATIONS_MAX);
-    await write('POST', '/transactions', { operations: part });
+    const written = await write('POST', '/transactions', { operations: part });
+    for (const { id, previous } of events.slice(start, start + OPERATIONS_MAX))
+      if (previous) restoredAt.set(`${collection}/${previous._revision}/${id}`, written.revision);
   }
 }

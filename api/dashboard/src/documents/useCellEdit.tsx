@@ -2,6 +2,7 @@ import { Text } from '@mantine/core';
 import { modals } from '@mantine/modals';
 import { useState } from 'react';
 import { at, type Json, stringify } from '../api/json';
+import { documentTitle } from '../fields/titles';
 import { done, failed } from '../ui/notify';
 import { typed } from './CellEditor';
 import { type CellDraft, cellDrafts, forgetCell, keepCell } from './cellDrafts';
@@ -14,7 +15,11 @@ import { type Document, undo } from './store';
  * Saves the value of a cell. If it has changed meanwhile, the person decides. What was typed and not
  * saved is in `drafts`.
  */
-export function useCellEdit(collection: string, wrote: (document: Document) => void) {
+export function useCellEdit(
+  collection: string,
+  schema: unknown,
+  wrote: (document: Document) => void,
+) {
   const [drafts, setDrafts] = useState(() => cellDrafts(collection));
   const look = () => setDrafts(cellDrafts(collection));
 
@@ -31,7 +36,9 @@ export function useCellEdit(collection: string, wrote: (document: Document) => v
       forget(document.id, path);
       const { revision, value: written } = await saving;
       wrote(written);
-      done(`Updated ${path} of ${document.id}`, () => undo(collection, revision));
+      done(`Updated ${path} of ${documentTitle(written, schema)}`, () =>
+        undo(collection, revision),
+      );
     } catch (error) {
       keepCell(collection, document, path, text);
       // It is offered above the table, also if the question stays without an answer.

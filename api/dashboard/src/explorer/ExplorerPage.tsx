@@ -25,6 +25,7 @@ import { Snippets } from '../ui/CodeMenu';
 import { Failure } from '../ui/Failure';
 import { bytes, duration } from '../ui/format';
 import { JsonEditor } from '../ui/LazyJsonEditor';
+import { PageHeader } from '../ui/PageHeader';
 import { Prose } from '../ui/Prose';
 import { type Description, filled, headersOf, type Operation, operations } from './describe';
 import { bodyExample, parameterExamples, type Sample, withoutExample } from './examples';
@@ -57,7 +58,10 @@ export function ExplorerPage() {
     all.find(({ id }) => id === chosen) ?? all.find(({ id }) => id === 'listDocuments') ?? all[0];
   return (
     <Stack>
-      <Title order={1}>API</Title>
+      <PageHeader
+        title="API reference"
+        description="Every route of this node, with requests that you can run and copy."
+      />
       {error && <Failure error={error} />}
       <Grid>
         <Grid.Col span={{ base: 12, md: 4 }}>

@@ -46,7 +46,7 @@ export function Misfits(props: {
           {index > 0 && ', '}
           <PageLink
             size="xs"
-            to="/documents/$collection"
+            to="/collections/$collection"
             params={{ collection }}
             search={{ doc: document.id }}
           >

@@ -1,10 +1,12 @@
 /** Values in tables that name documents, users or files: what those are called, not their ids. */
+
 import { useQueries, useQuery } from '@tanstack/react-query';
 import { useMemo } from 'react';
 import { useAccess } from '../api/account';
 import { isNumber, type Json } from '../api/json';
 import { collection as collectionQuery } from '../api/queries';
 import { cellText } from '../documents/columns';
+import { shortenGeneratedId } from '../documents/shortIds';
 import { type FieldDefinition, targetOf, USERS } from './definition';
 import { entryTitle } from './entries';
 import { fieldsOf } from './read';
@@ -57,7 +59,7 @@ function Names({ field, ids }: { field: FieldDefinition; ids: string[] }) {
     })),
   });
   const names = named.map((id, index) =>
-    target === undefined ? fileName(id) : (titles[index]?.data ?? id),
+    target === undefined ? fileName(id) : shortenGeneratedId(titles[index]?.data ?? id),
   );
   return (
     <span title={ids.join(', ')}>

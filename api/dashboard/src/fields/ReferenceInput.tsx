@@ -69,7 +69,7 @@ export function EntryLink({ collection, id }: { collection: string; id: string }
     </PageLink>
   ) : (
     <PageLink
-      to="/documents/$collection"
+      to="/collections/$collection"
       params={{ collection }}
       search={{ doc: id }}
       size="sm"

@@ -1,11 +1,13 @@
-import { Alert, Badge, Button, Group, Stack, Table } from '@mantine/core';
+import { Alert, Badge, Button, Stack, Table } from '@mantine/core';
 import { IconPlus } from '@tabler/icons-react';
 import { useQuery } from '@tanstack/react-query';
 import { useState } from 'react';
 import { useOpening } from '../frame/opening';
+import { ButtonLink } from '../ui/ButtonLink';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
 import { bytes, count } from '../ui/format';
+import { PageHeader } from '../ui/PageHeader';
 import { PageLink } from '../ui/PageLink';
 import { BucketSettings } from './BucketSettings';
 import { type Bucket, buckets, use } from './files';
@@ -19,6 +21,16 @@ export function Buckets({ editable }: { editable: boolean }) {
   const missing = used?.nodes.filter(({ chunks_missing }) => chunks_missing > 0) ?? [];
   return (
     <Stack>
+      <PageHeader
+        title="Buckets"
+        description="Store and serve files, such as images and attachments."
+      >
+        {editable && (
+          <Button size="xs" leftSection={<IconPlus size={14} />} onClick={() => setEdited('new')}>
+            New bucket
+          </Button>
+        )}
+      </PageHeader>
       {missing.length > 0 && (
         <Alert color="red" title="File content is missing">
           {missing
@@ -30,16 +42,18 @@ export function Buckets({ editable }: { editable: boolean }) {
           Start any nodes that are down, or restore the files from a backup.
         </Alert>
       )}
-      {editable && (
-        <Group>
-          <Button size="xs" leftSection={<IconPlus size={14} />} onClick={() => setEdited('new')}>
-            New bucket
-          </Button>
-        </Group>
-      )}
       {error && <Failure error={error} />}
       {data?.length === 0 && (
-        <Empty title="No buckets yet">
+        <Empty
+          title="No buckets yet"
+          action={
+            editable && (
+              <ButtonLink to="/files" hash="new">
+                Create your first bucket
+              </ButtonLink>
+            )
+          }
+        >
           A bucket stores files and replicates them to every node. Anyone can read files in a public
           bucket.
         </Empty>

@@ -1,9 +1,9 @@
-import { Stack, Tabs, Title } from '@mantine/core';
+import { Stack, Tabs } from '@mantine/core';
 import { getRouteApi } from '@tanstack/react-router';
-import { useAccess } from '../api/account';
 import { useOperation } from '../api/description';
 import { useEditable } from '../frame/settings';
 import { Policies } from '../policies/Policies';
+import { PageHeader } from '../ui/PageHeader';
 import { Buckets } from './Buckets';
 import { Folder } from './Folder';
 import { ObjectStores } from './ObjectStores';
@@ -12,62 +12,63 @@ import { SignedUrls } from './SignedUrls';
 
 const route = getRouteApi('/files');
 
-/** Files in buckets: what is there, who may have it, and links to it. */
+/** The pages of the Storage section. */
 export function FilesPage() {
-  const { bucket, tab = 'files' } = route.useSearch();
-  const navigate = route.useNavigate();
+  const { bucket, tab } = route.useSearch();
   const editable = useEditable('files');
-  const protectable = useOperation('get', '/admin/collections/{collection}/policies');
-  // S3 keys and credentials of object stores open all files: they are for owners.
-  const seesKeys = useAccess('settings') !== 'none';
+  // The credentials of object stores give access to all files, so only owners change them.
   const storesEditable = useEditable('settings');
-  const speaksS3 = useOperation('get', '/admin/s3-keys') && seesKeys;
-  const hasStores = useOperation('get', '/admin/storage/stores');
-  const revocable = useOperation('get', '/admin/storage/signed-urls');
+  const view = [
+    {
+      tab: 'policies',
+      title: 'Storage policies',
+      description: 'Who can read and write files.',
+      content: <Policies collection="_objects" editable={editable} />,
+    },
+    { tab: 's3', title: 'S3 access', content: <S3Keys editable={editable} /> },
+    { tab: 'stores', title: 'Object stores', content: <ObjectStores editable={storesEditable} /> },
+  ].find((one) => one.tab === tab);
   return (
     <Stack maw={1200}>
-      <Title order={1}>Files</Title>
+      {view ? (
+        <>
+          <PageHeader title={view.title} description={view.description} />
+          {view.content}
+        </>
+      ) : bucket ? (
+        <BucketTabs key={bucket} bucket={bucket} editable={editable} />
+      ) : (
+        <Buckets editable={editable} />
+      )}
+    </Stack>
+  );
+}
+
+function BucketTabs({ bucket, editable }: { bucket: string; editable: boolean }) {
+  const { tab } = route.useSearch();
+  const navigate = route.useNavigate();
+  const revocable = useOperation('get', '/admin/storage/signed-urls');
+  return (
+    <>
+      <PageHeader title={bucket} />
       <Tabs
-        value={tab}
+        value={tab === 'links' ? tab : 'files'}
         onChange={(to) =>
-          navigate({
-            search: (before) => ({
-              ...before,
-              tab: to === 'files' ? undefined : (to ?? undefined),
-            }),
-          })
+          navigate({ search: (before) => ({ ...before, tab: to === 'links' ? to : undefined }) })
         }
         keepMounted={false}
       >
         <Tabs.List mb="md">
-          <Tabs.Tab value="files">{bucket ? `Bucket ${bucket}` : 'Buckets'}</Tabs.Tab>
-          {protectable && <Tabs.Tab value="policies">Policies</Tabs.Tab>}
-          {speaksS3 && !bucket && <Tabs.Tab value="s3">S3</Tabs.Tab>}
-          {hasStores && !bucket && <Tabs.Tab value="stores">Object stores</Tabs.Tab>}
-          {revocable && bucket && <Tabs.Tab value="links">Signed URLs</Tabs.Tab>}
+          <Tabs.Tab value="files">Files</Tabs.Tab>
+          {revocable && <Tabs.Tab value="links">Signed URLs</Tabs.Tab>}
         </Tabs.List>
         <Tabs.Panel value="files">
-          {bucket ? (
-            <Folder bucket={bucket} editable={editable} />
-          ) : (
-            <Buckets editable={editable} />
-          )}
+          <Folder bucket={bucket} editable={editable} />
         </Tabs.Panel>
-        <Tabs.Panel value="policies">
-          <Policies collection="_objects" editable={editable} />
+        <Tabs.Panel value="links">
+          <SignedUrls bucket={bucket} editable={editable} />
         </Tabs.Panel>
-        <Tabs.Panel value="s3">
-          <S3Keys editable={editable} />
-        </Tabs.Panel>
-        <Tabs.Panel value="stores">
-          <ObjectStores editable={storesEditable} />
-        </Tabs.Panel>
-        {bucket && (
-          <Tabs.Panel value="links">
-            <SignedUrls bucket={bucket} editable={editable} />
-          </Tabs.Panel>
-        )}
       </Tabs>
-    </Stack>
+    </>
   );
 }

@@ -28,8 +28,8 @@ function StoredUrls({ bucket, editable }: { bucket: string; editable: boolean })
   if (data?.length === 0)
     return (
       <Empty title="No signed URLs">
-        Signed URLs that are valid for more than an hour are listed here and can be revoked
-        individually.
+        To create one, open a file and select “Create URL”. URLs that are valid for more than an
+        hour are listed here and can be revoked individually.
       </Empty>
     );
   return (

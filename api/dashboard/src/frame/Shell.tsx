@@ -7,9 +7,7 @@ import {
   ColorSwatch,
   Group,
   Kbd,
-  NavLink,
   Popover,
-  ScrollArea,
   Stack,
   Text,
   TextInput,
@@ -20,29 +18,22 @@ import {
 } from '@mantine/core';
 import { useDisclosure } from '@mantine/hooks';
 import { spotlight } from '@mantine/spotlight';
-import {
-  IconLock,
-  IconLockOpen,
-  IconMoon,
-  IconSearch,
-  IconSun,
-  IconTable,
-} from '@tabler/icons-react';
+import { IconLock, IconLockOpen, IconMoon, IconSearch, IconSun } from '@tabler/icons-react';
 import { useIsFetching, useQuery, useQueryClient } from '@tanstack/react-query';
 import { Link, Outlet, useLocation } from '@tanstack/react-router';
-import { Suspense, useEffect, useState } from 'react';
-import { account, useAccess } from '../api/account';
+import { Suspense, useEffect, useRef, useState } from 'react';
+import { account } from '../api/account';
 import { cluster } from '../api/queries';
 import { useIsAdmin, useOwner, useSignInState } from '../api/session';
 import { problems } from '../cluster/problems';
 import { AccountMenu } from './AccountMenu';
-import { FactorStep } from './FactorStep';
+import { FactorStep } from './LazyFactorStep';
 import { useLink } from './link';
 import { Mark } from './Mark';
-import { useCollections, useNavigation } from './navigation';
 import { OtherNode } from './OtherNode';
 import { Palette } from './Palette';
 import { Problems } from './Problems';
+import { Sidebar } from './Sidebar';
 import { SignIn } from './SignIn';
 import { SignInOver } from './SignInOver';
 import { useLock, useLook } from './settings';
@@ -94,15 +85,20 @@ function Frame() {
   const [opened, menu] = useDisclosure();
   usePreloadedPages();
   const [look] = useLook();
-  const { pathname } = useLocation();
+  const { pathname, href } = useLocation();
   const loading = useIsFetching({ predicate: ({ state }) => state.data === undefined }) > 0;
+  /** On a phone, the menu stays open after a section is chosen, to show that section's pages. */
+  const keepsMenu = useRef(false);
   // biome-ignore lint/correctness/useExhaustiveDependencies: the menu closes with each change of page
-  useEffect(menu.close, [pathname]);
+  useEffect(() => {
+    if (!keepsMenu.current) menu.close();
+    keepsMenu.current = false;
+  }, [href]);
   return (
     <AppShell
       header={{ height: 48 }}
-      navbar={{ width: 220, breakpoint: 'sm', collapsed: { mobile: !opened } }}
-      padding="md"
+      navbar={{ width: 300, breakpoint: 'md', collapsed: { mobile: !opened } }}
+      padding={{ base: 'md', md: 'lg' }}
     >
       <AppShell.Header
         style={look.color ? { borderTop: `3px solid ${COLORS[look.color]}` } : {}}
@@ -113,7 +109,7 @@ function Frame() {
             <Burger
               opened={opened}
               onClick={menu.toggle}
-              hiddenFrom="sm"
+              hiddenFrom="md"
               size="sm"
               aria-label="Menu"
             />
@@ -125,8 +121,13 @@ function Frame() {
           <Tools />
         </Group>
       </AppShell.Header>
-      <AppShell.Navbar bg="var(--surface)">
-        <Navigation />
+      <AppShell.Navbar bg="var(--surface)" aria-label="Main">
+        <Sidebar
+          onSection={() => {
+            keepsMenu.current = true;
+          }}
+          onPage={menu.close}
+        />
       </AppShell.Navbar>
       <AppShell.Main aria-busy={loading}>
         {pathname !== '/' && pathname !== '/cluster' && <Problems critical />}
@@ -276,58 +277,5 @@ function Tools() {
       </Tooltip>
       <AccountMenu />
     </Group>
-  );
-}
-
-function Navigation() {
-  const { pathname } = useLocation();
-  const data = useCollections();
-  const readable = useAccess('documents') !== 'none';
-  const pages = useNavigation();
-  const here = (path: string) => (path === '/' ? pathname === '/' : pathname.startsWith(path));
-  return (
-    <ScrollArea p="xs" type="auto">
-      <nav aria-label="Pages">
-        {pages.map(({ to, label, icon: Icon }) => (
-          <NavLink
-            key={to}
-            component={Link}
-            to={to}
-            label={label}
-            leftSection={<Icon size={18} stroke={1.6} />}
-            active={here(to)}
-            aria-current={here(to) ? 'page' : undefined}
-            py={6}
-          />
-        ))}
-      </nav>
-      {readable && (
-        <nav aria-label="Documents">
-          <Text size="xs" c="dimmed" px="sm" pt="md" pb={4}>
-            Documents
-          </Text>
-          {data?.map(({ name }) => (
-            <NavLink
-              key={name}
-              component={Link}
-              to={`/documents/${encodeURIComponent(name)}`}
-              label={
-                <span className="cut" title={name}>
-                  {name}
-                </span>
-              }
-              leftSection={<IconTable size={16} stroke={1.6} />}
-              active={pathname === `/documents/${name}`}
-              py={4}
-            />
-          ))}
-          {data?.length === 0 && (
-            <Text size="sm" c="dimmed" px="sm">
-              No collections yet
-            </Text>
-          )}
-        </nav>
-      )}
-    </ScrollArea>
   );
 }

@@ -1,5 +1,5 @@
 import { Modal } from '@mantine/core';
-import { FactorStep } from './FactorStep';
+import { FactorStep } from './LazyFactorStep';
 import { SignIn } from './SignIn';
 
 /** The sign-in over a page whose session has ended: the page and what was typed stay. */

@@ -105,7 +105,7 @@ function WaitingEdit({ edit, onResume }: { edit: NamedEdit; onResume: () => void
         {target ? (
           <Anchor
             component={Link}
-            to={`/documents/${encodeURIComponent(target.collection)}`}
+            to={`/collections/${encodeURIComponent(target.collection)}`}
             search={{ doc: target.id } as never}
           >
             {name}

@@ -1,24 +1,13 @@
-/** The pages of the menu and of the command palette, in their order. */
+/** The sections and pages of the sidebar and the command palette, in display order. */
 import {
-  IconAdjustmentsHorizontal,
-  IconArchive,
-  IconBell,
   IconBolt,
   IconBroadcast,
   IconChartLine,
-  IconCode,
   IconDatabase,
   IconFolder,
-  IconGauge,
-  IconHistory,
   IconHome,
-  IconHourglass,
-  IconKey,
-  IconListDetails,
-  IconSearch,
   IconServer2,
-  IconSql,
-  IconTerminal2,
+  IconSettings,
   IconUsers,
   type TablerIcon,
 } from '@tabler/icons-react';
@@ -28,183 +17,315 @@ import { outline } from '../api/description';
 import { type Collection, collections } from '../api/queries';
 import { type Area, accessOf } from '../api/rights';
 
-export interface Entry {
+export interface PageEntry {
   to: string;
+  /** The `tab` URL parameter, for pages that share a path. */
+  tab?: string;
   label: string;
-  /** What the command palette says of it. */
+  /** The description in the command palette. */
   about: string;
-  icon: TablerIcon;
-  /** Roles that do not cover it leave the page out. */
+  /** The page is hidden from roles without access to this area. */
   area: Area;
-  /** A `GET` without which the page is of no use: older nodes lack it. */
+  /** A route that the page requires and that older nodes lack. */
   needs?: string;
+  /** The heading above the page in its section's column. */
+  group?: string;
+  /** Whether the overview links to the page. */
+  isShortcut?: boolean;
 }
 
-const navigation: Entry[] = [
-  { to: '/', area: 'cluster', label: 'Home', about: 'Problems, load and storage', icon: IconHome },
+export interface Section {
+  label: string;
+  icon: TablerIcon;
+  pages: PageEntry[];
+  /** The resources that the section's column lists below its pages. */
+  list?: 'collections' | 'buckets' | 'functions';
+}
+
+const POLICIES = '/admin/collections/{collection}/policies';
+const storage = { to: '/files', area: 'files' } as const;
+const realtime = {
+  to: '/realtime',
+  area: 'realtime',
+  needs: '/admin/realtime/connections',
+} as const;
+const authSettings = { to: '/sign-in', area: 'settings', group: 'Configuration' } as const;
+
+export const SECTIONS: Section[] = [
   {
-    to: '/requests',
-    area: 'cluster',
-    label: 'Requests',
-    about: 'Failed and slow requests, with their causes',
-    icon: IconListDetails,
-    needs: '/admin/logs',
+    label: 'Overview',
+    icon: IconHome,
+    pages: [
+      { to: '/', area: 'cluster', label: 'Status', about: 'Home: problems, load and storage' },
+    ],
   },
   {
-    to: '/collections',
-    area: 'collections',
-    label: 'Collections',
-    about: 'Schemas, indexes, references, import',
+    label: 'Data',
     icon: IconDatabase,
+    list: 'collections',
+    pages: [
+      {
+        to: '/collections',
+        area: 'collections',
+        label: 'All collections',
+        about: 'Sizes, references and import',
+      },
+      {
+        to: '/sql',
+        area: 'sql',
+        label: 'SQL editor',
+        about: 'Scripts, SQL functions and triggers',
+        needs: '/admin/sql/definitions',
+        isShortcut: true,
+      },
+      {
+        to: '/queries',
+        area: 'documents',
+        label: 'Query builder',
+        about: 'Queries with aggregations, charts and plans',
+      },
+      { to: '/explorer', area: 'collections', label: 'API reference', about: 'Runnable requests' },
+    ],
   },
   {
-    to: '/queries',
-    area: 'documents',
-    label: 'Queries',
-    about: 'Aggregations, charts, query plans',
-    icon: IconSearch,
-  },
-  {
-    to: '/sql',
-    area: 'sql',
-    label: 'SQL',
-    about: 'SQL editor, functions and triggers',
-    icon: IconSql,
-    needs: '/admin/sql/definitions',
-  },
-  {
-    to: '/slow-queries',
-    area: 'cluster',
-    label: 'Slow queries',
-    about: 'Expensive queries and missing indexes',
-    icon: IconHourglass,
-    needs: '/admin/slow-queries',
-  },
-  {
-    to: '/files',
-    area: 'files',
-    label: 'Files',
-    about: 'Buckets, uploads, signed URLs',
-    icon: IconFolder,
-    needs: '/storage/v1/bucket',
-  },
-  {
-    to: '/functions',
-    area: 'functions',
-    label: 'Functions',
-    about: 'Server-side code and webhooks',
-    icon: IconBolt,
-    needs: '/admin/functions',
-  },
-  {
-    to: '/realtime',
-    area: 'realtime',
-    label: 'Realtime',
-    about: 'Live messages, channels, connections',
-    icon: IconBroadcast,
-    needs: '/admin/realtime/connections',
-  },
-  {
-    to: '/users',
-    area: 'users',
-    label: 'Users',
-    about: 'Accounts, bans, sessions',
+    label: 'Auth',
     icon: IconUsers,
+    pages: [
+      { to: '/users', area: 'users', label: 'Users', about: 'Accounts, bans and sessions' },
+      {
+        ...authSettings,
+        label: 'Auth settings',
+        about: 'Authentication: sign-up, passwords, URLs',
+      },
+      { ...authSettings, tab: 'providers', label: 'Providers', about: 'OAuth and OIDC sign-in' },
+      { ...authSettings, tab: 'mails', label: 'Email', about: 'SMTP server and templates' },
+      {
+        ...authSettings,
+        tab: 'kept',
+        label: 'Captured emails',
+        about: 'Emails kept for testing',
+        needs: '/admin/mails',
+      },
+    ],
   },
   {
-    to: '/keys',
-    area: 'settings',
-    label: 'API keys',
-    about: 'Keys for servers and client apps',
-    icon: IconKey,
+    label: 'Storage',
+    icon: IconFolder,
+    list: 'buckets',
+    pages: [
+      {
+        ...storage,
+        label: 'All buckets',
+        about: 'Files, uploads and signed URLs',
+        needs: '/storage/v1/bucket',
+      },
+      {
+        ...storage,
+        tab: 'policies',
+        label: 'Storage policies',
+        about: 'Access to files',
+        needs: POLICIES,
+      },
+      // S3 keys give access to all files, so only owners see them.
+      {
+        ...storage,
+        tab: 's3',
+        area: 'settings',
+        label: 'S3 access',
+        about: 'Endpoint and access keys',
+        needs: '/admin/s3-keys',
+      },
+      {
+        ...storage,
+        tab: 'stores',
+        label: 'Object stores',
+        about: 'External storage for files',
+        needs: '/admin/storage/stores',
+      },
+    ],
   },
   {
-    to: '/rate-limits',
-    area: 'cluster',
-    label: 'Rate limits',
-    about: 'Requests per period by user, API key or IP address',
-    icon: IconGauge,
-    needs: '/admin/rate-limits',
+    label: 'Functions',
+    icon: IconBolt,
+    list: 'functions',
+    pages: [
+      {
+        to: '/functions',
+        area: 'functions',
+        label: 'Functions and webhooks',
+        about: 'Server-side code and deliveries',
+        needs: '/admin/functions',
+      },
+    ],
   },
   {
-    to: '/audit',
-    area: 'audit',
-    label: 'Audit log',
-    about: 'Sign-ins and administrative changes',
-    icon: IconHistory,
+    label: 'Realtime',
+    icon: IconBroadcast,
+    pages: [
+      { ...realtime, label: 'Inspector', about: 'Live messages of a channel' },
+      { ...realtime, tab: 'channels', label: 'Channels', about: 'Members and presence' },
+      { ...realtime, tab: 'connections', label: 'Connections', about: 'Connected clients' },
+      {
+        ...realtime,
+        tab: 'statistics',
+        label: 'Statistics',
+        about: 'Connections and messages per node',
+        needs: '/admin/realtime/stats',
+      },
+      {
+        ...realtime,
+        tab: 'topics',
+        group: 'History',
+        label: 'Stored messages',
+        about: 'Persistent topics',
+      },
+      {
+        ...realtime,
+        tab: 'past',
+        group: 'History',
+        label: 'Past changes',
+        about: 'The change feed of a collection',
+      },
+      {
+        ...realtime,
+        tab: 'policies',
+        group: 'Configuration',
+        label: 'Channel policies',
+        about: 'Access to private channels',
+        needs: POLICIES,
+      },
+    ],
   },
   {
-    to: '/explorer',
-    area: 'collections',
-    label: 'API',
-    about: 'API reference with runnable requests',
-    icon: IconCode,
-  },
-  {
-    to: '/cluster',
-    area: 'cluster',
-    label: 'Cluster',
-    about: 'Nodes, lag, failover',
-    icon: IconServer2,
-  },
-  {
-    to: '/alerts',
-    area: 'cluster',
-    label: 'Alerts',
-    about: 'Active alerts, rules and receivers',
-    icon: IconBell,
-    needs: '/admin/alerts',
-  },
-  {
-    to: '/metrics',
-    area: 'cluster',
-    label: 'Metrics',
-    about: 'Load, memory, disk usage and replication lag',
+    label: 'Observability',
     icon: IconChartLine,
-    needs: '/admin/metrics/query',
+    pages: [
+      {
+        to: '/requests',
+        area: 'cluster',
+        label: 'Requests',
+        about: 'Failed and slow requests, with their causes',
+        needs: '/admin/logs',
+      },
+      {
+        to: '/logs',
+        area: 'cluster',
+        label: 'Logs',
+        about: 'Logs from all nodes and functions',
+        needs: '/admin/logs',
+        isShortcut: true,
+      },
+      {
+        to: '/metrics',
+        area: 'cluster',
+        label: 'Metrics',
+        about: 'Load, memory, disk usage and replication lag',
+        needs: '/admin/metrics/query',
+      },
+      {
+        to: '/slow-queries',
+        area: 'cluster',
+        label: 'Slow queries',
+        about: 'Expensive queries and missing indexes',
+        needs: '/admin/slow-queries',
+      },
+      {
+        to: '/alerts',
+        area: 'cluster',
+        label: 'Alerts',
+        about: 'Active alerts, rules and receivers',
+        needs: '/admin/alerts',
+        isShortcut: true,
+      },
+      {
+        to: '/audit',
+        area: 'audit',
+        label: 'Audit log',
+        about: 'Sign-ins and administrative changes',
+      },
+    ],
   },
   {
-    to: '/logs',
-    area: 'cluster',
-    label: 'Logs',
-    about: 'Logs from all nodes and functions',
-    icon: IconTerminal2,
-    needs: '/admin/logs',
+    label: 'Cluster',
+    icon: IconServer2,
+    pages: [
+      { to: '/cluster', area: 'cluster', label: 'Nodes', about: 'Replication, lag and failover' },
+      {
+        to: '/backups',
+        area: 'settings',
+        group: 'Recovery',
+        label: 'Backups',
+        about: 'Create, verify and restore',
+        isShortcut: true,
+      },
+      {
+        to: '/snapshots',
+        area: 'collections',
+        group: 'Recovery',
+        label: 'Snapshots',
+        about: 'Compare and restore earlier states',
+        needs: '/admin/snapshots',
+        isShortcut: true,
+      },
+    ],
   },
   {
-    to: '/settings',
-    area: 'cluster',
     label: 'Settings',
-    about: 'Node configuration and differences',
-    icon: IconAdjustmentsHorizontal,
-    needs: '/admin/nodes/{node}/settings',
-  },
-  {
-    to: '/snapshots',
-    area: 'collections',
-    label: 'Snapshots',
-    about: 'Compare and restore earlier states',
-    icon: IconHistory,
-    needs: '/admin/snapshots',
-  },
-  {
-    to: '/backups',
-    area: 'settings',
-    label: 'Backups',
-    about: 'Create, verify, restore',
-    icon: IconArchive,
+    icon: IconSettings,
+    pages: [
+      {
+        to: '/keys',
+        area: 'settings',
+        label: 'API keys',
+        about: 'Keys for servers and client apps',
+        isShortcut: true,
+      },
+      {
+        to: '/rate-limits',
+        area: 'cluster',
+        label: 'Rate limits',
+        about: 'Requests per period by user, API key or IP address',
+        needs: '/admin/rate-limits',
+      },
+      {
+        to: '/settings',
+        area: 'cluster',
+        label: 'Node settings',
+        about: 'Configuration and differences between nodes',
+        needs: '/admin/nodes/{node}/settings',
+      },
+      {
+        to: '/second-factor',
+        area: 'cluster',
+        group: 'Your account',
+        label: 'MFA and passkeys',
+        about: 'Multi-factor authentication',
+      },
+    ],
   },
 ];
 
-/** The pages that the signed-in admin's role covers, and for which this node has what they need. */
-export function useNavigation(): Entry[] {
+/** The sections, with the pages that the admin's role can access and that this node supports. */
+export function useSections(): Section[] {
   const paths = useQuery(outline).data?.paths;
   const role = useAccount()?.operator_role;
-  return navigation.filter(
-    ({ needs, area }) =>
-      accessOf(role, area) !== 'none' && (!needs || paths?.[needs] !== undefined),
-  );
+  // Until the routes are known, all are assumed to exist, so that the sidebar does not shift.
+  const isAvailable = ({ needs, area }: PageEntry) =>
+    accessOf(role, area) !== 'none' && (!needs || !paths || paths[needs] !== undefined);
+  return SECTIONS.map((section) => ({
+    ...section,
+    pages: section.pages.filter(isAvailable),
+  })).filter(({ pages }) => pages.length > 0);
 }
+
+/** The label of the section that a path belongs to, even if the admin cannot open its list page. */
+export function findSectionLabel(pathname: string): string | undefined {
+  const root = `/${pathname.split('/')[1] ?? ''}`;
+  return SECTIONS.find(({ pages }) => pages.some(({ to }) => to === root))?.label;
+}
+
+/** The link to a page. */
+export const linkTo = ({ to, tab }: PageEntry) => ({ to, search: tab ? { tab } : {} });
 
 /** The collections, for those who may read documents. */
 export function useCollections(): Collection[] | undefined {

@@ -3,6 +3,7 @@ import { useRouter } from '@tanstack/react-router';
 import { useEffect } from 'react';
 import { hasOthers } from '../api/members';
 import { cluster } from '../api/queries';
+import { Configuration, Documents } from '../collections/lazyTabs';
 
 /** The page that is open comes first. */
 const PAUSE_MS = 5_000;
@@ -21,7 +22,13 @@ export function usePreloadedPages(): void {
   useEffect(() => {
     if (!isKnown || !hasOthers()) return;
     const timer = setTimeout(async () => {
-      const editors = [
+      const parts = [
+        () => Documents.preload?.(),
+        () => Configuration.preload?.(),
+        () => import('../collections/ImportNew'),
+        () => import('../documents/DocumentPanel'),
+        () => import('./PaletteResults'),
+        () => import('./FactorStep'),
         () => import('../ui/JsonEditor'),
         () => import('../ui/ScriptEditor'),
         () => import('../ui/Chart'),
@@ -30,7 +37,7 @@ export function usePreloadedPages(): void {
         (route) => () => (route.options.component as Preloadable | undefined)?.preload?.(),
       );
       // One after another, so that requests of the open page do not wait.
-      for (const load of [...pages, ...editors]) await load()?.catch(() => undefined);
+      for (const load of [...pages, ...parts]) await load()?.catch(() => undefined);
     }, PAUSE_MS);
     return () => clearTimeout(timer);
   }, [router, isKnown]);

@@ -1,10 +1,11 @@
-import { Group, Loader, Stack, Tabs, Text, Title } from '@mantine/core';
+import { Loader, Stack, Tabs } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
 import { useAccess } from '../api/account';
 import { useEditable } from '../frame/settings';
 import { Failure } from '../ui/Failure';
 import { bytes } from '../ui/format';
+import { PageHeader } from '../ui/PageHeader';
 import { Calls } from './Calls';
 import { Editor } from './Editor';
 import { fn } from './functions';
@@ -24,7 +25,7 @@ export function FunctionPage() {
 function LogsOnly({ name }: { name: string }) {
   return (
     <Stack maw={1200}>
-      <Title order={1}>{name}</Title>
+      <PageHeader title={name} />
       <Logs name={name} />
     </Stack>
   );
@@ -47,12 +48,7 @@ function Whole({ name }: { name: string }) {
   };
   return (
     <Stack maw={1200} key={name}>
-      <Group gap="sm">
-        <Title order={1}>{name}</Title>
-        <Text size="sm" c="dimmed">
-          version {data.version}, {bytes(data.size)}
-        </Text>
-      </Group>
+      <PageHeader title={name} meta={`version ${data.version}, ${bytes(data.size)}`} />
       <Tabs
         value={tab}
         onChange={(to) => navigate({ search: { tab: to ?? undefined }, replace: true })}

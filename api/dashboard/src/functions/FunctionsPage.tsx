@@ -1,14 +1,4 @@
-import {
-  Button,
-  FileInput,
-  Group,
-  Select,
-  Stack,
-  Table,
-  Text,
-  TextInput,
-  Title,
-} from '@mantine/core';
+import { Button, FileInput, Select, Stack, Table, Text, TextInput } from '@mantine/core';
 import { useDisclosure } from '@mantine/hooks';
 import { IconPlus } from '@tabler/icons-react';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
@@ -18,12 +8,14 @@ import { useAccess } from '../api/account';
 import { useOperation } from '../api/description';
 import { useOpening } from '../frame/opening';
 import { useEditable } from '../frame/settings';
+import { ButtonLink } from '../ui/ButtonLink';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
 import { choice } from '../ui/FormChoices';
 import { FormModal } from '../ui/FormModal';
 import { count, duration, time } from '../ui/format';
 import { done } from '../ui/notify';
+import { PageHeader } from '../ui/PageHeader';
 import { PageLink } from '../ui/PageLink';
 import { deploy, functions, triggerText } from './functions';
 import { TEMPLATES } from './templates';
@@ -36,13 +28,21 @@ export function FunctionsPage() {
   const access = useAccess('functions');
   return (
     <Stack maw={1200}>
-      <Group justify="space-between">
-        <Title order={1}>Functions</Title>
+      <PageHeader title="Functions" description="Server-side code that runs on every node.">
         {editable && <NewFunction />}
-      </Group>
+      </PageHeader>
       {error && <Failure error={error} />}
       {data?.length === 0 && (
-        <Empty title="No functions yet">
+        <Empty
+          title="No functions yet"
+          action={
+            editable && (
+              <ButtonLink to="/functions" hash="new">
+                Start from a template
+              </ButtonLink>
+            )
+          }
+        >
           Functions run your code on any node in response to HTTP requests, document changes or a
           schedule.
         </Empty>

@@ -28,7 +28,7 @@ export function FirstCollection() {
         params: { collection },
         search: { tab: 'import' },
       });
-    else await navigate({ to: '/documents/$collection', params: { collection } });
+    else await navigate({ to: '/collections/$collection', params: { collection } });
   }
 
   function submit(event: FormEvent<HTMLFormElement>) {

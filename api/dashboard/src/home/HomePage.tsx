@@ -8,6 +8,7 @@ import { Problems } from '../frame/Problems';
 import { PeriodPicker } from '../telemetry/PeriodPicker';
 import { Failure } from '../ui/Failure';
 import { bytes, count } from '../ui/format';
+import { PageHeader } from '../ui/PageHeader';
 import { PageLink } from '../ui/PageLink';
 import { ActiveAlerts } from './ActiveAlerts';
 import { Load } from './Load';
@@ -29,8 +30,7 @@ export function HomePage() {
   const [hasTour, showTour] = useTour(isEmpty);
   return (
     <Stack maw={1200}>
-      <Group justify="space-between">
-        <Title order={1}>Home</Title>
+      <PageHeader title="Overview">
         <Group gap="sm">
           {manages && !hasTour && (
             <Button size="compact-sm" variant="subtle" onClick={() => showTour(true)}>
@@ -39,7 +39,7 @@ export function HomePage() {
           )}
           {data?.length !== 0 && <PeriodPicker />}
         </Group>
-      </Group>
+      </PageHeader>
       <Problems />
       <ActiveAlerts />
       <NewOperators />
@@ -89,7 +89,7 @@ function Collections() {
               return (
                 <Table.Tr key={name}>
                   <Table.Td>
-                    <PageLink to="/documents/$collection" params={{ collection: name }} size="sm">
+                    <PageLink to="/collections/$collection" params={{ collection: name }} size="sm">
                       {name}
                     </PageLink>
                   </Table.Td>

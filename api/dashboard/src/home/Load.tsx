@@ -1,10 +1,11 @@
-import { SimpleGrid, Text } from '@mantine/core';
+import { SimpleGrid } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { cluster } from '../api/queries';
 import { MetricChart } from '../telemetry/MetricChart';
 import { APP_ROUTES, type Labels, type MetricQuestion, metric, total } from '../telemetry/metrics';
 import { usePeriod } from '../telemetry/period';
 import { bytes, count, duration } from '../ui/format';
+import { StatTiles } from '../ui/StatTiles';
 
 const SECONDS = 'aerodb_http_request_duration_seconds';
 const requests: MetricQuestion = {
@@ -27,10 +28,10 @@ const CLASSES: Record<string, string> = {
   '5xx': 'failed',
 };
 const COLORS: Record<string, string> = {
-  '2xx': '#1c8fc0',
-  '3xx': '#5c6f7b',
-  '4xx': '#d9730d',
-  '5xx': '#c92a2a',
+  '2xx': '#2f9e6e',
+  '3xx': '#3b82f6',
+  '4xx': '#e8930c',
+  '5xx': '#e03131',
 };
 const isClass = (wanted: string) => (labels: Labels) => labels.status_class === wanted;
 
@@ -52,38 +53,27 @@ export function Load() {
     total(answered, isClass('4xx')),
   ];
   const tiles = [
-    ['Requests', shown(all), 'from apps, across all nodes', undefined],
-    ['Failed', shown(failed), `and ${shown(refused)} rejected`, failed ? 'failure' : undefined],
-    [
-      'p99 latency',
-      latencies.length > 0 ? duration(Math.max(...latencies) * 1000) : '–',
-      'peak',
-      undefined,
-    ],
-    [
-      'Disk space',
-      free.length > 0 ? bytes(Math.min(...free)) : '–',
-      'free on the fullest node',
-      undefined,
-    ],
-  ] as const;
+    { name: 'Requests', value: shown(all), about: 'from apps, across all nodes' },
+    {
+      name: 'Failed',
+      value: shown(failed),
+      about: `and ${shown(refused)} rejected`,
+      isFailure: Boolean(failed),
+    },
+    {
+      name: 'p99 latency',
+      value: latencies.length > 0 ? duration(Math.max(...latencies) * 1000) : '–',
+      about: 'peak',
+    },
+    {
+      name: 'Disk space',
+      value: free.length > 0 ? bytes(Math.min(...free)) : '–',
+      about: 'free on the fullest node',
+    },
+  ];
   return (
     <>
-      <SimpleGrid cols={{ base: 2, md: 4 }} spacing="sm">
-        {tiles.map(([name, value, about, tone]) => (
-          <div key={name} className="card" style={{ padding: '10px 14px' }}>
-            <Text size="sm" c="dimmed">
-              {name}
-            </Text>
-            <Text fz={22} fw={600} lh={1.3} {...(tone ? { className: tone } : {})}>
-              {value}
-            </Text>
-            <Text size="xs" c="dimmed">
-              {about}
-            </Text>
-          </div>
-        ))}
-      </SimpleGrid>
+      <StatTiles tiles={tiles} />
       <SimpleGrid cols={{ base: 1, md: 2 }} spacing="sm">
         <MetricChart
           title="Requests"

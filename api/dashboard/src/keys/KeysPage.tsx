@@ -1,4 +1,4 @@
-import { Badge, Button, Group, Stack, Table, Text, Title } from '@mantine/core';
+import { Badge, Button, Stack, Table, Text } from '@mantine/core';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { useState } from 'react';
 import { step, write } from '../api/request';
@@ -7,6 +7,7 @@ import { Code } from '../ui/Code';
 import { confirm } from '../ui/confirm';
 import { Failure } from '../ui/Failure';
 import { time } from '../ui/format';
+import { PageHeader } from '../ui/PageHeader';
 import { PageLink } from '../ui/PageLink';
 import { type Key, keys, usePublishableKeys } from './keys';
 import { NewKey } from './NewKey';
@@ -39,14 +40,12 @@ export function KeysPage() {
 
   return (
     <Stack maw={1200}>
-      <Group justify="space-between">
-        <Title order={1}>API keys</Title>
+      <PageHeader
+        title="API keys"
+        description="Use a publishable key in web and mobile apps, where users also sign in. Use a scoped key for jobs and servers. A service key has full access."
+      >
         {editable && <NewKey />}
-      </Group>
-      <Text size="sm" c="dimmed" maw={760}>
-        Use a publishable key in web and mobile apps, where users also sign in. Use a scoped key for
-        jobs and servers. A service key has full access.
-      </Text>
+      </PageHeader>
       {error && <Failure error={error} />}
       {shown && texts[shown] && (
         <Code

@@ -18,6 +18,7 @@ import type { JsonObject } from '../api/json';
 import { collections } from '../api/queries';
 import type { Schemas } from '../api/request';
 import { Code } from '../ui/Code';
+import { DialogActions } from '../ui/DialogActions';
 import { choice } from '../ui/FormChoices';
 import { FormModal } from '../ui/FormModal';
 import { type Key, useCreateKey } from './keys';
@@ -142,9 +143,9 @@ export function NewKey() {
               : 'Copy the key now. The cluster stores only its hash, so it cannot be shown again.'}
           </Text>
           <Code text={made?.key ?? ''} label="Key" />
-          <Group>
+          <DialogActions>
             <Button onClick={() => setMade(null)}>Done</Button>
-          </Group>
+          </DialogActions>
         </Stack>
       </Modal>
     </>

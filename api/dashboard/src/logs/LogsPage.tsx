@@ -1,4 +1,4 @@
-import { Button, Group, Loader, Select, Stack, Text, Title } from '@mantine/core';
+import { Button, Group, Loader, Select, Stack, Text } from '@mantine/core';
 import { useInfiniteQuery, useQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
 import { cluster } from '../api/queries';
@@ -9,6 +9,7 @@ import { SearchedTo } from '../telemetry/SearchedTo';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
 import { FilterInput } from '../ui/FilterInput';
+import { PageHeader } from '../ui/PageHeader';
 import { PageLink } from '../ui/PageLink';
 import { LogLevel } from './LogLevel';
 
@@ -46,10 +47,9 @@ export function LogsPage() {
     });
   return (
     <Stack maw={1200}>
-      <Group justify="space-between">
-        <Title order={1}>Logs</Title>
+      <PageHeader title="Logs" description="Log entries from all nodes and functions.">
         <PeriodPicker />
-      </Group>
+      </PageHeader>
       <Group align="flex-end" gap="sm">
         <FilterInput
           label="Search"
@@ -84,7 +84,8 @@ export function LogsPage() {
       {error && <Failure error={error} />}
       {data && found.length === 0 && !hasNextPage && (
         <Empty title="No log entries found">
-          Logs are retained for a week, up to 256 MB per node.
+          Clear the filters or choose a longer period. Logs are retained for a week, up to 256 MB
+          per node.
         </Empty>
       )}
       {found.length > 0 && (

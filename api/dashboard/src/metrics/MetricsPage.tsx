@@ -1,4 +1,4 @@
-import { Button, Group, Select, Stack, Title } from '@mantine/core';
+import { Button, Group, Select, Stack } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
 import { useState } from 'react';
@@ -8,6 +8,7 @@ import { APP_ROUTES, type Labels, type MetricQuestion } from '../telemetry/metri
 import { PeriodPicker } from '../telemetry/PeriodPicker';
 import { Failure } from '../ui/Failure';
 import { FilterInput } from '../ui/FilterInput';
+import { PageHeader } from '../ui/PageHeader';
 import { type MetricName, metricNames, unitOf } from './names';
 
 const route = getRouteApi('/metrics');
@@ -22,10 +23,12 @@ export function MetricsPage() {
   const { data: topology } = useQuery(cluster);
   return (
     <Stack maw={1200}>
-      <Group justify="space-between">
-        <Title order={1}>Metrics</Title>
+      <PageHeader
+        title="Metrics"
+        description="Load, memory, disk usage and replication lag of each node."
+      >
         <PeriodPicker />
-      </Group>
+      </PageHeader>
       <OwnChart />
       <MetricChart
         title="Requests"

@@ -1,22 +1,13 @@
-import {
-  Alert,
-  Badge,
-  Button,
-  Group,
-  Menu,
-  Stack,
-  Switch,
-  Table,
-  Text,
-  Title,
-} from '@mantine/core';
+import { Badge, Button, Group, Stack, Switch, Table, Text, Title } from '@mantine/core';
 import { IconPlus } from '@tabler/icons-react';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { useState } from 'react';
 import { stringify } from '../api/json';
 import { attempt, confirm } from '../ui/confirm';
+import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
-import { PolicyEditor } from './PolicyEditor';
+import { PolicyForm } from './PolicyForm';
+import { PolicyWarnings } from './PolicyWarnings';
 import {
   changePolicy,
   dropPolicy,
@@ -26,12 +17,9 @@ import {
   policies,
   rightOf,
   rolesOf,
-  type Template,
   type Warning,
 } from './policies';
-import { RuleForm } from './RuleForm';
 import { freeName, ruleOf, sentence } from './rules';
-import { serviceTemplates } from './services';
 import { Trial } from './Trial';
 import { ViewAs } from './ViewAs';
 
@@ -47,82 +35,68 @@ const ROLES: Record<string, string> = { anon: 'Anonymous', authenticated: 'Signe
 export function Policies({ collection, editable }: { collection: string; editable: boolean }) {
   const client = useQueryClient();
   const { data, error } = useQuery(policies(collection));
-  const [edited, setEdited] = useState<Partial<Policy> | null>(null);
-  // The form of the usual rules; other policies are edited as filters.
-  const [ruled, setRuled] = useState<Partial<Policy> | null>(null);
-  const [warnings, setWarnings] = useState<Warning[]>([]);
+  const [form, setForm] = useState<{ stored?: Policy; initial?: Partial<Policy> } | null>(null);
+  const [review, setReview] = useState<{ name: string; warnings: Warning[] }>();
   const reload = () => client.invalidateQueries({ queryKey: ['policies', collection] });
   if (error) return <Failure error={error} />;
   if (!data) return null;
 
-  const forService = serviceTemplates(collection);
   const taken = data.map(({ name }) => name);
-  const saved = async (found: Warning[]) => {
-    setWarnings(found);
+  const reviewed = data.find(({ name }) => name === review?.name);
+  const saved = async (name: string, warnings: Warning[]) => {
     await reload();
+    setReview({ name, warnings });
   };
+  const create = editable && (
+    <Button size="xs" leftSection={<IconPlus size={14} />} onClick={() => setForm({})}>
+      New policy
+    </Button>
+  );
 
   return (
     <Stack>
-      {data.length === 0 && (
-        <Text size="sm">
+      {data.length === 0 ? (
+        <Empty title="No policies yet" action={create}>
           Only admins, service keys and scoped keys have access. Users and anonymous callers need a
           policy.
-        </Text>
+        </Empty>
+      ) : (
+        <Group justify="space-between" gap="xs">
+          <Text size="sm" c="dimmed">
+            Users and anonymous callers can do only what a policy allows.
+          </Text>
+          {create}
+        </Group>
+      )}
+      {reviewed && review && review.warnings.length > 0 && (
+        <PolicyWarnings
+          collection={collection}
+          policy={reviewed}
+          warnings={review.warnings}
+          onChange={(warnings) => saved(reviewed.name, warnings)}
+          onEdit={() => setForm({ stored: reviewed })}
+        />
       )}
       <Grid
         policies={data}
         onNew={
           editable
             ? (role, operation) =>
-                setEdited({
-                  name: freeName(`${role} ${operation}`, taken),
-                  roles: [role],
-                  operation,
+                setForm({
+                  initial: {
+                    name: freeName(`${role} ${operation}`, taken),
+                    roles: [role],
+                    operation,
+                  },
                 })
             : undefined
         }
       />
-      {editable && (
-        <Group>
-          {!forService && (
-            <Button size="xs" leftSection={<IconPlus size={14} />} onClick={() => setRuled({})}>
-              New rule
-            </Button>
-          )}
-          <Button
-            size="xs"
-            variant={forService ? 'filled' : 'default'}
-            leftSection={<IconPlus size={14} />}
-            onClick={() => setEdited({})}
-          >
-            New policy
-          </Button>
-          {forService && <Templates data={forService} onChoose={setEdited} />}
-        </Group>
-      )}
-      {warnings.length > 0 && (
-        <Alert
-          color="orange"
-          title="Review these policies"
-          withCloseButton
-          closeButtonLabel="Close"
-          onClose={() => setWarnings([])}
-        >
-          {warnings.map(({ code, message }) => (
-            <Text size="sm" key={code + message}>
-              {message}
-            </Text>
-          ))}
-        </Alert>
-      )}
       {data.length > 0 && (
         <List
           policies={data}
           editable={editable}
-          onEdit={(policy) =>
-            !forService && ruleOf(policy) ? setRuled(policy) : setEdited(policy)
-          }
+          onEdit={(stored) => setForm({ stored })}
           onEnable={(policy, enabled) =>
             attempt(
               async () => {
@@ -153,54 +127,16 @@ export function Policies({ collection, editable }: { collection: string; editabl
       )}
       {!collection.startsWith('_') && <ViewAs collection={collection} />}
       <Trial collection={collection} />
-      {edited && (
-        <PolicyEditor
+      {form && (
+        <PolicyForm
+          {...form}
           collection={collection}
-          policy={edited}
-          exists={data.some(({ name }) => name === edited.name)}
-          onClose={() => setEdited(null)}
-          onSaved={saved}
-        />
-      )}
-      {ruled && (
-        <RuleForm
-          collection={collection}
-          policy={ruled}
           taken={taken}
-          onClose={() => setRuled(null)}
+          onClose={() => setForm(null)}
           onSaved={saved}
-          onFilters={(policy) => {
-            setRuled(null);
-            setEdited(policy);
-          }}
         />
       )}
     </Stack>
-  );
-}
-
-/** These have names of buckets and collections to fill in. */
-function Templates(props: { data: Template[]; onChoose: (policy: Partial<Policy>) => void }) {
-  return (
-    <Menu position="bottom-start" width={380}>
-      <Menu.Target>
-        <Button size="xs" variant="default">
-          Use a template
-        </Button>
-      </Menu.Target>
-      <Menu.Dropdown>
-        {props.data.map(({ name, title, description, policies: [policy = {}] }) => (
-          <Menu.Item key={name} onClick={() => props.onChoose(policy)}>
-            <Text size="sm" fw={500}>
-              {title}
-            </Text>
-            <Text size="xs" c="dimmed">
-              {description}
-            </Text>
-          </Menu.Item>
-        ))}
-      </Menu.Dropdown>
-    </Menu>
   );
 }
 

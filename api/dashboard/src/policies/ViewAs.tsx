@@ -111,7 +111,7 @@ export function ViewAs({ collection }: { collection: string }) {
             )}{' '}
             Field policies are not applied here.{' '}
             <PageLink
-              to="/documents/$collection"
+              to="/collections/$collection"
               params={{ collection }}
               search={seen.search}
               underline="always"

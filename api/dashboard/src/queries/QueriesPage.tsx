@@ -8,8 +8,6 @@ import {
   Select,
   Stack,
   TagsInput,
-  Text,
-  Title,
 } from '@mantine/core';
 import { IconPlus, IconX } from '@tabler/icons-react';
 import { keepPreviousData, useQuery } from '@tanstack/react-query';
@@ -26,8 +24,11 @@ import { SearchNotice } from '../documents/SearchNotice';
 import { type Document, PREVIEW } from '../documents/store';
 import { useCondition } from '../documents/useCondition';
 import { useFields } from '../documents/useFields';
+import { ButtonLink } from '../ui/ButtonLink';
 import { CodeMenu } from '../ui/CodeMenu';
+import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
+import { PageHeader } from '../ui/PageHeader';
 import { queryCall } from '../ui/snippets';
 import { Explain } from './Explain';
 import { Recent } from './Recent';
@@ -123,23 +124,32 @@ export function QueriesPage() {
     enabled: collection !== undefined && condition.isReady,
     placeholderData: keepPreviousData,
   });
-  if (all && !collection) return <Text>No collections yet.</Text>;
+  if (all && !collection)
+    return (
+      <Stack maw={1200}>
+        <PageHeader title="Query builder" />
+        <Empty
+          title="No collections yet"
+          action={<ButtonLink to="/collections">Go to collections</ButtonLink>}
+        >
+          Create a collection, then filter, group and chart its documents here.
+        </Empty>
+      </Stack>
+    );
   const setFigures = (to: Figure[]) =>
     go({ figures: to.length > 0 ? stringify(aggregatesOf(to)) : undefined });
 
   return (
     <Stack maw={1200}>
-      <Group justify="space-between">
-        <Group gap="sm">
-          <Title order={1}>Queries</Title>
-          {result.isFetching && <Loader size="xs" role="status" aria-label="Loading" />}
-        </Group>
-        <Group gap={6}>
-          <Saved />
-          <Recent />
-          {collection && <CodeMenu call={queryCall(collection, query)} />}
-        </Group>
-      </Group>
+      <PageHeader
+        title="Query builder"
+        description="Filter, group and chart documents without writing a query."
+        meta={result.isFetching && <Loader size="xs" role="status" aria-label="Loading" />}
+      >
+        <Saved />
+        <Recent />
+        {collection && <CodeMenu call={queryCall(collection, query)} />}
+      </PageHeader>
       <Stack className="card" p="sm" gap="sm">
         <Group align="flex-end" gap="sm">
           <Select

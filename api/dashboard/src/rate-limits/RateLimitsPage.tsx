@@ -1,10 +1,12 @@
-import { Button, Code, Group, Stack, Table, Text, Title } from '@mantine/core';
+import { Button, Code, Group, Stack, Table } from '@mantine/core';
+import { IconPlus } from '@tabler/icons-react';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { useState } from 'react';
 import { useEditable } from '../frame/settings';
 import { confirm } from '../ui/confirm';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
+import { PageHeader } from '../ui/PageHeader';
 import { RuleForm } from './RuleForm';
 import {
   CALLERS,
@@ -40,17 +42,28 @@ export function RateLimitsPage() {
 
   return (
     <Stack maw={1200}>
-      <Group justify="space-between">
-        <Title order={1}>Rate limits</Title>
-        {editable && data && <Button onClick={() => setEdited('')}>New rate limit</Button>}
-      </Group>
-      <Text size="sm" c="dimmed">
-        Requests over a limit get status 429. Each node counts separately, and a write counts once
-        for each document that it names.
-      </Text>
+      <PageHeader
+        title="Rate limits"
+        description="Requests over a limit get status 429. Each node counts separately, and a write counts once for each document that it names."
+      >
+        {editable && data && (
+          <Button size="xs" leftSection={<IconPlus size={14} />} onClick={() => setEdited('')}>
+            New rate limit
+          </Button>
+        )}
+      </PageHeader>
       {error && <Failure error={error} />}
       {data && rules.length === 0 && (
-        <Empty title="No rate limits">
+        <Empty
+          title="No rate limits"
+          action={
+            editable && (
+              <Button size="xs" variant="default" onClick={() => setEdited('')}>
+                Add a rule
+              </Button>
+            )
+          }
+        >
           Add a rule to protect a collection, RPC, function or bucket from a runaway client.
         </Empty>
       )}

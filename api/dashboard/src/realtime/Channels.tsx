@@ -2,6 +2,7 @@ import { Badge, Group, Stack, Table, Text, Title, UnstyledButton } from '@mantin
 import { useQuery } from '@tanstack/react-query';
 import { useState } from 'react';
 import { stringify } from '../api/json';
+import { ButtonLink } from '../ui/ButtonLink';
 import { Code } from '../ui/Code';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
@@ -15,7 +16,11 @@ export function Channels() {
   const [open, setOpen] = useState<Channel | null>(null);
   if (error) return <Failure error={error} />;
   if (data?.items.length === 0)
-    return <Empty title="No channels">Channels that clients have joined appear here.</Empty>;
+    return (
+      <Empty title="No channels" action={<ButtonLink to="/realtime">Join a channel</ButtonLink>}>
+        Channels that clients have joined appear here.
+      </Empty>
+    );
   return (
     <Stack>
       <Text size="sm">{unanswered(data)}</Text>

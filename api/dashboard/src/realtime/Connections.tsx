@@ -5,6 +5,7 @@ import { useState } from 'react';
 import { useAccess } from '../api/account';
 import { useParameter } from '../api/description';
 import { send, step } from '../api/request';
+import { ButtonLink } from '../ui/ButtonLink';
 import { confirm } from '../ui/confirm';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
@@ -65,7 +66,18 @@ export function Connections({ editable }: { editable: boolean }) {
         <Text size="sm">{unanswered(data)}</Text>
       </Group>
       {shown?.length === 0 && (
-        <Empty title={named || topic ? 'No matching connections' : 'No connections'}>
+        <Empty
+          title={named || topic ? 'No matching connections' : 'No connections'}
+          action={
+            named || topic ? (
+              <ButtonLink to="/realtime" search={{ tab: 'connections' }}>
+                Show all connections
+              </ButtonLink>
+            ) : (
+              <ButtonLink to="/realtime">Join a channel</ButtonLink>
+            )
+          }
+        >
           Clients connected to any node appear here.
         </Empty>
       )}

@@ -142,7 +142,9 @@ export function Inspector() {
         <Messages messages={messages} onClear={() => listener.clear()} />
       ) : (
         <Empty title={live ? 'No messages yet' : 'No channel joined'}>
-          Document changes, broadcasts and presence events in the channel appear here.
+          {live
+            ? 'Send a message or change a document to see it here.'
+            : 'Enter a channel name and select “Join” to see its changes, broadcasts and presence events.'}
         </Empty>
       )}
       <Stack gap="xs" component="section">

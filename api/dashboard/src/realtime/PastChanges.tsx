@@ -83,7 +83,8 @@ export function PastChanges() {
       {error && <Failure error={error} title="Query failed" />}
       {data && items.length === 0 && (
         <Empty title="No changes">
-          Changes are available for the history retention period of the collection.
+          Choose another collection or an earlier time. Changes are available for the history
+          retention period of the collection.
         </Empty>
       )}
       {items.length > 0 && (
@@ -136,7 +137,7 @@ function Change({ collection, event }: { collection: string; event: Event }) {
       <Table.Td>
         <PageLink
           size="sm"
-          to="/documents/$collection"
+          to="/collections/$collection"
           params={{ collection }}
           search={{ doc: id, tab: 'history' }}
         >

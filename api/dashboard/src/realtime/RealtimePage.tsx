@@ -1,62 +1,73 @@
-import { Stack, Tabs, Title } from '@mantine/core';
+import { Stack } from '@mantine/core';
 import { getRouteApi } from '@tanstack/react-router';
-import { useAccess } from '../api/account';
-import { useOperation } from '../api/description';
 import { useEditable } from '../frame/settings';
 import { Policies } from '../policies/Policies';
+import { PeriodPicker } from '../telemetry/PeriodPicker';
+import { PageHeader } from '../ui/PageHeader';
 import { Channels } from './Channels';
 import { Connections } from './Connections';
 import { Inspector } from './Inspector';
 import { PastChanges } from './PastChanges';
+import { Statistics } from './Statistics';
 import { Topics } from './Topics';
 
 const route = getRouteApi('/realtime');
 
-/** Live messages, and who is connected. */
+/** The pages of the Realtime section. */
 export function RealtimePage() {
-  const { tab = 'messages' } = route.useSearch();
-  const navigate = route.useNavigate();
+  const { tab } = route.useSearch();
   const editable = useEditable('realtime');
-  const readsDocuments = useAccess('documents') !== 'none';
-  const protectable = useOperation('get', '/admin/collections/{collection}/policies');
-  const tabs = {
-    messages: ['Messages', <Inspector key="messages" />],
-    channels: ['Channels', <Channels key="channels" />],
-    connections: ['Connections', <Connections key="connections" editable={editable} />],
-    topics: ['Stored messages', <Topics key="topics" editable={editable} />],
-    ...(readsDocuments ? { past: ['Past changes', <PastChanges key="past" />] } : {}),
-    ...(protectable
-      ? {
-          policies: [
-            'Private channels',
-            <Policies key="policies" collection="_messages" editable={editable} />,
-          ],
-        }
-      : {}),
-  };
+  const views = [
+    {
+      tab: 'messages',
+      title: 'Inspector',
+      description: 'Join a channel to watch its broadcasts, presence and database changes.',
+      content: <Inspector />,
+    },
+    {
+      tab: 'channels',
+      title: 'Channels',
+      description: 'Channels that have members, across all nodes.',
+      content: <Channels />,
+    },
+    {
+      tab: 'connections',
+      title: 'Connections',
+      description: 'Connected clients, with their users and subscriptions.',
+      content: <Connections editable={editable} />,
+    },
+    {
+      tab: 'statistics',
+      title: 'Statistics',
+      description: 'Realtime connections and messages, in total and per node.',
+      content: <Statistics />,
+    },
+    {
+      tab: 'topics',
+      title: 'Stored messages',
+      description: 'Topics that keep their messages for replay.',
+      content: <Topics editable={editable} />,
+    },
+    {
+      tab: 'past',
+      title: 'Past changes',
+      description: 'Recent inserts, updates and deletes in a collection.',
+      content: <PastChanges />,
+    },
+    {
+      tab: 'policies',
+      title: 'Channel policies',
+      description: 'Who can join and send to private channels.',
+      content: <Policies collection="_messages" editable={editable} />,
+    },
+  ] as const;
+  const view = views.find((one) => one.tab === tab) ?? views[0];
   return (
     <Stack maw={1200}>
-      <Title order={1}>Realtime</Title>
-      <Tabs
-        value={tab}
-        onChange={(to) =>
-          navigate({ search: (before) => ({ ...before, tab: to ?? undefined }), replace: true })
-        }
-        keepMounted={false}
-      >
-        <Tabs.List mb="md">
-          {Object.entries(tabs).map(([name, [label]]) => (
-            <Tabs.Tab key={name} value={name}>
-              {label}
-            </Tabs.Tab>
-          ))}
-        </Tabs.List>
-        {Object.entries(tabs).map(([name, [, panel]]) => (
-          <Tabs.Panel key={name} value={name}>
-            {panel}
-          </Tabs.Panel>
-        ))}
-      </Tabs>
+      <PageHeader title={view.title} description={view.description}>
+        {view.tab === 'statistics' && <PeriodPicker />}
+      </PageHeader>
+      {view.content}
     </Stack>
   );
 }

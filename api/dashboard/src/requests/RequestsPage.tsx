@@ -1,14 +1,16 @@
-import { Button, Group, Loader, Select, Stack, Table, Text, Title } from '@mantine/core';
+import { Button, Group, Loader, Select, Stack, Table, Text } from '@mantine/core';
 import { useInfiniteQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
 import { PeriodPicker } from '../telemetry/PeriodPicker';
 import { usePeriod } from '../telemetry/period';
 import { fieldText, type LogRecord, records, requestText } from '../telemetry/records';
 import { SearchedTo } from '../telemetry/SearchedTo';
+import { ButtonLink } from '../ui/ButtonLink';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
 import { FilterInput } from '../ui/FilterInput';
 import { count, duration, time } from '../ui/format';
+import { PageHeader } from '../ui/PageHeader';
 import { CallerName } from '../users/CallerName';
 import { callerOfId, useNamedId } from '../users/callerId';
 import { RequestPanel } from './RequestPanel';
@@ -34,10 +36,9 @@ export function RequestsPage() {
     navigate({ search: (before) => ({ ...before, [name]: value || undefined }), replace: true });
   return (
     <Stack maw={1200}>
-      <Group justify="space-between">
-        <Title order={1}>Requests</Title>
+      <PageHeader title="Requests" description="Failed and slow requests, with their causes.">
         <PeriodPicker />
-      </Group>
+      </PageHeader>
       <Group align="flex-end" gap="sm">
         <Select
           size="xs"
@@ -65,8 +66,12 @@ export function RequestsPage() {
       </Group>
       {error && <Failure error={error} />}
       {data && found.length === 0 && !hasNextPage && (
-        <Empty title="No failed or slow requests">
-          Requests in this period that failed or took longer than a second appear here.
+        <Empty
+          title="No failed or slow requests"
+          action={<ButtonLink to="/logs">View all logs</ButtonLink>}
+        >
+          Requests in this period that failed or took longer than a second appear here. To look
+          further back, choose a longer period.
         </Empty>
       )}
       {found.length > 0 && (

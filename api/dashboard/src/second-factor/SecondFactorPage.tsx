@@ -1,4 +1,4 @@
-import { Button, Group, Modal, Stack, Text, TextInput, Title } from '@mantine/core';
+import { Button, Group, Modal, Stack, Text, TextInput } from '@mantine/core';
 import { useQueryClient } from '@tanstack/react-query';
 import { type FormEvent, useState } from 'react';
 import { account, type Factor, removeFactor, useAccount, verified } from '../api/account';
@@ -6,6 +6,7 @@ import { useLock } from '../frame/settings';
 import { confirm } from '../ui/confirm';
 import { time } from '../ui/format';
 import { done } from '../ui/notify';
+import { PageHeader } from '../ui/PageHeader';
 import { Enrollment } from './Enrollment';
 import { factorName, freeName } from './messages';
 import { Passkeys } from './Passkeys';
@@ -35,15 +36,16 @@ export function SecondFactorPage() {
 
   return (
     <Stack maw={760}>
-      <Group justify="space-between">
-        <Title order={1}>Multi-factor authentication</Title>
+      <PageHeader
+        title="Multi-factor authentication"
+        description={
+          admin
+            ? 'With multi-factor authentication (MFA), signing in requires a code from your authenticator app or a security key in addition to your password.'
+            : 'You are signed in with a key. MFA is available only for admin accounts.'
+        }
+      >
         {admin && !locked && <Add factors={factors} />}
-      </Group>
-      <Text size="sm">
-        {admin
-          ? 'With multi-factor authentication (MFA), signing in requires a code from your authenticator app or a security key in addition to your password.'
-          : 'You are signed in with a key. MFA is available only for admin accounts.'}
-      </Text>
+      </PageHeader>
       {admin && factors.length === 0 && (
         <Text size="sm" c="dimmed">
           You have not set up MFA.

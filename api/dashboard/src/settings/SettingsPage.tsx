@@ -1,4 +1,4 @@
-import { Button, Checkbox, Group, Select, Stack, Table, Text, Title } from '@mantine/core';
+import { Button, Checkbox, Group, Select, Stack, Table, Text } from '@mantine/core';
 import { queryOptions, useQueries, useQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
 import { useState } from 'react';
@@ -9,6 +9,7 @@ import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
 import { FilterInput } from '../ui/FilterInput';
 import { time } from '../ui/format';
+import { PageHeader } from '../ui/PageHeader';
 import { Prose } from '../ui/Prose';
 import { ChangeSetting } from './ChangeSetting';
 import { compare, type NodeSetting, origin, type SettingRow, shown } from './compare';
@@ -50,7 +51,10 @@ export function SettingsPage() {
     });
   return (
     <Stack maw={1400}>
-      <Title order={1}>Settings</Title>
+      <PageHeader
+        title="Node settings"
+        description="The configuration of each node, and the differences between nodes."
+      />
       <Group align="flex-end" gap="sm">
         <Select
           size="xs"

@@ -1,5 +1,6 @@
 import { Group, Stack, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
+import { ButtonLink } from '../ui/ButtonLink';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
 import { time } from '../ui/format';
@@ -12,8 +13,15 @@ export function KeptMails() {
   if (error) return <Failure error={error} />;
   if (data?.length === 0)
     return (
-      <Empty title="No captured emails">
-        Turn on “Capture emails” on the “Email” tab to view emails here instead of sending them.
+      <Empty
+        title="No captured emails"
+        action={
+          <ButtonLink to="/sign-in" search={{ tab: 'mails' }}>
+            Open email settings
+          </ButtonLink>
+        }
+      >
+        Turn on “Capture emails” in the email settings to view emails here instead of sending them.
       </Empty>
     );
   return data?.map((mail) => (

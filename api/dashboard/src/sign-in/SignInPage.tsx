@@ -1,9 +1,9 @@
-import { Loader, Stack, Tabs, Title } from '@mantine/core';
+import { Loader, Stack } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
-import { useOperation } from '../api/description';
 import { useEditable } from '../frame/settings';
 import { Failure } from '../ui/Failure';
+import { PageHeader } from '../ui/PageHeader';
 import { General } from './General';
 import { KeptMails } from './KeptMails';
 import { Mails } from './Mails';
@@ -12,44 +12,45 @@ import { settings } from './settings';
 
 const route = getRouteApi('/sign-in');
 
-/** How users sign in to the app, and the mails that they get. */
+const VIEWS = [
+  {
+    tab: 'general',
+    title: 'Auth settings',
+    description: 'How users sign up and sign in to your app.',
+    Content: General,
+  },
+  {
+    tab: 'providers',
+    title: 'Providers',
+    description: 'Let users sign in with an OAuth or OIDC provider.',
+    Content: Providers,
+  },
+  {
+    tab: 'mails',
+    title: 'Email',
+    description: 'The SMTP server, and the emails that users receive.',
+    Content: Mails,
+  },
+  {
+    tab: 'kept',
+    title: 'Captured emails',
+    description: 'Emails that were kept for testing instead of being sent.',
+    Content: KeptMails,
+  },
+] as const;
+
+/** The configuration pages of the Auth section. */
 export function SignInPage() {
-  const { tab = 'general' } = route.useSearch();
-  const navigate = route.useNavigate();
+  const { tab } = route.useSearch();
   const editable = useEditable('settings');
-  const keeps = useOperation('get', '/admin/mails');
   const { data, error } = useQuery(settings);
+  const { title, description, Content } = VIEWS.find((view) => view.tab === tab) ?? VIEWS[0];
   return (
     <Stack maw={900}>
-      <Title order={1}>Authentication</Title>
+      <PageHeader title={title} description={description} />
       {error && <Failure error={error} />}
       {!data && !error && <Loader size="sm" />}
-      {data && (
-        <Tabs
-          value={tab}
-          onChange={(to) => navigate({ search: { tab: to ?? undefined }, replace: true })}
-          keepMounted={false}
-        >
-          <Tabs.List mb="md">
-            <Tabs.Tab value="general">General</Tabs.Tab>
-            <Tabs.Tab value="providers">Providers</Tabs.Tab>
-            <Tabs.Tab value="mails">Email</Tabs.Tab>
-            {keeps && <Tabs.Tab value="kept">Captured emails</Tabs.Tab>}
-          </Tabs.List>
-          <Tabs.Panel value="general">
-            <General settings={data} editable={editable} />
-          </Tabs.Panel>
-          <Tabs.Panel value="providers">
-            <Providers settings={data} editable={editable} />
-          </Tabs.Panel>
-          <Tabs.Panel value="mails">
-            <Mails settings={data} editable={editable} />
-          </Tabs.Panel>
-          <Tabs.Panel value="kept">
-            <KeptMails />
-          </Tabs.Panel>
-        </Tabs>
-      )}
+      {data && <Content settings={data} editable={editable} />}
     </Stack>
   );
 }

@@ -1,12 +1,15 @@
-import { Button, Code, Stack, Table, Text, Title } from '@mantine/core';
+import { Button, Code, Stack, Table, Text } from '@mantine/core';
 import { queryOptions, useQuery, useQueryClient } from '@tanstack/react-query';
 import { useState } from 'react';
-import { read, type Schemas, step, write } from '../api/request';
+import { read, type Schemas } from '../api/request';
+import { createIndex } from '../collections/createIndex';
 import { useEditable } from '../frame/settings';
+import { ButtonLink } from '../ui/ButtonLink';
 import { attempt } from '../ui/confirm';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
 import { count, duration } from '../ui/format';
+import { PageHeader } from '../ui/PageHeader';
 import { PageLink } from '../ui/PageLink';
 import { DiskUse } from './DiskUse';
 
@@ -23,10 +26,13 @@ export function SlowQueriesPage() {
   const { data, error } = useQuery(slowQueries);
   return (
     <Stack maw={1200}>
-      <Title order={1}>Slow queries</Title>
+      <PageHeader
+        title="Slow queries"
+        description="The most expensive queries, and the indexes that would speed them up."
+      />
       {error && <Failure error={error} />}
       {data?.items.length === 0 && (
-        <Empty title="No slow queries">
+        <Empty title="No slow queries" action={<ButtonLink to="/metrics">View metrics</ButtonLink>}>
           Queries that take 2 ms or longer on any node appear here.
         </Empty>
       )}
@@ -75,7 +81,7 @@ function Row({ query }: { query: SlowQuery }) {
   return (
     <Table.Tr>
       <Table.Td>
-        <PageLink size="sm" to="/documents/$collection" params={{ collection }}>
+        <PageLink size="sm" to="/collections/$collection" params={{ collection }}>
           {collection}
         </PageLink>{' '}
         <Code>{JSON.stringify(filter)}</Code>
@@ -101,12 +107,6 @@ function Row({ query }: { query: SlowQuery }) {
   );
 }
 
-/** A name that tells what the index is for. */
-const nameOf = (fields: string[]) =>
-  `by_${fields.map((field) => field.replace(/\.desc$/, '')).join('_')}`
-    .replace(/[^A-Za-z0-9_-]/g, '_')
-    .slice(0, 64);
-
 function CreateIndex({ collection, fields }: { collection: string; fields: string[] }) {
   const client = useQueryClient();
   const editable = useEditable('collections');
@@ -115,8 +115,7 @@ function CreateIndex({ collection, fields }: { collection: string; fields: strin
   const create = () =>
     attempt(
       async () => {
-        const path = `/admin/collections/${step(collection)}/indexes`;
-        await write('POST', path, { name: nameOf(fields), fields });
+        await createIndex(collection, fields);
         setIsCreated(true);
         await client.invalidateQueries();
       },

@@ -1,10 +1,11 @@
-import { Badge, Button, Group, Loader, Stack, Table, Text, TextInput, Title } from '@mantine/core';
+import { Badge, Button, Group, Loader, Stack, Table, TextInput, Title } from '@mantine/core';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { type FormEvent, useState } from 'react';
 import { useEditable } from '../frame/settings';
 import { attempt, confirm } from '../ui/confirm';
 import { Failure } from '../ui/Failure';
 import { bytes, count, time } from '../ui/format';
+import { PageHeader } from '../ui/PageHeader';
 import { DroppedCollections } from './DroppedCollections';
 import { create, differences, remove, restore, type Snapshot, snapshots } from './snapshots';
 
@@ -14,11 +15,10 @@ export function SnapshotsPage() {
   const [shown, show] = useState<string>();
   return (
     <Stack>
-      <Title order={1}>Snapshots</Title>
-      <Text size="sm">
-        A snapshot is a named point in time and copies no data. The cluster creates one
-        automatically before a collection is dropped or changed in bulk, and retains it for a day.
-      </Text>
+      <PageHeader
+        title="Snapshots"
+        description="A snapshot is a named point in time and copies no data. The cluster creates one automatically before a collection is dropped or changed in bulk, and retains it for a day."
+      />
       {data && <DroppedCollections snapshots={data} />}
       <Create />
       {error && <Failure error={error} />}

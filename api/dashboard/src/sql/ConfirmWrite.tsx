@@ -2,6 +2,7 @@ import { Alert, Badge, Button, Group, Modal, Stack, Text } from '@mantine/core';
 import { IconAlertTriangle } from '@tabler/icons-react';
 import { useMemo } from 'react';
 import { Code } from '../ui/Code';
+import { DialogActions } from '../ui/DialogActions';
 import { Notices } from './Notices';
 import { countCommands, listRisks } from './risks';
 import classes from './Sql.module.css';
@@ -47,14 +48,14 @@ export function ConfirmWrite(props: {
         )}
         <Notices notices={plan.notices} />
         <Code text={script.sql.trim()} label="Script to run" />
-        <Group justify="flex-end">
+        <DialogActions>
           <Button variant="default" onClick={props.onCancel} data-autofocus>
             Cancel
           </Button>
           <Button {...(risks.length > 0 ? { color: 'red.9' } : {})} onClick={props.onConfirm}>
             Run script
           </Button>
-        </Group>
+        </DialogActions>
       </Stack>
     </Modal>
   );

@@ -5,6 +5,7 @@ import { getRouteApi, Link } from '@tanstack/react-router';
 import { useState } from 'react';
 import { useAccess } from '../api/account';
 import { useEditable } from '../frame/settings';
+import { ButtonLink } from '../ui/ButtonLink';
 import { CodeEditor } from '../ui/CodeEditor';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
@@ -56,12 +57,16 @@ export function Definitions({ kind }: { kind: DefinitionKind }) {
   const { open = null } = route.useSearch();
   const navigate = route.useNavigate();
   const { data, error } = useQuery(definitions);
+  const canRun = useAccess('sql') === 'write';
   const [filter, setFilter] = useState('');
   if (!data) return error ? <Failure error={error} /> : <Loader size="sm" />;
   const all = kind === 'function' ? listFunctions(data) : listTriggers(data);
   if (all.length === 0)
     return (
-      <Empty title={`No SQL ${kind}s yet`}>
+      <Empty
+        title={`No SQL ${kind}s yet`}
+        action={canRun && <ButtonLink to="/sql">Open the editor</ButtonLink>}
+      >
         {kind === 'function'
           ? 'CREATE FUNCTION defines a function that apps can call with rpc().'
           : 'CREATE TRIGGER runs a function in the transaction of each write to a table.'}

@@ -1,6 +1,7 @@
 import { Button, Group, Loader, Stack, Table, Text } from '@mantine/core';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { useEditable } from '../frame/settings';
+import { ButtonLink } from '../ui/ButtonLink';
 import { attempt, confirm } from '../ui/confirm';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
@@ -15,7 +16,10 @@ export function FailedRequests() {
   if (!data) return error ? <Failure error={error} /> : <Loader size="sm" />;
   if (data.length === 0)
     return (
-      <Empty title="No failed HTTP requests">
+      <Empty
+        title="No failed HTTP requests"
+        action={<ButtonLink to="/sql">Open the editor</ButtonLink>}
+      >
         Requests from <code>net.http_post</code> and database webhooks appear here when they fail.
       </Empty>
     );

@@ -1,8 +1,9 @@
-import { Loader, Stack, Tabs, Title } from '@mantine/core';
+import { Loader, Stack, Tabs } from '@mantine/core';
 import { getRouteApi } from '@tanstack/react-router';
 import { useState } from 'react';
 import { useAccess } from '../api/account';
 import { Failure } from '../ui/Failure';
+import { PageHeader } from '../ui/PageHeader';
 import { Definitions } from './Definitions';
 import { FailedRequests } from './FailedRequests';
 import { ScriptPane } from './ScriptPane';
@@ -28,7 +29,7 @@ export function SqlPage() {
   const current = tabs.find(({ value }) => value === tab) ?? tabs[0];
   return (
     <Stack gap="sm">
-      <Title order={1}>SQL</Title>
+      <PageHeader title="SQL editor" />
       <Tabs
         value={current?.value ?? null}
         // The other parameters name the open script, which the editor returns to.

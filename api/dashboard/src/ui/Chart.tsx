@@ -1,7 +1,8 @@
 import 'uplot/dist/uPlot.min.css';
+import './Chart.css';
 import { useComputedColorScheme } from '@mantine/core';
 import { useMergedRef, useResizeObserver } from '@mantine/hooks';
-import { useEffect, useRef } from 'react';
+import { useEffect, useRef, useState } from 'react';
 import uPlot from 'uplot';
 
 export interface Series {
@@ -11,7 +12,17 @@ export interface Series {
   color?: string | undefined;
 }
 
-const COLORS = ['#1c8fc0', '#d9730d', '#3b9c52', '#a04fb8', '#c2406a', '#8a7a1f', '#5c6f7b'];
+/** Neighbors differ in hue, and all are visible in both themes. Further series are dashed. */
+const COLORS = [
+  '#3b82f6',
+  '#e8930c',
+  '#2f9e6e',
+  '#d6409f',
+  '#8b5cf6',
+  '#12a5b8',
+  '#a16b3c',
+  '#7c8b96',
+];
 const HEIGHT = 180;
 /** Seconds that a chart shows at least. */
 const SPAN_MIN_S = 120;
@@ -39,9 +50,59 @@ function alone(plot: uPlot, series: number): number[] {
 const figure = (value: number, digits: number, unit: string) =>
   `${Number(value.toPrecision(digits)).toLocaleString('en-US')} ${unit}`;
 
-/** The newest value of a series. */
-const newestOf = (plot: uPlot, series: number): number | null | undefined =>
-  [...(plot.data[series] ?? [])].findLast((value) => value != null);
+const colorOf = (index: number, own: string | undefined): string =>
+  own || (COLORS[index % COLORS.length] as string);
+
+/** Series that a tooltip lists, highest value first. */
+const TOOLTIP_SERIES_MAX = 8;
+
+/** The point under the pointer. */
+interface Hover {
+  index: number;
+  /** Pixels from the left edge of the chart. */
+  left: number;
+  /** For each series, whether it is turned on in the legend. */
+  shown: boolean[];
+}
+
+function readHover(plot: uPlot): Hover | null {
+  const { idx, left = -1 } = plot.cursor;
+  if (idx == null || left < 0) return null;
+  const shown = plot.series.slice(1).map(({ show }) => show !== false);
+  return { index: idx, left: plot.over.offsetLeft + left, shown };
+}
+
+function ChartTooltip(props: {
+  hover: Hover;
+  time: string;
+  series: Series[];
+  unit: string;
+  width: number;
+}) {
+  const { hover, width } = props;
+  const rows = props.series
+    .flatMap(({ label, values, color }, index) => {
+      const value = values[hover.index];
+      return value == null || !hover.shown[index] ? [] : [{ label, value, index, color }];
+    })
+    .sort((a, b) => b.value - a.value);
+  const side =
+    hover.left > width / 2 ? { right: width - hover.left + 12 } : { left: hover.left + 12 };
+  return (
+    <div className="card chart-tooltip" style={side}>
+      <span className="quiet">{props.time}</span>
+      {rows.slice(0, TOOLTIP_SERIES_MAX).map(({ label, value, index, color }) => (
+        <div key={index}>
+          <i style={{ background: colorOf(index, color) }} />
+          <span className="cut">{label}</span>
+          <b>{figure(value, 3, props.unit)}</b>
+        </div>
+      ))}
+      {rows.length === 0 && <div>No data</div>}
+      {rows.length > TOOLTIP_SERIES_MAX && <div>and {rows.length - TOOLTIP_SERIES_MAX} more</div>}
+    </div>
+  );
+}
 
 /** Lines over time. Loaded when it is first needed: `LazyChart.tsx`. */
 export default function Chart(props: {
@@ -55,6 +116,7 @@ export default function Chart(props: {
   const [measured, { width }] = useResizeObserver<HTMLDivElement>();
   const ref = useMergedRef(measured, place);
   const plot = useRef<uPlot>(null);
+  const [hover, setHover] = useState<Hover | null>(null);
   const dark = useComputedColorScheme('light') === 'dark';
   const names = series.map((line) => line.label).join('\n');
   const colors = series.map((line) => line.color ?? '').join('\n');
@@ -69,6 +131,11 @@ export default function Chart(props: {
         width,
         height: HEIGHT,
         cursor: { drag: { x: false, y: false } },
+        legend: {
+          live: false,
+          markers: { width: 0, fill: (_, line) => colorOf(line - 1, colors.split('\n')[line - 1]) },
+        },
+        hooks: { setCursor: [(plot) => setHover(readHover(plot))] },
         scales: {
           x: { range: (_, min, max) => [Math.min(min, max - SPAN_MIN_S), max] },
           y: { range: (_, __, max) => [0, max > 0 ? max * 1.1 : 1] },
@@ -93,17 +160,13 @@ export default function Chart(props: {
           },
         ],
         series: [
-          { label: 'Time', value: (_, at) => (at == null ? 'newest' : moment(at)) },
+          {},
           ...names.split('\n').map((name, index) => ({
             label: name,
-            stroke: colors.split('\n')[index] || (COLORS[index % COLORS.length] as string),
-            width: 1.5,
+            stroke: colorOf(index, colors.split('\n')[index]),
+            dash: index < COLORS.length ? [] : [6, 4],
+            width: 2,
             points: { size: 4, filter: alone },
-            // Without a pointer on the chart, its newest value.
-            value: (plot: uPlot, value: number | null, line: number, at: number | null) => {
-              const told = at == null ? newestOf(plot, line) : value;
-              return told == null ? '–' : figure(told, 3, unit);
-            },
           })),
         ],
       },
@@ -126,12 +189,24 @@ export default function Chart(props: {
     const value = values.findLast((one) => one != null);
     return `${name} ${value == null ? 'unknown' : figure(value, 3, unit)}`;
   });
+  const hovered = hover ? times[hover.index] : undefined;
   return (
-    <div
-      ref={ref}
-      role="img"
-      aria-label={`${label}: ${newest.join(', ')}`}
-      style={{ minHeight: HEIGHT + 30 }}
-    />
+    <div style={{ position: 'relative' }}>
+      <div
+        ref={ref}
+        role="img"
+        aria-label={`${label}: ${newest.join(', ')}`}
+        style={{ minHeight: HEIGHT + 30 }}
+      />
+      {hover && hovered !== undefined && (
+        <ChartTooltip
+          hover={hover}
+          time={moment(hovered)}
+          series={series}
+          unit={unit}
+          width={width}
+        />
+      )}
+    </div>
   );
 }

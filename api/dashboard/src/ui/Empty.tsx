@@ -1,14 +1,19 @@
-import { Stack, Text } from '@mantine/core';
+import { Group, Stack, Text } from '@mantine/core';
 import type { ReactNode } from 'react';
 
-/** What a page shows where there is nothing yet: what belongs here, and how to begin. */
-export function Empty({ title, children }: { title: string; children?: ReactNode }) {
+/** An empty state: what belongs here, and the next step. */
+export function Empty(props: { title: string; children?: ReactNode; action?: ReactNode }) {
   return (
-    <Stack className="card" p="lg" gap="xs">
-      <Text fw={600}>{title}</Text>
-      <Text size="sm" c="dimmed" component="div">
-        {children}
+    <Stack className="card empty" px="lg" py={40} gap={6} align="center" ta="center">
+      <Text fw={600}>{props.title}</Text>
+      <Text size="sm" c="dimmed" component="div" maw={520}>
+        {props.children}
       </Text>
+      {props.action && (
+        <Group gap="xs" mt="xs" justify="center">
+          {props.action}
+        </Group>
+      )}
     </Stack>
   );
 }

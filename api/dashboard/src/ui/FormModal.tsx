@@ -1,8 +1,8 @@
-import { Button, Group, Modal, type ModalProps, Stack } from '@mantine/core';
+import { Button, Modal, type ModalProps, Stack } from '@mantine/core';
 import { useLocation } from '@tanstack/react-router';
 import { type FormEvent, type ReactNode, useState } from 'react';
+import { DialogActions } from './DialogActions';
 import { DraftNotice } from './DraftNotice';
-import { Failure } from './Failure';
 import { type Choices, FormChoices } from './FormChoices';
 import { FormEditorsContext } from './formFields';
 import { askToLeave, useLeaveGuard } from './leaveGuard';
@@ -78,15 +78,14 @@ export function FormModal(props: {
             <DraftNotice draft={draft} />
             {props.choices && <FormChoices choices={props.choices} />}
             {props.children}
-            {error !== null && <Failure error={error} title={failed} />}
-            <Group>
-              <Button type="submit" loading={busy} disabled={disabled}>
-                {submit}
-              </Button>
+            <DialogActions error={error} failed={failed}>
               <Button variant="default" onClick={cancel}>
                 Cancel
               </Button>
-            </Group>
+              <Button type="submit" loading={busy} disabled={disabled}>
+                {submit}
+              </Button>
+            </DialogActions>
           </Stack>
         </FormEditorsContext>
       </form>

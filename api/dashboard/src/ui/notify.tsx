@@ -38,6 +38,38 @@ function Message({ text }: { text: string }) {
   );
 }
 
+interface UndoableChange {
+  /** The notification that announced it. */
+  id: string;
+  message: string;
+  undo: () => Promise<unknown>;
+}
+
+/** Changes that Ctrl+Z can undo. */
+const UNDO_HISTORY_MAX = 100;
+
+let history: UndoableChange[] = [];
+/** Undos run in order, because each can depend on the previous one. */
+let undoing: Promise<void> = Promise.resolve();
+
+function undoChange({ id, message, undo }: UndoableChange): void {
+  history = history.filter((change) => change.id !== id);
+  notifications.hide(id);
+  undoing = undoing.then(undo).then(
+    () => done(`Undone: ${message}`),
+    (error: unknown) => failed(error, 'Undo failed'),
+  );
+}
+
+export function undoLatest(): void {
+  const latest = history.at(-1);
+  if (latest) undoChange(latest);
+}
+
+export function clearUndoHistory(): void {
+  history = [];
+}
+
 export function done(message: string, undo?: () => Promise<unknown>): void {
   const id = show({
     autoClose: undo ? 12_000 : 4_000,
@@ -49,15 +81,7 @@ export function done(message: string, undo?: () => Promise<unknown>): void {
             size="compact-sm"
             variant="light"
             style={{ flexShrink: 0 }}
-            onClick={async () => {
-              notifications.hide(id);
-              try {
-                await undo();
-                done('Change undone');
-              } catch (error) {
-                failed(error, 'Undo failed');
-              }
-            }}
+            onClick={() => undoChange({ id, message, undo })}
           >
             Undo
           </Button>
@@ -65,6 +89,7 @@ export function done(message: string, undo?: () => Promise<unknown>): void {
       </Group>
     ),
   });
+  if (undo) history = [...history, { id, message, undo }].slice(-UNDO_HISTORY_MAX);
 }
 
 export function failed(error: unknown, title?: string): void {

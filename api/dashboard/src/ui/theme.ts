@@ -42,13 +42,13 @@ export const theme = createTheme({
   colors: { aero, dark },
   primaryColor: 'aero',
   primaryShade: { light: 7, dark: 7 },
-  defaultRadius: 'sm',
+  defaultRadius: 6,
   respectReducedMotion: true,
   fontFamily: 'system-ui, -apple-system, "Segoe UI", Roboto, "Noto Sans", sans-serif',
   fontFamilyMonospace: 'ui-monospace, "SF Mono", Menlo, Consolas, "DejaVu Sans Mono", monospace',
   headings: {
     fontWeight: '600',
-    sizes: { h1: { fontSize: '1.375rem' }, h2: { fontSize: '1rem' } },
+    sizes: { h1: { fontSize: '1.5rem' }, h2: { fontSize: '1rem' } },
   },
   components: {
     // Words of badges and buttons are never cut: what stands beside them gives way.

@@ -1,22 +1,14 @@
-import {
-  Group,
-  Pagination,
-  SegmentedControl,
-  Stack,
-  Table,
-  Text,
-  TextInput,
-  Title,
-} from '@mantine/core';
+import { Group, Pagination, SegmentedControl, Stack, Table, TextInput } from '@mantine/core';
 import { IconSearch } from '@tabler/icons-react';
 import { useQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
-import { useAccess } from '../api/account';
 import { useField } from '../api/description';
 import { useEditable } from '../frame/settings';
+import { ButtonLink } from '../ui/ButtonLink';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
 import { plural, time } from '../ui/format';
+import { PageHeader } from '../ui/PageHeader';
 import { PageLink } from '../ui/PageLink';
 import { useTypedFilter } from '../ui/useTypedFilter';
 import { NewUser } from './NewUser';
@@ -34,29 +26,16 @@ export function UsersPage() {
   const editable = useEditable('users');
   const { data, error } = useQuery(users(search, page, role));
   const hasRoles = useField('Attributes', 'operator_role');
-  const configures = useAccess('settings') !== 'none';
   const pages = Math.ceil((data?.total ?? 0) / PAGE);
   return (
     <Stack maw={1200}>
-      <Group justify="space-between">
-        <Group gap="sm">
-          <Title order={1}>Users</Title>
-          {data && (
-            <Text size="sm" c="dimmed">
-              {plural(data.total, 'user')}
-              {(search || role) && ' found'}
-            </Text>
-          )}
-        </Group>
-        <Group gap="sm">
-          {configures && (
-            <PageLink size="sm" to="/sign-in">
-              Authentication settings
-            </PageLink>
-          )}
-          {editable && <NewUser />}
-        </Group>
-      </Group>
+      <PageHeader
+        title="Users"
+        description="The accounts of your app, and the admins of this cluster."
+        meta={data && `${plural(data.total, 'user')}${search || role ? ' found' : ''}`}
+      >
+        {editable && <NewUser />}
+      </PageHeader>
       <Group gap="sm">
         <Search
           value={search}
@@ -84,7 +63,20 @@ export function UsersPage() {
       </Group>
       {error && <Failure error={error} />}
       {data?.total === 0 && (
-        <Empty title={search || role ? 'No users found' : 'No users yet'}>
+        <Empty
+          title={search || role ? 'No users found' : 'No users yet'}
+          action={
+            search || role ? (
+              <ButtonLink to="/users">Show all users</ButtonLink>
+            ) : (
+              editable && (
+                <ButtonLink to="/users" hash="new">
+                  Create a user
+                </ButtonLink>
+              )
+            )
+          }
+        >
           {search || role
             ? 'Search by part of an email address or by a full user ID.'
             : 'Users sign up through your app with a Supabase client library. You can also create them here.'}

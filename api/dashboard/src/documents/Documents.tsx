@@ -1,10 +1,9 @@
-import { Button, Group, Loader, Stack, Text, Title } from '@mantine/core';
+import { Button, Group, Loader, Stack, Text } from '@mantine/core';
 import { IconMap } from '@tabler/icons-react';
 import { useQuery } from '@tanstack/react-query';
 import { getRouteApi } from '@tanstack/react-router';
 import { lazy, Suspense, useMemo, useRef, useState } from 'react';
 import { collection as collectionQuery, stats } from '../api/queries';
-import { ImportNew } from '../collections/ImportNew';
 import { targetOf, USERS } from '../fields/definition';
 import { useNamedFields } from '../fields/NamedValue';
 import { documentTitle, titleSchema } from '../fields/titles';
@@ -17,8 +16,7 @@ import { BulkMenu } from './BulkMenu';
 import { CellMenu, type CellPlace } from './CellMenu';
 import { ColumnMenu } from './ColumnMenu';
 import { columns as columnsOf, columnsText, fields as fieldsOf, useWidths } from './columns';
-import { DocumentPanel } from './DocumentPanel';
-import classes from './DocumentsPage.module.css';
+import classes from './Documents.module.css';
 import { DocumentTable } from './DocumentTable';
 import { FilterBar } from './FilterBar';
 import { narrowed, readFilter, text as textOf } from './filter';
@@ -26,7 +24,6 @@ import { type Asked, MarkBar } from './MarkBar';
 import { type Marks, NO_MARKS } from './marks';
 import { NewDocument } from './NewDocument';
 import { OrderMenu } from './OrderMenu';
-import { PoliciesLink } from './PoliciesLink';
 import { SearchNotice, SeenBy } from './SearchNotice';
 import { SimilarTo } from './Similar';
 import { placeFields, vectorFields } from './searchIndexes';
@@ -35,21 +32,23 @@ import { Live, Nothing } from './TableState';
 import { TimeMenu } from './TimeMenu';
 import { UnsavedCells } from './UnsavedCells';
 import { useCellEdit } from './useCellEdit';
+import { useColumnTypes } from './useColumnTypes';
 import { useDocuments } from './useDocuments';
+import { useUndoKey } from './useUndoKey';
 import { useView } from './useView';
 
+const ImportNew = lazy(async () => ({
+  default: (await import('../collections/ImportNew')).ImportNew,
+}));
+const DocumentPanel = lazy(async () => ({
+  default: (await import('./DocumentPanel')).DocumentPanel,
+}));
 const PlaceMap = lazy(() => import('./PlaceMap'));
 
-const route = getRouteApi('/documents/$collection');
+const route = getRouteApi('/collections/$collection');
 
 /** The documents of a collection. All that it shows is in the URL. */
-export function DocumentsPage() {
-  const { collection } = route.useParams();
-  // Nothing of one collection's table is left in another's.
-  return <Documents key={collection} collection={collection} />;
-}
-
-function Documents({ collection }: { collection: string }) {
+export function Documents({ collection }: { collection: string }) {
   const search = route.useSearch();
   const navigate = route.useNavigate();
   const go = (change: Partial<typeof search>, replace = false) =>
@@ -66,7 +65,7 @@ function Documents({ collection }: { collection: string }) {
   const [widths, setWidths] = useWidths(collection);
   const { documents } = found;
   const [cell, setCell] = useState<CellPlace | null>(null);
-  const cells = useCellEdit(collection, found.wrote);
+  const cells = useCellEdit(collection, titleSchema(described.data), found.wrote);
   // Marks belong to what matched when they were made.
   const scope = `${filter} ${search.at ?? ''}`;
   const [marked, setMarked] = useState({ scope, marks: NO_MARKS });
@@ -75,7 +74,9 @@ function Documents({ collection }: { collection: string }) {
   const [asked, setAsked] = useState<Asked>(null);
   const table = useRef<HTMLDivElement>(null);
   const named = useNamedFields(collection);
-  const columns = columnsOf(documents, view.select, widths, named);
+  const types = useColumnTypes(collection, infos, named);
+  const columns = columnsOf(documents, view.select, widths, types);
+  useUndoKey(editable);
   const fields = useMemo(() => fieldsOf(documents), [documents]);
   const error = wanted.error ?? found.error;
   const opened = documents.find(({ id }) => id === search.doc);
@@ -92,7 +93,7 @@ function Documents({ collection }: { collection: string }) {
       order: undefined,
       map: undefined,
       doc: undefined,
-      tab: undefined,
+      panel: undefined,
     });
 
   return (
@@ -100,7 +101,6 @@ function Documents({ collection }: { collection: string }) {
       <Stack gap="xs" className={classes.main}>
         <Group justify="space-between" gap="xs">
           <Group gap="sm">
-            <Title order={1}>{collection}</Title>
             <Text size="sm" c="dimmed">
               {found.count !== undefined &&
                 `${found.isEstimate ? 'about ' : ''}${plural(found.count, 'document')}`}
@@ -142,7 +142,6 @@ function Documents({ collection }: { collection: string }) {
               onChange={(order) => go({ order })}
             />
             {isReady && <CodeMenu call={queryCall(collection, { ...body(view), limit: 100 })} />}
-            <PoliciesLink collection={collection} />
             <BulkMenu
               collection={collection}
               filter={filter}
@@ -215,14 +214,18 @@ function Documents({ collection }: { collection: string }) {
             />
           </Suspense>
         ) : isReady && found.isSuccess && !found.isPlaceholderData && documents.length === 0 ? (
-          <>
-            <Nothing isFiltered={filter !== ''} text={search.text} />
-            {mayEdit && filter === '' && (
-              <Group>
-                <ImportNew collection={collection} />
-              </Group>
-            )}
-          </>
+          <Nothing
+            isFiltered={filter !== ''}
+            text={search.text}
+            action={
+              mayEdit &&
+              filter === '' && (
+                <Suspense>
+                  <ImportNew collection={collection} />
+                </Suspense>
+              )
+            }
+          />
         ) : (
           <DocumentTable
             scroll={table}
@@ -264,7 +267,7 @@ function Documents({ collection }: { collection: string }) {
           to === USERS
             ? navigate({ to: '/users', search: { user: id } })
             : navigate({
-                to: '/documents/$collection',
+                to: '/collections/$collection',
                 params: { collection: to },
                 search: { doc: id },
               })
@@ -272,18 +275,20 @@ function Documents({ collection }: { collection: string }) {
       />
       {search.doc !== undefined && (
         <div className={classes.panel}>
-          <DocumentPanel
-            collection={collection}
-            id={search.doc}
-            asOf={view.as_of}
-            seen={opened?._revision}
-            tab={search.tab}
-            editable={mayEdit}
-            vectors={vectors}
-            onSimilar={findSimilar}
-            onTab={(tab) => go({ tab }, true)}
-            onClose={() => go({ doc: undefined, tab: undefined })}
-          />
+          <Suspense fallback={<Loader size="sm" m="sm" />}>
+            <DocumentPanel
+              collection={collection}
+              id={search.doc}
+              asOf={view.as_of}
+              seen={opened?._revision}
+              tab={search.panel}
+              editable={mayEdit}
+              vectors={vectors}
+              onSimilar={findSimilar}
+              onTab={(panel) => go({ panel }, true)}
+              onClose={() => go({ doc: undefined, panel: undefined })}
+            />
+          </Suspense>
         </div>
       )}
     </div>

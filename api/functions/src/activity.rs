@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 
 use super::metrics::{BacklogGauges, Metrics};
 use super::redaction::redact;
+use super::source_map::FrameMapper;
 
 /// Calls that are remembered.
 const INVOCATIONS_MAX: usize = 5_000;
@@ -253,11 +254,13 @@ pub(super) struct CallJournal {
     pub(super) secrets: Vec<String>,
     pub(super) log_bytes_max: u64,
     pub(super) printed_bytes: AtomicU64,
+    pub(super) frames: FrameMapper,
 }
 
 impl CallJournal {
     /// Keeps a line that the function printed.
     pub(super) fn print(&self, stream: StandardStream, text: String) {
+        let text = self.frames.map_frames(text);
         let bytes = text.len() as u64 + 1;
         let before = self.printed_bytes.fetch_add(bytes, Ordering::Relaxed);
         if before > self.log_bytes_max {
@@ -338,6 +341,7 @@ mod tests {
             secrets: vec!["sk_live_1".into(), "on".into()],
             log_bytes_max: 40,
             printed_bytes: AtomicU64::new(0),
+            frames: FrameMapper::default(),
         };
         for text in ["key sk_live_1 is on", "0123456789012345678901234", "x", "y"] {
             journal.print(StandardStream::Out, text.to_owned());

@@ -50,6 +50,7 @@ mod receiver;
 mod record;
 mod redaction;
 mod run;
+mod source_map;
 mod sql_requests;
 mod trigger_filter;
 mod triggers;

@@ -20,6 +20,7 @@ use super::operator_credentials::ReplacedCredentials;
 use super::outbound::{CallKeys, OutboundGateway};
 use super::record::FunctionDocument;
 use super::redaction::header_secrets;
+use super::source_map::FrameMapper;
 use super::variables::variables;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -92,6 +93,7 @@ pub(super) async fn run(
         secrets: secrets.chain(header_secrets(request.headers())).collect(),
         log_bytes_max: settings.limits.log_bytes_max(),
         printed_bytes: AtomicU64::new(0),
+        frames: FrameMapper::new(&function.name, ready.source.clone()),
     });
     let keys = CallKeys { anonymous: call_key("anon"), service: call_key("service"), by_developer };
     let mut env = variables(state, function, &keys, request.headers(), &replaced);

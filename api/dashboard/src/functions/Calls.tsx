@@ -1,11 +1,11 @@
-import { Stack, Table, Text, Title } from '@mantine/core';
+import { Badge, Stack, Table, Text, Title } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
-import { bytes, duration, time } from '../ui/format';
+import { bytes, duration, plural, time } from '../ui/format';
 import { Chart } from '../ui/LazyChart';
 import { FailedCalls } from './FailedCalls';
-import { type Fn, invocations } from './functions';
+import { type Fn, invocations, isColdStart } from './functions';
 
 /** The last calls, and calls of triggers that failed. */
 export function Calls({ fn, editable }: { fn: Fn; editable: boolean }) {
@@ -18,6 +18,12 @@ export function Calls({ fn, editable }: { fn: Fn; editable: boolean }) {
         <Empty title="No recent invocations">
           Recent invocations appear here with their resource usage.
         </Empty>
+      )}
+      {data && data.length > 0 && (
+        <Text size="sm">
+          {plural(data.filter((one) => isColdStart(one, fn)).length, 'cold start')} in the last{' '}
+          {plural(data.length, 'invocation')}. A cold start has to load or compile the code first.
+        </Text>
       )}
       {data && data.length > 1 && (
         <Stack className="card" p="sm" gap="xs">
@@ -34,13 +40,14 @@ export function Calls({ fn, editable }: { fn: Fn; editable: boolean }) {
         </Stack>
       )}
       {data && data.length > 0 && (
-        <Table.ScrollContainer minWidth={760} className="card">
+        <Table.ScrollContainer minWidth={820} className="card">
           <Table>
             <Table.Thead>
               <Table.Tr>
                 <Table.Th>Time</Table.Th>
                 <Table.Th>Source</Table.Th>
                 <Table.Th>Result</Table.Th>
+                <Table.Th>Start</Table.Th>
                 <Table.Th className="number">Duration</Table.Th>
                 <Table.Th className="number">CPU</Table.Th>
                 <Table.Th className="number">Memory</Table.Th>
@@ -56,6 +63,15 @@ export function Calls({ fn, editable }: { fn: Fn; editable: boolean }) {
                     <Text size="sm" className={one.error ? 'failure' : ''}>
                       {one.error ?? one.status}
                     </Text>
+                  </Table.Td>
+                  <Table.Td>
+                    {isColdStart(one, fn) ? (
+                      <Badge size="sm" variant="dot" color="blue" tt="none">
+                        cold
+                      </Badge>
+                    ) : (
+                      'warm'
+                    )}
                   </Table.Td>
                   <Table.Td className="number">{duration(one.duration_ms)}</Table.Td>
                   <Table.Td className="number">{duration(one.cpu_ms)}</Table.Td>

@@ -1,12 +1,14 @@
 import { Button, FileButton, Group, Code as Inline, Stack, Text } from '@mantine/core';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
-import { useState } from 'react';
+import { useMemo, useState } from 'react';
 import { useDraft } from '../api/drafts';
 import { Failure } from '../ui/Failure';
 import { time } from '../ui/format';
 import { ScriptEditor } from '../ui/LazyScriptEditor';
 import { done } from '../ui/notify';
 import { deploy, type Fn, source } from './functions';
+import { OriginalSource } from './OriginalSource';
+import { readSourceFiles } from './sourceFiles';
 import { TestCall } from './TestCall';
 
 /** Code that is not deployed yet, and the version that it began with. */
@@ -25,6 +27,9 @@ export function Editor({ fn, editable }: { fn: Fn; editable: boolean }) {
   const draft = useDraft<CodeDraft | null>(`function/${fn.name}`, null);
   const code = draft.value?.code ?? null;
   const isChanged = code !== null && code !== stored;
+  const files = useMemo(() => readSourceFiles(stored ?? ''), [stored]);
+  // A draft from before the bundle was deployed stays visible until it is deployed or discarded.
+  const showsFiles = files.length > 0 && !isChanged;
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState<unknown>(null);
 
@@ -53,7 +58,8 @@ export function Editor({ fn, editable }: { fn: Fn; editable: boolean }) {
           <Inline>aerodb function deploy {fn.name}.wasm</Inline>
         </Text>
       )}
-      {typeof stored === 'string' && (
+      {showsFiles && <OriginalSource files={files} />}
+      {typeof stored === 'string' && !showsFiles && (
         <ScriptEditor
           label="Source"
           value={code ?? stored}
@@ -74,7 +80,7 @@ export function Editor({ fn, editable }: { fn: Fn; editable: boolean }) {
       )}
       {editable && (
         <Group>
-          {stored !== null && (
+          {stored !== null && !showsFiles && (
             <Button
               size="xs"
               onClick={() => code !== null && send(code)}
@@ -99,7 +105,7 @@ export function Editor({ fn, editable }: { fn: Fn; editable: boolean }) {
         </Group>
       )}
       {error !== null && <Failure error={error} title="Deployment failed" />}
-      {stored !== undefined && <TestCall fn={fn} source={stored ?? ''} />}
+      {stored !== undefined && <TestCall fn={fn} source={files[0]?.text ?? stored ?? ''} />}
     </Stack>
   );
 }

@@ -6,6 +6,7 @@ import { confirm } from '../ui/confirm';
 import { bytes, time } from '../ui/format';
 import { type Fn, rollBack, source, type Version } from './functions';
 import { lineChanges } from './lines';
+import { joinSourceFiles } from './sourceFiles';
 
 /** Versions of a function, the newest first, and the way back to one. */
 export function Versions({ fn, editable }: { fn: Fn; editable: boolean }) {
@@ -71,11 +72,13 @@ export function Versions({ fn, editable }: { fn: Fn; editable: boolean }) {
 const MARKS = { same: '  ', added: '+ ', removed: '- ' };
 const GROUNDS = { same: undefined, added: 'var(--added)', removed: 'var(--removed)' };
 
+const selectOriginal = (code: string | null) => code && joinSourceFiles(code);
+
 /** The source of a version, with what differs from the active one. */
 function Source({ fn, version }: { fn: Fn; version: Version }) {
   const active = fn.versions.find((one) => one.version === fn.version) ?? version;
-  const { data } = useQuery(source(fn.name, version));
-  const { data: current } = useQuery(source(fn.name, active));
+  const { data } = useQuery({ ...source(fn.name, version), select: selectOriginal });
+  const { data: current } = useQuery({ ...source(fn.name, active), select: selectOriginal });
   if (!data) return null;
   if (version.version === active.version || !current)
     return <Code text={data} label={`Source of version ${version.version}`} />;

@@ -62,6 +62,16 @@ export interface Invocation {
   duration_ms: number;
   cpu_ms: number;
   memory_bytes: number;
+  /** Whether the component or the JavaScript engine had to be loaded first. */
+  cold: boolean;
+  /** The memory image that a JavaScript function started from. */
+  image?: string | null;
+}
+
+/** Whether an invocation had to load its code, or to compile JavaScript for lack of an image. */
+export function isColdStart({ cold, image, version }: Invocation, { versions }: Fn): boolean {
+  const kind = versions.find((one) => one.version === version)?.kind;
+  return cold || (kind === 'javascript' && !image);
 }
 
 export interface FailedCall {

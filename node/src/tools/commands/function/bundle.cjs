@@ -1,8 +1,10 @@
 // Bundles a function with esbuild: `node - FILE` prints {"code": .., "files": [..]}. `imports.cjs`,
-// `builtins.cjs` and `unicode.cjs` stand before this in the same file.
+// `builtins.cjs`, `unicode.cjs` and `source-map.cjs` precede this in the same file.
 const { createRequire } = require("node:module");
 
 const NO_ESBUILD = 3;
+// For a function that has `export default` instead of a call of `Deno.serve`. It is the last line.
+const FOOTER = "if (__exported?.default) Deno.serve(__exported.default);";
 const entry = resolve(process.argv[2]);
 let esbuild;
 try {
@@ -19,9 +21,12 @@ const options = {
   bundle: true,
   write: false,
   metafile: true,
-  // For a function that has `export default` instead of a call of `Deno.serve`.
+  // Nothing is written; the paths in the source map are relative to this file.
+  outfile: "function.bundle.js",
+  sourcemap: "external",
+  // The engine wraps the code, so the columns of the first line cannot be mapped.
+  banner: { js: "// Bundled by AeroDB." },
   globalName: "__exported",
-  footer: { js: "if (__exported?.default) Deno.serve(__exported.default);" },
   format: "iife",
   platform: "browser",
   target: "es2022",
@@ -42,7 +47,12 @@ const options = {
 esbuild.build(options).then(
   ({ outputFiles, metafile }) => {
     const files = Object.keys(metafile.inputs).filter((file) => !file.includes(":")).map((file) => resolve(absWorkingDir, file));
-    process.stdout.write(JSON.stringify({ code: replaceProperties(outputFiles[0].text), files }));
+    const readOutput = (ending) => outputFiles.find(({ path }) => path.endsWith(ending)).text;
+    const code = replaceProperties(readOutput(".bundle.js"));
+    const edits = findRegExpEdits(readOutput(".bundle.js"), code);
+    const entryName = require("node:path").basename(entry);
+    const comment = buildMapComment(JSON.parse(readOutput(".bundle.js.map")), entryName, edits);
+    process.stdout.write(JSON.stringify({ code: `${code}${comment}\n${FOOTER}\n`, files }));
   },
   async (failure) => {
     const lines = await esbuild.formatMessages(failure.errors ?? [{ text: String(failure) }], { kind: "error" });

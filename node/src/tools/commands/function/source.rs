@@ -15,13 +15,14 @@ const BUNDLE: &str = concat!(
     include_str!("imports.cjs"),
     include_str!("builtins.cjs"),
     include_str!("unicode.cjs"),
+    include_str!("source-map.cjs"),
     include_str!("bundle.cjs")
 );
 /// The exit code of [`BUNDLE`] where esbuild is not installed.
 const NO_ESBUILD: i32 = 3;
 /// Files that stand for their folder, as in `supabase/functions/hello/index.ts`.
 pub(crate) const INDEX: [&str; 4] = ["index.ts", "index.js", "index.tsx", "index.mjs"];
-/// The last statement of every bundle; see `footer` in `bundle.cjs`.
+/// The last statement of every bundle; see `FOOTER` in `bundle.cjs`.
 const BUNDLE_FOOTER: &str = "if (__exported?.default) Deno.serve(__exported.default);";
 
 /// A function's file, or the folder that has it as `index.ts`.

@@ -24,6 +24,7 @@ mod member_origins;
 mod openapi;
 mod paused;
 mod program_version;
+mod request_cause;
 mod request_record;
 pub mod responses;
 mod router;

@@ -7,10 +7,13 @@ use std::time::Duration;
 
 use aerodb_api_http::address::client_network;
 use aerodb_api_http::error::{Code, InputError, Problem};
+use aerodb_api_http::route::{CallingFunction, RequestFacts};
 use aerodb_telemetry::records::{FieldValue, Record, RecordLevel};
 use aerodb_telemetry::stages::StageTimes;
 use aerodb_telemetry::traces::TraceId;
 use http::{Method, StatusCode};
+
+use crate::request_cause::{add_sql_cause, describe_code};
 
 /// Equal failures of one caller that have records of their own within a minute. More are counted.
 const FAILURES_PER_MINUTE: u32 = 30;
@@ -35,6 +38,10 @@ pub(crate) struct AnsweredRequest<'r> {
     pub(crate) problem: Option<&'r Problem>,
     pub(crate) took: Duration,
     pub(crate) stages: &'r StageTimes,
+    /// What services recorded about it.
+    pub(crate) facts: Option<&'r RequestFacts>,
+    /// The function that sent it.
+    pub(crate) calling_function: Option<&'r CallingFunction>,
     /// Whether there is a collection of this name: what else a path has may be anything.
     pub(crate) has_collection: &'r dyn Fn(&str) -> bool,
     /// Whether the schema of a collection names every part of this place in a document.
@@ -67,7 +74,12 @@ pub(crate) fn record_of(request: AnsweredRequest<'_>, slow: Duration) -> Option<
         Some(problem) => (level_of(status), problem.code().title()),
         None => (level_of(status), status.canonical_reason().unwrap_or("Request failed")),
     };
-    let code = request.problem.map(Problem::code);
+    let no_facts = RequestFacts::default();
+    let facts = request.facts.unwrap_or(&no_facts);
+    let is_dashboard_lookup = facts.is_from_dashboard && status.is_client_error();
+    let level = if is_dashboard_lookup { RecordLevel::Info } else { level };
+    let service_code = facts.error_code.filter(|_| has_failed);
+    let code = request.problem.map(|problem| problem.code().name()).or(service_code);
     let mut record = Record::new(level, "request", text)
         .of_request(request.id.clone())
         .of_trace(request.trace.map(|trace| trace.to_string()).as_deref())
@@ -76,7 +88,24 @@ pub(crate) fn record_of(request: AnsweredRequest<'_>, slow: Duration) -> Option<
         .with("route", FieldValue::name_of(request.route))
         .with("ms", (request.took.as_secs_f64() * 10_000.0).round() / 10.0);
     if let Some(code) = code {
-        record = record.with("code", code.name());
+        record = record.with("code", code);
+    }
+    if let Some(failure) = request.problem.and_then(Problem::sql) {
+        // Under `/admin`, the SQL itself is what the client sent.
+        record = add_sql_cause(record, failure, !request.route.starts_with("/admin/"));
+    } else if let Some(message) = code.and_then(describe_code) {
+        record = record.with("message", message);
+    }
+    let bucket = facts.bucket.as_deref().filter(|_| request.route.starts_with("/storage/"));
+    let sender = request.calling_function.map(|function| &*function.name);
+    let names = [("function", facts.function.as_deref()), ("bucket", bucket), ("sent_by", sender)];
+    for (field, name) in names {
+        if let Some(name) = name {
+            record = record.with(field, FieldValue::name_of(name));
+        }
+    }
+    if facts.is_from_dashboard {
+        record = record.with("client", "dashboard");
     }
     let stages = request.stages.recorded();
     if !stages.is_empty() {
@@ -97,15 +126,21 @@ pub(crate) fn record_of(request: AnsweredRequest<'_>, slow: Duration) -> Option<
         record = record.with("mistakes", FieldValue::name_of(&mistakes.join(", ")));
     }
     let is_known = request.caller.as_deref().is_some_and(|caller| caller != "anonymous");
-    let alike = (status.as_u16(), code.map(Code::name), request.route);
+    let caller: Option<Arc<str>> = match request.calling_function {
+        Some(function) if function.uses_service_key => {
+            Some(format!("function {}", function.name).into())
+        }
+        _ => request.caller,
+    };
+    let alike = (status.as_u16(), code, request.route, &facts.function, is_dashboard_lookup);
     record = match is_known {
-        true => record.at_most(FAILURES_PER_MINUTE, (alike, &request.caller)),
+        true => record.at_most(FAILURES_PER_MINUTE, (alike, &caller)),
         false => {
             let network = request.address.map(client_network);
             record.at_most_of_stranger(REFUSALS_PER_MINUTE, (alike, network))
         }
     };
-    Some(record.by(request.caller))
+    Some(record.by(caller))
 }
 
 fn level_of(status: StatusCode) -> RecordLevel {
@@ -165,6 +200,8 @@ mod tests {
             problem,
             took: Duration::from_millis(20),
             stages: &NO_STAGES,
+            facts: None,
+            calling_function: None,
             has_collection: &|name| name == "notes",
             is_declared: &|_, path| path == "/price",
         }

@@ -25,7 +25,7 @@ use aerodb_api_http::budget::{self, REQUEST_ACCOUNT, RequestAccount};
 use aerodb_api_http::compression::{self, AcceptedEncodings};
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::request_id::{self, RequestId, trace_parent};
-use aerodb_api_http::route::{REQUEST_NOTES, RequestNotes, Route};
+use aerodb_api_http::route::{CallingFunction, REQUEST_NOTES, RequestNotes, Route};
 use aerodb_api_http::{address, headers, panics, path_prefix};
 use aerodb_api_storage::tus;
 use aerodb_telemetry::stages::StageTimes;
@@ -81,7 +81,8 @@ impl ApiService {
         });
         let noted = REQUEST_ACCOUNT.scope(RefCell::new(account), noted);
         let notes = RequestNotes::new(asked.began, asked.span);
-        let (answer, (route, caller, stages), account) = REQUEST_NOTES.scope(notes, noted).await;
+        let (answer, (route, caller, stages, facts), account) =
+            REQUEST_NOTES.scope(notes, noted).await;
         let mut answer = answer.unwrap_or_else(|panic| panics::panic_response(&panic));
         drop(in_flight);
         let mut problem = answer.extensions_mut().remove::<Problem>();
@@ -114,7 +115,12 @@ impl ApiService {
             path_prefix::add_to_location(answer.headers_mut(), prefix);
         }
         let (status, took) = (answer.status(), asked.began.elapsed());
-        self.front.metrics().observe(&route, &asked.method, status, took);
+        // The dashboard looks up things that may not exist, which is not an error of an app.
+        if status.is_client_error() && facts.as_ref().is_some_and(|facts| facts.is_from_dashboard) {
+            self.front.metrics().observe(&Route::Dashboard, &asked.method, status, took);
+        } else {
+            self.front.metrics().observe(&route, &asked.method, status, took);
+        }
         log(&asked, route.name(), status, took, problem.as_ref());
         let answered = AnsweredRequest {
             id: &asked.id.0,
@@ -128,6 +134,8 @@ impl ApiService {
             problem: problem.as_ref(),
             took,
             stages: &stages,
+            facts: facts.as_deref(),
+            calling_function: asked.calling_function.as_ref(),
             has_collection: &|name| self.front.has_collection(name),
             is_declared: &|name, path| self.front.is_declared(name, path),
         };
@@ -182,6 +190,8 @@ struct RequestInfo {
     address: Option<IpAddr>,
     /// What the client's URL has before the path.
     path_prefix: Option<String>,
+    /// The function that sent the request.
+    calling_function: Option<CallingFunction>,
     began: Instant,
 }
 
@@ -204,6 +214,7 @@ impl RequestInfo {
             // Where a function leads to is its own matter.
             path_prefix: path_prefix::of_client(&front.options().path_prefix, headers)
                 .filter(|_| !request.uri().path().starts_with("/functions/v1/")),
+            calling_function: request.extensions().get::<CallingFunction>().cloned(),
             began: Instant::now(),
         }
     }

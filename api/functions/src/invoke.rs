@@ -22,6 +22,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::budget::BodyReservation;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
+use aerodb_api_http::route::record_function;
 
 /// Marks an answer that is not the function's: supabase-js reports it as `FunctionsRelayError`.
 const RELAY_ERROR: HeaderName = HeaderName::from_static("x-relay-error");
@@ -73,6 +74,7 @@ async fn answer(
     // A function may forward its request's headers to the API along with its own, greater rights.
     request.headers_mut().remove(aerodb_api_core::caller::SKIP_TRIGGERS);
     let function = find(state, name).await?;
+    record_function(&function.name);
     let is_preflight = is_preflight(&request);
     if !is_preflight {
         admit(state, &function, request.headers(), request.extensions()).await?;

@@ -20,6 +20,7 @@ use aerodb_api_core::caller::Preauthenticated;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::outgoing::OutgoingError;
 use aerodb_api_http::panics;
+use aerodb_api_http::route::CallingFunction;
 
 pub(super) const API_KEY: &str = "apikey";
 
@@ -75,6 +76,10 @@ impl OutboundGateway {
         let path = parts.uri.path_and_query().cloned();
         parts.uri = path.map_or_else(Uri::default, Uri::from);
         parts.extensions.insert(CallDepth(self.depth.0 + 1));
+        parts.extensions.insert(CallingFunction {
+            name: self.journal.begun.function.as_str().into(),
+            uses_service_key: holder == KeyHolder::Service,
+        });
 
         let known = match holder {
             KeyHolder::Service => self.state.service_caller().map(|known| {

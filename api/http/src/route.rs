@@ -35,18 +35,42 @@ pub struct RequestNotes {
     route: Cell<Route>,
     caller: Cell<Option<Arc<str>>>,
     stages: RefCell<StageTimes>,
+    /// Boxed, because most requests have none.
+    facts: Cell<Option<Box<RequestFacts>>>,
+}
+
+/// What services know about a request. It is logged, so it never contains what a client sent.
+#[derive(Debug, Default)]
+pub struct RequestFacts {
+    /// The existing function or stored query that the request called.
+    pub function: Option<String>,
+    /// The first existing bucket that the request used.
+    pub bucket: Option<String>,
+    /// The code of an error that is not a [`Problem`], such as `PGRST116`.
+    pub error_code: Option<&'static str>,
+    /// Whether an operator sent the request from the dashboard.
+    pub is_from_dashboard: bool,
+}
+
+/// An extension of the requests that a function sends to this node's API.
+#[derive(Clone, Debug)]
+pub struct CallingFunction {
+    /// The function's name.
+    pub name: Arc<str>,
+    /// Whether the request uses the service key that the function was given.
+    pub uses_service_key: bool,
 }
 
 impl RequestNotes {
     /// Notes of a request that came at `began`, with its span if it is traced.
     pub fn new(began: Instant, span: Option<TraceParent>) -> Self {
         let (route, caller, stages) = (Cell::default(), Cell::default(), RefCell::default());
-        Self { began, span, route, caller, stages }
+        Self { began, span, route, caller, stages, facts: Cell::default() }
     }
 
-    /// Takes the route, the id of the caller if there is one, and the stages.
-    pub fn take(&self) -> (Route, Option<Arc<str>>, StageTimes) {
-        (self.route.take(), self.caller.take(), self.stages.take())
+    /// Takes the route, the id of the caller if there is one, the stages and the facts.
+    pub fn take(&self) -> (Route, Option<Arc<str>>, StageTimes, Option<Box<RequestFacts>>) {
+        (self.route.take(), self.caller.take(), self.stages.take(), self.facts.take())
     }
 }
 
@@ -98,6 +122,8 @@ pub enum Route {
     User,
     /// The one to the rows of a collection, by the short way.
     Rows,
+    /// In metrics, replaces the route of a dashboard request that was rejected.
+    Dashboard,
     /// Whichever the router found.
     Matched(MatchedPath),
 }
@@ -110,6 +136,7 @@ impl Route {
             Self::Document => DOCUMENT,
             Self::User => USER,
             Self::Rows => ROWS,
+            Self::Dashboard => "dashboard",
             Self::Matched(path) => path.as_str(),
         }
     }
@@ -130,6 +157,37 @@ pub fn record_route(route: Route) {
 /// Tells the service who asks: only authentication knows.
 pub fn record_caller(id: &Arc<str>) {
     let _ = REQUEST_NOTES.try_with(|notes| notes.caller.set(Some(id.clone())));
+}
+
+fn record_fact(change: impl FnOnce(&mut RequestFacts)) {
+    let _ = REQUEST_NOTES.try_with(|notes| {
+        let mut facts = notes.facts.take().unwrap_or_default();
+        change(&mut facts);
+        notes.facts.set(Some(facts));
+    });
+}
+
+/// Records the function or stored query that the request calls. It must exist: other names in a
+/// path can be user values.
+pub fn record_function(name: &str) {
+    record_fact(|facts| facts.function = Some(name.to_owned()));
+}
+
+/// Records an existing bucket that the request uses, unless one is recorded already.
+pub fn record_bucket(name: &str) {
+    record_fact(|facts| {
+        facts.bucket.get_or_insert_with(|| name.to_owned());
+    });
+}
+
+/// Records the code of an error that a service renders itself.
+pub fn record_error_code(code: &'static str) {
+    record_fact(|facts| facts.error_code = Some(code));
+}
+
+/// Records that an operator sent the request from the dashboard.
+pub fn record_dashboard_request() {
+    record_fact(|facts| facts.is_from_dashboard = true);
 }
 
 /// Answers a request whose path takes other methods.

@@ -13,6 +13,7 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::QuerySyntaxError;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response;
+use aerodb_api_http::route::record_error_code;
 
 /// A refusal that this service gives by itself.
 #[derive(Clone, Debug)]
@@ -141,6 +142,7 @@ impl IntoResponse for RestFailure {
         match self {
             Self::Problem(problem) => problem.into_response(),
             Self::Refused(error) => {
+                record_error_code(error.code);
                 let (details, hint) = (error.details, error.hint.as_deref());
                 let body = shown(error.code, &error.message, details, hint);
                 response::json(

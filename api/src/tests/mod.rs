@@ -42,6 +42,7 @@ mod quotas;
 mod random_policies;
 mod rate_limits;
 mod relations;
+mod request_causes;
 mod resumable;
 mod row_errors;
 mod rows;

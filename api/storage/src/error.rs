@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response;
+use aerodb_api_http::route::record_error_code;
 
 /// Supabase Storage's code for a failed trigger.
 const DATABASE_ERROR: &str = "DatabaseError";
@@ -234,6 +235,7 @@ impl IntoResponse for StorageFailure {
         match self {
             Self::Problem(problem) => problem.into_response(),
             Self::Refused(error) => {
+                record_error_code(error.code);
                 let status = if error.status == 416 {
                     StatusCode::RANGE_NOT_SATISFIABLE
                 } else if error.code == DATABASE_ERROR {

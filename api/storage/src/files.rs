@@ -26,6 +26,7 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::budget::{self, BodyReservation, SMALL_RESPONSE_BYTES};
 use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::route::record_bucket;
 
 /// Attempts of a write that conflicts with other writes.
 pub(super) const ATTEMPTS_MAX: usize = 20;
@@ -564,7 +565,9 @@ pub(super) fn find_document<T: DeserializeOwned>(
 }
 
 pub(super) fn bucket_in(view: &StateView, id: &str) -> StorageResult<Bucket> {
-    find_document(view, &BUCKETS, id)?.ok_or_else(StorageFailure::no_bucket)
+    let bucket = find_document(view, &BUCKETS, id)?.ok_or_else(StorageFailure::no_bucket)?;
+    record_bucket(id);
+    Ok(bucket)
 }
 
 pub(super) fn object_in(

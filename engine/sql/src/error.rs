@@ -1,5 +1,6 @@
 //! Errors, identified by PostgreSQL's SQLSTATEs.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
@@ -17,6 +18,9 @@ pub struct ErrorReport {
     pub code: String,
     /// What failed.
     pub message: String,
+    /// The format string of `message`, in Rust's syntax, or empty if it is unknown. It contains no
+    /// values, so it can be logged.
+    pub message_template: Cow<'static, str>,
     /// Further facts.
     pub detail: Option<String>,
     /// What to do instead.
@@ -59,6 +63,7 @@ impl SqlError {
         Self(Box::new(ErrorReport {
             code: code.to_owned(),
             message: message.into(),
+            message_template: Cow::Borrowed(""),
             detail: None,
             hint: None,
             constraint: None,
@@ -71,6 +76,13 @@ impl SqlError {
     #[must_use]
     pub fn with_kind(mut self, kind: ErrorKind) -> Self {
         self.kind = kind;
+        self
+    }
+
+    /// Sets the format string of the message.
+    #[must_use]
+    pub fn with_template(mut self, template: impl Into<Cow<'static, str>>) -> Self {
+        self.message_template = template.into();
         self
     }
 
@@ -132,6 +144,9 @@ impl std::error::Error for SqlError {}
 
 /// Builds an error from a SQLSTATE and a format string.
 macro_rules! error {
+    ($code:expr, $format:literal $($arguments:tt)*) => {
+        $crate::SqlError::new($code, format!($format $($arguments)*)).with_template($format)
+    };
     ($code:expr, $($message:tt)+) => { $crate::SqlError::new($code, format!($($message)+)) };
 }
 

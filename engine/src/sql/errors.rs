@@ -43,6 +43,7 @@ pub fn to_failure(error: &SqlError) -> SqlFailure {
         line: position.line,
         column: position.column,
         audited_collections: Vec::new(),
+        message_template: shorten(&error.message_template),
     }
 }
 
@@ -62,7 +63,8 @@ pub fn to_refusal(error: &SqlError) -> Refusal {
 pub fn from_refusal(refusal: &Refusal) -> SqlError {
     if let Some(failure) = &refusal.sql {
         let optional = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-        let mut error = SqlError::new(&failure.sqlstate, &*failure.message);
+        let mut error = SqlError::new(&failure.sqlstate, &*failure.message)
+            .with_template(failure.message_template.clone());
         error.detail = optional(&failure.detail);
         error.hint = optional(&failure.hint);
         error.constraint = optional(&failure.constraint);

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response;
+use aerodb_api_http::route::record_error_code;
 
 /// The version of the protocol that a client speaks; answers repeat it.
 const API_VERSION: HeaderName = HeaderName::from_static("x-supabase-api-version");
@@ -143,6 +144,7 @@ pub(crate) fn version(headers: &HeaderMap) -> Option<HeaderValue> {
 pub(crate) fn format_answer(mut answer: Response, version: Option<HeaderValue>) -> Response {
     let has_words = version.is_some();
     if let Some(error) = answer.extensions_mut().remove::<AuthError>() {
+        record_error_code(error.code);
         let mut body = shown(error.status, error.code, &error.message, has_words);
         if !error.reasons.is_empty() {
             body["weak_password"] = json!({ "reasons": error.reasons });

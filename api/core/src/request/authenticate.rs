@@ -104,8 +104,19 @@ async fn authenticate(
     headers: &HeaderMap,
     access: RouteAccess,
 ) -> Result<Caller, Problem> {
-    caller(state, secret(headers)?, access).await
+    let found = caller(state, secret(headers)?, access).await?;
+    // Only operators are believed, so that users cannot hide their errors.
+    if (found.is_service() || found.is_operator_account())
+        && headers.get(CLIENT_INFO).is_some_and(|client| client == DASHBOARD_CLIENT)
+    {
+        aerodb_api_http::route::record_dashboard_request();
+    }
+    Ok(found)
 }
+
+/// The header in which clients identify themselves, and the dashboard's value.
+const CLIENT_INFO: http::HeaderName = http::HeaderName::from_static("x-client-info");
+const DASHBOARD_CLIENT: &str = "aerodb-dashboard";
 
 /// Authenticates `secret`, an API key or access token, and authorizes it for a route with `access`.
 /// Without a secret, the caller is anonymous.

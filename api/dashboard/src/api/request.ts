@@ -87,6 +87,8 @@ function noAnswer(): ApiError {
  */
 export async function send(path: string, init: RequestInit = {}): Promise<Response> {
   const headers = new Headers(init.headers);
+  // The node then does not count a rejected request as an error of an app.
+  headers.set('X-Client-Info', 'aerodb-dashboard');
   const isOwn = !headers.has('Authorization') && !OF_SIGN_IN.test(path);
   const again = () => signedInAgain(OF_FACTOR.test(path), init.signal);
   if (isOwn && signInState() === 'ended') await again();

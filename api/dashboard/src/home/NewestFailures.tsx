@@ -1,5 +1,6 @@
 import { Group, Stack, Table, Text, Title } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
+import { Cause } from '../requests/Cause';
 import { statusClass } from '../requests/status';
 import { usePeriod } from '../telemetry/period';
 import { fieldText, newestFailures, requestText } from '../telemetry/records';
@@ -8,7 +9,7 @@ import { time } from '../ui/format';
 import { PageLink } from '../ui/PageLink';
 
 const SHOWN = 5;
-/** Requests that are looked at: the dashboard's own are left out. */
+/** Requests that are looked at: those to admin routes are left out. */
 const LOOKED_AT = 50;
 const OF_APPS = /^\/(api|rest|auth|storage|functions|realtime|transactions)(\/|$)/;
 
@@ -53,6 +54,7 @@ export function NewestFailures() {
                     >
                       {record.text}
                     </PageLink>
+                    <Cause record={record} />
                   </Table.Td>
                   <Table.Td>{requestText(record)}</Table.Td>
                 </Table.Tr>

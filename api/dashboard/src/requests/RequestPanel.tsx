@@ -10,6 +10,17 @@ import { PageLink } from '../ui/PageLink';
 import { CallerName } from '../users/CallerName';
 import { Stages } from './Stages';
 
+/** The fields of a log entry that are shown if present, and their labels. */
+const DETAILS = [
+  ['function', 'Function'],
+  ['bucket', 'Bucket'],
+  ['code', 'Error code'],
+  ['sqlstate', 'SQLSTATE'],
+  ['constraint', 'Constraint'],
+  ['line', 'SQL line'],
+  ['sent_by', 'Sent by function'],
+] as const;
+
 /** What an error code means and what to do, as the API describes it. */
 function useMeaning(code: string): string | undefined {
   const { data } = useQuery(description);
@@ -50,7 +61,11 @@ export function RequestPanel({ id, onClose }: { id: string; onClose: () => void 
           )}
           <Stack gap={4}>
             {all.map((record) => (
-              <Text size="sm" key={`${record.time} ${record.node}`}>
+              <Text
+                size="sm"
+                key={`${record.time} ${record.node}`}
+                style={{ whiteSpace: 'pre-wrap', overflowWrap: 'anywhere' }}
+              >
                 <Text span inherit c="dimmed">
                   {time(record.time)} node {record.node}{' '}
                 </Text>
@@ -84,10 +99,32 @@ function Reason({ request }: { request: LogRecord }) {
   if (collection) rows.splice(1, 0, ['Collection', collection]);
   const mistakes = fieldText(request, 'mistakes');
   if (mistakes) rows.push(['Invalid fields', mistakes]);
+  for (const [field, label] of DETAILS) {
+    const value = fieldText(request, field);
+    if (value) rows.push([label, value]);
+  }
+  const message = fieldText(request, 'message');
+  const invoked = fieldText(request, 'route').startsWith('/functions/');
+  const name = fieldText(request, 'function');
   return (
     <Stack gap="xs">
       <Title order={2}>{request.text}</Title>
-      {meaning && <Text size="sm">{meaning}</Text>}
+      {message && (
+        <Text fw={600} style={{ overflowWrap: 'anywhere' }}>
+          {message}
+        </Text>
+      )}
+      {message.includes('…') && (
+        <Text size="xs" c="dimmed">
+          Values are shown as … because they are never logged.
+        </Text>
+      )}
+      {meaning && !message && <Text size="sm">{meaning}</Text>}
+      {invoked && name && (
+        <PageLink size="sm" to="/functions/$name" params={{ name }} search={{ tab: 'logs' }}>
+          View the logs of {name}
+        </PageLink>
+      )}
       {isRefused && (
         <PageLink
           size="sm"
@@ -102,7 +139,7 @@ function Reason({ request }: { request: LogRecord }) {
         <Table.Tbody>
           {rows.map(([name, value]) => (
             <Table.Tr key={name}>
-              <Table.Th w={90} fw={400} c="dimmed">
+              <Table.Th w={130} fw={400} c="dimmed">
                 {name}
               </Table.Th>
               <Table.Td>{value}</Table.Td>

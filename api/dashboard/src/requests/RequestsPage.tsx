@@ -13,6 +13,7 @@ import { count, duration, time } from '../ui/format';
 import { PageHeader } from '../ui/PageHeader';
 import { CallerName } from '../users/CallerName';
 import { callerOfId, useNamedId } from '../users/callerId';
+import { Cause } from './Cause';
 import { RequestPanel } from './RequestPanel';
 import { statusClass } from './status';
 
@@ -54,7 +55,7 @@ export function RequestsPage() {
           label="Search"
           value={text}
           onChange={set('text')}
-          placeholder="Route, collection, reason or ID"
+          placeholder="Route, function, error code or ID"
           width={260}
         />
         <FilterInput
@@ -131,14 +132,15 @@ function Row({ record, onOpen }: { record: LogRecord; onOpen: () => void }) {
         <Button size="compact-sm" variant="subtle" fw={400} px={0} onClick={onOpen}>
           {requestText(record)}
         </Button>
-        {fieldText(record, 'collection') && (
+        {fieldText(record, 'client') === 'dashboard' && (
           <Text size="xs" c="dimmed">
-            {fieldText(record, 'collection')}
+            from the dashboard
           </Text>
         )}
       </Table.Td>
       <Table.Td>
         {record.text}
+        <Cause record={record} />
         {repeated > 1 && (
           <Text size="xs" c="dimmed">
             and {count(repeated - 1)} similar within a minute

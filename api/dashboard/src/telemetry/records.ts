@@ -65,8 +65,22 @@ export const fieldText = (record: LogRecord, name: string): string => {
   return value === undefined || value === null ? '' : String(value);
 };
 
-/** The method and route of a request; the path of an unknown route is not recorded. */
+/** The log fields that name the placeholders of a route. */
+const ROUTE_FIELDS: Record<string, string> = {
+  '{collection}': 'collection',
+  '{bucket}': 'bucket',
+  '{name}': 'function',
+};
+
+/** The error code that the client received: the SQLSTATE if there is one. */
+export const errorCode = (record: LogRecord): string =>
+  fieldText(record, 'sqlstate') || fieldText(record, 'code');
+
+/** The method and route of a request, with the names that were logged. Other values never are. */
 export function requestText(record: LogRecord): string {
-  const route = fieldText(record, 'route');
+  const route = fieldText(record, 'route')
+    .split('/')
+    .map((part) => fieldText(record, ROUTE_FIELDS[part] ?? '') || part)
+    .join('/');
   return `${fieldText(record, 'method')} ${route === 'unmatched' ? 'an unknown path' : route}`;
 }

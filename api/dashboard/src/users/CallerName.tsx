@@ -7,6 +7,7 @@ import { PageLink } from '../ui/PageLink';
 import { nameOf, user } from './users';
 
 const USER = 'user ';
+const FUNCTION = 'function ';
 /** Ids of keys are digests. */
 const KEY = /^[0-9a-f]{64}$/;
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
@@ -21,6 +22,12 @@ export function CallerName({ id }: { id: string }) {
   const key = data.find((known) => known.id === id);
   const who = id.startsWith(USER) ? id.slice(USER.length) : UUID.test(id) ? id : undefined;
   if (key) return <span title={id}>key “{key.name}”</span>;
+  if (id.startsWith(FUNCTION))
+    return (
+      <PageLink size="sm" to="/functions/$name" params={{ name: id.slice(FUNCTION.length) }}>
+        {id}
+      </PageLink>
+    );
   if (who && readsUsers) return <UserName id={who} />;
   if (isLoading && KEY.test(id)) return <span title={id}>…</span>;
   return (

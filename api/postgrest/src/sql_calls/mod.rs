@@ -31,6 +31,7 @@ use aerodb_api_core::sql::{EXPOSED_SCHEMA, SqlMode, SqlRequest, run_sql};
 use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
 use aerodb_api_http::budget::mark_read_only;
 use aerodb_api_http::error::Problem;
+use aerodb_api_http::route::record_function;
 
 /// The maximum size of a request body.
 const ARGUMENTS_BYTES_MAX: usize = 1 << 20;
@@ -46,6 +47,9 @@ pub(super) async fn call(
     name: &str,
     request: Request,
 ) -> Result<Response, RestFailure> {
+    if is_defined(state, name) {
+        record_function(name);
+    }
     let (mut parts, body) = request.into_parts();
     let (_permit, caller) =
         authorize_request(state, &parts.headers, &parts.extensions, RouteAccess::OPEN).await?;

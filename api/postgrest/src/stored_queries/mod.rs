@@ -35,6 +35,7 @@ use aerodb_api_core::request::body::read_body;
 use aerodb_api_core::request::{as_of, params};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
+use aerodb_api_http::route::record_function;
 
 /// The stored queries by their names.
 const QUERIES: SystemCollection =
@@ -139,6 +140,7 @@ pub(super) async fn call(
     stored: &StoredQuery,
     request: Request,
 ) -> Result<Response, RestFailure> {
+    record_function(name);
     let (mut parts, body) = request.into_parts();
     let (_permit, caller) =
         authorize_request(state, &parts.headers, &parts.extensions, RouteAccess::OPEN).await?;

@@ -563,7 +563,10 @@ impl SqlSession<'_> {
         if !has_message {
             error.message = error.code.clone();
         }
-        let Some(level) = raise.level else { return Err(error) };
+        let Some(level) = raise.level else {
+            let parts = raise.format.iter().map(|part| part.replace('{', "{{").replace('}', "}}"));
+            return Err(error.with_template(parts.collect::<Vec<_>>().join("{}")));
+        };
         self.host.report_notice(level, &error.message);
         Ok(())
     }

@@ -48,6 +48,11 @@ pub(crate) struct TargetInventory {
 }
 
 impl TargetInventory {
+    /// The inventory of a target that contains `names`.
+    pub(crate) fn of(names: Vec<BackupName>) -> Self {
+        Self { names: Some(names) }
+    }
+
     /// Lists the target of `plan`, unless none of `jobs` has completed.
     pub(crate) async fn read(state: &ApiState, plan: &BackupPlan, jobs: &[BackupJob]) -> Self {
         if jobs.iter().all(|job| job.made.is_none()) {

@@ -3,7 +3,7 @@
 //! - `plan`: target, schedule, retention; `job`: a backup that is due, under way or done. Both
 //!   are documents, so that any node can go on.
 //! - `create`: makes a backup; `archive`: sends the log in between; `proof`: restores the
-//!   newest one; `retention`: removes old ones.
+//!   newest one; `retention`: removes old ones; `protection`: which cannot be deleted by hand.
 //! - `routes`: `/admin/backups`.
 //!
 //! `api/backup-target` has the format. A node that does not lead does the work, if there is one. A
@@ -24,6 +24,7 @@ mod metrics;
 mod plan;
 mod project;
 mod proof;
+mod protection;
 mod retention;
 #[allow(missing_docs, reason = "field comments are published in the OpenAPI document")]
 mod routes;

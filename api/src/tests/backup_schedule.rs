@@ -1,5 +1,6 @@
 //! How a cluster is told to back itself up: tried first, and changed without the target's keys.
 
+use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use serde_json::json;
 
 use super::*;
@@ -86,5 +87,65 @@ async fn backup_schedule_tells_until_when_the_log_is_archived() {
     ArchiveDelay::note(&api.state, None).await.unwrap();
     let answer = api.done("GET", PATH, Some(KEY), &json!({})).await;
     assert_eq!(answer["archived_until"], Value::Null);
+    api.end().await;
+}
+
+impl TestApi {
+    /// Waits until `count` backups have completed, and returns them, newest first.
+    async fn wait_for_backups(&self, count: usize) -> Vec<Value> {
+        let deadline = tokio::time::Instant::now() + FIRST_BACKUP_TIME_MAX;
+        loop {
+            let status = self.done("GET", PATH, Some(KEY), &json!({})).await;
+            let backups = status["backups"].as_array().unwrap();
+            if backups.len() == count && backups.iter().all(|backup| backup["state"] == "done") {
+                return backups.clone();
+            }
+            assert!(tokio::time::Instant::now() < deadline, "{status}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_are_deleted_unless_recovery_needs_them() {
+    // The records and manifests of three backups, of which the first is verified. The backup task
+    // does not run, because verification needs the `aerodb` binary.
+    let jobs = SystemCollection { name: "_backups", indexes: &[], history_seconds: 0 };
+    let (api, folder) = (TestApi::start().await, TempDir::new().unwrap());
+    let new =
+        json!({ "target": { "type": "folder", "path": folder.path() }, "keep": { "last": 2 } });
+    api.done("PUT", PATH, Some(KEY), &new).await;
+    let place = folder.path().join("aerodb-backups").join(&*api.handle.cluster_id());
+    std::fs::create_dir_all(place.join("backups")).unwrap();
+    let manifest = |id: u64| place.join(format!("backups/{id:020}-{id}-{id}"));
+    for id in 1..=3_u64 {
+        let name = json!({ "index": id, "revision": id, "time_ms": id });
+        let job = json!({
+            "due_ms": id, "proof": (id == 1).then(|| json!({ "at_ms": id })),
+            "made": { "name": name, "content_bytes": 1, "sent_bytes": 1, "is_continuous": true },
+        });
+        let write = SystemWrite::new().put(&jobs, &format!("{id:010}"), &job).unwrap();
+        api.state.write_as_service(write, None).await.unwrap();
+        std::fs::write(manifest(id), "manifest").unwrap();
+    }
+    let delete = async |id: u64| {
+        api.ask("DELETE", &format!("/admin/backups/scheduled/{id}"), Some(KEY), "").await
+    };
+    let listed = api.wait_for_backups(3).await;
+    for (id, reason) in [(1, "latest verified"), (2, "point-in-time"), (3, "latest backup")] {
+        let refused = delete(id).await.refused(409, "conflict");
+        assert!(refused["detail"].as_str().unwrap().contains(reason), "{refused}");
+        let backup = listed.iter().find(|backup| backup["id"] == id).unwrap();
+        assert!(backup["protected_reason"].as_str().unwrap().contains(reason), "{backup}");
+        assert!(manifest(id).exists());
+    }
+
+    api.done("PUT", PATH, Some(KEY), &json!({ "keep": { "last": 1 } })).await;
+    assert_eq!(delete(2).await.status, 204);
+    assert_eq!([1, 2, 3].map(|id| manifest(id).exists()), [true, false, true]);
+    assert_eq!(api.wait_for_backups(2).await[1]["id"], 1);
+    delete(2).await.refused(404, "backup_not_found");
+    let audit = api.get("/admin/audit?action=backup_deleted").await.json();
+    assert_eq!(audit["items"].as_array().unwrap().len(), 1, "{audit}");
     api.end().await;
 }

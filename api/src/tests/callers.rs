@@ -117,6 +117,7 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("POST", "/admin/sql/failures/{id}/resend", [401, 403, 403, IN, IN]),
     ("POST", "/admin/sql/adopt", [401, 403, 403, IN, IN]),
     ("POST", "/admin/backups/now", [401, 403, 403, IN, IN]),
+    ("DELETE", "/admin/backups/scheduled/{id}", [401, 403, 403, IN, IN]),
     ("GET", "/admin/storage", [401, 403, 403, IN, IN]),
     ("PATCH", "/admin/storage", [401, 403, 403, IN, IN]),
     ("GET", "/admin/storage/stores", [401, 403, 403, IN, IN]),

@@ -3,6 +3,7 @@
 //! that the cluster makes by itself are in the other modules of this crate.
 
 mod checkpoints;
+mod deletion;
 mod documents;
 mod schedule;
 mod sending;
@@ -29,5 +30,6 @@ pub fn admin_routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(documents::restore))
         .routes(routes!(schedule::read, schedule::put, schedule::delete))
         .routes(routes!(schedule::begin))
+        .routes(routes!(deletion::delete))
         .layer(Extension(Arc::new(BackupRegistry::default())))
 }

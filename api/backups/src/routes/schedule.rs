@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use crate::protection::find_protection;
 use crate::{
     ArchiveDelay, BackupJob, BackupPlan, BackupRetention, EVERY_NIGHT, RecoveryState,
     TargetInventory, begin_in_new_target, begin_now, find_cleanup_error,
@@ -96,6 +97,8 @@ pub struct BackupSchedule {
 /// A scheduled backup.
 #[derive(Serialize, Deserialize, ToSchema)]
 pub struct ScheduledBackup {
+    /// The ID, which increases with each backup.
+    pub id: Option<u64>,
     /// When the backup was due.
     pub due_at: String,
     /// `running`, `failed` (will be retried), `proving` (complete and being verified) or `done`.
@@ -124,6 +127,9 @@ pub struct ScheduledBackup {
     /// When the backup was verified by a test restore, in milliseconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proven_ms: Option<u64>,
+    /// Why the backup cannot be deleted. Absent if it can, or if there is no schedule.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub protected_reason: Option<String>,
 }
 
 /// The backup schedule and its backups.
@@ -180,6 +186,7 @@ impl From<&BackupJob> for ScheduledBackup {
         };
         let unproven = proof.and_then(|proof| proof.error.clone());
         Self {
+            id: job.id.parse().ok(),
             due_at: aerodb_engine::rfc3339(job.due_ms),
             state: state.to_owned(),
             node: job.node,
@@ -191,6 +198,7 @@ impl From<&BackupJob> for ScheduledBackup {
             is_continuous: made.is_some_and(|made| made.is_continuous),
             is_missing: false,
             proven_ms: proof.filter(|proof| proof.error.is_none()).map(|proof| proof.at_ms),
+            protected_reason: None,
         }
     }
 }
@@ -208,7 +216,9 @@ fn describe_backups(
     let describe = |job: &BackupJob| {
         let (backup, is_missing) = (ScheduledBackup::from(job), inventory.is_missing(job));
         let has_base = base.is_some_and(|base| base.id < job.id);
-        ScheduledBackup { is_continuous: backup.is_continuous && has_base, is_missing, ..backup }
+        let is_continuous = backup.is_continuous && has_base;
+        let protected_reason = find_protection(job, jobs, inventory, keep).map(str::to_owned);
+        ScheduledBackup { is_continuous, is_missing, protected_reason, ..backup }
     };
     jobs.iter().rev().map(describe).collect()
 }

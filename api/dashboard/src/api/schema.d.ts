@@ -6888,6 +6888,11 @@ export interface components {
             due_at: string;
             /** @description The error of the last attempt or of the verification. */
             error?: string | null;
+            /**
+             * Format: int64
+             * @description The ID, which increases with each backup.
+             */
+            id?: number | null;
             /** @description Whether any point in time between the previous backup and this one can be restored. */
             is_continuous: boolean;
             /** @description Whether the backup completed but is no longer in the target. */
@@ -6897,6 +6902,8 @@ export interface components {
              * @description The node that runs or ran the backup.
              */
             node: number;
+            /** @description Why the backup cannot be deleted. Absent if it can, or if there is no schedule. */
+            protected_reason?: string | null;
             /**
              * Format: int64
              * @description When the backup was verified by a test restore, in milliseconds since the epoch.
@@ -6991,7 +6998,7 @@ export interface components {
          * @description The source of a setting's value.
          * @enum {string}
          */
-        SettingSource: "flag" | "environment" | "file" | "default" | "changed";
+        SettingSource: "flag" | "environment" | "file" | "default" | "changed" | "persisted";
         /** @description A TOTP code or a WebAuthn response. */
         Shown: {
             challenge_id: string;

@@ -31,6 +31,8 @@ const ACTIONS = [
   'api_key_revoked',
   'settings_changed',
   'node_settings_changed',
+  'node_settings_persisted',
+  'backup_deleted',
   'signing_keys_rotated',
   'policy_created',
   'policy_changed',

@@ -1,4 +1,4 @@
-import { Alert, Button, Group, Table, Text } from '@mantine/core';
+import { Alert, Button, Group, Table, Text, Tooltip } from '@mantine/core';
 import { useQuery, useQueryClient } from '@tanstack/react-query';
 import { useState } from 'react';
 import { cluster } from '../api/queries';
@@ -18,7 +18,7 @@ import { TimeLine } from './TimeLine';
 
 type Backup = Schemas['ScheduledBackup'];
 
-/** Backups that are listed; the time line shows all. */
+/** Backups that are listed at first; the time line shows all. */
 const LISTED_MAX = 10;
 
 /** Backups that the cluster makes by itself, and the way back to any moment of them. */
@@ -85,7 +85,7 @@ export function Scheduled() {
           archivedUntil={data.archived_until ?? undefined}
         />
       )}
-      <List backups={backups} isHeld={isHeld} />
+      <List backups={backups} isHeld={isHeld} editable={editable} />
     </Part>
   );
 }
@@ -169,9 +169,48 @@ function describeState(backup: Backup, isHeld: boolean): string {
   return isHeld && backup.state !== 'done' ? 'held' : backup.state;
 }
 
-function List({ backups, isHeld }: { backups: Backup[]; isHeld: boolean }) {
+function DeleteBackup({ backup }: { backup: Backup }) {
+  const client = useQueryClient();
+  const { id, due_at, protected_reason: reason } = backup;
+  // An older node cannot delete backups.
+  if (id == null) return null;
+  if (reason)
+    return (
+      <Tooltip
+        label={`Cannot be deleted: ${reason.replaceAll('`', '')}.`}
+        events={{ hover: true, focus: true, touch: true }}
+        multiline
+        w={280}
+      >
+        <Button size="compact-xs" variant="subtle" color="gray">
+          Protected
+        </Button>
+      </Tooltip>
+    );
+  const ask = () =>
+    confirm({
+      title: `Delete the backup of ${time(due_at)}?`,
+      text: 'It can no longer be restored. Other backups and point-in-time recovery are not affected.',
+      action: 'Delete',
+      message: 'Backup deleted',
+      work: async () => {
+        await write('DELETE', `/admin/backups/scheduled/${id}`);
+        await client.invalidateQueries({ queryKey: scheduled.queryKey });
+      },
+    });
   return (
-    <Table.ScrollContainer minWidth={440}>
+    <Button size="compact-xs" variant="default" aria-label={`Delete backup ${id}`} onClick={ask}>
+      Delete
+    </Button>
+  );
+}
+
+function List(props: { backups: Backup[]; isHeld: boolean; editable: boolean }) {
+  const { backups, isHeld, editable } = props;
+  const [showsAll, setShowsAll] = useState(false);
+  const listed = showsAll ? backups : backups.slice(0, LISTED_MAX);
+  return (
+    <Table.ScrollContainer minWidth={520}>
       <Table>
         <Table.Thead>
           <Table.Tr>
@@ -179,10 +218,11 @@ function List({ backups, isHeld }: { backups: Backup[]; isHeld: boolean }) {
             <Table.Th>State</Table.Th>
             <Table.Th>Size</Table.Th>
             <Table.Th>Uploaded</Table.Th>
+            <Table.Td />
           </Table.Tr>
         </Table.Thead>
         <Table.Tbody>
-          {backups.slice(0, LISTED_MAX).map((backup) => (
+          {listed.map((backup) => (
             <Table.Tr key={backup.due_at}>
               <Table.Td>{time(backup.due_at)}</Table.Td>
               <Table.Td>
@@ -191,10 +231,16 @@ function List({ backups, isHeld }: { backups: Backup[]; isHeld: boolean }) {
               </Table.Td>
               <Table.Td>{bytes(backup.content_bytes)}</Table.Td>
               <Table.Td>{bytes(backup.sent_bytes)}</Table.Td>
+              <Table.Td className="number">{editable && <DeleteBackup backup={backup} />}</Table.Td>
             </Table.Tr>
           ))}
         </Table.Tbody>
       </Table>
+      {listed.length < backups.length && (
+        <Button size="compact-sm" variant="subtle" mt="xs" onClick={() => setShowsAll(true)}>
+          Show all {backups.length} backups
+        </Button>
+      )}
     </Table.ScrollContainer>
   );
 }

@@ -52,11 +52,17 @@ pub(crate) enum BackupCommand {
     Schedule(schedule::ScheduleCommand),
     /// Start the next scheduled backup now
     Now(schedule::NowCommand),
-    /// Delete backups
+    /// Delete backup files, or a scheduled backup
     Delete {
         /// Backup files to delete. The command fails if a file is not a backup
-        #[arg(required = true)]
+        #[arg(required_unless_present = "id", conflicts_with = "id")]
         files: Vec<PathBuf>,
+        /// ID of a scheduled backup, as listed by `aerodb backup schedule`. The latest verified
+        /// backup and those needed for point-in-time recovery cannot be deleted
+        #[arg(long, value_name = "ID")]
+        id: Option<u64>,
+        #[command(flatten)]
+        connect: ConnectArgs,
     },
     /// Generate a key pair for encrypted backups, compatible with age-keygen
     Key {
@@ -200,7 +206,10 @@ pub(crate) async fn run(command: BackupCommand, output: CommandOutput) -> anyhow
         BackupCommand::List { target, .. } => target::list(&target, output).await,
         BackupCommand::Schedule(command) => schedule::run(command, output).await,
         BackupCommand::Now(command) => schedule::now(&command, output).await,
-        BackupCommand::Delete { files } => files::delete(&files, output),
+        BackupCommand::Delete { id: Some(id), connect, .. } => {
+            schedule::delete(id, &connect, output).await
+        }
+        BackupCommand::Delete { files, .. } => files::delete(&files, output),
         BackupCommand::Key { file } => keys::make(&file, output),
     }
 }

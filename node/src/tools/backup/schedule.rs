@@ -156,6 +156,17 @@ pub(super) async fn now(command: &NowCommand, output: CommandOutput) -> anyhow::
     })?)
 }
 
+/// Deletes the scheduled backup `id`.
+pub(super) async fn delete(
+    id: u64,
+    connect: &ConnectArgs,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
+    let path = format!("/admin/backups/scheduled/{id}");
+    connect.client()?.send(&ApiRequest::delete(path)).await?;
+    Ok(output.result(&json!({ "deleted": id }), || format!("deleted backup {id}"))?)
+}
+
 /// Describes what limits a restore; `None` if the archive is up to date.
 fn describe_recovery(status: &ScheduledBackups) -> Option<String> {
     if !status.backups.iter().any(|backup| backup.time_ms.is_some()) {
@@ -191,6 +202,7 @@ fn describe(response: &Value) -> String {
     let warnings = warnings.concat();
     let mut table = TextTable::new([
         ("due", Align::Left),
+        ("id", Align::Right),
         ("revision", Align::Right),
         ("sent", Align::Right),
         ("state", Align::Left),
@@ -205,7 +217,8 @@ fn describe(response: &Value) -> String {
         };
         let revision = backup.revision.map_or_else(String::new, |revision| revision.to_string());
         let sent = backup.sent_bytes.map_or_else(String::new, units::bytes);
-        table.row([backup.due_at, revision, sent, state, backup.error.unwrap_or_default()]);
+        let id = backup.id.map_or_else(String::new, |id| id.to_string());
+        table.row([backup.due_at, id, revision, sent, state, backup.error.unwrap_or_default()]);
     }
     let keys = schedule.recipients;
     let encrypted =

@@ -94,3 +94,33 @@ async fn refused_changes_of_settings_say_what_to_do_and_change_nothing() {
     assert!(unknown["detail"].as_str().unwrap().ends_with("the members are 1"), "{unknown}");
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn persisted_settings_are_applied_at_the_next_start() {
+    let api = start().await;
+    let persist = format!("{PATH}?persist=true");
+    let change = async |path: &str, value: Value| {
+        let changed = api.done("PATCH", path, Some(KEY), &json!({ "query_ms_max": value })).await;
+        json!([changed["settings"][2]["value"], changed["settings"][2]["source"]])
+    };
+    let restart = async || {
+        api.state.live_limits().restore("query_ms_max", 30_000);
+        crate::routes::telemetry::restore_persisted(api.state.clone()).await;
+        api.state.live_limits().query_ms_max()
+    };
+    assert_eq!(change(PATH, json!(40_000)).await, json!(["40000", "changed"]));
+    assert_eq!(restart().await, 30_000);
+    assert_eq!(change(&persist, json!(60_000)).await, json!(["60000", "persisted"]));
+    assert_eq!(restart().await, 60_000);
+
+    assert_eq!(change(PATH, json!(5_000)).await, json!(["5000", "changed"]));
+    assert_eq!(change(PATH, Value::Null).await, json!(["60000", "persisted"]));
+    for refused in [r#"{"query_ms_max":"soon"}"#, r#"{"query_ms_max":7000,"log":"debug"}"#] {
+        api.ask("PATCH", &persist, Some(KEY), refused).await.refused(400, "invalid_parameter");
+    }
+    assert_eq!(restart().await, 60_000);
+
+    assert_eq!(change(&persist, Value::Null).await, json!(["30000", "default"]));
+    assert_eq!(restart().await, 30_000);
+    api.end().await;
+}

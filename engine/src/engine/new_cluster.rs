@@ -25,9 +25,9 @@ use crate::view::StateView;
 const REVISIONS_SKIPPED: u64 = 1 << 32;
 /// Revisions are numbers in JSON, which carries integers exactly up to here.
 const REVISION_MAX: u64 = 1 << 53;
-/// Collections that say nothing of a new cluster: the members of the former one, the sessions of
-/// users, and backups that are another cluster's.
-const FORMER: &[&str] = &["_nodes", "_sessions", "_backups"];
+/// Collections that say nothing of a new cluster: the members of the former one and their
+/// settings, the sessions of users, and backups that are another cluster's.
+const FORMER: &[&str] = &["_nodes", "_node_settings", "_sessions", "_backups"];
 /// Cache for reading a checkpoint, which reads each document once.
 const COPY_CACHE_BYTES: usize = 1 << 20;
 

@@ -26,6 +26,8 @@ pub enum SettingSource {
     Default,
     /// A change at runtime.
     Changed,
+    /// A change at runtime that is stored in the cluster and survives restarts.
+    Persisted,
 }
 
 /// A node setting.
@@ -47,7 +49,7 @@ pub struct NodeSetting {
     /// The environment variable that sets it.
     pub variable: Option<String>,
     /// When a temporary change expires, in milliseconds since the Unix epoch. Other changes last
-    /// until the node restarts.
+    /// until the node restarts, unless they are persisted.
     pub until_ms: Option<u64>,
     /// A description of the setting.
     pub description: String,

@@ -1,4 +1,4 @@
-import { Text, TextInput } from '@mantine/core';
+import { Checkbox, Text, TextInput } from '@mantine/core';
 import { useQueryClient } from '@tanstack/react-query';
 import { useState } from 'react';
 import { write } from '../api/request';
@@ -12,11 +12,17 @@ export function ChangeSetting(props: { row: SettingRow; nodes: number[]; onClose
   const { name, common } = row;
   const client = useQueryClient();
   const [value, setValue] = useState(common.value ?? '');
+  const [persists, setPersists] = useState(
+    [...row.settings.values()].some(({ source }) => source === 'persisted'),
+  );
+  const lifetime = persists ? 'also after restarts' : 'until the next restart';
   async function save() {
+    const query = persists ? '?persist=true' : '';
     try {
       for (const node of nodes) {
         // Without a value it is as at the start again.
-        await write('PATCH', `/admin/nodes/${node}/settings`, { [name]: value.trim() || null });
+        const change = { [name]: value.trim() || null };
+        await write('PATCH', `/admin/nodes/${node}/settings${query}`, change);
       }
       done(`Updated ${name}`);
     } finally {
@@ -36,15 +42,23 @@ export function ChangeSetting(props: { row: SettingRow; nodes: number[]; onClose
         {nodes.length === 1
           ? `Applies to node ${nodes[0]}`
           : `Applies to nodes ${nodes.join(', ')}`}
-        , {name === 'log' ? 'for 10 minutes' : 'until the next restart'}.
+        , {name === 'log' ? 'for 10 minutes' : lifetime}.
       </Text>
       <TextInput
         label="Value"
-        description={`${common.unit ? `In ${common.unit}. ` : ''}Leave empty to restore the startup value.`}
+        description={`${common.unit ? `In ${common.unit}. ` : ''}Leave empty to restore the ${persists ? 'configured' : 'startup'} value.`}
         value={value}
         onChange={(event) => setValue(event.currentTarget.value)}
         data-autofocus
       />
+      {name !== 'log' && (
+        <Checkbox
+          label="Keep after restart"
+          description="Stores the setting in the cluster. It takes precedence over the node's configuration."
+          checked={persists}
+          onChange={(event) => setPersists(event.currentTarget.checked)}
+        />
+      )}
     </FormModal>
   );
 }

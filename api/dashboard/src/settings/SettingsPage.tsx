@@ -90,8 +90,8 @@ export function SettingsPage() {
       )}
       {rows.length > 0 && <Settings rows={rows} nodes={nodes} onChange={setChanged} />}
       <Text size="xs" c="dimmed">
-        Changes made here last until the node restarts. To make them permanent, use flags,
-        environment variables or the configuration file.
+        Changes made here last until the node restarts, unless you select “Keep after restart”. For
+        settings that require a restart, use flags, environment variables or the configuration file.
       </Text>
       {changed && <ChangeSetting row={changed} nodes={nodes} onClose={() => setChanged(null)} />}
     </Stack>

@@ -9,6 +9,7 @@ mod log_stream;
 mod logs;
 mod metric_query;
 mod node_settings;
+mod persisted_settings;
 mod slow_queries;
 
 use std::sync::Arc;
@@ -34,6 +35,8 @@ use app_metrics::{AppMetricKey, AppMetrics, ValueTime};
 use log_level::LogLevelChange;
 pub(crate) use metric_query::query_metrics;
 use node_settings::NodeSettingsQuestion;
+#[cfg(test)]
+pub(crate) use node_settings::restore_persisted;
 
 /// The messages of these routes.
 const TOPIC: &str = "telemetry";
@@ -81,6 +84,8 @@ struct NodeAnswers<T> {
 pub(crate) fn start(state: &ApiState) {
     app_metrics::start(state);
     trace_commands(state);
+    let restoring = node_settings::restore_persisted(state.clone());
+    tokio::spawn(state.shutdown().clone().run_until_cancelled_owned(restoring));
     let (state, stopped) = (state.clone(), state.shutdown().clone());
     let mut inbox = state.messages().inbox(TOPIC);
     tokio::spawn(async move {

@@ -1,10 +1,10 @@
-//! `/admin/nodes/{node}/settings`: what a node runs with, and changes until it restarts.
+//! `/admin/nodes/{node}/settings`: what a node runs with, and changes at runtime.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use aerodb_engine::prepare::SystemWrite;
-use aerodb_raft::MessageError;
+use aerodb_raft::{MessageError, ReadConsistency};
 use aerodb_telemetry::records::{FieldValue, Record, RecordLevel};
 use axum::extract::State;
 use axum::response::Response;
@@ -14,11 +14,12 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::log_level::{self, LogLevelChange};
+use super::persisted_settings::PersistedSettings;
 use super::{ANSWER_TIME_MAX, TOPIC, TelemetryMessage, nodes};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::BoundedBody;
-use aerodb_api_core::request::params::NoQuery;
+use aerodb_api_core::request::params::{NoQuery, QueryParams};
 use aerodb_api_core::request::path::NodePath;
 use aerodb_api_core::state::{ApiState, NodeSetting, SettingSource};
 use aerodb_api_http::error::{Code, Problem};
@@ -51,6 +52,10 @@ pub(super) struct NodeSettingsQuestion {
     changes: BTreeMap<String, Option<String>>,
     /// The id of the caller, for the records.
     caller: String,
+    /// Whether the changes will be persisted. Null then restores the configured value instead of
+    /// the persisted one.
+    #[serde(default)]
+    persists: bool,
 }
 
 /// A change that a node refuses.
@@ -65,10 +70,13 @@ pub(super) type NodeSettingsAnswer = Result<Vec<NodeSetting>, RefusedSetting>;
 
 /// Makes all changes on this node or none, and says what it runs with.
 pub(super) fn apply(state: &ApiState, question: &NodeSettingsQuestion) -> NodeSettingsAnswer {
+    // Settings can be read and changed even if this node's state is unreadable.
+    let persisted = read_persisted(state).unwrap_or_default();
     let mut limits = Vec::new();
     for (name, text) in &question.changes {
         let refused = |why: String| RefusedSetting { name: name.clone(), why };
-        let limit = parse(state, name, text.as_deref()).map_err(refused)?;
+        let text = text.as_ref().or(persisted.values.get(name).filter(|_| !question.persists));
+        let limit = parse(state, name, text.map(String::as_str)).map_err(refused)?;
         limits.extend(limit.map(|value| (name, value, text.is_none())));
     }
     if let Some(level) = question.changes.get(LOG) {
@@ -84,7 +92,31 @@ pub(super) fn apply(state: &ApiState, question: &NodeSettingsQuestion) -> NodeSe
         }
         record(state, question, name, Some(value));
     }
-    Ok(in_force(state))
+    let mut settings = in_force(state);
+    persisted.mark_sources(&mut settings);
+    Ok(settings)
+}
+
+fn read_persisted(state: &ApiState) -> Result<PersistedSettings, Problem> {
+    PersistedSettings::read(&*state.local()?, state.node_id())
+}
+
+/// Applies this node's persisted settings once it has caught up after its start.
+pub(crate) async fn restore_persisted(state: ApiState) {
+    state.handle().wait_recovered().await;
+    let persisted = read_persisted(&state).unwrap_or_else(|problem| {
+        tracing::error!(detail = problem.detail(), "cannot read the persisted node settings");
+        PersistedSettings::default()
+    });
+    // A change since the start takes precedence.
+    let changed = state.live_limits().changed();
+    for (name, text) in persisted.values.iter().filter(|(name, _)| !changed.contains_key(*name)) {
+        match parse(&state, name, Some(text.as_str())) {
+            Ok(Some(value)) => state.live_limits().change(name, value),
+            Ok(None) => {}
+            Err(why) => tracing::warn!("ignoring the persisted setting {name}: {why}"),
+        }
+    }
 }
 
 /// The value of a bound that can change, or why it cannot be changed to `text`. The log level has a
@@ -167,20 +199,23 @@ pub(crate) async fn read(
 
 /// Changes a node's settings at runtime.
 ///
-/// The changes are applied atomically and last until the node restarts. `log` reverts after 10
-/// minutes.
+/// The changes are applied atomically and last until the node restarts, unless they are persisted.
+/// `log` reverts after 10 minutes.
 #[utoipa::path(
     patch, path = "/admin/nodes/{node}/settings", tag = "operations", operation_id = "changeNodeSettings",
-    params(NodePath), request_body = NodeSettingChanges,
+    params(NodePath, ("persist" = Option<bool>, Query, description = "If `true`, the changes survive restarts, and null removes a persisted value")),
+    request_body = NodeSettingChanges,
     responses((status = 200, body = NodeSettingList), ProblemResponses)
 )]
 pub(crate) async fn change(
     State(state): State<ApiState>,
     caller: Caller,
     NodePath(node): NodePath,
-    _: NoQuery,
+    mut params: QueryParams,
     body: BoundedBody<BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
+    let persists = params.take_bool("persist")?.unwrap_or(false);
+    params.finish()?;
     let NodeSettingChanges(changes) = serde_json::from_slice(&body.bytes)
         .map_err(|error| Problem::new(Code::InvalidParameter, error.to_string()))?;
     let changes = changes.into_iter().map(|(name, value)| {
@@ -199,12 +234,47 @@ pub(crate) async fn change(
     });
     let changes = changes.collect::<Result<BTreeMap<_, _>, _>>()?;
     let question =
-        NodeSettingsQuestion { changes: changes.clone(), caller: caller.id().to_owned() };
+        NodeSettingsQuestion { changes: changes.clone(), caller: caller.id().to_owned(), persists };
+    if persists && !changes.is_empty() {
+        let settings = change_and_persist(&state, &caller, node, question).await?;
+        return serialized(StatusCode::OK, &NodeSettingList { node, settings });
+    }
     let settings = ask_node(&state, node, question).await?;
     if !changes.is_empty() {
         audit(&state, &caller, node, json!(changes)).await?;
     }
     serialized(StatusCode::OK, &NodeSettingList { node, settings })
+}
+
+/// Has `node` validate and apply the changes, and then stores them. This needs a leader.
+async fn change_and_persist(
+    state: &ApiState,
+    caller: &Caller,
+    node: u64,
+    question: NodeSettingsQuestion,
+) -> Result<Vec<NodeSetting>, Problem> {
+    let changes = question.changes.clone();
+    if changes.contains_key(LOG) {
+        let reason = "cannot be persisted; set `log` in the node's configuration";
+        return Err(Problem::parameter("/log", reason));
+    }
+    let (mut persisted, revision) = {
+        let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
+        PersistedSettings::check_level(&view)?;
+        (PersistedSettings::read(&view, node)?, view.revision())
+    };
+    let mut settings = ask_node(state, node, question).await?;
+    for name in changes.keys() {
+        persisted.update(name, &settings);
+    }
+    let (write, target) = (persisted.write(node, revision)?, format!("node {node}"));
+    let write =
+        with_audit_entry(write, caller, "node_settings_persisted", &target, json!(changes))?;
+    state.write_as_service(write, Some(caller)).await.map_err(|problem| {
+        problem.advising("the change is in effect but may not be persisted; repeat the request")
+    })?;
+    persisted.mark_sources(&mut settings);
+    Ok(settings)
 }
 
 /// Writes the audit entry of changes that are made. They hold without one, too: they are needed

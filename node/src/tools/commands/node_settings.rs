@@ -1,4 +1,4 @@
-//! `aerodb cluster settings`: what a node runs with, and changes until it restarts.
+//! `aerodb cluster settings`: what a node runs with, and changes at runtime.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,7 @@ use crate::shared::output::{Align, CommandOutput, TextTable, cell};
 #[command(after_help = "Examples:
   aerodb cluster settings 2
   aerodb cluster settings 2 --set query_ms_max=60000
+  aerodb cluster settings 2 --set query_ms_max=60000 --persist
   aerodb cluster settings 2 --set query_ms_max=        restore the startup value")]
 pub(crate) struct SettingsCommand {
     /// The node ID
@@ -24,13 +25,17 @@ pub(crate) struct SettingsCommand {
     /// (repeatable)
     #[arg(long, value_name = "NAME=VALUE")]
     set: Vec<String>,
+    /// Keep the changes across restarts; an empty value removes a persisted value
+    #[arg(long, requires = "set")]
+    persist: bool,
     #[command(flatten)]
     connect: ConnectArgs,
 }
 
 /// Makes the changes and shows all settings.
 pub(crate) async fn run(command: SettingsCommand, output: CommandOutput) -> anyhow::Result<()> {
-    let path = format!("/admin/nodes/{}/settings", command.id);
+    let query = if command.persist { "?persist=true" } else { "" };
+    let path = format!("/admin/nodes/{}/settings{query}", command.id);
     let request = match command.set.is_empty() {
         true => ApiRequest::get(path),
         false => ApiRequest::patch(path).json(&changes(&command.set)?)?,

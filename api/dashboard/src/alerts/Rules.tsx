@@ -14,6 +14,7 @@ import {
   putRule,
   silence,
 } from './alerts';
+import { describeRule, findFreeName } from './presets';
 import { EMPTY_RULE, RuleForm, ruleOf } from './RuleForm';
 
 const SILENCE_MINUTES = 60;
@@ -26,6 +27,7 @@ export function Rules({ overview, editable }: { overview: AlertOverview; editabl
   const [text, setText] = useState('');
   const [form, setForm] = useState(EMPTY_RULE);
   const { rules, silences } = overview;
+  const suggestedName = form.preset && findFreeName(form.preset, Object.keys(rules));
   const reload = () => client.invalidateQueries({ queryKey: alerts.queryKey });
   const change = (work: () => Promise<unknown>, message: string) =>
     attempt(
@@ -76,7 +78,7 @@ export function Rules({ overview, editable }: { overview: AlertOverview; editabl
                 </Table.Td>
                 <Table.Td>{rule}</Table.Td>
                 <Table.Td>
-                  {value.summary}
+                  {describeRule(value)}
                   {(value.for_seconds ?? 0) > 0 && (
                     <Text size="xs" c="dimmed">
                       after {duration((value.for_seconds ?? 0) * 1000)}
@@ -127,7 +129,8 @@ export function Rules({ overview, editable }: { overview: AlertOverview; editabl
         failed="The rule was not saved"
         size="lg"
         onSubmit={async () => {
-          await putRule(name.trim(), edited ? (JSON.parse(text) as AlertRule) : ruleOf(form));
+          const rule = edited ? (JSON.parse(text) as AlertRule) : ruleOf(form);
+          await putRule(name.trim() || suggestedName, rule);
           await reload();
         }}
       >
@@ -136,7 +139,8 @@ export function Rules({ overview, editable }: { overview: AlertOverview; editabl
             label="Name"
             value={name}
             onChange={(event) => setName(event.currentTarget.value)}
-            required
+            placeholder={suggestedName}
+            required={!suggestedName}
             data-autofocus
           />
         )}

@@ -54,6 +54,7 @@ mod receiver;
 mod record;
 mod redaction;
 mod run;
+mod source_map;
 mod sql_requests;
 mod trigger_filter;
 mod triggers;

@@ -47,6 +47,7 @@ mod random_policies;
 mod rate_limits;
 mod read_only_keys;
 mod relations;
+mod request_causes;
 mod resumable;
 mod row_errors;
 mod rows;

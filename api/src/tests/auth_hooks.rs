@@ -344,3 +344,35 @@ async fn sql_hook_can_queue_an_email_in_a_table() {
     assert_eq!(session["user"]["email"], "ada@x.example");
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mfa_verification_that_the_token_hook_refuses_changes_nothing() {
+    let api = TestApi::start().await;
+    api.load_rpc_script(
+        "create function refuse_mfa(event jsonb) returns jsonb language plpgsql stable as $$ begin
+           if (event->'claims'->>'aal') = 'aal2' then
+             return jsonb_build_object('error', jsonb_build_object('http_code', 403));
+           end if;
+           return event;
+         end $$;",
+    )
+    .await;
+    api.set_sql_hook("custom_access_token", "refuse_mfa").await;
+    let session = api.done("POST", "/auth/v1/signup", None, &credentials("ada@x.example")).await;
+    let (token, new) = (session["access_token"].as_str(), json!({ "factor_type": "totp" }));
+    let factor = api.done("POST", "/auth/v1/factors", token, &new).await;
+    let path = format!("factors/{}", factor["id"].as_str().unwrap());
+    let challenge =
+        api.done("POST", &format!("/auth/v1/{path}/challenge"), token, &json!({})).await;
+    let secret = totp_rs::Secret::try_from_base32(factor["totp"]["secret"].as_str().unwrap());
+    let totp = totp_rs::Builder::new().with_secret(secret.unwrap()).build().unwrap();
+    let code = totp.generate(aerodb_api_http::clock::now_ms() / 1_000).to_string();
+    let proof = json!({ "challenge_id": challenge["id"], "code": code });
+    let response = api.refusal("POST", &format!("{path}/verify"), token, &proof).await;
+    assert_eq!(response, refused(403, "unknown"));
+    let refresh = json!({ "refresh_token": session["refresh_token"] });
+    let refreshed = api.done("POST", REFRESH, None, &refresh).await;
+    assert_eq!(read_claims(&refreshed)["aal"], "aal1");
+    assert_eq!(refreshed["user"]["factors"][0]["status"], "unverified");
+    api.end().await;
+}

@@ -94,6 +94,9 @@ async fn phone_password_counts_only_with_the_code_of_its_sign_up() {
         refused(400, "phone_not_confirmed")
     );
     mock.take_one();
+    // Repeating the sign-up and resending the code both keep the password.
+    api.done("POST", "/auth/v1/signup", None, &own).await;
+    mock.take_one();
     api.done("POST", "/auth/v1/resend", None, &json!({ "type": "sms", "phone": NUMBER })).await;
     api.done("POST", "/auth/v1/verify", None, &take_code(&mock, "sms")).await;
     api.done("POST", &format!("/auth/v1/{PASSWORD}"), None, &own).await;
@@ -152,5 +155,44 @@ async fn sms_are_limited_per_number_per_address_and_in_total() {
             assert_eq!(response.headers()["x-sb-error-code"], "over_sms_send_rate_limit");
         }
     }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sms_total_counts_only_messages_that_are_sent() {
+    let (api, mock) = start_with_limits(json!({ "total_max": 1, "pause_seconds": 0 })).await;
+    let unknown = json!({ "phone": OTHER_NUMBER, "create_user": false });
+    for _ in 0..2 {
+        api.done("POST", "/auth/v1/otp", None, &unknown).await;
+    }
+    let request = json!({ "phone": NUMBER });
+    mock.script(200, refusal(422));
+    assert_eq!(api.refusal("POST", "otp", None, &request).await, refused(422, "unknown"));
+    api.done("POST", "/auth/v1/otp", None, &request).await;
+    assert_eq!(mock.take().len(), 2);
+    // At the limit, the response is the same whether or not a user has the number.
+    for body in [&request, &unknown] {
+        let response = api.refusal("POST", "otp", None, body).await;
+        assert_eq!(response, refused(429, "over_sms_send_rate_limit"), "{body}");
+    }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unverified_sign_up_does_not_block_a_phone_change() {
+    let (api, mock) = start_with_limits(json!({ "pause_seconds": 0 })).await;
+    let owner = api.sign_up("ada@x.example", "authenticated").await;
+    let other = api.sign_up("bob@x.example", "authenticated").await;
+    let request = json!({ "phone": NUMBER });
+    api.done("POST", "/auth/v1/otp", None, &request).await;
+    let stale = take_code(&mock, "sms");
+    api.done("PUT", "/auth/v1/user", Some(&owner), &request).await;
+    let session =
+        api.done("POST", "/auth/v1/verify", None, &take_code(&mock, "phone_change")).await;
+    assert_eq!(session["user"]["email"], "ada@x.example");
+    assert_eq!(session["user"]["phone"], NUMBER);
+    assert_eq!(api.refusal("POST", "verify", None, &stale).await, refused(403, "otp_expired"));
+    let taken = api.refusal("PUT", "user", Some(&other), &request).await;
+    assert_eq!(taken, refused(422, "phone_exists"));
     api.end().await;
 }

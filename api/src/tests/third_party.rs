@@ -365,3 +365,24 @@ async fn third_party_settings_reject_unsafe_issuers() {
     }
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_owners_choose_user_ids_while_an_issuer_is_trusted() {
+    let (api, issuer) = (TestApi::start().await, MockIssuer::start().await);
+    let support = api.sign_up_operator("support").await;
+    let (create, import) = ("/auth/v1/admin/users", "/auth/v1/admin/users/import");
+    let earlier = json!({ "id": "earlier", "email": "earlier@x.example" });
+    api.done("POST", create, Some(&support), &earlier).await;
+    trust(&api, &issuer).await;
+    let user = json!({ "id": "subject-1", "email": "ada@x.example" });
+    let users = json!({ "users": [user] });
+    for (path, body) in [(create, &user), (import, &users)] {
+        let response = api.ask("POST", path, Some(&support), &body.to_string()).await;
+        assert_eq!(response.status, 403, "{path}");
+    }
+    assert_eq!(read_status(&api, &issuer.sign(json!({ "sub": "subject-1" }))).await, 200);
+    api.done("POST", create, Some(&support), &json!({ "email": "bob@x.example" })).await;
+    api.done("POST", create, Some(KEY), &user).await;
+    api.done("POST", import, Some(KEY), &json!({ "users": [{ "id": "subject-2" }] })).await;
+    api.end().await;
+}

@@ -45,6 +45,21 @@ struct ClaimChanges {
     claims: Map<String, Value>,
 }
 
+/// The claims of a token that the hook has accepted.
+pub(crate) struct AcceptedClaims {
+    claims: Value,
+    changes: ClaimChanges,
+    issued_ms: u64,
+}
+
+impl AcceptedClaims {
+    /// Copies the hook's changes to a session that is about to be written.
+    pub(crate) fn copy_to(&self, session: &mut AuthSession) {
+        session.role.clone_from(&self.changes.role);
+        session.claims.clone_from(&self.changes.claims);
+    }
+}
+
 /// Compares the claims that a hook returned with the `original` ones, or says why they are refused.
 fn compare_claims(original: &Value, returned: &Value) -> Result<ClaimChanges, String> {
     let claims = returned.as_object().ok_or("the output has no `claims` object")?;
@@ -116,7 +131,19 @@ impl AuthService {
         method: &str,
         settings: &AuthSettings,
     ) -> Result<Value, AuthFailure> {
-        let (keys, now_ms) = (self.state.token_keys().await?, self.state.now_ms());
+        let accepted = self.resolve_claims(session, account, method, settings).await?;
+        self.sign_tokens(session, user, accepted).await
+    }
+
+    /// Builds the claims of the session's next token, and lets the hook change or refuse them.
+    pub(crate) async fn resolve_claims(
+        &self,
+        session: &AuthSession,
+        account: &UserAccount,
+        method: &str,
+        settings: &AuthSettings,
+    ) -> Result<AcceptedClaims, AuthFailure> {
+        let now_ms = self.state.now_ms();
         let mut claims = build_claims(session, account, settings, now_ms / 1_000);
         let (kind, mut changes) = (HookKind::CustomAccessToken, ClaimChanges::default());
         if settings.runs_hook(kind, account) {
@@ -128,6 +155,18 @@ impl AuthService {
             changes = compared.map_err(|cause| report_failure(kind, &cause))?;
             claims = output["claims"].clone();
         }
+        Ok(AcceptedClaims { claims, changes, issued_ms: now_ms })
+    }
+
+    /// Like [`Self::issue_tokens`], with claims that are already resolved.
+    pub(crate) async fn sign_tokens(
+        &self,
+        session: &AuthSession,
+        user: Value,
+        accepted: AcceptedClaims,
+    ) -> Result<Value, AuthFailure> {
+        let AcceptedClaims { claims, changes, issued_ms: now_ms } = accepted;
+        let keys = self.state.token_keys().await?;
         if session.role != changes.role || session.claims != changes.claims {
             self.store_claims(&session.id, &changes).await?;
         }

@@ -90,6 +90,9 @@ impl AuthService {
         account.is_anonymous = false;
         let view = self.fresh().await?;
         let settings = AuthSettings::of(&view)?;
+        if wanted.id.is_some() {
+            self.check_may_choose_ids(&settings)?;
+        }
         self.apply(&mut account, &wanted, &view)?;
         let secrets = UserSecrets {
             password_hash: self.new_hash(&wanted, &account, &settings).await?,
@@ -302,6 +305,17 @@ impl AuthService {
         match account.role != ADMIN || self.caller.is_owner() {
             true => Ok(()),
             false => Err(AuthError::new(403, "not_admin", "Only owners can manage admins")),
+        }
+    }
+
+    /// A user whose ID is a third-party `sub` would get that person's data and lock them out.
+    pub(crate) fn check_may_choose_ids(&self, settings: &AuthSettings) -> Result<(), AuthError> {
+        if settings.third_party.is_empty() || self.caller.is_owner() {
+            Ok(())
+        } else {
+            let message = "Only owners can choose user IDs or import users while a third-party \
+                 issuer is trusted";
+            Err(AuthError::new(403, "not_admin", message))
         }
     }
 

@@ -232,14 +232,16 @@ impl AuthService {
                 account.session_epoch += 1;
                 session.epoch = account.session_epoch;
             }
+            // The token hook runs first: the write also gives the session's older tokens `aal2`.
+            let accepted = self.resolve_claims(&session, &account, method, &settings).await?;
+            accepted.copy_to(&mut session);
             let mut write = write.put(&SESSIONS, &session.id, &session)?.when(session.unchanged());
             if is_first {
                 write = self.with_factors_notice(&view, &account, write)?;
             }
             let written = self.try_write(with_factors(write, &account, &secrets)?).await;
             if written.map_err(|failure| WebauthnCeremony::ShowFactor(id).failure(failure))? {
-                let user = (&account, account.user_json());
-                return self.issue_tokens(&session, user, method, &settings).await;
+                return self.sign_tokens(&session, account.user_json(), accepted).await;
             }
         }
         Err(contended().into())

@@ -35,6 +35,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 const RESPONSE_BYTES_MAX: usize = 200 << 10;
 /// The length of a hook's error message that reaches the client.
 const MESSAGE_CHARS_MAX: usize = 1_000;
+/// The error code of a request that a hook refused with a 4xx status, as in Supabase.
+pub(crate) const HOOK_REFUSAL_CODE: &str = "unknown";
 
 type HookResponse<'a> = BoxFuture<'a, Result<Response, Problem>>;
 type FunctionLoader = for<'a> fn(&'a ApiState, &'a str) -> BoxFuture<'a, Result<(), Problem>>;
@@ -86,13 +88,27 @@ fn report_problem(kind: HookKind, problem: Problem) -> AuthFailure {
     report_failure(kind, problem.detail())
 }
 
+/// Replaces the message of a SQL hook's error with its codes. The message can quote the payload,
+/// and logs must not contain email addresses, phone numbers or sign-in codes.
+fn redact_sql_problem(problem: Problem) -> Problem {
+    if problem.status() == StatusCode::SERVICE_UNAVAILABLE {
+        return problem;
+    }
+    let name = problem.code().name();
+    let cause = match problem.sql() {
+        Some(failure) => format!("{name} (SQLSTATE {})", failure.sqlstate),
+        None => name.to_owned(),
+    };
+    Problem::new(problem.code(), cause)
+}
+
 /// The refusal in a hook's output: `{"error":{"http_code":403,"message":"…"}}`.
 fn find_refusal(output: &Value, default_status: u16) -> Option<AuthError> {
     let error = output.get("error").filter(|error| !error.is_null())?;
     let status = error["http_code"].as_u64().and_then(|status| u16::try_from(status).ok());
     let status = status.filter(|status| (400..600).contains(status)).unwrap_or(default_status);
     let message = error["message"].as_str().unwrap_or("The request was refused by an auth hook");
-    let code = if status >= 500 { "unexpected_failure" } else { "unknown" };
+    let code = if status >= 500 { "unexpected_failure" } else { HOOK_REFUSAL_CODE };
     Some(AuthError::new(status, code, message.chars().take(MESSAGE_CHARS_MAX).collect::<String>()))
 }
 
@@ -145,7 +161,7 @@ impl AuthService {
         let output = match hook.parse_target(kind)? {
             HookTarget::Sql { schema, name } => {
                 let output = Box::pin(self.call_sql_hook(schema, name, &body)).await;
-                output.map_err(|problem| report_problem(kind, problem))?
+                output.map_err(|problem| report_problem(kind, redact_sql_problem(problem)))?
             }
             HookTarget::Function(name) => {
                 let url = format!("http://aerodb.internal/{name}");
@@ -255,6 +271,19 @@ mod tests {
             Err(other) => panic!("{other:?}"),
         };
         Some((refusal.code(), refusal.message().to_owned()))
+    }
+
+    #[test]
+    fn sql_hook_errors_are_logged_without_their_message() {
+        let message = "cannot send to ada@x.example";
+        let raised = aerodb_proto::SqlFailure {
+            sqlstate: "P0001".to_owned(),
+            message: message.to_owned(),
+            ..Default::default()
+        };
+        assert_eq!(redact_sql_problem(raised.into()).detail(), "sql_error (SQLSTATE P0001)");
+        let duplicate = Problem::new(Code::UniqueViolation, message);
+        assert_eq!(redact_sql_problem(duplicate).detail(), Code::UniqueViolation.name());
     }
 
     #[tokio::test]

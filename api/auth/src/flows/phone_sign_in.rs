@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
 use super::factors::check_level;
+use super::hook_calls::HOOK_REFUSAL_CODE;
 use super::mail_sign_in::{MailRequest, NewToken};
 use super::notices::{AccountNotice, with_notice};
 use super::profiles::insert_user;
@@ -19,7 +20,7 @@ use super::service::{
 use super::session::{LINK_METHOD, find_session};
 use super::sign_in::AccountOrigin;
 use super::verify::expired;
-use crate::model::account::{SECRETS, UserAccount};
+use crate::model::account::{AUTHENTICATED, SECRETS, UserAccount, UserSecrets};
 use crate::model::error::{AuthError, AuthFailure, no_phone};
 use crate::model::flow_initiator::FlowInitiator;
 use crate::model::hooks::HookKind;
@@ -72,22 +73,33 @@ impl AuthService {
     pub(crate) async fn send_sms_code(
         &self,
         (account, phone): (&UserAccount, &str),
-        token: NewToken,
+        mut token: NewToken,
         settings: &AuthSettings,
     ) -> Result<SystemWrite, AuthFailure> {
         let view = self.fresh().await?;
         // A change of the number ends all codes. One for the old number must not be added later.
-        if find_account(&view, &account.id)?.is_some_and(|stored| stored.phone != account.phone) {
+        let stored = find_account(&view, &account.id)?;
+        if stored.as_ref().is_some_and(|stored| stored.phone != account.phone) {
             return Err(contended().into());
         }
         let secrets = secrets_of(&view, &account.id)?;
+        if stored.is_some() {
+            // Another request may have distrusted the password since the caller read it. From here
+            // on, the write's condition on `secrets` detects that.
+            token.password_hash = token.password_hash.filter(|hash| is_pending(&secrets, hash));
+        }
         let (write, issued) = self.issue(account, secrets, token).await?;
         let mut user = account.to_hook_json(self.state.now_ms());
         // Supabase's examples send to `user.phone`, which must not get the code for another number.
         user["phone"] = phone.into();
         let payload = json!({ "user": user, "sms": { "otp": issued.code, "phone": phone } });
-        self.call_hook(HookKind::SendSms, payload, settings).await?;
-        Ok(write)
+        self.take_sms_from_total(&settings.limits)?;
+        let sent = self.call_hook(HookKind::SendSms, payload, settings).await;
+        // A hook that failed or timed out may have sent the message, so that still counts.
+        if matches!(&sent, Err(AuthFailure::Refused(error)) if error.code() == HOOK_REFUSAL_CODE) {
+            self.return_sms_to_total(&settings.limits);
+        }
+        sent.map(|_| write)
     }
 
     /// Commits a code that has been sent. If the account changed meanwhile, the code does not work,
@@ -107,6 +119,7 @@ impl AuthService {
     }
 
     /// Sends a code that signs `account` in. `password_hash` counts once that code is verified.
+    /// For a stored account, it must be the hash that is already pending.
     async fn send_sign_in_code(
         &self,
         (account, origin): (&UserAccount, AccountOrigin),
@@ -172,7 +185,7 @@ impl AuthService {
         }
         self.limit_sms(&view, &phone, &settings.limits)?;
         if let Some(known) = unconfirmed {
-            let (user, hash) = ((known, AccountOrigin::Known), is_same.then_some(hash));
+            let (user, hash) = ((known, AccountOrigin::Known), pending.filter(|_| is_same));
             self.send_sign_in_code(user, &phone, hash, settings).await?;
         } else if known.is_none() {
             self.send_sign_in_code((&new, AccountOrigin::New), &phone, Some(hash), settings)
@@ -261,7 +274,8 @@ impl AuthService {
         }
         check_level(&account, &find_session(&view, &session)?.ok_or_else(contended)?)?;
         self.limit_sms(&view, &phone, &settings.limits)?;
-        if find_by_phone(&view, &phone)?.is_some_and(|other| other.id != account.id) {
+        let holder = find_by_phone(&view, &phone)?;
+        if holder.is_some_and(|other| other.id != account.id && !is_unverified_sign_up(&other)) {
             return Err(phone_exists().into());
         }
         // The owner of the number would enter the newer code, and so give it to the other account.
@@ -314,6 +328,27 @@ impl AuthService {
         })
     }
 
+    /// Takes `phone` from an unverified sign-up, because the user `owner` has entered its code.
+    async fn release_unverified_phone(
+        &self,
+        view: &StateView,
+        phone: &str,
+        owner: &str,
+    ) -> Result<(), AuthFailure> {
+        let holder = find_by_phone(view, phone)?;
+        let holder = holder.filter(|other| other.id != owner && is_unverified_sign_up(other));
+        let Some(mut holder) = holder else { return Ok(()) };
+        holder.remove_phone();
+        let mut secrets = secrets_of(view, &holder.id)?;
+        secrets.one_time.clear();
+        let unchanged = Condition::IfRevision(holder.revision);
+        let write =
+            SystemWrite::new().put(&SECRETS, &holder.id, &secrets)?.when(secrets.unchanged());
+        let write = write.put(&USERS, &holder.id, &holder)?.when(unchanged);
+        self.state.write_as_service(write, None).await?;
+        Ok(())
+    }
+
     async fn use_sms_code(
         &self,
         view: &StateView,
@@ -340,6 +375,9 @@ impl AuthService {
                 return Err(expired().into());
             }
             write = initiator.require_session(write)?;
+        }
+        if is_change {
+            self.release_unverified_phone(view, phone, &account.id).await?;
         }
         if is_change || account.phone.as_deref() != Some(phone) {
             account.set_phone(phone, now_ms);
@@ -371,4 +409,37 @@ fn find_pending_password(
 ) -> Result<Option<String>, AuthFailure> {
     let mut tokens = secrets_of(view, &account.id)?.one_time.into_iter();
     Ok(tokens.find(|one| one.purpose == TokenPurpose::Sms).and_then(|one| one.password_hash))
+}
+
+/// Whether `hash` is the password that counts once the user's number is confirmed.
+fn is_pending(secrets: &UserSecrets, hash: &str) -> bool {
+    let mut tokens = secrets.one_time.iter();
+    tokens.any(|one| one.purpose == TokenPurpose::Sms && one.password_hash.as_deref() == Some(hash))
+}
+
+/// Whether `account` is only an unverified sign-up, which anyone can create for any number.
+fn is_unverified_sign_up(account: &UserAccount) -> bool {
+    account.phone_confirmed_ms.is_none()
+        && account.email.is_none()
+        && account.last_sign_in_ms.is_none()
+        && account.banned_until_ms.is_none()
+        && account.role == AUTHENTICATED
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::one_time_tokens::OneTimeToken;
+    use aerodb_api_core::caller::KeySet;
+
+    #[test]
+    fn distrusted_phone_password_is_no_longer_pending() {
+        let keys = KeySet::generate_unstored().unwrap();
+        let (mut token, _) = OneTimeToken::issue("u", TokenPurpose::Sms, None, &keys, 0);
+        token.password_hash = Some("first".to_owned());
+        let mut secrets = UserSecrets { one_time: vec![token], ..UserSecrets::default() };
+        assert!(is_pending(&secrets, "first") && !is_pending(&secrets, "second"));
+        secrets.one_time[0].password_hash = None;
+        assert!(!is_pending(&secrets, "first"));
+    }
 }

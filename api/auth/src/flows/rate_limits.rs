@@ -117,6 +117,14 @@ impl AttemptLimiter {
         Ok(())
     }
 
+    /// Like [`Self::take`], but takes nothing.
+    fn check(&self, costs: &[AttemptCost], now_ms: u64) -> Result<(), Duration> {
+        let mut ledger = self.ledger.lock();
+        ledger.take(costs, now_ms).map_err(|(wait_ms, _)| Duration::from_millis(wait_ms))?;
+        ledger.give_back(costs);
+        Ok(())
+    }
+
     fn give_back(&self, costs: &[AttemptCost]) {
         self.ledger.lock().give_back(costs);
         self.tell(RETURNED, costs);
@@ -126,6 +134,17 @@ impl AttemptLimiter {
         // It is far below the length that a message may have.
         let _ = self.messages.send_to_others(topic, serde_json::to_vec(costs).unwrap_or_default());
     }
+}
+
+fn build_sms_total_cost(limits: &Limits) -> [AttemptCost; 1] {
+    [AttemptCost::new("SMS in", "total", limits.sms.total_max)]
+}
+
+fn refuse_sms(wait: Duration) -> AuthError {
+    let seconds = wait.as_secs() + 1;
+    let message =
+        format!("For security purposes, you can only request this after {seconds} seconds.");
+    AuthError::too_many("over_sms_send_rate_limit", &message, wait)
 }
 
 /// Refusals that mean that a password or a code was wrong.
@@ -244,7 +263,8 @@ impl AuthService {
         })?)
     }
 
-    /// Counts an SMS to `phone`, whether or not a user has that number.
+    /// Counts a request for an SMS to `phone`, whether or not a user has that number. Only
+    /// [`Self::take_sms_from_total`] counts toward the cluster's total.
     pub(crate) fn limit_sms(
         &self,
         view: &StateView,
@@ -254,6 +274,9 @@ impl AuthService {
         if self.caller.is_service() {
             return Ok(());
         }
+        // An exhausted total refuses every request, so that the response does not reveal a user.
+        let now_ms = self.state.now_ms();
+        self.attempts.check(&build_sms_total_cost(limits), now_ms).map_err(refuse_sms)?;
         let (limits, network) = (&limits.sms, self.network());
         // Others cannot use up the codes of a user on a network that they have signed in from.
         let is_known = self.is_known_place(view, &format!("+{phone}"))?;
@@ -263,15 +286,23 @@ impl AuthService {
             AttemptCost::new("SMS to", &name, limits.per_number_max),
             AttemptCost::paused("pause after an SMS to", &name, pause_ms),
             AttemptCost::new("SMS of", &network, limits.per_address_max),
-            AttemptCost::new("SMS in", "total", limits.total_max),
         ];
-        Ok(self.attempts.take(&costs, self.state.now_ms()).map_err(|wait| {
-            let seconds = wait.as_secs() + 1;
-            let message = format!(
-                "For security purposes, you can only request this after {seconds} seconds."
-            );
-            AuthError::too_many("over_sms_send_rate_limit", &message, wait)
-        })?)
+        Ok(self.attempts.take(&costs, now_ms).map_err(refuse_sms)?)
+    }
+
+    /// Counts an SMS that is about to be sent toward the cluster's total.
+    pub(crate) fn take_sms_from_total(&self, limits: &Limits) -> Result<(), AuthError> {
+        if self.caller.is_service() {
+            return Ok(());
+        }
+        self.attempts.take(&build_sms_total_cost(limits), self.state.now_ms()).map_err(refuse_sms)
+    }
+
+    /// Undoes [`Self::take_sms_from_total`] for an SMS that was not sent.
+    pub(crate) fn return_sms_to_total(&self, limits: &Limits) {
+        if !self.caller.is_service() {
+            self.attempts.give_back(&build_sms_total_cost(limits));
+        }
     }
 
     /// Counts a call of the access token hook, which runs code and can cause a write.

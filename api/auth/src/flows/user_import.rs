@@ -24,6 +24,7 @@ use crate::model::error::{AuthError, AuthFailure};
 use crate::model::import_marks::{ImportMark, account_digest, digest};
 use crate::model::password::check_imported;
 use crate::model::phone::parse_phone;
+use crate::model::settings::AuthSettings;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_http::error::{Code, Problem};
 
@@ -125,6 +126,8 @@ impl AuthService {
         &self,
         wanted: &UserImport,
     ) -> Result<Vec<ImportResult>, AuthFailure> {
+        let settings = AuthSettings::of(&*self.fresh().await?)?;
+        self.check_may_choose_ids(&settings)?;
         if let Ok(results) = self.import_together(&wanted.users, wanted.replace).await? {
             return Ok(results);
         }

@@ -267,6 +267,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/backups/scheduled/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Deletes a scheduled backup.
+         * @description The latest verified backup and the backups that point-in-time recovery needs cannot be deleted.
+         *     Data that no other backup refers to is removed from the destination after a later backup.
+         */
+        delete: operations["deleteScheduledBackup"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/backups/stream": {
         parameters: {
             query?: never;
@@ -569,13 +590,30 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Lists failed trigger and asynchronous invocations. They are retried for two days and then
-         *     retained for a week.
+         * Lists the failed invocations of triggers, delayed jobs and asynchronous requests. They are
+         *     retried for two days and then retained for a week.
          */
         get: operations["listFailedCalls"];
         put?: never;
         post?: never;
         delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/functions/{name}/failures/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /** Discards a failed invocation, so that it is not retried. An attempt in progress still finishes. */
+        delete: operations["discardFailedCall"];
         options?: never;
         head?: never;
         patch?: never;
@@ -664,6 +702,45 @@ export interface paths {
         put?: never;
         post?: never;
         delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/jobs": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists the jobs that have not started, earliest first. Each page shows the current state. */
+        get: operations["listJobs"];
+        put?: never;
+        /**
+         * Schedules an invocation of a function or webhook. It runs at least once, and not before it is
+         *     due.
+         */
+        post: operations["scheduleJob"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/jobs/{target}/{key}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns a job that has not started. */
+        get: operations["getJob"];
+        put?: never;
+        post?: never;
+        /** Cancels a job that has not started. Returns 404 if it has. */
+        delete: operations["cancelJob"];
         options?: never;
         head?: never;
         patch?: never;
@@ -806,8 +883,8 @@ export interface paths {
         head?: never;
         /**
          * Changes a node's settings at runtime.
-         * @description The changes are applied atomically and last until the node restarts. `log` reverts after 10
-         *     minutes.
+         * @description The changes are applied atomically and last until the node restarts, unless they are persisted.
+         *     `log` reverts after 10 minutes.
          */
         patch: operations["changeNodeSettings"];
         trace?: never;
@@ -1504,8 +1581,8 @@ export interface paths {
         };
         /**
          * Lists the SQL definitions.
-         * @description For the `support` and `viewer` roles, sources and expressions have no string literals or
-         *     comments, because these can contain secrets.
+         * @description For read-only API keys and the `support` and `viewer` roles, sources and expressions have no
+         *     string literals or comments, because these can contain secrets.
          */
         get: operations["listSqlDefinitions"];
         put?: never;
@@ -2431,7 +2508,7 @@ export interface paths {
         };
         get?: never;
         put?: never;
-        /** Sends a sign-in email with a magic link and a one-time code. */
+        /** Sends a sign-in email with a magic link and a one-time code, or an SMS with a code. */
         post: operations["sendCode"];
         delete?: never;
         options?: never;
@@ -2588,7 +2665,7 @@ export interface paths {
         };
         get?: never;
         put?: never;
-        /** Resends the confirmation email for a sign-up or an email change. */
+        /** Resends the confirmation email or SMS for a sign-up, or for a new address or number. */
         post: operations["resendMail"];
         delete?: never;
         options?: never;
@@ -3005,6 +3082,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/docs/{path}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns a page of the manual as Markdown, or a JSON example. */
+        get: operations["readManualPage"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/functions/v1/{name}": {
         parameters: {
             query?: never;
@@ -3074,6 +3168,40 @@ export interface paths {
         };
         /** Checks whether the node has finished starting. */
         get: operations["healthStartup"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/llms-full.txt": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns all pages of the manual as one Markdown document. */
+        get: operations["readFullManual"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/llms.txt": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns the manual's table of contents in the `llms.txt` format. */
+        get: operations["readManualIndex"];
         put?: never;
         post?: never;
         delete?: never;
@@ -4046,8 +4174,13 @@ export interface components {
             name: string;
             version: string;
         };
-        /** @description A request to send an authentication email. */
+        /** @description A request to send an authentication email or SMS. */
         Asked: {
+            /**
+             * @description How to send a code to `phone`. Only `sms` is supported.
+             * @default null
+             */
+            channel: string | null;
             /** @default null */
             code_challenge: string | null;
             /** @default null */
@@ -4063,7 +4196,7 @@ export interface components {
             /** @default null */
             phone: string | null;
             /**
-             * @description For `resend`: `signup` or `email_change`.
+             * @description For `resend`: `signup`, `email_change`, `sms` or `phone_change`.
              * @default null
              */
             type: string | null;
@@ -4086,6 +4219,10 @@ export interface components {
             password?: string | null;
             /** @description A bcrypt or Argon2 hash to use instead of `password`. */
             password_hash?: string | null;
+            /** @description A phone number in E.164 format. An empty string removes it. */
+            phone?: string | null;
+            /** @description Whether to mark the phone number as confirmed. */
+            phone_confirm?: boolean | null;
             /** @description `authenticated`, `admin` or a custom role. */
             role?: string | null;
             user_metadata?: Record<string, never> | null;
@@ -4129,6 +4266,30 @@ export interface components {
              */
             next?: number | null;
         };
+        /** @description The code that runs for an auth event. */
+        AuthHook: {
+            /**
+             * @description The Standard Webhooks signing secret: `v1,whsec_` followed by Base64. Separate several with
+             *     `|`. Required for a URL, and never returned.
+             */
+            secret?: string | null;
+            /**
+             * @description `pg-functions://postgres/SCHEMA/NAME` for a SQL function, `function:NAME` for a deployed
+             *     function, or an HTTP URL.
+             */
+            uri: string;
+        };
+        /** @description Auth hooks, with the payloads and responses of Supabase's. They never run for admins. */
+        AuthHooks: {
+            /** @default null */
+            before_user_created: null | components["schemas"]["AuthHook"];
+            /** @default null */
+            custom_access_token: null | components["schemas"]["AuthHook"];
+            /** @default null */
+            send_email: null | components["schemas"]["AuthHook"];
+            /** @default null */
+            send_sms: null | components["schemas"]["AuthHook"];
+        };
         /** @description Auth settings. Omitted fields use their defaults. */
         AuthSettings: {
             /**
@@ -4148,6 +4309,8 @@ export interface components {
              * @default false
              */
             autoconfirm: boolean;
+            /** @default {} */
+            hooks: components["schemas"]["AuthHooks"];
             /**
              * @default {
              *       "failures_per_account_max": 30,
@@ -4176,7 +4339,8 @@ export interface components {
             /** @default null */
             profiles: null | components["schemas"]["Profiles"];
             /**
-             * @description Sign-in providers by name: `github` or any OpenID Connect (OIDC) provider.
+             * @description Sign-in providers by name: a built-in one such as `apple`, `google` or `github`, or any
+             *     OpenID Connect (OIDC) provider.
              * @default {}
              */
             providers: {
@@ -4224,14 +4388,23 @@ export interface components {
             site_url: string;
             /**
              * @description Custom email templates: `signup`, `invite`, `magiclink`, `recovery`, `email_change`,
-             *     `reauthentication`, `email_changed`, `password_changed`, `factors_changed`,
-             *     `passkeys_changed`, `session_stolen` and `welcome`. The welcome email is sent only if its
-             *     template is set.
+             *     `email_change_current`, `reauthentication`, `email_changed`, `password_changed`,
+             *     `phone_changed`, `factors_changed`, `passkeys_changed`, `session_stolen` and `welcome`. The
+             *     welcome email is sent only if its template is set.
              * @default {}
              */
             templates: {
                 [key: string]: components["schemas"]["Template"];
             };
+            /**
+             * @description Issuers whose JWTs are accepted as access tokens, under names of your choice.
+             * @default {}
+             */
+            third_party: {
+                [key: string]: components["schemas"]["TrustedIssuer"];
+            };
+            /** @default null */
+            webauthn: null | components["schemas"]["RelyingParty"];
         };
         /**
          * @description The authenticator's response. Registration uses `attestationObject`; authentication uses the
@@ -4567,6 +4740,21 @@ export interface components {
             /** @description The display name, such as `Production`. If empty, the dashboard shows `AeroDB`. */
             name?: string;
         };
+        /** @description A job that has not started. */
+        DelayedJob: {
+            created_at: string;
+            key: string;
+            payload: unknown;
+            /** @description When the job is due. */
+            run_at: string;
+            target: string;
+        };
+        /** @description A page of pending jobs. */
+        DelayedJobs: {
+            items: components["schemas"]["DelayedJob"][];
+            /** @description The `cursor` for the next page, or null on the last page. */
+            next_cursor?: string | null;
+        };
         Deletion: {
             /**
              * @description Keeps an empty account so that references to the user remain valid.
@@ -4694,6 +4882,7 @@ export interface components {
          *     - `policy_exists` (409): The collection already has a policy with this name. Use `PUT` to replace it.
          *     - `too_many_policies` (409): A collection can have at most 64 policies.
          *     - `snapshot_exists` (409): A snapshot with this name already exists. Delete it or choose another name.
+         *     - `too_many_jobs` (409): The cluster has reached the maximum number or size of unfinished delayed jobs. Cancel jobs, or fix the targets that fail.
          *     - `too_many_snapshots` (409): The cluster has reached the maximum number of snapshots. Delete one first.
          *     - `collection_exists` (409): A collection with this name already exists.
          *     - `too_many_collections` (409): The cluster has reached the maximum number of collections.
@@ -4741,12 +4930,13 @@ export interface components {
          *     - `unknown_operation` (503): The leader runs an older version that does not support this request.
          *     - `upgrade_unfinished` (503): The request needs a feature that some nodes do not support yet. Find them with `GET /cluster` and upgrade them.
          *     - `content_unavailable` (503): Part of the file is not stored on any reachable node. Retry when more nodes are available.
+         *     - `issuer_unavailable` (503): The node could not fetch the public keys of a third-party token's issuer. Retry later. The node's log has the cause.
          *     - `store_unavailable` (503): A request to the bucket's external object store failed. Retry later. The node's log has the cause.
          *     - `storage_full` (507): There is no disk space for more files; the remaining space is reserved for documents. Delete files or add disk space.
          *     - `outcome_unknown` (504): The write may or may not have been applied. Retry with the same `Idempotency-Key` to apply it exactly once.
          * @enum {string}
          */
-        ErrorCode: "bad_request" | "invalid_json" | "invalid_record" | "duplicate_key" | "nesting_too_deep" | "number_out_of_range" | "invalid_utf8" | "not_an_object" | "invalid_parameter" | "unknown_parameter" | "invalid_header" | "invalid_filter" | "unknown_operator" | "invalid_path" | "filter_too_deep" | "filter_too_large" | "invalid_update" | "invalid_patch" | "invalid_index" | "invalid_reference" | "invalid_policy" | "invalid_schema" | "invalid_function" | "invalid_select" | "invalid_order" | "invalid_group" | "invalid_cursor" | "invalid_id" | "invalid_collection_name" | "invalid_snapshot_name" | "revision_ahead" | "query_too_expensive" | "full_scan_forbidden" | "text_index_missing" | "sql_error" | "unauthorized" | "session_not_found" | "user_banned" | "second_factor_required" | "forbidden" | "not_found" | "collection_not_found" | "index_not_found" | "schema_not_found" | "policy_not_found" | "snapshot_not_found" | "collection_not_in_snapshot" | "backup_not_found" | "function_not_found" | "node_not_found" | "key_not_found" | "connection_not_found" | "route_not_found" | "method_not_allowed" | "request_timeout" | "already_exists" | "test_failed" | "too_many_affected" | "unique_violation" | "reference_violation" | "reference_failed" | "too_many_references" | "collection_referenced" | "index_of_reference" | "defined_in_sql" | "index_exists" | "index_failed" | "schema_check_failed" | "schema_unusable" | "too_many_indexes" | "conflict" | "client_diverged" | "policy_exists" | "too_many_policies" | "snapshot_exists" | "too_many_snapshots" | "collection_exists" | "too_many_collections" | "last_service_key" | "not_removable" | "not_pausable" | "not_eligible" | "compacted" | "precondition_failed" | "body_too_large" | "document_too_large" | "schema_too_large" | "too_large" | "too_many_documents" | "quota_exceeded" | "unsupported_media_type" | "reserved_field" | "invalid_field_name" | "schema_violation" | "index_entry_too_large" | "update_not_applicable" | "delivery_failed" | "id_mismatch" | "idempotency_key_reused" | "rate_limited" | "internal" | "response_dropped" | "function_failed" | "function_limit" | "function_loop" | "no_leader" | "quorum_lost" | "prepared_too_early" | "restoring" | "overloaded" | "deadline_exceeded" | "too_stale" | "fenced" | "storage_error" | "starting" | "node_paused" | "shutting_down" | "idempotency_full" | "node_unanswered" | "unknown_operation" | "upgrade_unfinished" | "content_unavailable" | "store_unavailable" | "storage_full" | "outcome_unknown";
+        ErrorCode: "bad_request" | "invalid_json" | "invalid_record" | "duplicate_key" | "nesting_too_deep" | "number_out_of_range" | "invalid_utf8" | "not_an_object" | "invalid_parameter" | "unknown_parameter" | "invalid_header" | "invalid_filter" | "unknown_operator" | "invalid_path" | "filter_too_deep" | "filter_too_large" | "invalid_update" | "invalid_patch" | "invalid_index" | "invalid_reference" | "invalid_policy" | "invalid_schema" | "invalid_function" | "invalid_select" | "invalid_order" | "invalid_group" | "invalid_cursor" | "invalid_id" | "invalid_collection_name" | "invalid_snapshot_name" | "revision_ahead" | "query_too_expensive" | "full_scan_forbidden" | "text_index_missing" | "sql_error" | "unauthorized" | "session_not_found" | "user_banned" | "second_factor_required" | "forbidden" | "not_found" | "collection_not_found" | "index_not_found" | "schema_not_found" | "policy_not_found" | "snapshot_not_found" | "collection_not_in_snapshot" | "backup_not_found" | "function_not_found" | "node_not_found" | "key_not_found" | "connection_not_found" | "route_not_found" | "method_not_allowed" | "request_timeout" | "already_exists" | "test_failed" | "too_many_affected" | "unique_violation" | "reference_violation" | "reference_failed" | "too_many_references" | "collection_referenced" | "index_of_reference" | "defined_in_sql" | "index_exists" | "index_failed" | "schema_check_failed" | "schema_unusable" | "too_many_indexes" | "conflict" | "client_diverged" | "policy_exists" | "too_many_policies" | "snapshot_exists" | "too_many_jobs" | "too_many_snapshots" | "collection_exists" | "too_many_collections" | "last_service_key" | "not_removable" | "not_pausable" | "not_eligible" | "compacted" | "precondition_failed" | "body_too_large" | "document_too_large" | "schema_too_large" | "too_large" | "too_many_documents" | "quota_exceeded" | "unsupported_media_type" | "reserved_field" | "invalid_field_name" | "schema_violation" | "index_entry_too_large" | "update_not_applicable" | "delivery_failed" | "id_mismatch" | "idempotency_key_reused" | "rate_limited" | "internal" | "response_dropped" | "function_failed" | "function_limit" | "function_loop" | "no_leader" | "quorum_lost" | "prepared_too_early" | "restoring" | "overloaded" | "deadline_exceeded" | "too_stale" | "fenced" | "storage_error" | "starting" | "node_paused" | "shutting_down" | "idempotency_full" | "node_unanswered" | "unknown_operation" | "upgrade_unfinished" | "content_unavailable" | "issuer_unavailable" | "store_unavailable" | "storage_full" | "outcome_unknown";
         /** @description The execution plan of a query. */
         Explanation: {
             actual?: null | components["schemas"]["Actual"];
@@ -4774,7 +4964,7 @@ export interface components {
         FailedCall: {
             /** Format: int32 */
             attempts: number;
-            /** @description `database`, `signup`, `schedule` or `async`. */
+            /** @description `database`, `signup`, `schedule`, `job` or `async`. */
             cause: string;
             created_at: string;
             /** @description The error from the last attempt. */
@@ -4782,6 +4972,8 @@ export interface components {
             /** @description The event's `ce-id`, or the ID returned for a `respond-async` request. */
             event: string;
             id: string;
+            /** @description The key of a delayed job. */
+            key?: string | null;
             /** @description The time of the next retry, or null if none is scheduled. */
             next_at?: string | null;
         };
@@ -4881,7 +5073,7 @@ export interface components {
         };
         /** @description A function invocation. */
         FunctionInvocation: {
-            /** @description `http`, `database`, `signup`, `schedule` or `async`. */
+            /** @description `http`, `database`, `signup`, `schedule`, `job` or `async`. */
             cause: string;
             /** @description Whether this was a cold start, in which the component had to be loaded first. */
             cold: boolean;
@@ -4892,6 +5084,11 @@ export interface components {
             /** @description The reason for the failure. */
             error?: string | null;
             function: string;
+            /**
+             * @description The memory image that a JavaScript function started from: `evaluated` if its top-level code
+             *     had already run, or `compiled` if only its bytecode was ready. Null without an image.
+             */
+            image?: string | null;
             /** Format: int64 */
             memory_bytes: number;
             /** Format: int64 */
@@ -5176,10 +5373,12 @@ export interface components {
              */
             password_hash: string | null;
             /**
-             * @description Stored in `app_metadata`. Phone sign-in is not supported.
+             * @description Stored in `app_metadata`. With `phone_confirmed_at`, the user can also sign in with it.
              * @default null
              */
             phone: string | null;
+            /** @default null */
+            phone_confirmed_at: string | null;
             /** @default null */
             role: string | null;
             user_metadata?: Record<string, never>;
@@ -5310,7 +5509,7 @@ export interface components {
          * @description The type of an API key.
          * @enum {string}
          */
-        KeyKind: "publishable" | "scoped" | "service";
+        KeyKind: "publishable" | "scoped" | "read_only" | "service";
         /** @description A WebAuthn response. The relying party ID and origins are taken from the signed client data. */
         KeyProof: {
             credential_response: components["schemas"]["PublicKeyCredential"];
@@ -5630,6 +5829,24 @@ export interface components {
             /** @description A JSON Schema (2020-12) for the documents, excluding system fields. */
             schema?: Record<string, never> | null;
             validation?: null | components["schemas"]["Validation"];
+        };
+        /** @description Parameters for scheduling a job. */
+        NewDelayedJob: {
+            /**
+             * Format: double
+             * @description How long from now the job runs.
+             */
+            delay_seconds?: number | null;
+            /** @description Identifies the job among the pending jobs of the target. Generated if omitted. */
+            key?: string | null;
+            /** @description The JSON body that the target receives. Defaults to `{}`. */
+            payload?: unknown;
+            /** @description Whether a pending job with this key is overwritten. By default, it is kept. */
+            replace?: boolean;
+            /** @description When the job runs, in RFC 3339 format. Without this or `delay_seconds`, it runs now. */
+            run_at?: string | null;
+            /** @description The name of a function, or `webhook.` and the name of a webhook. */
+            target: string;
         };
         /** @description Parameters for enrolling an MFA factor. */
         NewFactor: {
@@ -6012,7 +6229,7 @@ export interface components {
             /**
              * Format: int64
              * @description When a temporary change expires, in milliseconds since the Unix epoch. Other changes last
-             *     until the node restarts.
+             *     until the node restarts, unless they are persisted.
              */
             until_ms?: number | null;
             /** @description The value in command-line syntax. Null for secrets and for settings without a value. */
@@ -6447,12 +6664,17 @@ export interface components {
             checks: components["schemas"]["Check"][];
             eligible: boolean;
         };
-        /** @description A token or one-time code from an email. */
+        /** @description A token or one-time code from an email or SMS. */
         Proved: {
             /** @default null */
             email: string | null;
             /**
-             * @description The six-digit code. Requires `email`.
+             * @description The number, for the types `sms` and `phone_change`.
+             * @default null
+             */
+            phone: string | null;
+            /**
+             * @description The six-digit code. Requires `email` or `phone`.
              * @default null
              */
             token: string | null;
@@ -6467,16 +6689,27 @@ export interface components {
         /** @description The configuration of an OAuth or OIDC provider. The client secret is stored separately. */
         Provider: {
             /**
+             * @description Replaces the scheme and host in the endpoints of a built-in OAuth provider, for example for
+             *     a self-managed GitLab.
+             * @default
+             */
+            base_url: string;
+            /**
              * @description The client ID issued by the provider.
              * @default
              */
             client_id: string;
             /**
-             * @description The issuer URL, without `/.well-known/openid-configuration`. For `github`, set it only for
-             *     GitHub Enterprise Server.
+             * @description The issuer URL, without `/.well-known/openid-configuration`. Built-in providers do not need
+             *     it. For `github`, it is the URL of a GitHub Enterprise Server.
              * @default
              */
             issuer: string;
+            /**
+             * @description For `apple`: the ID of the private key.
+             * @default
+             */
+            key_id: string;
             /**
              * @description Additional client IDs whose ID tokens are accepted, such as those of mobile apps.
              * @default []
@@ -6487,6 +6720,16 @@ export interface components {
              * @default []
              */
             scopes: string[];
+            /**
+             * @description For `apple`: the team ID. With `key_id`, it makes `client_secret` the `.p8` private key.
+             * @default
+             */
+            team_id: string;
+            /**
+             * @description Whether an email address counts as verified if the provider does not say.
+             * @default false
+             */
+            trust_email: boolean;
         };
         /**
          * @description The JSON form of a credential returned by `navigator.credentials`. Binary values are
@@ -6778,6 +7021,21 @@ export interface components {
             collection: string;
             on_delete: components["schemas"]["OnDelete"];
         };
+        /** @description The relying party of passkeys and security keys. */
+        RelyingParty: {
+            /** @description The name that authenticators show. Defaults to the host of `site_url`. */
+            rp_display_name?: string | null;
+            /**
+             * @description The domain that credentials are bound to, such as `example.com`. Changing it makes existing
+             *     credentials unusable.
+             */
+            rp_id: string;
+            /**
+             * @description The origins that may use them, such as `https://app.example.com` or
+             *     `android:apk-key-hash:…`.
+             */
+            rp_origins: string[];
+        };
         /** @description The status of a node removal. */
         Removal: {
             /** Format: int64 */
@@ -7062,8 +7320,17 @@ export interface components {
              * @default 1000
              */
             requests_per_address_max: number;
+            /**
+             * @default {
+             *       "pause_seconds": 60,
+             *       "per_address_max": 30,
+             *       "per_number_max": 6,
+             *       "total_max": 1000
+             *     }
+             */
+            sms: components["schemas"]["SmsLimits"];
         };
-        /** @description A sign-up request. Omit the email address to create an anonymous user. */
+        /** @description A sign-up request. Omit the email address and phone number to create an anonymous user. */
         SignUp: {
             code_challenge?: string | null;
             code_challenge_method?: string | null;
@@ -7110,6 +7377,33 @@ export interface components {
             items: components["schemas"]["SlowQuery"][];
             /** @description Nodes that did not respond. Their queries are not included. */
             unanswered: number[];
+        };
+        /** @description Limits for SMS, which cost money and are therefore a target of fraud. */
+        SmsLimits: {
+            /**
+             * Format: int32
+             * @description The minimum interval in seconds between messages to the same number.
+             * @default 60
+             */
+            pause_seconds: number;
+            /**
+             * Format: int32
+             * @description Messages per client IP address per hour.
+             * @default 30
+             */
+            per_address_max: number;
+            /**
+             * Format: int32
+             * @description Messages per phone number per hour.
+             * @default 6
+             */
+            per_number_max: number;
+            /**
+             * Format: int32
+             * @description Messages per hour for the whole cluster.
+             * @default 1000
+             */
+            total_max: number;
         };
         /** @description A snapshot. */
         Snapshot: {
@@ -7284,6 +7578,11 @@ export interface components {
             /** @description For `advance`, the buckets that a `ready` migration still needs. */
             buckets: Record<string, never>[];
             current?: null | components["schemas"]["MigrationProgress"];
+            /**
+             * @description For `check`, the statements that can destroy existing data: dropped tables and columns, and
+             *     deletions.
+             */
+            dangers: string[];
             /** @description For `check`, whether a file rewrites a table, changes buckets or has a planned block. */
             needs_migration: boolean;
             /** @description For `check`, the notices about the definitions. */
@@ -7300,7 +7599,10 @@ export interface components {
             as_user?: string | null;
             /** @description If true, parse the script and plan its definitions without running anything. */
             dry_run?: boolean;
-            /** @description If true, reject a script that contains a definition or can write. */
+            /**
+             * @description If true, reject a script that contains a definition or can write. Always true for a
+             *     read-only API key.
+             */
             read_only?: boolean;
             /** @description One or more statements, separated by semicolons. */
             sql: string;
@@ -7597,6 +7899,34 @@ export interface components {
          * @enum {string}
          */
         Tried: "select" | "insert" | "update" | "delete";
+        /** @description An issuer, such as Clerk, Auth0 or Firebase, whose JWTs are accepted as access tokens. */
+        TrustedIssuer: {
+            /**
+             * @description The claim that holds the audience: `aud` (the default), `azp` or `client_id`.
+             * @default null
+             */
+            audience_claim: string | null;
+            /**
+             * @description The accepted audiences. A token must name at least one.
+             * @default []
+             */
+            audiences: string[];
+            /**
+             * @description The exact `iss` claim of its tokens, including any trailing slash.
+             * @default
+             */
+            issuer: string;
+            /**
+             * @description The URL of its public keys. Defaults to the `jwks_uri` of its OIDC discovery document.
+             * @default null
+             */
+            jwks_url: string | null;
+            /**
+             * @description The roles that the `role` claim can assign. Other users have the role `authenticated`.
+             * @default []
+             */
+            roles: string[];
+        };
         /** @description A rolling upgrade in progress. */
         Upgrade: {
             /**
@@ -9275,6 +9605,80 @@ export interface operations {
         requestBody?: never;
         responses: {
             /** @description Scheduled backups are disabled */
+            204: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    deleteScheduledBackup: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The backup's `id` in `GET /admin/backups/schedule` */
+                id: number;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The backup was deleted */
             204: {
                 headers: {
                     /** @description The ID of the node that handled the request */
@@ -11535,6 +11939,82 @@ export interface operations {
             };
         };
     };
+    discardFailedCall: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The function name */
+                name: string;
+                /** @description The ID of the failed invocation */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The invocation was discarded */
+            204: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     resendFailedCall: {
         parameters: {
             query?: never;
@@ -11882,6 +12362,330 @@ export interface operations {
                 content: {
                     "text/plain": string;
                 };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    listJobs: {
+        parameters: {
+            query?: {
+                /** @description Only the jobs of this function, or of `webhook.NAME` */
+                target?: string;
+                /** @description Maximum number of results (default 100, maximum 1000) */
+                limit?: number;
+                /** @description The `next_cursor` of the previous page */
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DelayedJobs"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    scheduleJob: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["NewDelayedJob"];
+            };
+        };
+        responses: {
+            /** @description A job with this key was pending. It was kept or replaced */
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DelayedJob"];
+                };
+            };
+            /** @description The job was scheduled */
+            201: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DelayedJob"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    getJob: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The function name, or `webhook.NAME` */
+                target: string;
+                /** @description The job's key */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DelayedJob"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    cancelJob: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The function name, or `webhook.NAME` */
+                target: string;
+                /** @description The job's key */
+                key: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The job has not run and never will */
+            204: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
             /** @description The API key or access token is missing or invalid */
             401: {
@@ -12648,7 +13452,10 @@ export interface operations {
     };
     changeNodeSettings: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description If `true`, the changes survive restarts, and null removes a persisted value */
+                persist?: boolean;
+            };
             header?: never;
             path: {
                 /** @description The node ID */
@@ -23857,6 +24664,35 @@ export interface operations {
             };
         };
     };
+    readManualPage: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The path of the page, such as `guides/sql.md` */
+                path: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The page */
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/plain": string;
+                };
+            };
+        };
+    };
     callFunction: {
         parameters: {
             query?: never;
@@ -24077,6 +24913,58 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["Health"];
+                };
+            };
+        };
+    };
+    readFullManual: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The manual */
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/plain": string;
+                };
+            };
+        };
+    };
+    readManualIndex: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Links to all pages */
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/plain": string;
                 };
             };
         };

@@ -1,6 +1,7 @@
 //! Finds fields that one policy bases access on and that another policy lets the caller write, such
 //! as `role` in a profile that its user may update.
 
+use aerodb_engine::field_access::ALL_FIELDS;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::policy::{ANON, AUTHENTICATED};
 use aerodb_proto::{Policy, PolicyOperation};
@@ -44,6 +45,11 @@ impl<'p> ParsedPolicy<'p> {
         !self.policy.disabled
             && [operation, PolicyOperation::All].contains(&self.policy.operation())
     }
+
+    fn applies_to(&self, role: &str) -> bool {
+        let roles = &self.policy.roles;
+        roles.iter().any(|own| own == role || (own == AUTHENTICATED && role != ANON))
+    }
 }
 
 fn find_lookups(value: &Value) -> Vec<Lookup<'_>> {
@@ -84,7 +90,7 @@ pub(super) fn writable_fields<'t>(
     let roles = writer.policy.roles.iter().filter(|role| {
         [ANON, AUTHENTICATED].contains(&role.as_str()) || trusting.policy.roles.contains(role)
     });
-    let mut openings: Vec<Vec<Condition<'_>>> = Vec::new();
+    let mut openings: Vec<(&str, PolicyOperation, Vec<Condition<'_>>)> = Vec::new();
     if trusting.policy.disabled || writer.policy.restrictive {
         return fields;
     }
@@ -99,17 +105,19 @@ pub(super) fn writable_fields<'t>(
     }
     for role in roles {
         for operation in [PolicyOperation::Insert, PolicyOperation::Update] {
-            openings.extend(unprivileged_writes(writer, operation, role, siblings));
+            let writes = unprivileged_writes(writer, operation, role, siblings).into_iter();
+            openings.extend(writes.map(|written| (role.as_str(), operation, written)));
         }
     }
     for lookup in lookups {
         let tested = alternatives(lookup.filter).into_iter().flatten();
         let tested = tested.map(|(field, test)| (field, mentions(test, "$auth.")));
         for (field, names_caller) in tested.chain([(lookup.field, false)]) {
-            let is_free = |written: &Vec<Condition<'_>>| {
+            let is_free = |(role, operation, written): &(&str, _, Vec<Condition<'_>>)| {
                 // The owner of a document may name others in it: that is sharing.
-                !(written.iter().any(|(other, _)| *other == field)
-                    || (names_caller && is_own_document(written)))
+                let is_bound = written.iter().any(|(other, _)| *other == field)
+                    || (names_caller && is_own_document(written));
+                !is_bound && may_write_field(siblings, role, *operation, field)
             };
             let is_field = field != "id" && !field.starts_with(['$', '_']);
             if is_field && !fields.contains(&field) && openings.iter().any(is_free) {
@@ -118,6 +126,20 @@ pub(super) fn writable_fields<'t>(
         }
     }
     fields
+}
+
+/// Whether the field policies among `policies` let `role` write the field at `path`.
+fn may_write_field(
+    policies: &[ParsedPolicy<'_>],
+    role: &str,
+    operation: PolicyOperation,
+    path: &str,
+) -> bool {
+    let top = path.split('.').next().unwrap_or(path);
+    let lists =
+        || policies.iter().filter(|it| !it.policy.fields.is_empty() && it.covers(operation));
+    let mut allowed = lists().filter(|it| it.applies_to(role)).flat_map(|it| &it.policy.fields);
+    lists().next().is_none() || allowed.any(|name| [top, path, ALL_FIELDS].contains(&name.as_str()))
 }
 
 /// The conditions that a written document must meet, for each way in which `writer` allows the
@@ -129,10 +151,7 @@ fn unprivileged_writes<'f>(
     siblings: &'f [ParsedPolicy<'_>],
 ) -> Vec<Vec<Condition<'f>>> {
     let binds = |policy: &&ParsedPolicy<'_>| {
-        let has_role = |other: &String| other == role || (other == AUTHENTICATED && role != ANON);
-        policy.policy.restrictive
-            && policy.covers(operation)
-            && policy.policy.roles.iter().any(has_role)
+        policy.policy.restrictive && policy.covers(operation) && policy.applies_to(role)
     };
     let policies = || std::iter::once(writer).chain(siblings.iter().filter(binds));
     let unprivileged = |filters: Vec<&'f Value>| {
@@ -236,6 +255,9 @@ mod tests {
             (json!([{ "operation": "update", "using": own, "check": other_pin }]), true),
             (json!([{ "operation": "all", "using": own }, pin]), true),
             (json!([update, pin]), false),
+            (json!([update, { "operation": "update", "fields": ["name"] }]), false),
+            (json!([update, { "operation": "update", "fields": ["name", "role"] }]), true),
+            (json!([update, { "operation": "insert", "fields": ["name"] }]), true),
             (json!([{ "operation": "update", "using": own, "check": pinned }]), false),
             (
                 json!([{ "operation": "insert", "check": { "id": "$auth.uid", "role": "hand" } }]),

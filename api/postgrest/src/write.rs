@@ -12,6 +12,7 @@ mod inserts;
 mod key_updates;
 mod privileges;
 mod refusals;
+mod rules;
 
 use std::collections::BTreeSet;
 
@@ -210,6 +211,7 @@ impl<'a> RowWrite<'a> {
         let others = list_other_privileges(action, preferences);
         let scope = authorize_table_write(state, caller, collection, action, others).await;
         let scope = scope.map_err(|problem| with_table(problem, state, caller, collection))?;
+        rules::check_rules(state, collection, action, preferences)?;
         state.acquire_write()?;
         let mut query = UrlQuery::parse(&parts)?;
         resolve_embedded(&state.catalog(), get_schema(&parts), &mut query.items)?;

@@ -437,7 +437,8 @@ async fn rules_keep_a_table_append_only_for_every_writer() {
     ] {
         assert_eq!(api.fail_sql(sql, 400).await["sqlstate"], "0A000", "{sql}");
     }
-    for path in ["/rest/v1/receipts?id=eq.r", "/api/receipts/r", "/api/tills/t"] {
+    let no_row = "/rest/v1/receipts?id=eq.none";
+    for path in ["/rest/v1/receipts?id=eq.r", no_row, "/api/receipts/r", "/api/tills/t"] {
         let response = api.send(Method::DELETE, path, &[], String::new()).await;
         assert!(response.json().to_string().contains("DO INSTEAD NOTHING"), "{response:?}");
     }
@@ -445,6 +446,8 @@ async fn rules_keep_a_table_append_only_for_every_writer() {
     let edit = "alter table receipts disable rule no_edits;
                 update receipts set total = 6 returning total";
     assert_eq!(api.run_sql(edit).await, json!([[6]]));
+    api.done("PATCH", "/rest/v1/receipts?id=eq.r&select=id", Some(KEY), &json!({ "total": 7 }))
+        .await;
     let removal = "drop rule no_removals on receipts; delete from receipts returning id";
     assert_eq!(api.run_sql(removal).await, json!([["r"]]));
     api.end().await;

@@ -86,14 +86,20 @@ const collections = createRoute({
   component: lazyRouteComponent(() => import('./collections/CollectionsPage'), 'CollectionsPage'),
 });
 
+const CollectionPage = lazyRouteComponent(
+  () => import('./collections/CollectionPage'),
+  'CollectionPage',
+);
+
 const collection = createRoute({
   getParentRoute: () => root,
   path: '/collections/$collection',
   validateSearch: collectionSearch,
   beforeLoad: async ({ search }) => {
-    await (search.tab ? Configuration : Documents).preload?.();
+    const content = search.tab ? Configuration : Documents;
+    await Promise.all([CollectionPage.preload?.(), content.preload?.()]);
   },
-  component: lazyRouteComponent(() => import('./collections/CollectionPage'), 'CollectionPage'),
+  component: CollectionPage,
 });
 
 const queries = createRoute({

@@ -22,12 +22,14 @@ const quantile = (share: number): MetricQuestion => ({
   labels: APP_ROUTES,
 });
 const CLASSES: Record<string, string> = {
+  '1xx': 'upgraded to WebSocket',
   '2xx': 'succeeded',
   '3xx': 'redirected or not modified',
   '4xx': 'rejected',
   '5xx': 'failed',
 };
 const COLORS: Record<string, string> = {
+  '1xx': '#8b5cf6',
   '2xx': '#2f9e6e',
   '3xx': '#3b82f6',
   '4xx': '#e8930c',

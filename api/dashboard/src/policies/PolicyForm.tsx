@@ -1,4 +1,4 @@
-import { Radio, SimpleGrid, Text } from '@mantine/core';
+import { Radio, SimpleGrid } from '@mantine/core';
 import { useSetState } from '@mantine/hooks';
 import { useState } from 'react';
 import type { JsonObject } from '../api/json';
@@ -108,13 +108,8 @@ export function PolicyForm(props: {
             {templates.map(({ value, title, about }) => (
               <Radio
                 key={value}
-                size="xs"
                 value={value}
-                label={
-                  <Text span size="sm" lh={1.2}>
-                    {title}
-                  </Text>
-                }
+                label={title}
                 description={about}
                 className={classes.template}
               />

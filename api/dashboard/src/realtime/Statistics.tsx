@@ -10,8 +10,8 @@ const COLUMNS = [
   ['connections', 'Connections'],
   ['channels', 'Channels'],
   ['members', 'Members'],
-  ['messages_received', 'Received'],
-  ['messages_sent', 'Sent'],
+  ['messages_sent', 'From clients'],
+  ['messages_received', 'From other nodes'],
   ['messages_missed', 'Missed'],
 ] as const;
 
@@ -49,7 +49,7 @@ export function Statistics() {
           {
             name: 'Messages sent',
             value: formatCount(total.messages_sent),
-            about: `and ${formatCount(total.messages_received)} received`,
+            about: 'by clients to channels',
           },
           {
             name: 'Messages missed',

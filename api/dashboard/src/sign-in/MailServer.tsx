@@ -42,7 +42,7 @@ function missing({ sends_mail, mail_sender, public_url, mail_server }: Settings)
   const parts = [
     mail_server ? '' : 'SMTP server',
     mail_sender ? '' : 'sender',
-    public_url ? '' : 'public URL (on the “General” tab)',
+    public_url ? '' : 'public URL (in “Auth settings”)',
   ].filter(Boolean);
   return `Email delivery is not configured. Missing: ${parts.join(', ')}.`;
 }

@@ -30,7 +30,7 @@ export interface Edit<T> {
   typed: T;
 }
 
-/** Settings on the tab “General”. None of them is a secret. */
+/** Settings on the page “Auth settings”. None of them is a secret. */
 const GENERAL = [
   'site_url',
   'redirect_urls',

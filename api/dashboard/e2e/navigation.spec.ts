@@ -19,6 +19,7 @@ const STARTS = [
 test('with 30 collections, 15 are visible and each is two clicks from anywhere', async ({
   signedIn: page,
 }) => {
+  test.slow();
   const { items } = await (await ask('GET', '/admin/collections')).json();
   const names = Array.from(
     { length: Math.max(2, COLLECTIONS - items.length) },

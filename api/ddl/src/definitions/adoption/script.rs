@@ -12,7 +12,9 @@ use crate::definitions::names::{RowKey, is_app_schema};
 use crate::definitions::references::is_sql_key;
 use crate::definitions::routines::may_use_schema;
 use crate::definitions::tokens::{TokenCursor, tokenize};
-use crate::{DefinitionPlan, PolicyStatement, TableColumn, TableIndex, TableSchema};
+use crate::{
+    DatabaseSchema, DefinitionPlan, PolicyStatement, TableColumn, TableIndex, TableSchema,
+};
 
 /// The quoted name of the trigger that stands in for the missing guards of a table.
 pub(super) const CLOSING_TRIGGER: &str = "\"!unmigrated\"";
@@ -139,6 +141,26 @@ fn render_policy(policy: &PolicyStatement, table: &str) -> String {
     statement.extend(policy.using.iter().map(|condition| format!(" using ({condition})")));
     statement.extend(policy.check.iter().map(|condition| format!(" with check ({condition})")));
     statement
+}
+
+/// What the source lets `service_role` do with a table. If the source may omit grants, that is
+/// everything that it does not revoke.
+fn list_service_operations(schema: &DatabaseSchema, table: &TableSchema) -> Vec<&'static str> {
+    let find_last_change = |role: &str, operation: &'static str| {
+        schema.grants.iter().rfind(|grant| {
+            grant.schema == table.schema
+                && grant.table.as_ref().is_none_or(|name| *name == table.name)
+                && grant.roles.iter().any(|grantee| grantee == role)
+                && grant.operations.contains(&operation)
+        })
+    };
+    let mut operations = crate::ROW_OPERATIONS.to_vec();
+    operations.retain(|&operation| {
+        let own = find_last_change("service_role", operation);
+        own.map_or(!schema.has_all_grants, |grant| !grant.revoked)
+            || find_last_change("public", operation).is_some_and(|grant| !grant.revoked)
+    });
+    operations
 }
 
 impl PartSelection<'_> {
@@ -433,10 +455,12 @@ impl ScriptWriter<'_> {
         let access = name_part(table, ACCESS);
         let revoke = format!("revoke all on table {target} from public, anon, authenticated");
         self.add(whole.clone(), revoke);
-        // Rebuilt definitions do not carry the privileges of `service_role`.
         if table.schema != "public" && self.selection.schema.exposed_schemas.contains(&table.schema)
         {
-            self.add(whole.clone(), format!("grant all on table {target} to service_role"));
+            for operation in list_service_operations(self.selection.schema, table) {
+                let grant = format!("grant {operation} on table {target} to service_role");
+                self.add(whole.clone(), grant);
+            }
         }
         for (role, operation) in rights.iter().flat_map(|rights| &rights.grants) {
             self.add(access.clone(), format!("grant {operation} on table {target} to {role}"));

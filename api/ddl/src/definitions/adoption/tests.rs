@@ -41,6 +41,25 @@ fn allows_updates(adoption: &AdoptionPlan, name: &str) -> bool {
 }
 
 #[test]
+fn service_key_keeps_only_its_privileges_in_an_exposed_schema() {
+    let statements = [
+        "create schema api",
+        "create table api.reports (id uuid primary key)",
+        "revoke all on table api.reports from service_role",
+        "grant select on table api.reports to service_role",
+    ];
+    let statements =
+        statements.map(|text| SqlStatement { text: text.to_owned(), place: String::new() });
+    let mut schema = read_schema(&statements);
+    schema.exposed_schemas.extend(["api".to_owned()]);
+    let plan = plan_project(&schema, String::new());
+    let script = plan_adoption(&statements, &schema, &plan, &[]).unwrap().script;
+    let grants: Vec<_> = script.lines().filter(|line| line.ends_with("to service_role")).collect();
+    let on_tables: Vec<_> = grants.iter().filter(|line| line.contains(" on table ")).collect();
+    assert!(matches!(on_tables[..], [only] if only.starts_with("grant select on")), "{script}");
+}
+
+#[test]
 fn functions_that_skipped_code_may_change_are_left_out() {
     let function = "create function peek() returns int language sql security definer as 'select 1'";
     assert!(adopt(&[function], &[]).script.contains("peek"));

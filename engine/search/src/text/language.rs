@@ -83,8 +83,8 @@ impl TextLanguage {
 
     /// The language with this name, in any case, or with this code of two letters.
     pub fn from_name(name: &str) -> Option<Self> {
-        let name = name.trim().to_ascii_lowercase();
-        // As PostgreSQL may write it.
+        // pg_dump quotes the name and may qualify it: `"pg_catalog"."english"`.
+        let name = name.trim().replace('"', "").to_ascii_lowercase();
         let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
         let code = match name {
             "ar" => "arabic",

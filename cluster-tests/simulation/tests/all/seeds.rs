@@ -57,7 +57,6 @@ fn a_range_of_seeds_holds() {
         "snapshots_damaged",
         "metadata_damaged",
         "torn_tails",
-        "all_torn_at_once",
         "false_tails",
         "durable_entries_lost",
         "votes_lost",
@@ -70,6 +69,23 @@ fn a_range_of_seeds_holds() {
         assert!(summary.seen[what] > 0, "no {what}: {}", summary.text());
     }
     assert!(summary.seen["acknowledged"] > 60 * 20, "too little was written: {}", summary.text());
+}
+
+/// A power cut that tears the log of every node is too rare to expect in a fixed range of seeds,
+/// whose course changes with the product. This test runs seeds until one has it.
+#[test]
+fn cluster_survives_torn_logs_on_all_nodes() {
+    let is_reached = (1..=200).step_by(2).any(|from| {
+        let summary = run(from, 2, &["--corruption", "--nodes=3"]);
+        assert!(
+            summary.is_clean(),
+            "{}\n{:#?}",
+            summary.text(),
+            (&summary.failed, &summary.unknown)
+        );
+        summary.seen["all_torn_at_once"] > 0
+    });
+    assert!(is_reached, "no seed tore the logs of all nodes at once");
 }
 
 /// Each workload, and what it must go through to be worth anything.

@@ -15,10 +15,11 @@ import { NewKey } from './NewKey';
 const COLORS: Record<Key['kind'], string> = {
   publishable: 'green',
   scoped: 'blue',
+  read_only: 'violet',
   service: 'orange',
 };
 
-/** The keys of programs and web pages. */
+/** Lists, creates and revokes API keys. */
 export function KeysPage() {
   const client = useQueryClient();
   const { data, error } = useQuery(keys);
@@ -77,7 +78,7 @@ export function KeysPage() {
                   </Table.Td>
                   <Table.Td>
                     <Badge size="sm" variant="dot" color={COLORS[key.kind]} tt="none">
-                      {key.kind}
+                      {key.kind.replace('_', '-')}
                     </Badge>
                   </Table.Td>
                   <Table.Td>{rights(key)}</Table.Td>
@@ -121,6 +122,7 @@ export function KeysPage() {
 function rights(key: Key): string {
   if (key.kind === 'service') return 'full access';
   if (key.kind === 'publishable') return 'anonymous access';
+  if (key.kind === 'read_only') return 'read access';
   const operations = key.operations?.join(', ') ?? 'all operations';
   return `${operations} in ${key.collections?.join(', ') ?? 'all collections'}`;
 }
@@ -130,7 +132,7 @@ function ends(key: Key) {
   const over = Date.parse(key.expires_at) < Date.now();
   return (
     <Text size="sm" className={over ? 'failure' : ''}>
-      {over && 'ended '}
+      {over && 'expired '}
       {time(key.expires_at)}
     </Text>
   );

@@ -30,6 +30,7 @@ const KINDS: [Key['kind'], string, string][] = [
     'Scoped',
     'For jobs and servers. Grants access to all documents in selected collections.',
   ],
+  ['read_only', 'Read-only', 'For coding agents. Reads all app data, but cannot change anything.'],
   ['service', 'Service', 'Grants full access. Keep it secret.'],
 ];
 const OPERATIONS = ['select', 'insert', 'update', 'delete'];

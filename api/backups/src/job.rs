@@ -184,6 +184,22 @@ pub(crate) fn find_cleanup_error(jobs: &[BackupJob]) -> Option<&str> {
     jobs.iter().rev().find(|job| job.made.is_some())?.cleanup_error.as_deref()
 }
 
+/// The jobs to delete after retention has left only `kept`. `at_start` was read before the backup
+/// began. Those that are no longer in `current` were deleted by hand meanwhile, and deleting one of
+/// them again would fail the whole write.
+pub(crate) fn list_expired<'j>(
+    at_start: &'j [BackupJob],
+    current: &[BackupJob],
+    kept: &[BackupName],
+) -> Vec<&'j BackupJob> {
+    let is_expired = |job: &&BackupJob| {
+        job.made.as_ref().is_some_and(|made| !kept.contains(&made.name))
+            && job.next_ms.is_none()
+            && current.iter().any(|other| other.id == job.id)
+    };
+    at_start.iter().filter(is_expired).collect()
+}
+
 /// How many scheduled times have passed since the last backup that is whole.
 pub(crate) fn missed(jobs: &[BackupJob], schedule: &CronSchedule, now_ms: u64) -> u32 {
     let last = jobs.iter().rev().find_map(|job| job.made.as_ref().map(|_| job.due_ms));
@@ -237,6 +253,15 @@ mod tests {
         assert_eq!(missed(&jobs, &hourly, 4 * HOUR_MS), 3);
         assert_eq!(missed(&jobs[1..], &hourly, 4 * HOUR_MS), 2);
         assert_eq!(missed(&[], &hourly, 4 * HOUR_MS), 0);
+    }
+
+    #[test]
+    fn backup_deleted_during_a_later_one_is_not_deleted_again() {
+        let jobs = [1_u64, 2, 3]
+            .map(|number| BackupJob { id: number.to_string(), ..job(number, None, true) });
+        let kept = [BackupName { index: 1, revision: 1, time_ms: 3 }];
+        let expired = list_expired(&jobs, &jobs[1..], &kept);
+        assert_eq!(expired.iter().map(|it| it.due_ms).collect::<Vec<_>>(), [2]);
     }
 
     #[test]

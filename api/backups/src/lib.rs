@@ -47,7 +47,7 @@ pub use delay::ArchiveDelay;
 pub use inventory::RecoveryState;
 pub(crate) use inventory::TargetInventory;
 pub(crate) use job::{BackupJob, MadeBackup, find_cleanup_error};
-use job::{BackupProof, JOBS, LEASE_MS, due_job};
+use job::{BackupProof, JOBS, LEASE_MS, due_job, list_expired};
 use metrics::BackupMetrics;
 use plan::EVERY_NIGHT;
 pub use plan::{BackupPlan, BackupRetention};
@@ -99,6 +99,10 @@ async fn run(state: ApiState, metrics: BackupMetrics) {
     }
 }
 
+fn read_jobs(state: &ApiState) -> Result<Vec<BackupJob>, Problem> {
+    BackupJob::all(&*state.local()?)
+}
+
 async fn look(
     state: &ApiState,
     metrics: &BackupMetrics,
@@ -106,7 +110,7 @@ async fn look(
 ) -> Result<(), Problem> {
     let (is_leader, now_ms) = (state.handle().is_leader(), state.now_ms());
     // Before the plan: a job that was moved to a new target is never done for the former one.
-    let jobs = BackupJob::all(&*state.local()?)?;
+    let jobs = read_jobs(state)?;
     let Some(plan) = BackupPlan::in_force(state)? else {
         metrics.set_jobs(&[], None, now_ms);
         *due_since = None;
@@ -257,11 +261,9 @@ async fn tidy(state: &ApiState, plan: &BackupPlan, jobs: &[BackupJob]) -> Result
     let proven = proven.and_then(|job| job.made.as_ref()).map(|made| made.name);
     let kept = retention::tidy(&target.place, plan.keep, &zone, proven).await;
     let kept = kept.map_err(|error| error.to_string())?;
-    let is_gone = |job: &&BackupJob| {
-        job.made.as_ref().is_some_and(|made| !kept.contains(&made.name)) && job.next_ms.is_none()
-    };
+    let current = read_jobs(state).map_err(|problem| problem.detail().to_owned())?;
     let mut write = None;
-    for job in jobs.iter().filter(is_gone) {
+    for job in list_expired(jobs, &current, &kept) {
         let former: SystemWrite = write.take().unwrap_or_default();
         write = Some(former.delete(&JOBS, &job.id).map_err(|error| error.to_string())?);
     }

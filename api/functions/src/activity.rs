@@ -260,6 +260,10 @@ pub(super) struct CallJournal {
 impl CallJournal {
     /// Keeps a line that the function printed.
     pub(super) fn print(&self, stream: StandardStream, text: String) {
+        // Output beyond the limit is dropped, so it is not worth mapping.
+        if self.printed_bytes.load(Ordering::Relaxed) > self.log_bytes_max {
+            return;
+        }
         let text = self.frames.map_frames(text);
         let bytes = text.len() as u64 + 1;
         let before = self.printed_bytes.fetch_add(bytes, Ordering::Relaxed);

@@ -11,6 +11,12 @@ use serde::Deserialize;
 const COMMENT: &str = "\n//# sourceMappingURL=data:application/json;base64,";
 /// Larger maps are ignored, because each invocation that prints a stack trace parses its map.
 const ENCODED_BYTES_MAX: usize = 4 << 20;
+/// Maps with more segments or files are ignored. A parsed map does not count toward the
+/// invocation's memory limit, and a segment of two bytes takes 48 in memory.
+const SEGMENTS_MAX: usize = 1 << 18;
+const SOURCES_MAX: usize = 10_000;
+/// The numbers in a segment, as the source map format defines them.
+const SEGMENT_FIELDS_MAX: usize = 5;
 /// Frames in files with longer names are not mapped, which bounds the growth of a line.
 const FILE_NAME_BYTES_MAX: usize = 255;
 
@@ -90,10 +96,16 @@ impl SourceMap {
         }
         let EncodedMap { sources, mappings } =
             serde_json::from_slice(&STANDARD.decode(encoded).ok()?).ok()?;
+        if sources.len() > SOURCES_MAX {
+            return None;
+        }
         let (mut segments, mut original) = (Vec::new(), [0_i64; 3]);
         for (line, of_line) in (0_i64..).zip(mappings.split(';')) {
             let mut column = 0_i64;
             for segment in of_line.split(',').filter(|segment| !segment.is_empty()) {
+                if segments.len() == SEGMENTS_MAX {
+                    return None;
+                }
                 let deltas = decode_vlq(segment)?;
                 column += deltas.first()?;
                 for (field, delta) in original.iter_mut().zip(&deltas[1..]) {
@@ -134,6 +146,9 @@ fn decode_vlq(segment: &str) -> Option<Vec<i64>> {
         value |= (digit & 31) << shift;
         shift += 5;
         if digit < 32 {
+            if numbers.len() == SEGMENT_FIELDS_MAX {
+                return None;
+            }
             numbers.push(if value & 1 == 1 { -(value >> 1) } else { value >> 1 });
             (value, shift) = (0, 0);
         } else if shift > 30 {
@@ -173,8 +188,18 @@ mod tests {
     }
 
     #[test]
+    fn maps_with_too_many_segments_are_ignored() {
+        for (segments, expected) in
+            [(SEGMENTS_MAX, "index.ts:1:1"), (SEGMENTS_MAX + 1, "hello.js:2:1")]
+        {
+            let mappings = format!("{};AAAA", "A,".repeat(segments - 1));
+            assert_eq!(map_frames(&mappings, "hello.js:2:1"), expected);
+        }
+    }
+
+    #[test]
     fn invalid_maps_leave_frames_unchanged() {
-        for mappings in [";AAA!", ";g", ";////////////////A", ";AKAA", ";ADAA"] {
+        for mappings in [";AAA!", ";g", ";////////////////A", ";AKAA", ";ADAA", ";AAAAAA"] {
             assert_eq!(map_frames(mappings, "hello.js:2:1"), "hello.js:2:1", "{mappings}");
         }
     }

@@ -18,7 +18,10 @@ pub(crate) fn add_sql_cause(mut record: Record, failure: &SqlFailure, is_stored:
     } else if let Some(description) = describe_code(sqlstate) {
         record = record.with("message", description);
     }
-    if is_stored && sqlstate.starts_with(CONSTRAINT_VIOLATION) && !constraint.is_empty() {
+    // `RAISE ... USING CONSTRAINT` accepts any value. The message of a real violation has the name.
+    let is_violated =
+        !constraint.is_empty() && failure.message.contains(&format!("constraint \"{constraint}\""));
+    if is_stored && sqlstate.starts_with(CONSTRAINT_VIOLATION) && is_violated {
         record = record.with("constraint", FieldValue::name_of(constraint));
     }
     if *line > 0 {
@@ -77,7 +80,27 @@ pub(crate) fn describe_code(code: &str) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
+    use aerodb_telemetry::records::RecordLevel;
+
     use super::*;
+
+    #[test]
+    fn only_constraints_that_were_violated_are_logged() {
+        for (message, is_logged) in [
+            (r#"duplicate key value violates unique constraint "by_seat""#, true),
+            ("taken", false),
+        ] {
+            let failure = SqlFailure {
+                sqlstate: "23505".to_owned(),
+                message: message.to_owned(),
+                constraint: "by_seat".to_owned(),
+                ..SqlFailure::default()
+            };
+            let record = Record::new(RecordLevel::Warn, "request", "Request failed");
+            let record = format!("{:?}", add_sql_cause(record, &failure, true));
+            assert_eq!(record.contains("by_seat"), is_logged, "{record}");
+        }
+    }
 
     #[test]
     fn placeholders_are_elided_and_escaped_braces_are_kept() {

@@ -81,7 +81,7 @@ impl ApiService {
         });
         let noted = REQUEST_ACCOUNT.scope(RefCell::new(account), noted);
         let notes = RequestNotes::new(asked.began, asked.span);
-        let (answer, (route, caller, stages, facts), account) =
+        let (answer, (route, caller, stages, mut facts), account) =
             REQUEST_NOTES.scope(notes, noted).await;
         let mut answer = answer.unwrap_or_else(|panic| panics::panic_response(&panic));
         drop(in_flight);
@@ -115,6 +115,10 @@ impl ApiService {
             path_prefix::add_to_location(answer.headers_mut(), prefix);
         }
         let (status, took) = (answer.status(), asked.began.elapsed());
+        // A function can forward a user's headers together with an operator's credential.
+        if let Some(facts) = facts.as_mut() {
+            facts.is_from_dashboard &= asked.calling_function.is_none();
+        }
         // The dashboard looks up things that may not exist, which is not an error of an app.
         if status.is_client_error() && facts.as_ref().is_some_and(|facts| facts.is_from_dashboard) {
             self.front.metrics().observe(&Route::Dashboard, &asked.method, status, took);

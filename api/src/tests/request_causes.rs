@@ -1,6 +1,7 @@
 //! The log entry of a failed request names its cause, and contains no user values.
 
 use aerodb_api_functions as functions;
+use aerodb_api_http::route::CallingFunction;
 use aerodb_telemetry::Telemetry;
 use aerodb_telemetry::records::{RecordLimits, RecordLog};
 use base64::Engine as _;
@@ -98,6 +99,19 @@ async fn only_operators_can_mark_requests_as_dashboard_lookups() {
     let by_user = api.send(Method::GET, path, &[DASHBOARD, ("authorization", &user)], "").await;
     let entry = find_entry_of(&api, &by_user).await;
     assert_eq!(json!([entry["level"], entry["fields"]["client"]]), json!(["warn", null]));
+
+    // A function that forwards its caller's headers along with a service key.
+    let forwarded = http::Request::get(path)
+        .header(DASHBOARD.0, DASHBOARD.1)
+        .header("authorization", format!("Bearer {KEY}"))
+        .extension(CallingFunction { name: "proxy".into(), uses_service_key: false })
+        .body(axum::body::Body::empty())
+        .unwrap();
+    let send = in_process(&api.service);
+    let id = send(forwarded).await.headers()["x-request-id"].to_str().unwrap().to_owned();
+    let entry = find_entry(&api, &format!("name=request&request_id={id}")).await;
+    assert_eq!(json!([entry["level"], entry["fields"]["client"]]), json!(["warn", null]));
+    assert_eq!(entry["fields"]["sent_by"], "proxy");
     api.end().await;
 }
 

@@ -93,7 +93,9 @@ async fn delayed_jobs_are_deduplicated_listed_and_cancelled() {
     }
     let developer = api.sign_up_operator("developer").await;
     assert_eq!(api.ask("DELETE", path, Some(&developer), "").await.status, 204);
-    api.ask("DELETE", path, Some(KEY), "").await.refused(404, "not_found");
+    let gone = api.ask("DELETE", path, Some(KEY), "").await.refused(404, "not_found");
+    assert_eq!(gone["title"], "Job not found");
+    assert!(gone["detail"].as_str().unwrap().contains(r#""a/1" of "webhook.sink""#), "{gone}");
     wait_for_item(&api, "/admin/audit", |entry| entry["action"] == "job_cancelled").await;
 
     schedule(&api, json!({ "target": "missing" })).await.refused(404, "function_not_found");

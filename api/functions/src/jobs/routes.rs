@@ -108,10 +108,13 @@ fn refuse_argument(InvalidJob { argument, message }: InvalidJob) -> Problem {
     Problem::parameter(argument, message)
 }
 
-fn job_not_pending() -> Problem {
-    let detail = "no pending job has this target and key: it has started, was cancelled or was \
-                  never scheduled";
-    Problem::new(Code::NotFound, detail)
+fn job_not_pending(target: &str, key: &str) -> Problem {
+    let detail = format!(
+        "job {key:?} of {target:?} is not pending: it may have run or been cancelled, or it was \
+         never scheduled"
+    );
+    // The code's own title speaks of documents.
+    Problem::new(Code::NotFound, detail).with("title", "Job not found")
 }
 
 fn check_feature_level(view: &StateView) -> Result<(), Problem> {
@@ -254,7 +257,8 @@ pub(crate) async fn show_job(
 ) -> Result<Response, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let job = PENDING_JOBS.get::<PendingJob>(&view, &compute_job_id(&target, &key))?;
-    serialized(StatusCode::OK, &describe_job(job.ok_or_else(job_not_pending)?)?)
+    let job = job.ok_or_else(|| job_not_pending(&target, &key))?;
+    serialized(StatusCode::OK, &describe_job(job)?)
 }
 
 /// Cancels a job that has not started. Returns 404 if it has.
@@ -275,11 +279,11 @@ pub(crate) async fn cancel_job(
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     let id = compute_job_id(&target, &key);
     // This read only saves a write. The delete decides, because it fails if the job has started.
-    PENDING_JOBS.get::<PendingJob>(&view, &id)?.ok_or_else(job_not_pending)?;
+    PENDING_JOBS.get::<PendingJob>(&view, &id)?.ok_or_else(|| job_not_pending(&target, &key))?;
     let write = SystemWrite::new().delete(&PENDING_JOBS, &id)?;
     match commit(&state, &caller, write, ("job_cancelled", &target, &key)).await {
         Ok(()) => Ok(StatusCode::NO_CONTENT.into_response()),
-        Err(problem) if problem.code() == Code::NotFound => Err(job_not_pending()),
+        Err(problem) if problem.code() == Code::NotFound => Err(job_not_pending(&target, &key)),
         Err(problem) => Err(problem),
     }
 }

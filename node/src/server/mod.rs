@@ -141,8 +141,9 @@ pub(crate) async fn dev(
     log_format: Option<LogFormat>,
     arguments: &ServerArguments,
 ) -> anyhow::Result<()> {
+    let is_terminal = std::io::IsTerminal::is_terminal(&std::io::stderr());
     let layer = ConfigLayer {
-        log,
+        log: choose_dev_log(log, project.is_some(), is_terminal),
         log_format,
         node_id: Some(1),
         data_dir: Some(command.choose_data_dir()),
@@ -164,6 +165,12 @@ pub(crate) async fn dev(
     let settings = settings::of_node(&config, arguments, None)?;
     start(ServerConfig { mode: NodeMode::Dev, ..config }, settings, project.map(|it| it.ready))
         .await
+}
+
+/// The log filter of `aerodb dev`; `None` is the default of all nodes. On a terminal, informational
+/// lines would bury the messages about the project. The log store still keeps them.
+fn choose_dev_log(given: Option<String>, has_project: bool, is_terminal: bool) -> Option<String> {
+    given.or_else(|| (has_project && is_terminal).then(|| "warn,s3s=off".to_owned()))
 }
 
 /// `project_ready` is cancelled when a project can be applied to the node.
@@ -209,5 +216,19 @@ async fn start(
         Err(error) => Err(error),
         Ok(ShutdownReason::Restart) => Err(disk_full::restart()),
         Ok(ShutdownReason::Stopped | ShutdownReason::Removed) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_project_on_a_terminal_has_a_quieter_default_log() {
+        let quiet = choose_dev_log(None, true, true).unwrap();
+        assert!(quiet.starts_with("warn") && logs::check_filter(&quiet).is_ok(), "{quiet}");
+        assert_eq!(choose_dev_log(Some("info".to_owned()), true, true).as_deref(), Some("info"));
+        assert_eq!(choose_dev_log(None, true, false), None);
+        assert_eq!(choose_dev_log(None, false, true), None);
     }
 }

@@ -12,7 +12,10 @@ def find_token_hook(catalog: ProjectCatalog) -> str | None:
     return next(hooks, None)
 
 
-def build_claims(connection: Connection, user: JsonRow, hook: str | None) -> JsonRow:
+def build_claims(
+    connection: Connection, user: JsonRow, hook: str | None
+) -> tuple[JsonRow, str | None]:
+    """Returns the claims, and `hook` if it produced them."""
     claims = {
         "sub": user["id"],
         "role": "authenticated",
@@ -24,13 +27,13 @@ def build_claims(connection: Connection, user: JsonRow, hook: str | None) -> Jso
         "app_metadata": user["raw_app_meta_data"],
     }
     if hook is None:
-        return claims
-    event = {"user_id": user["id"], "claims": claims, "authentication_method": "password"}
+        return claims, None
+    event = {"user_id": user["id"], "claims": claims, "authentication_method": "token_refresh"}
     try:
         with connection.transaction(force_rollback=True):
             query = f"select {quote_qualified(hook)}(%s::jsonb) -> 'claims'"
             ((changed,),) = connection.execute(query, [encode_json(event)])
     except psycopg.DatabaseError:
         # A hook that fails cannot be enabled in a working project.
-        return claims
-    return dict(changed or claims)
+        return claims, None
+    return (dict(changed), hook) if changed else (claims, None)

@@ -26,6 +26,7 @@ class AerodbClient:
     def __init__(self, url: str, service_key: str) -> None:
         self._connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=TIMEOUT_SECONDS)
         self._tokens = {"service": service_key}
+        self._refresh_tokens: dict[str, str] = {}
         self._emails: dict[str, str] = {}
         body = {"name": "application", "kind": "publishable"}
         self._tokens["anon"] = self._exchange("service", "POST", "/admin/api-keys", body).body[
@@ -58,6 +59,18 @@ class AerodbClient:
         return self._exchange(
             request.caller, method, path, request.body if has_body else None, headers
         )
+
+    def refresh_token(self, user: str, hook: str | None) -> RequestOutcome:
+        """Renews the token of a signed-in user, with the function `hook` as access token hook."""
+        if user not in self._refresh_tokens:
+            return RequestOutcome()
+        if (enabled := self._set_token_hook(hook)).code:
+            return enabled
+        body = {"refresh_token": self._refresh_tokens[user]}
+        session = self._exchange("anon", "POST", "/auth/v1/token?grant_type=refresh_token", body)
+        self._keep_session(user, session)
+        disabled = self._set_token_hook(None)
+        return session if session.code else _drop_body(disabled)
 
     def inspect_tables(self, tables: list[str]) -> dict[str, list[JsonRow] | RequestOutcome]:
         """Returns the rows of each table, or the error that reading it causes."""
@@ -94,9 +107,18 @@ class AerodbClient:
             return link
         body = {"type": "magiclink", "token_hash": link.body["hashed_token"]}
         session = self._exchange("anon", "POST", "/auth/v1/verify", body)
+        self._keep_session(user, session)
+        return session
+
+    def _keep_session(self, user: str, session: RequestOutcome) -> None:
         if not session.code:
             self._tokens[user] = session.body["access_token"]
-        return session
+            self._refresh_tokens[user] = session.body["refresh_token"]
+
+    def _set_token_hook(self, hook: str | None) -> RequestOutcome:
+        target = {"uri": f"pg-functions://postgres/{hook.replace('.', '/', 1)}"} if hook else None
+        body = {"hooks": {"custom_access_token": target}}
+        return self._exchange("service", "PATCH", "/admin/settings/auth", body)
 
     def _send_file(self, request: ApiRequest) -> RequestOutcome:
         caller, bucket, name = request.caller, quote(request.target), request.body["name"]

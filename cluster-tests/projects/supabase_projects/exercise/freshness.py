@@ -33,12 +33,13 @@ def find_fresh_values(earlier_runs: list[Any], last_run: Any) -> list[Any]:
 
 
 def find_loaded_values(
-    catalog: ProjectCatalog, rows: dict[str, list[JsonRow]], sources: str
+    catalog: ProjectCatalog, rows: dict[str, list[JsonRow]], user_times: list[str], sources: str
 ) -> list[str]:
     """Returns the IDs, tokens and timestamps in `rows` that are not literals of `sources`."""
     literals = set(re.findall(r"""['"]([^'"\n]*)(?=['"])""", sources.lower()))
     user_ids = [row["id"] for row in rows.get(USERS_TABLE, []) if row["id"] not in literals]
-    return user_ids + [
+    times = [t for t in user_times if GENERATED_AT_LOAD.fullmatch(t) and t.lower() not in literals]
+    values = [
         value
         for table in catalog.tables.values()
         for row in rows.get(table.name, [])
@@ -46,6 +47,7 @@ def find_loaded_values(
         for value in _list_scalars(row[column.name])
         if isinstance(value, str) and _is_generated(column, value) and value.lower() not in literals
     ]
+    return user_ids + times + values
 
 
 def _is_generated(column: TableColumn, value: str) -> bool:

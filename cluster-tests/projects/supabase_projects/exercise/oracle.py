@@ -38,6 +38,9 @@ STATEMENT_TIMEOUT = "8s"
 # `random()` is often reduced to a few possible values, on which two runs can agree.
 EXTRA_RANDOM_RUNS = 3
 OTHER_ERRORS_MAX = 10
+USER_TIMES_QUERY = """select coalesce(json_agg(moment), '[]') from auth.users,
+    unnest(array[created_at, updated_at, email_confirmed_at, last_sign_in_at]) moment
+    where moment is not null"""
 
 
 @dataclass
@@ -48,9 +51,11 @@ class TrialResult:
     # For each table, the `pg_trigger.tgtype` bits of the operations that wrote to it.
     events: dict[str, int] = field(default_factory=dict)
     called_functions: set[int] = field(default_factory=set)
+    # The timestamps of `auth.users`, which `tables` omits but a function can return.
+    user_times: list[str] = field(default_factory=list)
 
     def collect_values(self) -> list[Any]:
-        return [self.outcome.body, self.outcome.message, self.tables]
+        return [self.outcome.body, self.outcome.message, self.tables, self.user_times]
 
 
 class PostgresOracle:
@@ -73,7 +78,7 @@ class PostgresOracle:
         self._token_hook = find_token_hook(catalog)
         self._claims: dict[str, JsonRow] = {}
         self.recording = Recording(time.time(), _encode_tables(self.rows))
-        loaded = find_loaded_values(catalog, self.rows, sources)
+        loaded = find_loaded_values(catalog, self.rows, self._read_user_times(), sources)
         self.recording.fresh_values.update(dict.fromkeys(loaded, LOAD_STEP))
 
     def try_request(self, request: ApiRequest) -> RequestOutcome:
@@ -105,9 +110,10 @@ class PostgresOracle:
             request, result.outcome, result.events, result.called_functions
         )
         self.rows.update(changed)
-        if USERS_TABLE in changed or (changed and self._token_hook):
-            self._refresh_claims()
         step = RecordedStep(request, result.outcome, result.period, _encode_tables(changed))
+        is_sign_in = request.action == "sign_in"
+        if USERS_TABLE in changed or (self._token_hook and (changed or is_sign_in)):
+            step.token_hooks = self._refresh_claims(request.target if is_sign_in else None)
         step.reads, step.writes = self._graph.find_tables(request)
         if request.action in TABLE_WRITES:
             step.other_codes = self._find_other_codes(request, result.outcome)
@@ -152,6 +158,8 @@ class PostgresOracle:
                     result.events[name] = bits
             result.called_functions = {int(oid) for oid in calls if calls[oid] != before[1][oid]}
             result.tables = self._read_tables(list(result.events))
+            if USERS_TABLE in result.events:
+                result.user_times = self._read_user_times()
         if commit and not result.outcome.code:
             self.connection.execute("commit")
             self._sequence_reset = build_sequence_reset(self.connection, self._counter_sequences)
@@ -176,12 +184,20 @@ class PostgresOracle:
                 {"set transaction read only" if is_read_only else ""}"""
         )
 
-    def _refresh_claims(self) -> None:
-        """Users always call with a token that reflects their current account."""
+    def _refresh_claims(self, signed_in: str | None) -> dict[str, str | None]:
+        """Users always call with a token that reflects their current account.
+
+        Returns the users who need a new token from AeroDB, and the hook that applies to each.
+        """
+        hooks: dict[str, str | None] = {}
         for user, user_id in USER_IDS.items():
             for row in self.rows[USERS_TABLE]:
                 if row["id"] == user_id:
-                    self._claims[user] = build_claims(self.connection, row, self._token_hook)
+                    claims, hook = build_claims(self.connection, row, self._token_hook)
+                    if self._token_hook and (user == signed_in or claims != self._claims.get(user)):
+                        hooks[user] = hook
+                    self._claims[user] = claims
+        return hooks
 
     def _execute(self, request: ApiRequest) -> RequestOutcome:
         if request.action == "rpc" and len(find_overloads(self.catalog, request)) > 1:
@@ -221,6 +237,10 @@ class PostgresOracle:
         return {
             names[n]: rows or [] for n, rows in self.connection.execute(build_inspection(names))
         }
+
+    def _read_user_times(self) -> list[str]:
+        ((times,),) = self.connection.execute(USER_TIMES_QUERY)
+        return list(times)
 
     def _prepare_counters(self) -> None:
         oids = ", ".join(f"{quote_literal(quote_qualified(n))}::regclass" for n in self._stored)

@@ -27,6 +27,8 @@ class RecordedStep:
     # The tables that can influence the outcome, and those that the request could write.
     reads: frozenset[str] = frozenset()
     writes: frozenset[str] = frozenset()
+    # The users who get a new token afterwards, each with the access token hook that shapes it.
+    token_hooks: dict[str, str | None] = field(default_factory=dict)
 
 
 @dataclass

@@ -83,6 +83,10 @@ class RecordingReplay:
         else:
             self._report.skipped += 1
         mirror.repair_tables(mismatches)
+        for user, hook in step.token_hooks.items():
+            if (refreshed := self._client.refresh_token(user, hook)).code:
+                refresh = ApiRequest(user, "refresh_token", hook or user)
+                self._add_difference(refresh, refreshed, STRICTER, "a token", str(refreshed))
 
     def _compare_outcomes(
         self, step: RecordedStep, actual: RequestOutcome

@@ -99,7 +99,8 @@ def _translate_write(request: ApiRequest) -> str:
         statement += f" on conflict ({target}) do update set {assignments}"
     if request.returns_rows:
         return f"with written as ({statement} returning t.*) {_aggregate_rows('written')}"
-    return statement
+    # PostgREST counts the rows this way. It needs no privilege, but a rule can make it fail.
+    return f"with written as ({statement} returning 1) select null"
 
 
 def _translate_call(function: FunctionInfo, request: ApiRequest) -> str:

@@ -3,7 +3,8 @@
 //!
 //! Cascading deletions come first, until nothing follows from them any more: circles are no matter.
 //! Then no document may be left that restricts a deletion; one that is deleted itself does not.
-//! Documents that lose a reference are written last, once each.
+//! Documents that lose a reference are written last, once each. If one of their triggers raises an
+//! error, it is reported even if the deletion is also restricted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -55,7 +56,19 @@ impl ReferenceChecks {
                 },
             )?;
         }
-        for target in &deleted {
+        if let Err(stop) = self.check_restrictions(writer, &deleted) {
+            return Err(self.prefer_trigger_error(writer, &deleted, stop));
+        }
+        self.clear_references(writer, &deleted)
+    }
+
+    /// Refuses the deletions if a remaining document restricts one of them.
+    fn check_restrictions(
+        &mut self,
+        writer: &mut OverlayWriter<'_>,
+        deleted: &[DocKey],
+    ) -> Result<(), DecideError> {
+        for target in deleted {
             self.each_referrer(writer, target, OnDelete::Restrict, &mut |writer, collection, index, id| {
                 let catalog = writer.overlay.catalog();
                 let (of, by) = (name(catalog, target.0), name(catalog, collection));
@@ -69,8 +82,47 @@ impl ReferenceChecks {
                 Err(DecideError::from(refusal("reference_violation", detail)).of_document(&target.1))
             })?;
         }
+        Ok(())
+    }
+
+    /// Replaces the refusal of a restricted deletion by the error that a trigger raises for one of
+    /// its `set_null` actions, as in a SQL `DELETE`. PostgreSQL follows the order in which the keys
+    /// were created, which neither the catalog nor a dump records. The deletion fails either way,
+    /// so the writes are discarded.
+    fn prefer_trigger_error(
+        &mut self,
+        writer: &mut OverlayWriter<'_>,
+        deleted: &[DocKey],
+        stop: DecideError,
+    ) -> DecideError {
+        let is_restricted =
+            matches!(&stop, DecideError::Refused(it) if it.code == "reference_violation");
+        let catalog = writer.overlay.catalog();
+        let mut references = deleted.iter().flat_map(|target| catalog.referrers(target.0));
+        let fires_triggers = is_restricted
+            && references.any(|(referrer, index)| {
+                let table = catalog.by_id(*referrer).and_then(|it| it.sql_table.as_ref());
+                table.is_some_and(|table| !table.triggers.is_empty())
+                    && index.reference().is_some_and(|it| it.on_delete() == OnDelete::SetNull)
+            });
+        if !fires_triggers {
+            return stop;
+        }
+        match self.clear_references(writer, deleted) {
+            Err(DecideError::Refused(found)) if precedes_restriction(&found) => found.into(),
+            Err(failed @ DecideError::Failed(_)) => failed,
+            _ => stop,
+        }
+    }
+
+    /// Runs the `set_null` actions of the deletions.
+    fn clear_references(
+        &mut self,
+        writer: &mut OverlayWriter<'_>,
+        deleted: &[DocKey],
+    ) -> Result<(), DecideError> {
         let mut losses: BTreeMap<DocKey, LostReferences> = BTreeMap::new();
-        for target in &deleted {
+        for target in deleted {
             self.each_referrer(
                 writer,
                 target,
@@ -193,6 +245,16 @@ fn lose(
         }
     }
     within_bounds(writer)
+}
+
+/// Whether the refusal of a `set_null` action is reported instead of a restriction. Other violated
+/// constraints and exceeded limits (SQLSTATE classes 23, 53 and 54) explain no more than it does.
+fn precedes_restriction(refusal: &Refusal) -> bool {
+    match &refusal.sql {
+        Some(sql) => !matches!(sql.sqlstate.get(..2), Some("23" | "53" | "54")),
+        // The command may be decided again with a larger grant of work.
+        None => refusal.code == "query_too_expensive",
+    }
 }
 
 fn find_target(writer: &OverlayWriter<'_>, collection: u32) -> Result<TargetCollection, Error> {

@@ -192,6 +192,35 @@ fn cascades_from_a_plain_collection_fire_triggers() {
 }
 
 #[test]
+fn trigger_error_of_a_set_null_action_precedes_a_restricting_reference() {
+    for order in [["holds", "trail"], ["trail", "holds"]] {
+        let mut leader = start();
+        for name in order {
+            let action = if name == "trail" { "set_null" } else { "restrict" };
+            let reference = json!([{ "field": "who", "collection": "c", "on_delete": action }]);
+            accept(&mut leader, &create_with(name, &reference.to_string()));
+        }
+        accept(&mut leader, &put("c", "a", "{}"));
+        for name in order {
+            accept(&mut leader, &put(name, "x", r#"{"who":"a"}"#));
+        }
+        for (body, expected) in [
+            ("raise exception 'frozen';", "P0001"),
+            ("raise exception 'invalid' using errcode = '23514';", "reference_violation"),
+            ("return new;", "reference_violation"),
+        ] {
+            let table = with_triggers(vec![trigger("t", "before update", "trail", "f")]);
+            define(&mut leader, &[trigger_function("f", body)], Vec::new(), vec![("trail", table)]);
+            assert_eq!(refuse(&mut leader, &delete("c", "a")), expected, "{order:?}: {body}");
+            assert_eq!(read(&leader, "trail", "x"), json!({ "who": "a" }));
+        }
+        accept(&mut leader, &delete("holds", "x"));
+        accept(&mut leader, &delete("c", "a"));
+        assert!(read(&leader, "trail", "x")["who"].is_null());
+    }
+}
+
+#[test]
 fn failing_trigger_does_not_block_expiry() {
     let body = "if old.id = 'a' then raise exception 'no'; end if;
         while old.id = 'b' loop null; end loop; return old;";

@@ -11,6 +11,7 @@ use aerodb_sql::{
 };
 
 use super::constraints::StatementWrites;
+use super::shares::{ACCESS_STEPS_MAX, SCAN_STEPS_MAX};
 use super::source::AppliedState;
 use crate::body;
 use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection};
@@ -181,6 +182,15 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
         Err(SqlError::new("58000", "the host ended the call").with_kind(ErrorKind::Host))
     }
 
+    /// Raises the step limit by up to `steps`, as the budget allows. Returns the increase.
+    fn extend_budget(&mut self, steps: u64, meter: &mut SqlMeter) -> u64 {
+        let ceiling = self.writer.meter.remaining() / super::WORK_STEPS_PER_SQL_STEP;
+        let budget = &mut self.writer.overlay.sql.budget;
+        let added = meter.raise_step_limit(budget.offer_steps(steps), ceiling);
+        budget.added_steps += added;
+        added
+    }
+
     fn fail(&mut self, failure: DecideError) {
         // A storage error must reach the fence.
         if !matches!(self.failure, Some(DecideError::Failed(_))) {
@@ -243,7 +253,13 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
-        self.attempt(|host| host.scan_rows(request, meter))
+        let earlier_steps = meter.steps();
+        let page = self.attempt(|host| host.scan_rows(request, meter))?;
+        // Otherwise a loop that inserts missing rows would succeed once and fail when repeated.
+        let available = SCAN_STEPS_MAX - self.writer.overlay.sql.budget.scan_steps;
+        let added = self.extend_budget((meter.steps() - earlier_steps).min(available), meter);
+        self.writer.overlay.sql.budget.scan_steps += added;
+        Ok(page)
     }
 
     fn read_setting(&self, name: &str) -> Option<String> {
@@ -321,9 +337,7 @@ impl SqlHost for OverlayHost<'_, '_> {
         let table = self.schema.mapped(table)?;
         self.attempt(|host| host.route_row(table, old, new.as_deref_mut(), meter))?;
         self.record_key_change(table, old, new.as_deref());
-        let ceiling = self.writer.meter.remaining() / super::WORK_STEPS_PER_SQL_STEP;
-        let budget = &mut self.writer.overlay.sql.budget;
-        budget.writing_steps += meter.raise_step_limit(budget.offer_row_steps(), ceiling);
+        self.extend_budget(ACCESS_STEPS_MAX, meter);
         Ok(())
     }
 

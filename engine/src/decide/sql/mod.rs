@@ -139,7 +139,7 @@ fn with_host<T>(
     let now_ms = writer.stamp.time_ms;
     let SqlState { shares, budget, .. } = &mut writer.overlay.sql;
     let steps_max = budget.begin_run(shares, caller, now_ms);
-    let earlier_writing_steps = budget.writing_steps;
+    let earlier_added_steps = budget.added_steps;
     let steps_max = steps_max.min(writer.meter.remaining() / WORK_STEPS_PER_SQL_STEP);
     let limits = SqlLimits { steps_max, ..SqlLimits::WRITING };
     let schema = writer.overlay.catalog().sql().clone();
@@ -161,7 +161,7 @@ fn with_host<T>(
     if let Err(DecideError::Failed(error)) = result {
         return Err(error.into());
     }
-    let steps_max = steps_max + writer.overlay.sql.budget.writing_steps - earlier_writing_steps;
+    let steps_max = steps_max + writer.overlay.sql.budget.added_steps - earlier_added_steps;
     // Steps beyond the limit are those of parsing, or of work that the limit prevented.
     let steps = steps.min(steps_max + u64::from(failure == Some(ErrorKind::Limit)));
     // A command that exceeds its grant is decided again, and is charged to its share then.

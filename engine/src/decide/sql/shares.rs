@@ -18,10 +18,13 @@ use crate::credential::Principal;
 const COMMAND_STEPS_MAX: u64 = SqlLimits::WRITING.steps_max;
 /// The steps that each row of a native write adds.
 const ROW_STEPS: u64 = 2_000;
-/// The steps that each row written by SQL adds. Unlike `ROW_STEPS`, they are charged when spent.
-const WRITTEN_ROW_STEPS: u64 = 1_000;
-/// The steps that written rows can add to one command.
-const WRITING_STEPS_MAX: u64 = WRITTEN_ROW_STEPS * SqlLimits::WRITING.written_rows_max;
+/// The steps that each row written by SQL adds, and the most that a scan adds. Unlike `ROW_STEPS`,
+/// they are charged when spent.
+pub(super) const ACCESS_STEPS_MAX: u64 = 1_000;
+/// The steps that written rows and scans can together add to one command.
+const ADDED_STEPS_MAX: u64 = ACCESS_STEPS_MAX * SqlLimits::WRITING.written_rows_max;
+/// The part of them that scans can add, so that a runaway loop that only reads still ends early.
+pub(super) const SCAN_STEPS_MAX: u64 = 500_000;
 /// The steps that a command can spend on password hashes besides: two at bcrypt's cost 10.
 const HASHING_STEPS_MAX: u64 = 2_048_000;
 /// The steps of each command that are not charged.
@@ -90,8 +93,10 @@ pub(super) struct CommandBudget {
     wait_ms: Option<u64>,
     /// The rows of the request that SQL has run for.
     pub(super) rows: u64,
-    /// The steps that the rows written by SQL have added.
-    pub(super) writing_steps: u64,
+    /// The steps that the scans and written rows of SQL have added.
+    pub(super) added_steps: u64,
+    /// The part of `added_steps` that scans have added.
+    pub(super) scan_steps: u64,
     spent: u64,
     charged_ms: u64,
     hashing_steps: u64,
@@ -113,15 +118,15 @@ impl CommandBudget {
         if self.is_overdrawn() {
             return FREE_STEPS;
         }
-        COMMAND_STEPS_MAX + self.rows * ROW_STEPS + self.writing_steps
+        COMMAND_STEPS_MAX + self.rows * ROW_STEPS + self.added_steps
     }
 
-    /// The steps that the next row written by SQL can add.
-    pub(super) fn offer_row_steps(&self) -> u64 {
+    /// How many of the `wanted` steps a scan or a written row can add.
+    pub(super) fn offer_steps(&self, wanted: u64) -> u64 {
         if self.is_exempt || self.is_overdrawn() {
             return 0;
         }
-        WRITTEN_ROW_STEPS.min(WRITING_STEPS_MAX - self.writing_steps)
+        wanted.min(ACCESS_STEPS_MAX).min(ADDED_STEPS_MAX - self.added_steps)
     }
 
     /// Returns the steps that are left for the next run.
@@ -217,6 +222,14 @@ mod tests {
         let passed = (1_000..11_000).filter(|now_ms| run_command(&mut shares, 0, steps, *now_ms));
         let count = passed.count();
         assert!((200..=215).contains(&count), "{count}");
+    }
+
+    #[test]
+    fn added_steps_are_bounded_for_each_access_and_for_the_command() {
+        let mut budget = CommandBudget::default();
+        assert_eq!([300, u64::MAX].map(|it| budget.offer_steps(it)), [300, ACCESS_STEPS_MAX]);
+        budget.added_steps = ADDED_STEPS_MAX - 7;
+        assert_eq!(budget.offer_steps(300), 7);
     }
 
     #[test]

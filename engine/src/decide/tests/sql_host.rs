@@ -372,6 +372,30 @@ fn a_loop_that_inserts_missing_rows_uses_the_index_that_finds_few() {
 }
 
 #[test]
+fn lookups_raise_the_step_limit_without_writing() {
+    let indexes = r#"
+        index c {"name":"by_a","fields":["a"]}
+        index c {"name":"by_b","fields":["b"]}
+        build
+        append
+        apply
+    "#;
+    let mut leader = prepare(indexes, &[]);
+    let fill = "insert into c (id, a, b) select 'r' || i, 7, i from generate_series(0, 99) i";
+    assert!(leader.submit(&script(&[fill])).changed);
+    // The lookups alone take over 200,000 steps, and every row exists.
+    let refill = "do $$ begin for i in 1..1000 loop
+          if not exists (select 1 from c where a = 7 and b = i % 100) then
+            insert into c (id) values ('missing');
+          end if;
+        end loop; end $$";
+    expect(&mut leader, &script(&[refill, "select count(*) from c"]), "[[100]]");
+    // Too few rows to reach the limit on reads, but more steps than scans can add.
+    let longer = refill.replace("1..1000", "1..3000");
+    expect(&mut leader, &script(&[longer.as_str()]), "54000");
+}
+
+#[test]
 fn a_batch_with_sql_effects_applies_identically_on_a_follower() {
     let mut leader = prepare(SHOP, &[]);
     let order = script(&[

@@ -432,11 +432,11 @@ async fn rules_keep_a_table_append_only_for_every_writer() {
     for sql in [
         "delete from receipts returning id",
         "insert into receipts values ('r', 't', 0) on conflict (id) do update set total = 0",
-        "delete from tills",
         "create rule large as on insert to receipts where new.total > 9 do instead nothing",
     ] {
         assert_eq!(api.fail_sql(sql, 400).await["sqlstate"], "0A000", "{sql}");
     }
+    assert_eq!(api.fail_sql("delete from tills", 400).await["sqlstate"], "XX000");
     let no_row = "/rest/v1/receipts?id=eq.none";
     for path in ["/rest/v1/receipts?id=eq.r", no_row, "/api/receipts/r", "/api/tills/t"] {
         let response = api.send(Method::DELETE, path, &[], String::new()).await;

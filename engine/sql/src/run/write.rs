@@ -190,8 +190,8 @@ impl<'a> SqlSession<'a> {
                 )?;
                 Ok(SqlValue::row(&change.table.row_type, row))
             }
-            // A statement that a rule replaces has no rows, so this is a request or a cascade.
-            // PostgreSQL fails both: PostgREST always uses `RETURNING`.
+            // A statement that a rule replaces has no rows, so this is a request. PostgreSQL fails
+            // it too, because PostgREST always uses `RETURNING`.
             TriggerAction::DoNothing => Err(error!(
                 "0A000",
                 "cannot perform {} on relation \"{}\", which has a DO INSTEAD NOTHING rule",
@@ -273,6 +273,14 @@ impl<'a> SqlSession<'a> {
                 && let change = write.describe()
                 && self.meets_condition(trigger, &change)?
             {
+                if write.is_cascade && trigger.action == TriggerAction::DoNothing {
+                    // PostgreSQL reports this as an internal error.
+                    bail!(
+                        "XX000",
+                        "a foreign key action cannot change relation \"{}\", which has a DO INSTEAD NOTHING rule",
+                        write.table.definition.name
+                    );
+                }
                 let returned = self.fire_trigger(trigger, &change, SqlValue::Null)?;
                 if returned.is_null() {
                     return Ok(false);

@@ -255,7 +255,7 @@ impl SqlCatalog {
     }
 
     /// Whether an enabled `DO INSTEAD NOTHING` rule replaces this operation on a table.
-    pub(crate) fn has_rule(&self, table: &SqlTable, operation: crate::RowOperation) -> bool {
+    pub fn has_rule(&self, table: &SqlTable, operation: crate::RowOperation) -> bool {
         self.triggers(table).iter().any(|trigger| {
             trigger.action == TriggerAction::DoNothing
                 && trigger.syntax.condition.is_none()

@@ -8,9 +8,6 @@ use crate::error::RestError;
 use crate::request::RequestPreferences;
 use aerodb_api_core::state::ApiState;
 
-/// Part of the stored trigger of an enabled rule. A disabled one has a `WHEN` clause in between.
-const ENABLED_RULE_ACTION: &str = "for each row execute function aerodb_guards.do_nothing()";
-
 pub(super) fn check_rules(
     state: &ApiState,
     collection: &str,
@@ -29,11 +26,7 @@ pub(super) fn check_rules(
     };
     let schema = catalog.sql();
     let Some(mapped) = schema.table(found.id) else { return Ok(()) };
-    let is_replaced = schema.catalog().triggers(&mapped.table).iter().any(|trigger| {
-        trigger.source().contains(ENABLED_RULE_ACTION)
-            && operations.iter().any(|operation| trigger.fires_on(*operation))
-    });
-    if is_replaced {
+    if operations.iter().any(|operation| schema.catalog().has_rule(&mapped.table, *operation)) {
         let message = format!(
             "cannot {} rows of relation \"{collection}\", which has a DO INSTEAD NOTHING rule",
             action.name()

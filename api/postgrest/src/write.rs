@@ -272,7 +272,11 @@ impl<'a> RowWrite<'a> {
                 Some(embedding) => Box::pin(embedding.check(state, caller)).await?,
                 None => embedder.check(collection, &write.query.items, "").await?,
             }
-            embedder.check_privileges(collection, &write.query.items)?;
+            if matches!(scope, WriteScope::Unread(_)) {
+                embedder.check_embedded_privileges(collection, &write.query.items)?;
+            } else {
+                embedder.check_privileges(collection, &write.query.items)?;
+            }
             if action == AccessOperation::Insert {
                 // Rejects an invalid order before anything is written.
                 write.select_inserted(Vec::new())?;
@@ -471,7 +475,7 @@ impl<'a> RowWrite<'a> {
             .hint("`id=not.is.null` selects all rows")
             .into());
         }
-        if let WriteScope::Nothing(revision) = self.scope {
+        if let WriteScope::Nothing(revision) | WriteScope::Unread(revision) = self.scope {
             self.check(0)?;
             return self.answer(StatusCode::NO_CONTENT, WrittenRows::none(revision)).await;
         }

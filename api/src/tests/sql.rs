@@ -493,3 +493,62 @@ async fn migration_check_reports_the_deletion_of_users() {
     assert_eq!(checked["dangers"], json!(["1: line 1 can delete rows"]));
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reading_a_database_setting_fails_instead_of_returning_null() {
+    let api = TestApi::start().await;
+    api.run_sql("alter database postgres set app.settings.mode to 'strict'").await;
+    let error = api.fail_sql("select current_setting('App.Settings.Mode', true)", 400).await;
+    assert_eq!(error["sqlstate"], "0A000", "{error}");
+    api.run_sql("alter database postgres reset all").await;
+    let rows = api.run_sql("select current_setting('app.settings.mode', true) is null").await;
+    assert_eq!(rows, json!([[true]]));
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn delete_without_a_policy_skips_the_functions_of_read_policies() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create function is_chief() returns boolean language plpgsql stable
+           as 'begin return true; end';
+         revoke execute on function is_chief from public, anon;
+         create table ranks (id text primary key);
+         revoke all on ranks from anon;
+         create table shifts (id text primary key, note text);
+         create table drills (id text primary key);
+         create table rosters (id text primary key);
+         alter table shifts enable row level security;
+         alter table drills enable row level security;
+         alter table rosters enable row level security;
+         create policy chiefs on shifts for select using (is_chief());
+         create policy chiefs on drills for select using (is_chief());
+         create policy anyone on drills for delete using (true);
+         create policy chiefs on rosters for select using (is_chief());
+         create policy ranked on rosters for select
+           using (exists (select 1 from ranks where ranks.id = rosters.id));
+         insert into shifts values ('a', 'early')",
+    )
+    .await;
+    let deleted = api.ask("DELETE", "/rest/v1/shifts?id=eq.a", None, "").await;
+    assert_eq!(deleted.status, 204, "{deleted:?}");
+    let request = http::Request::builder()
+        .method("DELETE")
+        .uri("/rest/v1/shifts?id=eq.a")
+        .header("prefer", "return=representation");
+    let response = api.service.answer(request.body(Body::empty()).unwrap()).await;
+    let body = axum::body::to_bytes(response.into_body(), ANSWER_BYTES_MAX).await.unwrap();
+    assert_eq!(String::from_utf8_lossy(&body), "[]");
+    // PostgreSQL refuses all of these.
+    for (method, table, body) in [
+        ("GET", "shifts", ""),
+        ("PATCH", "shifts", r#"{"note":"late"}"#),
+        ("DELETE", "drills", ""),
+        ("DELETE", "rosters", ""),
+    ] {
+        let refused = api.ask(method, &format!("/rest/v1/{table}?id=eq.a"), None, body).await;
+        assert_eq!(refused.json()["code"], "42501", "{method} {table}: {refused:?}");
+    }
+    assert_eq!(api.run_sql("select note from shifts").await, json!([["early"]]));
+    api.end().await;
+}

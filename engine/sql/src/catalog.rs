@@ -45,6 +45,8 @@ pub struct SqlCatalog {
     default_grantees: Option<Vec<String>>,
     /// The roles with `USAGE`, by schema. Every role can use the other schemas.
     pub(crate) schema_grantees: BTreeMap<String, BTreeSet<String>>,
+    /// The lowercase names of the settings whose database-wide values are unknown.
+    pub(crate) database_settings: BTreeSet<String>,
 }
 
 type ProgramKey = (usize, Option<u32>, usize);
@@ -209,6 +211,11 @@ impl SqlCatalog {
         self.schema_grantees.insert(schema.to_owned(), roles.iter().cloned().collect());
     }
 
+    /// Makes `current_setting` fail for a setting whose database-wide value is not stored.
+    pub fn add_database_setting(&mut self, name: &str) {
+        self.database_settings.insert(name.to_ascii_lowercase());
+    }
+
     /// Restores the default grants of a Supabase project for new functions.
     pub fn reset_default_grantees(&mut self) {
         self.default_grantees = None;
@@ -311,7 +318,7 @@ impl SqlCatalog {
     }
 
     /// The functions that `function` names but that are neither built in nor defined, and the
-    /// statements that it cannot run.
+    /// tables of Vault and the statements that it cannot use.
     pub fn list_missing_calls(&self, function: &SqlFunction) -> Vec<String> {
         let path = function.syntax.options.search_path.as_deref();
         let calls = summarize(&function.syntax).flat_map(|summary| &summary.calls);
@@ -320,7 +327,8 @@ impl SqlCatalog {
         });
         let verbs = function.syntax.program.summary.refused_verbs.iter();
         let statements = verbs.map(|verb| format!("{} in a function", verb.to_uppercase()));
-        missing.map(ToString::to_string).chain(statements).collect()
+        let tables = &function.syntax.program.summary.vault_tables;
+        missing.chain(tables).map(ToString::to_string).chain(statements).collect()
     }
 
     /// Follows calls by name alone, to every overload in every schema, so it never misses a write.
@@ -350,6 +358,7 @@ impl SqlCatalog {
         if self.find_view(name, path).is_some() {
             refuse!(format!("changing the view \"{name}\""), "Use the table that it reads.");
         }
+        builtins::refuse_vault_object(name)?;
         let table = list_keys(name, path).find_map(|key| self.tables.get(&key));
         table.ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
     }

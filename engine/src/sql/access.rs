@@ -166,3 +166,12 @@ pub fn affects_no_rows(
 ) -> bool {
     find_closed_access(catalog, collection, who, operation).is_some_and(|it| it.sqlstate.is_empty())
 }
+
+/// Whether a `DELETE` of `who` succeeds without a row although a `SELECT` fails. If no policy
+/// applies, PostgreSQL reduces its condition to false, and never checks the functions of the read
+/// policies. An `UPDATE` still has those policies as checks of the new row.
+pub fn is_delete_unread(catalog: &Catalog, collection: &str, who: &Principal) -> bool {
+    affects_no_rows(catalog, collection, who, AccessOperation::Delete)
+        && find_closed_access(catalog, collection, who, AccessOperation::Select)
+            .is_some_and(|it| it.is_function_denial)
+}

@@ -26,7 +26,9 @@ mod user_rows;
 mod values;
 
 pub(crate) use access::decide_access;
-pub use access::{affects_no_rows, authorize_definer, check_privilege, describe_caller};
+pub use access::{
+    affects_no_rows, authorize_definer, check_privilege, describe_caller, is_delete_unread,
+};
 pub use aerodb_sql as interpreter;
 pub(crate) use cache::SchemaCache;
 pub use cron_jobs::{CRON_JOBS, CRON_JOBS_MAX, CRON_RUNS, CronJob, JobSchedule};

@@ -115,9 +115,13 @@ impl SqlSchema {
             source: definitions.source.clone(),
             schemas: definitions.schemas.clone(),
             exposed_schemas: definitions.exposed_schemas.clone(),
+            database_settings: definitions.database_settings.clone(),
             views: definitions.views.clone(),
             ..SqlDefinitions::default()
         };
+        for name in &definitions.database_settings {
+            self.catalog.add_database_setting(name);
+        }
         for usage in &definitions.schemas {
             self.catalog.restrict_schema(&usage.schema, &usage.grantees);
         }

@@ -85,6 +85,11 @@ impl StateView {
         crate::sql::affects_no_rows(&self.catalog, collection, who, operation)
     }
 
+    /// See [`crate::sql::is_delete_unread`].
+    pub fn is_delete_unread(&self, collection: &str, who: &Principal) -> bool {
+        crate::sql::is_delete_unread(&self.catalog, collection, who)
+    }
+
     /// Whether SQL has defined a policy on `storage.objects`.
     pub fn has_sql_file_policies(&self) -> bool {
         self.catalog.sql_definitions().is_some_and(|all| all.has_file_policies)

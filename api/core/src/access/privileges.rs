@@ -18,6 +18,8 @@ pub enum WriteScope {
     /// The caller has the privilege on a SQL table, but no policy applied at this revision. An
     /// insert still goes to the leader, where invalid values and BEFORE triggers fail first.
     Nothing(u64),
+    /// As `Nothing`, for a delete that PostgreSQL runs without the read policies, which would fail.
+    Unread(u64),
 }
 
 /// The columns of `table` to which `caller` can apply `operation`, as far as this node knows. Fails
@@ -59,6 +61,9 @@ pub async fn authorize_table_write(
     }
     // This node may not have applied a new grant yet.
     let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
+    if action == AccessOperation::Delete && view.is_delete_unread(table, &caller.who(&view)?) {
+        return Ok(WriteScope::Unread(view.revision()));
+    }
     check(&view)?;
     if view.affects_no_rows(table, &caller.who(&view)?, action) {
         return Ok(WriteScope::Nothing(view.revision()));

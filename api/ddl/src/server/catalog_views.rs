@@ -11,7 +11,7 @@ use aerodb_sql::{
     SqlStatement, SqlTable, SqlType, TableDefinition, TableField, split_script,
 };
 
-use crate::definitions::tokens::{SqlToken, TokenCursor, TokenKind, tokenize};
+use crate::definitions::tokens::{SqlToken, TokenCursor, tokenize};
 
 /// The table that stands for `storage.buckets`.
 pub(super) const BUCKETS: &str = "buckets";
@@ -229,7 +229,7 @@ pub(super) fn uses_catalog(tokens: TokenCursor<'_>) -> bool {
 
 /// Whether a variable of this type holds a name here.
 pub(super) fn is_name_type(token: &SqlToken) -> bool {
-    token.is("oid") || token.is("name") || OID_TYPES.iter().any(|it| token.is(it.0))
+    token.is("oid") || token.is("name") || OID_TYPES.iter().any(|it| token.name() == Some(it.0))
 }
 
 /// The index of the first token of the operand that ends before `end`.
@@ -268,9 +268,9 @@ pub(super) fn replace_catalog_names(source: &str) -> String {
             "public".clone_into(&mut parts[index - 2]);
         } else if is_catalog_call(at) && !follows(".", 1) {
             parts[index].insert_str(0, "public.");
-        } else if token.kind == TokenKind::Word && follows(": :", 2) && is_name_type(token) {
+        } else if follows(": :", 2) && is_name_type(token) {
             "text ".clone_into(&mut parts[index]);
-            let kind = OID_TYPES.iter().find(|it| token.is(it.0));
+            let kind = OID_TYPES.iter().find(|it| token.name() == Some(it.0));
             if let Some((_, kind)) = kind.filter(|_| !TokenCursor(&at.0[1..]).starts_with("[")) {
                 let call = format!("public.aerodb_require('{kind}', ");
                 parts[find_operand(&tokens, index - 2)].insert_str(0, &call);

@@ -27,6 +27,8 @@ pub(super) struct DefinitionModel {
     pub(super) schemas: BTreeSet<String>,
     /// The schemas besides `public` that the API serves. They need not exist.
     pub(super) exposed_schemas: BTreeSet<String>,
+    /// The names of the custom settings of the database, in lowercase.
+    pub(super) database_settings: BTreeSet<String>,
     /// The extensions and roles that statements have created.
     pub(super) extensions: BTreeSet<String>,
     pub(super) roles: BTreeSet<String>,

@@ -5,8 +5,8 @@ use aerodb_proto::SqlNotice;
 use aerodb_sql::{SqlError, SqlResult, is_tuning_setting};
 
 use super::cursor::{StatementCursor, advise, exceed, refuse};
+use super::database_settings::{is_custom_setting, read_setting_name};
 use super::model::{DefinitionModel, ModelTable, ObjectKey, StatementOrigin, describe_key, is_key};
-use super::roles::read_stored_setting;
 use super::script::{
     START, advance_position, clears_search_path, find_definition_block, shift_error,
 };
@@ -263,7 +263,7 @@ impl DefinitionReader {
             Some("index") => self.alter_index(cursor),
             Some("trigger") => self.rename_trigger(cursor),
             Some("role" | "user") => self.alter_role(cursor),
-            Some("database") => cursor.read_name().and_then(|_| read_stored_setting(cursor)),
+            Some("database") => self.alter_database(cursor),
             // Built-in functions are in every schema and have one version.
             Some("extension") => {
                 cursor.take_until(&[]);
@@ -454,10 +454,7 @@ fn read_owner_role(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
 pub(super) fn accept_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
     cursor.eat_any(&["local", "session"]);
     let start = *cursor;
-    let mut name = if cursor.eat("time zone") { "timezone".into() } else { cursor.read_name()? };
-    if cursor.eat(".") {
-        name = format!("{name}.{}", cursor.read_name()?);
-    }
+    let name = if cursor.eat("time zone") { "timezone".into() } else { read_setting_name(cursor)? };
     cursor.eat_any(&["to", "="]);
     let values = cursor.tokens.0.iter().flat_map(|token| token.text.split(','));
     let values: Vec<_> = values.map(|value| value.trim().to_lowercase()).collect();
@@ -465,14 +462,20 @@ pub(super) fn accept_setting(cursor: &mut StatementCursor<'_>) -> SqlResult<()> 
         "search_path" => &["", "$user", "default", "extensions", "pg_catalog", "pg_temp", "public"],
         "client_encoding" => &["utf8"],
         "standard_conforming_strings" => &["on"],
-        "timezone" | "TimeZone" => &["utc", "default"],
+        "timezone" => &["utc", "default"],
         "role" => &["postgres", "none"],
         "session_replication_role" => &["origin", "default"],
         _ => &[],
     };
     let is_default = !allowed.is_empty() && values.iter().all(|it| allowed.contains(&it.as_str()));
     if !is_default && !is_tuning_setting(&name) && !INERT_SETTINGS.contains(&name.as_str()) {
-        let alternative = "Remove it, and qualify names that are not in public.";
+        let alternative = if name == "search_path" {
+            "Remove it, and qualify names that are not in public."
+        } else if is_custom_setting(&name) {
+            "Keep the value in a table, or call set_config in the function that reads it."
+        } else {
+            "Remove it; this setting cannot be changed."
+        };
         return Err(start.locate(refuse(&format!("this SET {name}"), alternative)));
     }
     cursor.take_until(&[]);

@@ -80,6 +80,7 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         views: model.views.values().cloned().collect(),
         service_triggers: model.service_triggers.clone(),
         exposed_schemas: model.exposed_schemas.iter().cloned().collect(),
+        database_settings: model.database_settings.iter().cloned().collect(),
         closed_access: Vec::new(),
         has_file_policies: !model.file_policies.is_empty(),
         source: String::new(),

@@ -288,6 +288,7 @@ pub(super) fn render_definitions(model: &DefinitionModel) -> String {
     statements.extend(extensions.map(|name| format!("create extension if not exists {name}")));
     statements.extend(model.roles.iter().map(|name| format!("create role {}", quote_name(name))));
     statements.extend(super::exposed_schemas::render_exposure(&model.exposed_schemas));
+    statements.extend(model.database_settings.iter().map(|name| render_database_setting(name)));
     statements.extend(render_privileges(model));
     for (key, labels) in &model.enums {
         let labels = labels.iter().map(|label| quote_string(label)).collect::<Vec<_>>().join(", ");
@@ -315,6 +316,12 @@ pub(super) fn render_definitions(model: &DefinitionModel) -> String {
         statements.extend(policies.iter().map(|it| render_policy(it, &quote_key(key))));
     }
     join_statements(&statements)
+}
+
+/// `FROM CURRENT` is the form of the statement that has no value.
+fn render_database_setting(name: &str) -> String {
+    let parts: Vec<_> = name.split('.').map(quote_name).collect();
+    format!("alter database postgres set {} from current", parts.join("."))
 }
 
 /// The statements that turn the privileges of a new project into those of `model`.

@@ -5,6 +5,7 @@ use serde_json::json;
 use super::*;
 
 mod alterations;
+mod settings;
 mod views;
 
 const NOTES: &str = "
@@ -398,6 +399,11 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
         ("create policy p on storage.buckets using (true)", "open nothing"),
         ("alter table notes add unique (body) initially deferred", "after each statement"),
         ("create extension pgsodium", "pgsodium is not installed"),
+        (
+            "create function peek() returns text language plpgsql as $$
+             begin return (select min(name) from vault.secrets); end $$",
+            "peek uses vault.secrets",
+        ),
         ("revoke all on notes_position_seq from anon", "sequences and types is not enforced"),
         ("revoke all on notes from service_role", "service_role is not enforced"),
         ("revoke all on function touch from service_role", "service_role is not enforced"),

@@ -185,7 +185,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     const THRESHOLD: (&str, &str) = ("pg_trgm.similarity_threshold", "0.3");
     const WORD_THRESHOLD: (&str, &str) = ("pg_trgm.word_similarity_threshold", "0.6");
     r.add_extension("unaccent", "text -> text; text, text -> text", |c, a| {
-        if a.len() == 2 && a[0].str().rsplit('.').next() != Some("unaccent") {
+        if a.len() == 2 && a[0].str().replace('"', "").rsplit('.').next() != Some("unaccent") {
             bail!("42704", "text search dictionary \"{}\" does not exist", a[0]);
         }
         let text = a[a.len() - 1].str();

@@ -357,6 +357,19 @@ pub(crate) fn is_operator(symbol: &str) -> bool {
     ValueComparison::from_symbol(symbol).is_some() || !find_overloads(symbol).is_empty()
 }
 
+/// Whether a table or function belongs to Vault or pgsodium, which are not installed.
+pub(crate) fn is_vault_object(name: &QualifiedName) -> bool {
+    matches!(name.schema.as_deref(), Some("vault" | "pgsodium"))
+}
+
+/// These exist in Supabase, so an exception block must not take them for unknown names.
+pub(crate) fn refuse_vault_object(name: &QualifiedName) -> SqlResult<()> {
+    if is_vault_object(name) {
+        refuse!(name, "Handle secrets in a JavaScript function.");
+    }
+    Ok(())
+}
+
 /// Refuses functions of PostgreSQL that are known to be missing, so that a definition fails and
 /// not its first call.
 pub(crate) fn refuse_known_gap(name: &QualifiedName) -> SqlResult<()> {

@@ -18,6 +18,13 @@ fn read_setting(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
     if let Some(value) = context.session.settings.get(&*name) {
         return Ok(Text(value.clone()));
     }
+    // PostgreSQL has a value here, so null or a catchable error would change the result.
+    if context.session.catalog.database_settings.contains(&name) {
+        refuse!(
+            format!("reading the database setting \"{name}\""),
+            "Its value is not stored. Keep it in a table, or call set_config first."
+        );
+    }
     let value = match name.as_str() {
         "request.jwt.claims" => host.caller().claims.as_ref().map(JsonValue::to_string),
         "role" => Some(host.caller().role.clone()),

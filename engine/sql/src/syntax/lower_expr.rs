@@ -73,6 +73,11 @@ pub(super) fn lower_type(data_type: &ast::DataType) -> SqlResult<TypeSyntax> {
     })
 }
 
+/// `pg_dump --quote-all-identifiers` writes `"regclass"`, which is not a keyword.
+fn is_regclass(data_type: &ast::DataType) -> bool {
+    matches!(data_type, ast::DataType::Regclass) || data_type.to_string() == "\"regclass\""
+}
+
 impl<'a> TreeLowering<'a> {
     pub(super) fn new(summary: &'a mut SyntaxSummary, position: SourcePosition) -> Self {
         Self { summary, position, relations: 0, windows: BTreeMap::new(), nodes: 0, depth: 0 }
@@ -126,6 +131,14 @@ impl<'a> TreeLowering<'a> {
 
     pub(super) fn lower_name(&mut self, name: &ast::ObjectName) -> SqlResult<QualifiedName> {
         QualifiedName::from_parts(self.lower_path(name)?)
+    }
+
+    pub(super) fn lower_table_name(&mut self, name: &ast::ObjectName) -> SqlResult<QualifiedName> {
+        let name = self.lower_name(name)?;
+        if crate::builtins::is_vault_object(&name) {
+            self.summary.vault_tables.insert(name.clone());
+        }
+        Ok(name)
     }
 
     pub(super) fn lower_expr(&mut self, expr: &Expr) -> SqlResult<SyntaxExpr> {
@@ -436,7 +449,9 @@ impl<'a> TreeLowering<'a> {
             } => {
                 match (self.lower_expr(expr)?, data_type) {
                     // As in `nextval('name'::regclass)`, which dumps contain.
-                    (name @ SyntaxExpr::Constant(_, SqlType::Unknown), ast::DataType::Regclass) => {
+                    (name @ SyntaxExpr::Constant(_, SqlType::Unknown), _)
+                        if is_regclass(data_type) =>
+                    {
                         name
                     }
                     (operand, _) => SyntaxExpr::Cast(Box::new(operand), lower_type(data_type)?),
@@ -555,7 +570,9 @@ impl<'a> TreeLowering<'a> {
         use ast::FunctionArgOperator::{Assignment, RightArrow};
         use ast::{FunctionArg::*, FunctionArgExpr as Argument};
         let name = self.lower_name(name)?;
-        crate::builtins::refuse_known_gap(&name)?;
+        if !(self.summary.is_resolved_late && crate::builtins::is_vault_object(&name)) {
+            crate::builtins::refuse_known_gap(&name)?;
+        }
         if arguments.len() > COLUMNS_MAX {
             return Err(too_complex("columns_max", COLUMNS_MAX));
         }

@@ -370,7 +370,7 @@ impl TreeLowering<'_> {
                         &[(*with_ordinality, "WITH ORDINALITY on a table")],
                         "Use row_number().",
                     )?;
-                    let (name, position) = (self.lower_name(name)?, self.position);
+                    let (name, position) = (self.lower_table_name(name)?, self.position);
                     return Ok(FromSyntax::Table(name, lower_alias(self, alias)?, position));
                 };
                 refuse_foreign!(settings);
@@ -585,7 +585,7 @@ impl TreeLowering<'_> {
         let (ast::TableObject::TableName(table), false) = (table, is_foreign) else {
             refuse!("this form of INSERT", FOREIGN_SYNTAX);
         };
-        let (table, position) = (self.lower_name(table)?, self.position);
+        let (table, position) = (self.lower_table_name(table)?, self.position);
         let alias = table_alias
             .as_ref()
             .map(|ast::TableAliasWithoutColumns { explicit: _, alias }| self.lower_ident(alias))

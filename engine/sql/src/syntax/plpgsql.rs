@@ -110,6 +110,7 @@ impl<'a> ProgramParser<'a> {
     }
 
     pub(crate) fn parse_plpgsql(mut self, is_trigger: bool) -> SqlResult<ProgramSyntax> {
+        self.program.summary.is_resolved_late = self.is_function;
         self.program.found = self.declare_typed("found", SqlType::Bool)?;
         for name in TRIGGER_VARIABLES.iter().filter(|_| is_trigger) {
             let declared = match *name {

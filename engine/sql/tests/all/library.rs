@@ -54,3 +54,47 @@ fn the_cost_of_a_password_hash_is_limited_before_it_is_computed() {
     check(db, "select crypt('a', gen_salt('bf', 31))", "54000");
     check(db, "select crypt('a', '[hidden]')", "0A000");
 }
+
+#[test]
+fn casts_to_object_names_accept_the_quotes_of_a_dump() {
+    let db = &mut set_up(r#"create sequence "Tickets""#);
+    for name in [r#""english""#, r#""pg_catalog"."english""#] {
+        let words = format!(r#"to_tsvector('{name}'::"regconfig", 'barking dogs')"#);
+        check(db, &format!(r#"select {words} @@ to_tsquery('{name}'::"regconfig", 'dog')"#), "(t)");
+    }
+    check(db, r#"select to_tsvector('"elvish"'::"regconfig", 'a')"#, "42704");
+    check(db, r#"select unaccent('"extensions"."unaccent"'::"regdictionary", 'é')"#, "(e)");
+    check(db, r#"select nextval('"public"."Tickets"'::"regclass")"#, "(1)");
+}
+
+#[test]
+fn a_function_that_uses_vault_fails_only_when_it_reaches_it() {
+    let db = &mut set_up(
+        "create function stash(n int) returns int language plpgsql as $$ begin
+           if n = 1 then perform vault.create_secret('a'); end if;
+           if n = 2 then perform 1 from vault.secrets; end if;
+           return n;
+         exception when others then return -1; end $$",
+    );
+    let function = db.catalog.find_rpc("public", "stash", &["n"]).unwrap();
+    assert_eq!(db.catalog.list_missing_calls(function), ["vault.create_secret", "vault.secrets"]);
+    check(db, "select stash(0)", "(0)");
+    check(db, "select stash(1)", "0A000");
+    check(db, "select stash(2)", "0A000");
+    // A script is still refused before any of it runs.
+    let block = "do $$ begin perform vault.create_secret('a'); end $$";
+    assert_eq!(aerodb_sql::SqlStatement::parse(block).unwrap_err().code, "0A000");
+}
+
+#[test]
+fn a_database_setting_is_readable_only_after_the_call_has_set_it() {
+    let db = &mut set_up(
+        "create function read_mode(is_own bool) returns text language plpgsql as $$ begin
+           if is_own then perform set_config('app.mode', 'own', true); end if;
+           return current_setting('app.mode', true);
+         exception when others then return 'hidden'; end $$",
+    );
+    db.catalog.add_database_setting("app.mode");
+    check(db, "select read_mode(false)", "0A000");
+    check(db, "select read_mode(true)", "(own)");
+}

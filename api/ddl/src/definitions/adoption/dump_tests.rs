@@ -145,3 +145,15 @@ fn a_function_that_supabase_auth_can_call_is_reported_as_a_hook() {
     let grant = "GRANT ALL ON FUNCTION public.add_rank(event jsonb) TO supabase_auth_admin;";
     assert_eq!(list_subjects(&adopt(&[function, grant])), ["auth hook add_rank"]);
 }
+
+#[test]
+fn a_function_that_uses_vault_is_installed_and_needs_work() {
+    let adoption =
+        adopt(&["CREATE FUNCTION public.stash(v text) RETURNS void LANGUAGE plpgsql AS $$
+        begin perform vault.create_secret(v); end $$;"]);
+    assert!(!is_rebuilt(&adoption) && adoption.script.contains("public.stash"));
+    assert_eq!(list_subjects(&adoption), ["function stash"]);
+    let note = &adoption.plan.notes[0];
+    assert!(note.kind == crate::NoteKind::Missing, "{note:?}");
+    assert!(note.text.contains("vault.create_secret"), "{note:?}");
+}

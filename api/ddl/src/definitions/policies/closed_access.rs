@@ -60,14 +60,22 @@ pub(in crate::definitions) fn list_closed_access(
             } else {
                 continue;
             };
+            // With column privileges, a statement could also fail because of a column.
+            let is_function_denial = operation == "select"
+                && access.find_failure(role, operation).is_some_and(|it| it.is_function_denial())
+                && access.find_column_limit(role, operation).is_none();
             match found.iter_mut().find(|known| known.role == role && known.message == message) {
-                Some(known) => known.operations.push(operation.to_owned()),
+                Some(known) => {
+                    known.operations.push(operation.to_owned());
+                    known.is_function_denial |= is_function_denial;
+                }
                 None => found.push(SqlClosedAccess {
                     collection: collection.to_owned(),
                     role: role.to_owned(),
                     operations: vec![operation.to_owned()],
                     sqlstate: sqlstate.to_owned(),
                     message,
+                    is_function_denial,
                 }),
             }
         }

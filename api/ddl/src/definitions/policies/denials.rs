@@ -22,6 +22,14 @@ pub(super) struct PolicyFailure {
     pub(super) message: String,
 }
 
+impl PolicyFailure {
+    /// Whether only functions lack a privilege. PostgreSQL checks those after it has simplified the
+    /// statement, but tables and recursion before.
+    pub(super) fn is_function_denial(&self) -> bool {
+        self.message.starts_with("permission denied for function ")
+    }
+}
+
 /// A privilege that a policy needs.
 struct MissingPrivilege {
     /// What it is a privilege on, such as `table notes`.
@@ -37,9 +45,8 @@ pub(super) fn list_policy_failures(
     role: &str,
 ) -> Vec<PolicyFailure> {
     let mut found: Vec<PolicyFailure> = Vec::new();
-    let mut search = DenialSearch { facts, role, visited: Vec::new() };
+    let mut search = DenialSearch { facts, role, visited: Vec::new(), skips_calls: false };
     for operation in ROW_OPERATIONS {
-        search.visited.clear();
         let recursion =
             facts.has_interpreter().then(|| find_recursion(facts, table, role, operation));
         let (subject, place, reason, sqlstate, message) = if let Some(Some(at)) = recursion {
@@ -48,7 +55,7 @@ pub(super) fn list_policy_failures(
             let message = format!("infinite recursion detected in policy for relation \"{name}\"");
             ("recursive policies".to_owned(), &table.place, reason, RECURSIVE, message)
         } else if access.has_privilege(role, operation)
-            && let Some((policy, missing)) = search.in_policies(table, operation, 0)
+            && let Some((policy, missing)) = search.find_first(table, operation)
         {
             let message = format!("permission denied for {}", missing.object);
             (format!("policy {:?}", policy.name), &policy.place, missing.reason, DENIED, message)
@@ -81,9 +88,28 @@ struct DenialSearch<'s> {
     role: &'s str,
     /// The tables and functions that were searched already.
     visited: Vec<(String, String)>,
+    /// Only the privileges on tables count.
+    skips_calls: bool,
 }
 
 impl DenialSearch<'_> {
+    /// The privilege that PostgreSQL reports: it checks all tables before any function.
+    fn find_first<'t>(
+        &mut self,
+        table: &'t TableSchema,
+        operation: &str,
+    ) -> Option<(&'t PolicyStatement, MissingPrivilege)> {
+        self.visited.clear();
+        self.skips_calls = false;
+        let found = self.in_policies(table, operation, 0)?;
+        if !self.facts.has_interpreter() || !found.1.object.starts_with("function ") {
+            return Some(found);
+        }
+        self.visited.clear();
+        self.skips_calls = true;
+        self.in_policies(table, operation, 0).or(Some(found))
+    }
+
     fn in_policies<'t>(
         &mut self,
         table: &'t TableSchema,
@@ -122,7 +148,8 @@ impl DenialSearch<'_> {
             object: format!("table {table}"),
             reason: format!("the policy reads {read}, which is not granted to `{role}`"),
         };
-        for called in TokenCursor(&tokens).calls() {
+        let skips_calls = self.skips_calls;
+        for called in TokenCursor(&tokens).calls().filter(|_| !skips_calls) {
             let routines = find_routines(schema, &called);
             let Some(routine) = routines.first() else { continue };
             if !routines.iter().any(|routine| may_execute(schema, routine, role)) {

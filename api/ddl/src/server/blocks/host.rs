@@ -232,7 +232,8 @@ impl<'h> BlockHost<'h> {
 
     /// Most queries name nothing of the app, and so need not wait for its definitions to compile.
     fn run_query(&mut self, query: &BlockQuery<'_>, source: &str) -> SqlResult<QueryResult> {
-        if self.catalog.is_none() {
+        // The bare catalog would return null for a setting of the database.
+        if self.catalog.is_none() && self.reader.model.database_settings.is_empty() {
             match self.run_in(load_bare_catalog()?, query, source) {
                 Err(error) if UNKNOWN_NAME_CODES.contains(&error.code.as_str()) => {}
                 result => return result,

@@ -107,6 +107,7 @@ fn the_catalog_describes_the_definitions() {
         "has_function_privilege('authenticated', 'add_up(integer,text)', 'execute')",
         "(select 'authenticated' = any (roles) and cmd = 'SELECT' from pg_policies)",
         "(select relrowsecurity from pg_class where oid = ('public.' || 'tasks')::regclass)",
+        r#"(select relrowsecurity from pg_class where oid = '"public"."tasks"'::"regclass")"#,
         "(select confdeltype = 'c' and conkey[1] = 2 from pg_constraint where contype = 'f')",
         "(select data_type = 'ARRAY' and udt_name = '_text' from information_schema.columns
           where column_name = 'tags')",

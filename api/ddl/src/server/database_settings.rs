@@ -1,0 +1,79 @@
+//! `ALTER DATABASE ... SET` of custom settings, such as `app.settings.url`. The values are often
+//! secrets, and definitions are pulled into project files, so only the names are stored. The
+//! interpreter refuses to read these settings.
+
+use aerodb_sql::{SqlResult, is_tuning_setting};
+
+use super::cursor::{StatementCursor, exceed};
+use super::reader::DefinitionReader;
+use super::roles::read_stored_setting;
+
+/// The custom settings of the database.
+const DATABASE_SETTINGS_MAX: usize = 1_000;
+/// The prefixes of the settings that PostgREST or an extension acts on.
+const RESERVED_PREFIXES: [&str; 9] = [
+    "cron",
+    "pg_net",
+    "pg_trgm",
+    "pgrst",
+    "plpgsql",
+    "request",
+    "response",
+    "safeupdate",
+    "supautils",
+];
+
+/// Reads a name of any number of parts. Names of settings are case-insensitive even in quotes.
+pub(super) fn read_setting_name(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
+    let mut parts = vec![cursor.read_name()?];
+    while cursor.eat(".") {
+        parts.push(cursor.read_name()?);
+    }
+    Ok(parts.join(".").to_ascii_lowercase())
+}
+
+/// Whether a setting has no effect until the app's own SQL reads it.
+pub(super) fn is_custom_setting(name: &str) -> bool {
+    name.split_once('.').is_some_and(|(prefix, _)| !RESERVED_PREFIXES.contains(&prefix))
+        && !name.split('.').any(str::is_empty)
+        && !is_tuning_setting(name)
+}
+
+impl DefinitionReader {
+    pub(super) fn alter_database(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+        cursor.read_name()?;
+        if cursor.eat("reset all") {
+            self.model.database_settings.clear();
+            self.is_stale = true;
+            return Ok(());
+        }
+        let start = *cursor;
+        let verb = cursor.eat_any(&["set", "reset"]);
+        let name = read_setting_name(cursor).ok().filter(|name| is_custom_setting(name));
+        let (Some(verb), Some(name)) = (verb, name) else {
+            *cursor = start;
+            return read_stored_setting(cursor);
+        };
+        self.is_stale = true;
+        if verb == "reset" || cursor.eat_any(&["to default", "= default"]).is_some() {
+            self.model.database_settings.remove(&name);
+            return Ok(());
+        }
+        if !cursor.eat("from current") {
+            cursor.eat_any(&["to", "="]).ok_or_else(|| cursor.reject("TO or ="))?;
+            if cursor.take_until(&[]).is_empty() {
+                return Err(cursor.reject("a value"));
+            }
+        }
+        let message = format!(
+            "the value of the setting {name} is not stored, so SQL that reads it fails; keep the \
+             value in a table"
+        );
+        self.notify("warning", message);
+        self.model.database_settings.insert(name);
+        if self.model.database_settings.len() > DATABASE_SETTINGS_MAX {
+            return Err(exceed("database_settings_max", DATABASE_SETTINGS_MAX));
+        }
+        Ok(())
+    }
+}

@@ -1,22 +1,13 @@
-import { Autocomplete, Button, Group, PasswordInput, Stack, Text, TextInput } from '@mantine/core';
+import { Button, Group, Stack, Text } from '@mantine/core';
 import { useQueryClient } from '@tanstack/react-query';
 import { useState } from 'react';
-import type { JsonObject } from '../api/json';
 import { ADDRESS } from '../api/site';
 import { Code } from '../ui/Code';
 import { confirm } from '../ui/confirm';
-import { FormModal } from '../ui/FormModal';
-import { done } from '../ui/notify';
+import { ProviderForm } from './ProviderForm';
 import { changeSettings, type Settings, settings as settingsQuery } from './settings';
 
-/** Issuers that people often want. */
-const ISSUERS: Record<string, string> = {
-  github: '',
-  google: 'https://accounts.google.com',
-  gitlab: 'https://gitlab.com',
-};
-
-/** Services that users may sign in with, beside a password. */
+/** Lists the OAuth and OIDC providers that users can sign in with. */
 export function Providers({ settings, editable }: { settings: Settings; editable: boolean }) {
   const client = useQueryClient();
   const [edited, setEdited] = useState<string | null>(null);
@@ -39,8 +30,8 @@ export function Providers({ settings, editable }: { settings: Settings; editable
   return (
     <Stack>
       <Text size="sm">
-        GitHub and any OpenID Connect (OIDC) provider are supported. Register this callback URL with
-        the provider:
+        Use a built-in provider, such as Apple, Google or GitHub, or any OpenID Connect (OIDC)
+        provider. Register this callback URL with the provider:
       </Text>
       <Code text={`${base.replace(/\/$/, '')}/auth/v1/callback`} label="Callback URL" />
       {names.map((name) => (
@@ -50,7 +41,7 @@ export function Providers({ settings, editable }: { settings: Settings; editable
               {name}
             </Text>
             <Text size="sm" c="dimmed">
-              {settings.providers[name]?.issuer || 'github.com'}
+              {settings.providers[name]?.issuer || settings.providers[name]?.base_url || 'Built-in'}
             </Text>
           </div>
           {editable && (
@@ -73,7 +64,7 @@ export function Providers({ settings, editable }: { settings: Settings; editable
         </Group>
       )}
       {edited !== null && (
-        <Provider
+        <ProviderForm
           name={edited}
           settings={settings}
           onClose={() => setEdited(null)}
@@ -81,73 +72,5 @@ export function Providers({ settings, editable }: { settings: Settings; editable
         />
       )}
     </Stack>
-  );
-}
-
-function Provider(props: {
-  name: string;
-  settings: Settings;
-  onClose: () => void;
-  onSaved: () => Promise<void>;
-}) {
-  const known = props.settings.providers[props.name];
-  const [name, setName] = useState(props.name);
-  const [issuer, setIssuer] = useState(known?.issuer ?? '');
-  const [id, setId] = useState(known?.client_id ?? '');
-  const [secret, setSecret] = useState('');
-
-  async function submit() {
-    const provider: JsonObject = { client_id: id.trim(), issuer: issuer.trim() };
-    if (secret) provider.client_secret = secret;
-    await changeSettings({ providers: { [name.trim()]: provider } });
-    done(`Users can now sign in with ${name.trim()}`);
-    await props.onSaved();
-  }
-
-  return (
-    <FormModal
-      opened
-      onClose={props.onClose}
-      title={props.name || 'New provider'}
-      submit="Save"
-      failed="Could not save"
-      onSubmit={submit}
-    >
-      <Autocomplete
-        label="Name"
-        description="Used in your app as signInWithOAuth({ provider: NAME })"
-        data={Object.keys(ISSUERS)}
-        value={name}
-        onChange={(to) => {
-          setName(to);
-          if (ISSUERS[to] !== undefined) setIssuer(ISSUERS[to]);
-        }}
-        disabled={props.name !== ''}
-        required
-        data-autofocus
-      />
-      {name !== 'github' && (
-        <TextInput
-          label="Issuer"
-          placeholder="https://login.company.example"
-          value={issuer}
-          onChange={(event) => setIssuer(event.currentTarget.value)}
-          required
-        />
-      )}
-      <TextInput
-        label="Client ID"
-        value={id}
-        onChange={(event) => setId(event.currentTarget.value)}
-        required
-      />
-      <PasswordInput
-        label="Client secret"
-        description={known ? 'Unchanged' : undefined}
-        value={secret}
-        onChange={(event) => setSecret(event.currentTarget.value)}
-        autoComplete="off"
-      />
-    </FormModal>
   );
 }

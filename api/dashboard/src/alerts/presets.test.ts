@@ -19,6 +19,9 @@ test('no built-in rule is described with a placeholder', () => {
   const file = new URL('../../../alerts/src/defaults.json', import.meta.url);
   const rules: Record<string, AlertRule> = JSON.parse(readFileSync(file, 'utf8'));
   for (const rule of Object.values(rules)) expect(describeRule(rule)).not.toMatch(/[{}]/);
+  expect(Object.values(rules).map(describeRule)).toContain(
+    'The last successful backup is more than 36 h old.',
+  );
 });
 
 test('a suggested name never replaces a rule', () => {

@@ -1,4 +1,5 @@
 /** Alert rules for common problems, which need only a threshold. */
+import { duration } from '../ui/format';
 import type { AlertRule } from './alerts';
 
 const REQUEST_SECONDS = 'aerodb_http_request_duration_seconds';
@@ -101,7 +102,12 @@ export function findFreeName(wanted: string, taken: string[]): string {
 export function describeRule({ summary, conditions }: AlertRule): string {
   const { above, below } = conditions[0] ?? {};
   const [comparison, limit] = above == null ? ['less than', below ?? 0] : ['more than', above];
+  const isWholeMinutes = limit > 0 && limit % 60 === 0;
   const text = summary
+    .replace(
+      /\{value\} s\b/g,
+      `${comparison} ${isWholeMinutes ? duration(limit * 1000) : `${limit} s`}`,
+    )
     .replaceAll('{value}', `${comparison} ${limit}`)
     .replaceAll('{percent}', `${comparison} ${Number((limit * 100).toFixed(2))}%`)
     .replace(/(?:\bnode )?\{(?:node|peer)\}/gi, 'a node')

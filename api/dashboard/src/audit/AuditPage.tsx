@@ -163,7 +163,7 @@ export function AuditPage() {
                   <Table.Td style={{ whiteSpace: 'nowrap' }}>
                     {entry.action.replaceAll('_', ' ')}
                   </Table.Td>
-                  <Table.Td style={{ minWidth: 150 }}>
+                  <Table.Td style={{ minWidth: 190 }}>
                     <CallerName id={entry.actor} />
                   </Table.Td>
                   <Table.Td>

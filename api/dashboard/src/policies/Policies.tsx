@@ -152,7 +152,7 @@ function Grid(props: {
 }) {
   const { policies, onNew } = props;
   return (
-    <Table.ScrollContainer minWidth={460} className="card">
+    <Table.ScrollContainer minWidth={400} className="card">
       <Table>
         <Table.Thead>
           <Table.Tr>

@@ -59,12 +59,12 @@ export function RateLimitsPage() {
           action={
             editable && (
               <Button size="xs" variant="default" onClick={() => setEdited('')}>
-                Add a rule
+                Add a rate limit
               </Button>
             )
           }
         >
-          Add a rule to protect a collection, RPC, function or bucket from a runaway client.
+          A rate limit protects a collection, RPC, function or bucket from a runaway client.
         </Empty>
       )}
       {rules.length > 0 && (

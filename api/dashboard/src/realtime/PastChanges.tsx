@@ -88,7 +88,7 @@ export function PastChanges() {
         </Empty>
       )}
       {items.length > 0 && (
-        <Table.ScrollContainer minWidth={620} className="card">
+        <Table.ScrollContainer minWidth={900} className="card">
           <Table>
             <Table.Thead>
               <Table.Tr>

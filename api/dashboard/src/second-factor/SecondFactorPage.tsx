@@ -41,7 +41,7 @@ export function SecondFactorPage() {
         description={
           admin
             ? 'With multi-factor authentication (MFA), signing in requires a code from your authenticator app or a security key in addition to your password.'
-            : 'You are signed in with a key. MFA is available only for admin accounts.'
+            : 'You are signed in with a key. To set up MFA, sign out and sign in with an admin account.'
         }
       >
         {admin && !locked && <Add factors={factors} />}

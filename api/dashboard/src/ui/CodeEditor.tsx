@@ -76,6 +76,8 @@ export function CodeEditor(
                 background: 'light-dark(#cfe6f3, #1f4459)',
               },
               '.cm-scroller': { fontFamily: 'var(--mantine-font-family-monospace)' },
+              // An empty editor of one line would look like a text field.
+              '.cm-scroller > .cm-content': { minHeight: '5em' },
             },
             { dark },
           ),

@@ -109,6 +109,7 @@ async fn only_operators_can_mark_requests_as_dashboard_lookups() {
         .unwrap();
     let send = in_process(&api.service);
     let id = send(forwarded).await.headers()["x-request-id"].to_str().unwrap().to_owned();
+    drop(send);
     let entry = find_entry(&api, &format!("name=request&request_id={id}")).await;
     assert_eq!(json!([entry["level"], entry["fields"]["client"]]), json!(["warn", null]));
     assert_eq!(entry["fields"]["sent_by"], "proxy");

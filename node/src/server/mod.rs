@@ -141,9 +141,8 @@ pub(crate) async fn dev(
     log_format: Option<LogFormat>,
     arguments: &ServerArguments,
 ) -> anyhow::Result<()> {
-    let is_terminal = std::io::IsTerminal::is_terminal(&std::io::stderr());
     let layer = ConfigLayer {
-        log: choose_dev_log(log, project.is_some(), is_terminal),
+        log: choose_dev_log(log, project.is_some(), logs::is_terminal()),
         log_format,
         node_id: Some(1),
         data_dir: Some(command.choose_data_dir()),

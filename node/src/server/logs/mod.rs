@@ -36,6 +36,11 @@ pub(crate) fn start(filter: &str, format: LogFormat) -> Result<(), UserError> {
     start_with_records(filter, format, None).map(drop)
 }
 
+/// Whether the log is written to a terminal.
+pub(crate) fn is_terminal() -> bool {
+    io::stderr().is_terminal()
+}
+
 /// Starts the log of a node, whose lines are kept in `records` from the level `info` on. Its level
 /// can be changed.
 pub(crate) fn start_with_records(
@@ -43,7 +48,7 @@ pub(crate) fn start_with_records(
     format: LogFormat,
     records: Option<RecordLog>,
 ) -> Result<LogLevelControl, UserError> {
-    let terminal = io::stderr().is_terminal();
+    let terminal = is_terminal();
     let lines = fmt::layer().with_ansi(terminal);
     let human = match format {
         LogFormat::Auto => terminal,

@@ -552,3 +552,23 @@ async fn delete_without_a_policy_skips_the_functions_of_read_policies() {
     assert_eq!(api.run_sql("select note from shifts").await, json!([["early"]]));
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn column_grant_without_the_primary_key_fails_reads() {
+    let api = TestApi::start().await;
+    api.run_sql(
+        "create table tips (id text primary key, body text);
+         revoke all on tips from public, anon;
+         grant select (body) on tips to anon;
+         insert into tips values ('a', 'first')",
+    )
+    .await;
+    for columns in ["*", "body"] {
+        let refused = api.ask("GET", &format!("/rest/v1/tips?select={columns}"), None, "").await;
+        assert_eq!(refused.json()["code"], "42501", "{columns}: {refused:?}");
+    }
+    api.run_sql("grant select (id) on tips to anon").await;
+    let read = api.ask("GET", "/rest/v1/tips?select=body", None, "").await;
+    assert_eq!(read.json(), json!([{ "body": "first" }]));
+    api.end().await;
+}

@@ -117,13 +117,16 @@ fn unexposed_schema(table: &TableSchema, schema: &DatabaseSchema) -> Option<Acce
     Some(of_schema(table, reason.to_owned(), &advice))
 }
 
+/// Whether `role` can select some columns of `table`, but not all of its primary key.
+pub(super) fn is_key_hidden(table: &TableSchema, access: &TableAccess, role: &str) -> bool {
+    access
+        .find_column_limit(role, "select")
+        .is_some_and(|columns| table.primary_key.iter().any(|key| !columns.contains(&key.as_str())))
+}
+
 /// A document's ID is always readable, so a field policy cannot hide the primary key.
 fn hidden_keys(table: &TableSchema, access: &TableAccess) -> Vec<AccessRestriction> {
-    let hides_key = |role: &&str| {
-        access.find_column_limit(role, "select").is_some_and(|columns| {
-            table.primary_key.iter().any(|key| !columns.contains(&key.as_str()))
-        })
-    };
+    let hides_key = |role: &&str| is_key_hidden(table, access, role);
     let own_roles = access.list_roles().into_iter().filter(|role| super::is_user_role(role));
     let roles = CALLERS.into_iter().chain(own_roles).filter(hides_key);
     roles

@@ -7,7 +7,7 @@
 //! snapshot stands for a revision that no watermark had passed when it was decided. So both are
 //! read from one view, and no node deletes what a snapshot needs, whatever a leader knew of it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use parking_lot::Mutex;
 
@@ -83,6 +83,9 @@ impl Engine {
                 oldest = oldest.min(next);
             }
         }
+        // Forgets dropped collections.
+        let ids: HashSet<u32> = catalog.iter().map(|collection| collection.id).collect();
+        current.retained.0.lock().retain(|id, _| ids.contains(id));
         forget_times(&*current.store, snapshot, oldest)?;
         // In a cluster without writes, the shared view would hold what was just removed until the
         // next write.
@@ -146,13 +149,12 @@ fn trim(
         store.write(batch, false)?;
     }
     let more = stopped.is_some();
-    if !pins.is_empty() {
-        kept.next = match stopped {
-            Some(key) => key,
-            None => kept.next.max(to),
-        };
-        retained.0.lock().insert(collection, kept);
-    }
+    // Starting over would step through the tombstones of all removed events, every time.
+    kept.next = match stopped {
+        Some(key) => key,
+        None => kept.next.max(to),
+    };
+    retained.0.lock().insert(collection, kept);
     Ok(more)
 }
 
@@ -209,4 +211,34 @@ fn forget_times(store: &dyn KvStore, snapshot: &dyn KvSnapshot, oldest: u64) -> 
         }
     }
     if batch.is_empty() { Ok(()) } else { Ok(store.write(batch, false)?) }
+}
+
+#[cfg(test)]
+mod tests {
+    use aerodb_proto::command::Op;
+    use aerodb_proto::{AdvanceWatermarks, Watermark};
+
+    use super::*;
+    use crate::testing::{TestLeader, command, create, put};
+
+    #[test]
+    fn collected_events_are_not_scanned_again() {
+        let mut leader = TestLeader::new();
+        leader.submit(&create("c"));
+        leader.submit(&put("c", "a", "{}"));
+        leader.apply();
+        let view = leader.node.view();
+        let (collection_id, revision) = (view.collection("c").unwrap().id, view.revision());
+        let watermarks = vec![Watermark { collection_id, revision }];
+        leader.submit(&command(Op::AdvanceWatermarks(AdvanceWatermarks { watermarks })));
+        leader.apply();
+        let engine = leader.node.engine();
+        while engine.collect_step().unwrap() {}
+
+        // A scan that returned to the collected range would fail on this value.
+        let mut batch = WriteBatch::new();
+        batch.put(CHANGE, keys::change(collection_id, revision, 0), vec![0xff]);
+        engine.current().store.write(batch, false).unwrap();
+        assert!(!engine.collect_step().unwrap());
+    }
 }

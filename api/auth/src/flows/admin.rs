@@ -109,7 +109,7 @@ impl AuthService {
         let write = grant.audit(write, &self.caller)?;
         match self.state.write_as_service(write, Some(&self.caller)).await {
             Ok(outcome) => {
-                adopt_stored_metadata(&mut account, &self.state, outcome)?;
+                adopt_stored_metadata(&mut account, &self.state, outcome).await?;
                 Ok(grant.add_warning(account.user_json_at(now_ms)))
             }
             Err(problem) if problem.code() == Code::UniqueViolation => Err(taken().into()),

@@ -6,6 +6,7 @@ use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto::Outcome;
 use aerodb_proto::precondition::Kind as Condition;
+use aerodb_raft::ReadConsistency;
 
 use super::notices::with_welcome;
 use super::service::read;
@@ -43,11 +44,16 @@ pub(crate) fn import_user(
 
 /// Gives `account` the metadata that the write with this `outcome` stored. Triggers can change it,
 /// typically to assign a role or a tenant that the first access token must already carry.
-pub(crate) fn adopt_stored_metadata(
+pub(crate) async fn adopt_stored_metadata(
     account: &mut UserAccount,
     state: &ApiState,
     mut outcome: Outcome,
 ) -> Result<(), AuthFailure> {
+    if outcome.documents_mut().all(|(_, document)| document.body.is_empty()) {
+        return Ok(());
+    }
+    // A follower may not have applied the triggers yet, or the creation of `_users` by this write.
+    state.fresh(ReadConsistency::AtLeast { revision: outcome.revision }).await?;
     let catalog = state.catalog();
     let Some(users) = catalog.get(USERS.name).filter(|_| catalog.sql_definitions().is_some())
     else {

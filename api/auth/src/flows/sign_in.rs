@@ -337,7 +337,7 @@ impl AuthService {
             json!({ "method": method, "address": self.address }),
         )?;
         let outcome = self.state.write_as_service(write, None).await?;
-        adopt_stored_metadata(&mut account, &self.state, outcome)?;
+        adopt_stored_metadata(&mut account, &self.state, outcome).await?;
         let user = match origin {
             AccountOrigin::New => account.clone().user_json_at(now_ms),
             AccountOrigin::Known => account.user_json(),

@@ -10,8 +10,11 @@ impl TextSearch {
     /// of them.
     pub fn matches<'t>(&self, texts: impl IntoIterator<Item = &'t str>) -> bool {
         let Some(root) = &self.root else { return false };
-        let texts: Vec<Vec<Word>> =
-            texts.into_iter().map(|text| self.analysis().words(text)).collect();
+        let read_words = |text: &str| match &self.prefilter {
+            Some(prefilter) => prefilter.select_words(self.analysis(), text),
+            None => self.analysis().words(text),
+        };
+        let texts: Vec<Vec<Word>> = texts.into_iter().map(read_words).collect();
         root.matches(&texts, self.analysis())
     }
 }
@@ -81,7 +84,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::text::{SearchError, SearchSyntax, TextLanguage};
+    use crate::text::{SearchError, SearchSyntax, TextLanguage, TokenizerVersion};
 
     fn search(language: TextLanguage, syntax: SearchSyntax, text: &str) -> TextSearch {
         TextSearch::new(text, syntax, Arc::new(TextAnalysis::of(language))).unwrap()
@@ -193,6 +196,41 @@ mod tests {
         for wanted in forms {
             let search = search(TextLanguage::Portuguese, Web, wanted);
             assert!(forms.iter().all(|text| search.matches([*text])), "{wanted}");
+        }
+    }
+
+    #[test]
+    fn prefilter_never_changes_a_result() {
+        let texts = [
+            "The skies were dying, only once.",
+            "ONLY - once\tbeings (die)",
+            "only the\nonce",
+            "A K-X450 pump; c++17 and C#",
+            "wi-fi router of O'Brien",
+            "x.wifi über router",
+            "Résumé:sky 東京都 𝐨𝐧𝐜𝐞",
+            "Die Dampfschifffahrt informacoes",
+            "",
+        ];
+        let searches = "only once|\"only once\"|\"only th|sky|die|being|the|kx450|kx-4*|c++|17|c#|\
+            wifi|\"wifi router\"|\"wi-fi rout|obrien|resume|京都|schiff|informação|router -wifi|\
+            -once|sky or pump|be*";
+        for language in TextLanguage::ALL {
+            for version in [TokenizerVersion::V1, TokenizerVersion::V2] {
+                let stop_words = language.stop_words().map(str::to_owned);
+                let analysis = Arc::new(TextAnalysis::new(version, language, stop_words));
+                let all_words = texts.map(|text| vec![analysis.words(text)]);
+                for wanted in searches.split('|') {
+                    let search =
+                        TextSearch::new(wanted, SearchSyntax::Web, analysis.clone()).unwrap();
+                    for (text, words) in texts.iter().zip(&all_words) {
+                        let root = search.root.as_ref();
+                        let expected = root.is_some_and(|root| root.matches(words, &analysis));
+                        let found = search.matches([*text]);
+                        assert_eq!(found, expected, "{language:?}: {wanted} in {text}");
+                    }
+                }
+            }
         }
     }
 

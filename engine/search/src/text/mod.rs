@@ -14,6 +14,7 @@ mod language;
 mod matching;
 mod phrase;
 mod postings;
+mod prefilter;
 mod punctuation;
 mod relevance;
 mod search;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::analysis::{TextAnalysis, Word, WordKind};
 use super::expression;
 use super::phrase::joined_at;
+use super::prefilter::WordPrefilter;
 use super::term::{INNER_LETTERS_MIN, TermGroup, TermRange, compound_part, whole_form};
 
 /// Words of a search, at most.
@@ -72,6 +73,8 @@ pub struct TextSearch {
     analysis: Arc<TextAnalysis>,
     /// `None`: it has no words, and finds nothing.
     pub(crate) root: Option<SearchNode>,
+    /// `None` if any word of a text may match.
+    pub(super) prefilter: Option<Arc<WordPrefilter>>,
 }
 
 /// A part of a search.
@@ -113,7 +116,10 @@ impl TextSearch {
             return Err(SearchError::TooManyWords);
         }
         let root = root.map(SearchNode::without_stop_words);
-        Ok(Self { text: text.to_owned(), syntax, analysis, root })
+        let prefilter =
+            root.as_ref().and_then(|root| WordPrefilter::new(root, analysis.language()));
+        let prefilter = prefilter.map(Arc::new);
+        Ok(Self { text: text.to_owned(), syntax, analysis, root, prefilter })
     }
 
     /// The search as it was written.

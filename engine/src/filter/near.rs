@@ -1,11 +1,11 @@
 //! `$near` and `$within`: places in an area, and vectors up to a distance.
 
 use aerodb_search::places::{AREA_POINTS_MAX, DISTANCE_MAX, Place, PlaceArea};
-use aerodb_search::vectors::{DIMENSIONS_MAX, VectorDistance};
+use aerodb_search::vectors::{DIMENSIONS_MAX, VectorDistance, is_measurable};
 
 use super::{FieldTest, FilterCondition};
 use crate::index::{read_coordinates, read_number, read_place, read_vector, vector_mistake};
-use crate::json::{FieldPath, Value};
+use crate::json::{FieldPath, Value, read_floats};
 
 /// `$near`: what lies around a place or a vector. Without a greatest distance everything does, and
 /// only the order by distance needs it.
@@ -120,8 +120,20 @@ impl NearTest {
 impl NearVector {
     /// The distance to the vector that a value stands for; `None` if it is none of this length.
     pub(crate) fn distance_to(&self, value: &Value) -> Option<f64> {
-        let vector = read_vector(value).filter(|vector| vector.len() == self.numbers.len())?;
-        Some(f64::from(self.distance.unwrap_or_default().between(&self.numbers, &vector)))
+        self.measure_distance(&read_vector(value)?)
+    }
+
+    /// As [`NearVector::distance_to`] for a value in stored form, but `None` unless it is an array
+    /// of numbers.
+    pub(crate) fn distance_to_stored(&self, json: &[u8]) -> Option<f64> {
+        let vector = read_floats(json, self.numbers.len())?;
+        if is_measurable(&vector) { self.measure_distance(&vector) } else { None }
+    }
+
+    fn measure_distance(&self, vector: &[f32]) -> Option<f64> {
+        let distance = self.distance.unwrap_or_default();
+        (vector.len() == self.numbers.len())
+            .then(|| f64::from(distance.between(&self.numbers, vector)))
     }
 }
 

@@ -6,6 +6,7 @@
 //! are nevertheless compared by what they are worth.
 
 mod count;
+mod floats;
 mod members;
 mod parse;
 mod path;
@@ -24,6 +25,7 @@ pub use path::{FieldPath, PATH_BYTES_MAX, PATH_SEGMENTS_MAX, PathError, PathMatc
 pub use stored::{RawMember, each_member, member_as_text, members_as_text};
 pub use value::{JsonType, Value};
 
+pub(crate) use floats::read_floats;
 pub(crate) use parse::number;
 pub(crate) use splice::{SpliceResult, splice};
 pub(crate) use write::write_string;

@@ -211,7 +211,18 @@ impl<'j> JsonParser<'j> {
         match open {
             OpenContainer::Array(mut items) => {
                 items.push(value);
-                match self.jiter.array_step().map_err(|error| self.error(error))? {
+                let mut next = self.jiter.array_step().map_err(|error| self.error(error))?;
+                // Numbers bypass the stack of open containers, because a vector has hundreds.
+                while let Some(peek) = next
+                    && matches!(
+                        self.bytes.get(self.jiter.current_index()),
+                        Some(b'-' | b'0'..=b'9')
+                    )
+                {
+                    items.push(self.number(peek)?);
+                    next = self.jiter.array_step().map_err(|error| self.error(error))?;
+                }
+                match next {
                     None => Ok(ParserState::Closed(Value::Array(items))),
                     Some(following) => {
                         self.open.push(OpenContainer::Array(items));
@@ -330,6 +341,9 @@ pub(crate) fn number(text: &str) -> Option<Value> {
         return int.or_else(|_| text.parse().map(Value::UInt)).ok();
     }
     let float: f64 = text.parse().ok()?;
+    if float.is_normal() {
+        return Some(Value::Float(float));
+    }
     let mantissa = text.split(['e', 'E']).next().unwrap_or(text);
     let is_zero = !mantissa.contains(|c: char| ('1'..='9').contains(&c));
     (float.is_finite() && (is_zero || float != 0.0)).then_some(Value::Float(float))

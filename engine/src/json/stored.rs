@@ -4,7 +4,7 @@
 //!
 //! Text in another form is no error: [`FastPathMiss`] sends the caller to the parser.
 
-use memchr::{memchr, memchr2};
+use memchr::{memchr, memchr2, memchr3};
 
 use super::Value;
 use super::parse::{STORED, number, parse};
@@ -197,6 +197,13 @@ fn string_end(bytes: &[u8], mut at: usize) -> Result<usize, FastPathMiss> {
 
 /// Behind the bracket that ends the array or object that begins at `at`.
 fn nested_end(bytes: &[u8], mut at: usize) -> Result<usize, FastPathMiss> {
+    // An array that starts with a number is usually flat, and as a vector it has kilobytes.
+    if let Some([b'[', b'-' | b'0'..=b'9', rest @ ..]) = bytes.get(at..)
+        && let Some(length) = memchr3(b']', b'[', b'"', rest)
+        && rest[length] == b']'
+    {
+        return Ok(at + 2 + length + 1);
+    }
     let mut depth = 0_usize;
     loop {
         match bytes.get(at) {
@@ -241,6 +248,16 @@ pub(super) fn plain_text(value: &[u8]) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn arrays_that_start_with_a_number_end_at_their_own_bracket() {
+        for array in ["[1]", "[-0.5,2e3]", "[1,[2],3]", r#"[1,"]"]"#, "[1,{}]", r#"[1,{"a":[]}]"#] {
+            let document = format!(r#"{{"a":{array},"b":[2]}}"#);
+            let expected = vec![("a", array.as_bytes()), ("b", &b"[2]"[..])];
+            assert_eq!(members_as_text(document.as_bytes()), Some(expected));
+        }
+        assert_eq!(members_as_text(br#"{"a":[1,2"#), None);
+    }
 
     #[test]
     fn member_name_is_recognised_only_in_its_place() {

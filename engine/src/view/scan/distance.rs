@@ -25,7 +25,7 @@ use crate::filter::{FieldTest, Filter, FilterCondition, NearTest, NearVector, ad
 use crate::index::{
     CompiledIndex, EntryRange, SearchIndex, VectorField, entries_of_area, read_place,
 };
-use crate::json::{FieldPath, MemberNames, Value};
+use crate::json::{FieldPath, MemberNames, Value, member_as_text};
 use crate::order::DISTANCE;
 use crate::packed_keys::PackedKeys;
 use crate::state::keys;
@@ -91,6 +91,24 @@ fn rank_of(path: &FieldPath, near: &NearTest, document: &Value) -> Option<i64> {
         false
     });
     least
+}
+
+/// [`rank_of`] for a stored document, of which `reader` reads the field.
+fn rank_stored(
+    path: &FieldPath,
+    near: &NearTest,
+    reader: &mut BodyReader,
+    body: &[u8],
+) -> Result<Option<i64>, Error> {
+    // The usual case needs no parser: one array of numbers in a top-level field.
+    if let (NearTest::Vector(wanted), [field]) = (near, path.segments())
+        && let Some(Some(json)) = member_as_text(body, 0, field.name())
+        && let Some(distance) = wanted.distance_to_stored(json)
+    {
+        return Ok(Some(vector_rank(distance)));
+    }
+    let document = reader.read(body).map_err(|error| Error::malformed("a document", error))?;
+    Ok(rank_of(path, near, document))
 }
 
 /// Metres, or the distance of a vector.
@@ -349,9 +367,8 @@ impl RankedSource for NearDocuments<'_> {
             .documents_at(collection.id, revision, &keys::ids_behind(None), false)
             .until(expired);
         while let Some(document) = documents.next()? {
-            let value = reader.read(document.body);
-            let value = value.map_err(|error| Error::malformed("a document", error))?;
-            let Some(rank) = rank_of(self.path, self.near, value) else { continue };
+            let rank = rank_stored(self.path, self.near, &mut reader, document.body)?;
+            let Some(rank) = rank else { continue };
             if behind.is_none_or(|behind| (rank, document.id) > (behind.0, &behind.1[..])) {
                 first.add(rank, document.id);
             }
@@ -404,9 +421,8 @@ impl<'a> RankedRun<'a> {
                     ranked.extend(estimate.map(|rank| (rank, id.to_vec())));
                     continue;
                 }
-                let value = reader.read(&document.body);
-                let value = value.map_err(|error| Error::malformed("a document", error))?;
-                ranked.extend(rank_of(path, near, value).map(|rank| (rank, id.to_vec())));
+                let rank = rank_stored(path, near, &mut reader, &document.body)?;
+                ranked.extend(rank.map(|rank| (rank, id.to_vec())));
             }
         }
         ranked.sort_unstable();

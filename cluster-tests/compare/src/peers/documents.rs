@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::rounds::{PeerRun, RowContender};
 use super::rows::PeerRow;
-use super::{AerodbBuild, CACHE_GIB, DOCUMENT_BYTES, PeerProduct, start_postgres};
+use super::{AerodbBuild, DOCUMENT_BYTES, PeerProduct, start_postgres};
 use crate::product::aerodb::build_scan_query;
 use crate::product::mongodb::MongoReplicaSet;
 use crate::product::workload::{
@@ -99,12 +99,12 @@ impl DocumentStores {
         let builds = run.args.start_builds(NODES).await?;
         let mut stores = Self { builds, mongodb: None, postgres: None, etcd: None };
         if run.args.includes_peer(PeerProduct::Mongodb) {
-            let mongodb = MongoReplicaSet::start(CACHE_GIB).await?;
+            let mongodb = MongoReplicaSet::start(run.args.cache_gib).await?;
             run.report.version("MongoDB", &mongodb.version);
             stores.mongodb = Some(mongodb);
         }
         if run.args.includes_peer(PeerProduct::Postgres) {
-            let postgres = start_postgres(NODES - 1).await?;
+            let postgres = start_postgres(NODES - 1, run.args.cache_gib).await?;
             run.report.version("PostgreSQL", &postgres.version);
             stores.postgres = Some(postgres);
         }

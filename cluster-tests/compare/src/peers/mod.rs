@@ -22,8 +22,6 @@ use crate::product::workload::LOADED_DOCUMENTS_MAX;
 use crate::product::{Aerodb, Postgres};
 use crate::table::ComparisonReport;
 
-/// The cache of each node, for the products that have such a setting.
-const CACHE_GIB: u64 = 1;
 /// The size of the documents that the document rows read and write.
 const DOCUMENT_BYTES: u32 = 1_024;
 /// The seed of the articles, vectors and queries.
@@ -69,6 +67,9 @@ pub(crate) struct PeerComparisonArgs {
     /// Number of vectors for the vector row
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(100..))]
     vectors: u64,
+    /// Cache size of each node in GiB, for the products that have such a setting
+    #[arg(long, value_name = "GIB", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=64))]
+    cache_gib: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -112,7 +113,7 @@ impl PeerComparisonArgs {
     async fn start_builds(&self, nodes: usize) -> Result<Vec<AerodbBuild>> {
         let current = self.binary.clone().map_or_else(cluster_tests::binary, Ok)?;
         let earlier = self.before.clone().map(|binary| (EARLIER_BUILD, binary));
-        let limit = format!("cache_bytes_max={}", CACHE_GIB << 30);
+        let limit = format!("cache_bytes_max={}", self.cache_gib << 30);
         let mut builds = Vec::new();
         for (name, binary) in std::iter::once((CURRENT_BUILD, current)).chain(earlier) {
             let aerodb = Aerodb::start(Some(&binary), nodes, &["--limit", &limit]).await?;
@@ -123,8 +124,8 @@ impl PeerComparisonArgs {
 }
 
 /// Starts the current PostgreSQL with settings that suit the benchmark's data sizes.
-async fn start_postgres(standbys: usize) -> Result<Postgres> {
-    let cache = format!("shared_buffers={CACHE_GIB}GB");
+async fn start_postgres(standbys: usize, cache_gib: u64) -> Result<Postgres> {
+    let cache = format!("shared_buffers={cache_gib}GB");
     let settings = [cache.as_str(), "max_wal_size=4GB", "maintenance_work_mem=1GB", "jit=off"];
     Postgres::start_current(standbys, &settings).await
 }
@@ -134,7 +135,7 @@ pub(crate) async fn run(args: &PeerComparisonArgs, report: &mut ComparisonReport
     report.settings(json!({
         "rounds": args.rounds, "seconds": args.time.as_secs_f64(),
         "warmup_seconds": args.warmup.as_secs_f64(), "documents": args.documents,
-        "articles": args.articles, "vectors": args.vectors, "cache_gib": CACHE_GIB,
+        "articles": args.articles, "vectors": args.vectors, "cache_gib": args.cache_gib,
         "binary": args.binary, "before": args.before, "load_generator_threads": 1, "loop": "closed",
     }));
     let mut run = PeerRun::new(args, report);

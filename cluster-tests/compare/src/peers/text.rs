@@ -68,7 +68,7 @@ pub(super) async fn measure_row(run: &mut PeerRun<'_>) -> Result<()> {
         contenders.push(prepare_meilisearch(server, &dataset).await?);
     }
     if run.args.includes_peer(PeerProduct::Postgres) {
-        let server = postgres.insert(start_postgres(0).await?);
+        let server = postgres.insert(start_postgres(0, run.args.cache_gib).await?);
         run.report.version("PostgreSQL", &server.version);
         contenders.push(prepare_postgres(server, &dataset).await?);
     }

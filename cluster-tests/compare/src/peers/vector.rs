@@ -16,7 +16,9 @@ use super::targets::{HttpQueries, PostgresQueries};
 use super::{AerodbBuild, DATA_SEED, PeerProduct, SEARCH_QUERIES, start_postgres};
 use crate::product::Postgres;
 use crate::search::vectors::{DIMENSIONS, deviation, product, rounded};
-use crate::search::{RESULTS, build_index, build_search_body, insert, search, wait_for_groups};
+use crate::search::{
+    GROUPED_MIN, RESULTS, build_index, build_search_body, insert, search, wait_for_groups,
+};
 
 const VECTORS: &str = "vectors";
 const RECALL_MIN: f64 = 0.90;
@@ -64,8 +66,7 @@ impl VectorDataset {
         };
         let vectors: Vec<Vec<f32>> = (0..count).map(|_| draw_vector()).collect();
         let queries: Vec<Vec<f32>> = (0..SEARCH_QUERIES).map(|_| draw_vector()).collect();
-        let neighbors =
-            queries[..RECALL_QUERIES].iter().map(|query| find_neighbors(&vectors, query)).collect();
+        let neighbors = find_neighbors(&vectors, &queries[..RECALL_QUERIES]);
         Self { vectors, queries, neighbors }
     }
 
@@ -104,13 +105,22 @@ fn draw_matrix(dice: &mut SeededDice, rows: usize) -> Vec<[f32; LATENT_DIMENSION
     (0..rows).map(|_| std::array::from_fn(|_| deviation(dice))).collect()
 }
 
-/// Returns the IDs of the nearest vectors. They have unit length, so the inner product ranks them
-/// as the cosine does.
-fn find_neighbors(vectors: &[Vec<f32>], query: &[f32]) -> Vec<String> {
-    let mut ranked: Vec<(f32, u64)> =
-        vectors.iter().map(|vector| product(vector, query)).zip(0_u64..).collect();
-    ranked.select_nth_unstable_by(RESULTS, |a, b| b.0.total_cmp(&a.0));
-    ranked[..RESULTS].iter().map(|(_, number)| id(*number)).collect()
+/// Returns the IDs of the nearest vectors of each query. They have unit length, so the inner
+/// product ranks them as the cosine does. One pass serves all queries, because a million vectors
+/// take 1.5 GB.
+fn find_neighbors(vectors: &[Vec<f32>], queries: &[Vec<f32>]) -> Vec<Vec<String>> {
+    let mut nearest: Vec<Vec<(f32, u64)>> = vec![Vec::new(); queries.len()];
+    for (number, vector) in (0_u64..).zip(vectors) {
+        for (query, best) in queries.iter().zip(&mut nearest) {
+            let similarity = product(vector, query);
+            if best.get(RESULTS - 1).is_none_or(|last| last.0 < similarity) {
+                let position = best.partition_point(|other| other.0 >= similarity);
+                best.insert(position, (similarity, number));
+                best.truncate(RESULTS);
+            }
+        }
+    }
+    nearest.iter().map(|best| best.iter().map(|(_, number)| id(*number)).collect()).collect()
 }
 
 pub(super) async fn measure_row(run: &mut PeerRun<'_>) -> Result<()> {
@@ -122,7 +132,7 @@ pub(super) async fn measure_row(run: &mut PeerRun<'_>) -> Result<()> {
     }
     let mut postgres = None;
     if run.args.includes_peer(PeerProduct::Postgres) {
-        let server = postgres.insert(start_postgres(0).await?);
+        let server = postgres.insert(start_postgres(0, run.args.cache_gib).await?);
         let version = load_pgvector(&server.connect().await?, &dataset).await?;
         run.report.version("PostgreSQL", &server.version);
         run.report.version("pgvector", &version);
@@ -158,14 +168,16 @@ async fn prepare_aerodb(build: &AerodbBuild, dataset: &VectorDataset) -> Result<
     let build_body = |query: &[f32], probes: Option<u32>| {
         build_search_body(&build_near_filter(query, probes), "_distance")
     };
-    // Earlier versions reject `probes` and are measured at their fixed setting.
+    // Earlier versions reject `probes`, and it has no effect on an index without IVF lists.
+    let has_lists = dataset.vectors.len() as u64 >= GROUPED_MIN;
     let trial = client.post(&path, &build_body(&dataset.queries[0], Some(1))).await?;
-    let (probes, setting) = if trial.status.is_client_error() {
+    let (probes, setting) = if !has_lists || trial.status.is_client_error() {
         let find = async |query: &[f32]| {
             search(&client, VECTORS, &build_near_filter(query, None), "_distance").await
         };
         let recall = dataset.measure_recall(find).await?;
-        (None, format!("IVF, not tunable, recall {recall:.3}"))
+        let method = if has_lists { "IVF, not tunable" } else { "full scan, too few for IVF" };
+        (None, format!("{method}, recall {recall:.3}"))
     } else {
         let find = async |probes: u32, query: &[f32]| {
             search(&client, VECTORS, &build_near_filter(query, Some(probes)), "_distance").await
@@ -230,8 +242,8 @@ mod tests {
     #[test]
     fn exact_neighbors_have_the_largest_inner_products() {
         let vectors: Vec<Vec<f32>> = (0..30_u8).map(|n| vec![f32::from(n); DIMENSIONS]).collect();
-        let mut found = find_neighbors(&vectors, &[1.0; DIMENSIONS]);
-        found.sort();
-        assert_eq!(found, (20..30).map(id).collect::<Vec<_>>());
+        let found = find_neighbors(&vectors, &[vec![1.0; DIMENSIONS], vec![-1.0; DIMENSIONS]]);
+        assert_eq!(found[0], (20..30).rev().map(id).collect::<Vec<_>>());
+        assert_eq!(found[1], (0..10).map(id).collect::<Vec<_>>());
     }
 }

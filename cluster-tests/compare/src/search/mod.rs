@@ -31,7 +31,7 @@ pub(crate) const RESULTS: usize = 10;
 /// How long an index may take, or a batch while it is built.
 pub(crate) const BUILT_WITHIN: Duration = Duration::from_secs(3_600);
 /// Vectors of an index from which on it has groups of similar ones.
-const GROUPED_MIN: u64 = 20_000;
+pub(crate) const GROUPED_MIN: u64 = 20_000;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SearchComparisonArgs {

@@ -2,6 +2,7 @@
 //! compiled of it: the first function answers at once.
 
 use std::io::Read;
+use std::sync::OnceLock;
 
 use aerodb_wasm::{FunctionRuntime, LoadError, LoadedFunction};
 use bytes::Bytes;
@@ -23,6 +24,11 @@ const COMPILED: &str = "engine.cwasm.gz";
 
 /// The id of the component among the loaded ones.
 pub(super) fn engine_id() -> Result<String, Problem> {
+    // Every invocation needs it.
+    static ID: OnceLock<String> = OnceLock::new();
+    if let Some(id) = ID.get() {
+        return Ok(id.clone());
+    }
     let built = BuiltFiles::get(ENGINE).ok_or_else(|| {
         let detail = "this binary was built without the JavaScript engine: run deploy/functions and \
             rebuild, or deploy a WebAssembly component";
@@ -30,7 +36,7 @@ pub(super) fn engine_id() -> Result<String, Problem> {
     })?;
     let digest: String =
         built.metadata.sha256_hash().iter().map(|byte| format!("{byte:02x}")).collect();
-    Ok(format!("javascript-{}", &digest[..32]))
+    Ok(ID.get_or_init(|| format!("javascript-{}", &digest[..32])).clone())
 }
 
 /// Loads it, as `id`.

@@ -50,6 +50,9 @@ pub(crate) struct Invocation {
     /// The memory image that a JavaScript function started from: `evaluated` if its top-level code
     /// had already run, or `compiled` if only its bytecode was ready. Null without an image.
     pub(super) image: Option<String>,
+    /// Whether it ran in the instance of an earlier invocation. `image` is null in that case.
+    #[serde(default)]
+    pub(super) reused: bool,
 }
 
 impl Invocation {
@@ -338,6 +341,7 @@ mod tests {
             memory_bytes: 0,
             cold: false,
             image: None,
+            reused: false,
         };
         let journal = CallJournal {
             activity: activity.clone(),

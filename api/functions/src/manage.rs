@@ -56,6 +56,8 @@ pub(crate) struct FunctionInfo {
     limits: BTreeMap<&'static str, u64>,
     /// The hosts that the function can connect to. Null allows all public hosts.
     allowed_hosts: Option<Vec<String>>,
+    /// Whether consecutive invocations can share an instance.
+    reuse_instances: bool,
     triggers: Vec<TriggerInfo>,
     /// The versions, newest first.
     versions: Vec<VersionInfo>,
@@ -109,6 +111,10 @@ pub(crate) struct FunctionChange {
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<Vec<String>>)]
     allowed_hosts: Option<Option<Vec<String>>>,
+    /// Lets consecutive invocations share an instance, including its global variables. Faster, but
+    /// callers are no longer isolated from each other. JavaScript only.
+    #[serde(default)]
+    reuse_instances: Option<bool>,
     /// The complete list of triggers. Unchanged triggers keep their position.
     #[serde(default)]
     triggers: Option<Vec<Trigger>>,
@@ -156,6 +162,7 @@ fn shown(
         env: function.settings.env.into_keys().collect(),
         limits: function.settings.limits.effective_limits(),
         allowed_hosts: function.settings.allowed_hosts,
+        reuse_instances: function.settings.reuse_instances,
         triggers,
         versions: versions.collect(),
         created_at: function.created_at,
@@ -247,6 +254,9 @@ pub(crate) async fn change(
         };
         settings.allowed_hosts = allowed_hosts.map(lower);
     }
+    if let Some(is_enabled) = change.reuse_instances {
+        settings.set_instance_reuse(&view, is_enabled)?;
+    }
     if let Some(wanted) = change.triggers {
         triggers::check(&view, &wanted)?;
         write = triggers::replace_triggers(write, &view, &name, &wanted, state.now_ms())?;
@@ -282,6 +292,7 @@ impl FunctionChange {
             ("env", self.env.is_some()),
             ("limits", self.limits.is_some()),
             ("allowed_hosts", self.allowed_hosts.is_some()),
+            ("reuse_instances", self.reuse_instances.is_some()),
             ("triggers", self.triggers.is_some()),
         ];
         all.into_iter().filter_map(|(name, is_given)| is_given.then_some(name)).collect()

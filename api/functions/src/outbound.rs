@@ -39,6 +39,9 @@ pub(super) struct CallKeys {
 enum KeyHolder {
     Service,
 
+    /// The key belongs to another call, such as an earlier one in a reused instance.
+    OtherCall,
+
     /// The request says it by itself, if at all.
     Other,
 }
@@ -85,6 +88,14 @@ impl OutboundGateway {
             KeyHolder::Service => self.state.service_caller().map(|known| {
                 Some(if self.keys.by_developer { Arc::new(known.for_developers()) } else { known })
             }),
+            KeyHolder::OtherCall => {
+                self.journal.note(
+                    "a request used the key of an earlier invocation, which has expired: read keys \
+                     and create clients inside the handler"
+                        .to_owned(),
+                );
+                Ok(None)
+            }
             KeyHolder::Other => Ok(None),
         };
         match known {
@@ -174,9 +185,14 @@ impl CallKeys {
         // As everywhere, `apikey` counts only without the other.
         match bearer.or(key) {
             Some(key) if key == self.service => KeyHolder::Service,
+            Some(key) if key != self.anonymous && is_call_key(&key) => KeyHolder::OtherCall,
             _ => KeyHolder::Other,
         }
     }
+}
+
+fn is_call_key(key: &str) -> bool {
+    ["aerodb_call_anon_", "aerodb_call_service_"].iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// Whether `allowed` has the host, or `*.` and a domain above it.

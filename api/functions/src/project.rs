@@ -44,6 +44,10 @@ struct FunctionFile {
     /// Allowed hosts, such as `api.example.com` or `*.example.com`. Null allows all public hosts.
     #[serde(default)]
     allowed_hosts: Option<Vec<String>>,
+    /// Lets consecutive invocations share an instance, including its global variables. Faster, but
+    /// callers are no longer isolated from each other. JavaScript only.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    reuse_instances: bool,
     #[serde(default)]
     triggers: Vec<Trigger>,
     code: FunctionCode,
@@ -148,6 +152,7 @@ fn function_file(function: &FunctionDocument) -> Result<Value, Problem> {
         env: env.map(|name| (name.clone(), variable_name(&function.name, name))).collect(),
         limits: settings.limits,
         allowed_hosts: settings.allowed_hosts.clone(),
+        reuse_instances: settings.reuse_instances,
         triggers: settings.triggers.clone(),
         code: FunctionCode { kind: active.kind, digest: active.digest.clone() },
     })
@@ -189,6 +194,7 @@ fn plan_function(
     function.settings.access = wanted.access;
     function.settings.limits = wanted.limits;
     function.settings.triggers = wanted.triggers;
+    function.settings.set_instance_reuse(&context.view, wanted.reuse_instances)?;
     let lower = |host: String| host.trim().to_ascii_lowercase();
     function.settings.allowed_hosts =
         wanted.allowed_hosts.map(|hosts| hosts.into_iter().map(lower).collect());
@@ -212,6 +218,7 @@ fn plan_function(
             Some(draft)
         }
     };
+    function.check_instance_reuse()?;
     Ok(PlannedFile {
         file: function_file(&function)?,
         has_new_secret,

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aerodb_engine::StateView;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_engine::view::ListQuery;
+use aerodb_engine::{StateView, levels};
+use aerodb_proto::FEATURE_LEVEL_8;
 use aerodb_proto::precondition::Kind as Condition;
 use aerodb_raft::ReadConsistency;
-use aerodb_wasm::Limits;
+use aerodb_wasm::{Limits, ReuseKey};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -128,17 +129,35 @@ pub(super) struct FunctionSettings {
     pub(super) allowed_hosts: Option<Vec<String>>,
     #[serde(default)]
     pub(super) triggers: Vec<Trigger>,
+    /// Consecutive invocations can share an instance. From feature level 8 on.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) reuse_instances: bool,
 }
 
 impl FunctionSettings {
-    /// Whether both give the code the same callers, events, variables and hosts. Limits can only
-    /// stop an invocation, so they are not compared.
+    /// Whether both give the code the same callers, events, variables, hosts and state. Limits can
+    /// only stop an invocation, so they are not compared.
     pub(super) fn has_same_inputs(&self, other: &Self) -> bool {
-        let Self { access, env, limits: _, allowed_hosts, triggers } = self;
+        let Self { access, env, limits: _, allowed_hosts, triggers, reuse_instances } = self;
         *access == other.access
             && *env == other.env
             && *allowed_hosts == other.allowed_hosts
             && *triggers == other.triggers
+            && *reuse_instances == other.reuse_instances
+    }
+
+    /// Sets `reuse_instances`, which an older node would drop when it rewrites the function.
+    pub(super) fn set_instance_reuse(
+        &mut self,
+        view: &StateView,
+        is_enabled: bool,
+    ) -> Result<(), Problem> {
+        if is_enabled {
+            levels::check(view.feature_level(), FEATURE_LEVEL_8, "Instance reuse")
+                .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
+        }
+        self.reuse_instances = is_enabled;
+        Ok(())
     }
 }
 
@@ -268,8 +287,30 @@ impl FunctionDocument {
         is_lowered
     }
 
+    /// Refuses instance reuse for a component: only the JavaScript engine can tell that an
+    /// invocation has left no work behind.
+    pub(super) fn check_instance_reuse(&self) -> Result<(), Problem> {
+        if !self.settings.reuse_instances || self.active()?.kind == FunctionKind::Javascript {
+            return Ok(());
+        }
+        let message = "a WebAssembly component cannot reuse instances: turn this setting off, or \
+            deploy JavaScript first";
+        Err(Problem::new(Code::InvalidParameter, format!("reuse_instances: {message}"))
+            .with_mistake("/reuse_instances", message))
+    }
+
+    /// Identifies the instances that an invocation can reuse, if the function allows that.
+    pub(super) fn reuse_key(&self) -> Option<ReuseKey> {
+        self.settings.reuse_instances.then(|| ReuseKey {
+            function: self.name.clone(),
+            // A revision number can repeat after a restore.
+            revision: format!("{} {}", self.revision, self.updated_at),
+        })
+    }
+
     /// Adds the function's new state to `write`, which is refused if another write has changed it.
     pub(super) fn put_if_unchanged(&self, write: SystemWrite) -> Result<SystemWrite, Problem> {
+        self.check_instance_reuse()?;
         let unchanged = match self.revision {
             0 => Condition::IfExists(false),
             revision => Condition::IfRevision(revision),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
-use aerodb_wasm::{CallFailure, CallReport, FunctionCall, ImageStage, Limit};
+use aerodb_wasm::{CallFailure, CallReport, FunctionCall, ImageStage, InstanceLease, Limit};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
@@ -64,12 +64,14 @@ pub(super) async fn run(
     let (by_developer, limits) = (version.by_developer, settings.limits.of_call());
     let runtime = node.runtime(state)?;
     let image = node.images.image_for_call(&runtime, &function.name, &version.digest, &ready);
-    let image = image.filter(|image| image.fits(&limits));
     let replaced =
         ReplacedCredentials::find(state, &parts, &settings.env, by_developer, limits.wall_ms_max)
             .await?;
     replaced.replace_in_request(&mut parts)?;
     let request = Request::from_parts(parts, body);
+    let lease = function.reuse_key().map(|key| runtime.lease_instance(key));
+    let is_reused = lease.as_ref().is_some_and(InstanceLease::is_reused);
+    let image = image.filter(|image| !is_reused && image.fits(&limits));
     let secrets = settings.env.values().chain(replaced.secrets()).cloned();
     let request_id = panics::contained_panic().and_then(|contained| contained.request_id);
     let request_id = request_id.unwrap_or_else(|| Uuid::now_v7().to_string());
@@ -89,6 +91,7 @@ pub(super) async fn run(
             memory_bytes: 0,
             cold: ready.cold,
             image: image.as_ref().map(|image| stage_name(image.stage).to_owned()),
+            reused: is_reused,
         },
         secrets: secrets.chain(header_secrets(request.headers())).collect(),
         log_bytes_max: settings.limits.log_bytes_max(),
@@ -97,7 +100,7 @@ pub(super) async fn run(
     });
     let keys = CallKeys { anonymous: call_key("anon"), service: call_key("service"), by_developer };
     let mut env = variables(state, function, &keys, request.headers(), &replaced);
-    if let (Some(source), None) = (&ready.source, &image) {
+    if let (Some(source), None, false) = (&ready.source, &image, is_reused) {
         env.push(("AERODB_FUNCTION_SOURCE".to_owned(), source.to_string()));
         env.push(("AERODB_FUNCTION_FILE".to_owned(), format!("{}.js", function.name)));
     }
@@ -122,7 +125,7 @@ pub(super) async fn run(
     let (sender, answer) = oneshot::channel();
     let running = async move {
         let _turn = turn;
-        let report = panics::catch_panic(loaded.run(call, sender)).await;
+        let report = panics::catch_panic(loaded.run_leased(lease, call, sender)).await;
         let report = report.unwrap_or_else(|panic| crashed(&panic));
         drop(replaced);
         journal.end(&report);

@@ -19,6 +19,7 @@ mod exports;
 mod fast_path;
 mod feed;
 mod function_credentials;
+mod function_reuse;
 mod functions;
 mod hidden_data;
 mod hidden_fields;

@@ -10,7 +10,8 @@ use wasmtime::component::Linker;
 use wasmtime::{Config, Enabled, Engine, PoolingAllocationConfig, Result};
 
 use crate::host::GuestHost;
-use crate::{progress, system};
+use crate::idle::IDLE_INSTANCES_MAX;
+use crate::{progress, reuse, system};
 
 /// Stack of a guest, without the frames of host functions that it calls.
 pub(crate) const STACK_BYTES_MAX: usize = 1 << 20;
@@ -64,8 +65,8 @@ fn pooled_engine() -> Result<Engine> {
     pool.total_core_instances(POOLED_MAX)
         .total_memories(POOLED_MAX)
         .total_tables(POOLED_MAX)
-        // A call has one. Kernels that never overcommit count them as memory in use.
-        .total_stacks(POOLED_CALLS_MAX)
+        // An instance has one. Kernels that never overcommit count them as memory in use.
+        .total_stacks(POOLED_CALLS_MAX + IDLE_INSTANCES_MAX)
         .max_core_instances_per_component(POOLED_PER_COMPONENT_MAX)
         .max_memories_per_component(POOLED_PER_COMPONENT_MAX)
         .max_tables_per_component(POOLED_PER_COMPONENT_MAX)
@@ -125,6 +126,7 @@ pub(crate) fn linker(engine: &Engine) -> Result<Linker<GuestHost>> {
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
     progress::add_to_linker(&mut linker)?;
+    reuse::add_to_linker(&mut linker)?;
     system::add_to_linker(&mut linker)?;
     Ok(linker)
 }
@@ -156,8 +158,14 @@ pub(crate) struct TickGuard(Arc<TickerState>);
 
 impl TickerState {
     fn change(&self, change: impl FnOnce(&mut RunningGuests)) {
-        change(&mut self.running.lock().unwrap_or_else(PoisonError::into_inner));
-        self.changed.notify_all();
+        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        let was_idle = running.guests == 0;
+        change(&mut running);
+        drop(running);
+        // The thread waits only while no guest runs, and a notification is a system call.
+        if was_idle {
+            self.changed.notify_all();
+        }
     }
 
     /// Waits until a guest runs; false once there will be none any more.

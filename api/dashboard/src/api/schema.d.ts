@@ -5034,6 +5034,8 @@ export interface components {
             /** @description The effective limits. */
             limits: Record<string, never>;
             name: string;
+            /** @description Whether consecutive invocations can share an instance. */
+            reuse_instances: boolean;
             /**
              * Format: int64
              * @description The size of the active version in bytes.
@@ -5068,6 +5070,11 @@ export interface components {
              */
             env?: Record<string, never> | null;
             limits?: null | components["schemas"]["FunctionLimits"];
+            /**
+             * @description Lets consecutive invocations share an instance, including its global variables. Faster, but
+             *     callers are no longer isolated from each other. JavaScript only.
+             */
+            reuse_instances?: boolean | null;
             /** @description The complete list of triggers. Unchanged triggers keep their position. */
             triggers?: components["schemas"]["NewFunctionTrigger"][] | null;
         };
@@ -5094,6 +5101,8 @@ export interface components {
             /** Format: int64 */
             node: number;
             request_id: string;
+            /** @description Whether it ran in the instance of an earlier invocation. `image` is null in that case. */
+            reused?: boolean;
             /**
              * Format: int32
              * @description The HTTP status of the response, or null if there was no response.

@@ -1,0 +1,317 @@
+//! Instance reuse: what consecutive invocations share, and when an instance is discarded.
+
+use std::convert::Infallible;
+
+use aerodb_api_functions as functions;
+use axum::routing::{any, get};
+use serde_json::json;
+
+use super::functions::with_functions;
+use super::*;
+use crate::router::in_process;
+
+/// Runs the action that its path names, and returns the result with the instance's call count.
+const PROBE: &str = r#"let calls = 0, kept;
+const events = [];
+const key = () => Deno.env.get("SUPABASE_SERVICE_ROLE_KEY");
+const send = (path, init, apikey = key()) => fetch(Deno.env.get("SUPABASE_URL") + path, { headers: { apikey }, ...init });
+const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+const ACTIONS = {
+  count() {},
+  random: () => [Math.random(), crypto.randomUUID()],
+  secret: () => Deno.env.get("SECRET"),
+  async keep() {
+    console.log("first");
+    kept = { key: key(), env: process.env, response: await send("/api/notes/a") };
+    return kept.response.status;
+  },
+  async recall() {
+    console.log("second");
+    const statuses = [(await send("/api/notes/a", {}, kept.key)).status, (await send("/api/notes/a")).status];
+    const body = await kept.response.text().catch(() => "closed");
+    return [statuses, body, kept.env.SUPABASE_SERVICE_ROLE_KEY === key()];
+  },
+  timers() {
+    const call = calls;
+    const fire = () => void (calls === call || events.push("timer"));
+    setTimeout(fire, 50);
+    setInterval(fire, 50);
+    AbortSignal.timeout(50).addEventListener("abort", fire);
+    EdgeRuntime.waitUntil(sleep(1).then(() => events.push("background")));
+  },
+  events: () => sleep(100).then(() => events),
+  request: () => void send("/test/never").catch(() => {}),
+  aborted() {
+    const controller = new AbortController();
+    send("/test/never", { signal: controller.signal }).catch(() => {});
+    controller.abort();
+  },
+  upload: () => void send("/test/never", { method: "POST", body: new ReadableStream() }).catch(() => {}),
+  download: async () => void (await send("/test/endless")).text().catch(() => {}),
+  fail() {
+    throw new Error("on purpose");
+  },
+  stuck: () => new Promise(() => {}),
+  spin() {
+    for (;;);
+  },
+  sleep: () => sleep(60000),
+  grow: () => new Uint8Array(24 << 20).length,
+  exhaust: () => new Uint8Array(100 << 20).length,
+  small: () => new Response("s".repeat(2000), { status: 201, headers: [["set-cookie", "a=1"], ["set-cookie", "b=2"]] }),
+  large: () => new Response("l".repeat(100000)),
+  empty: () => new Response(null, { status: 204 }),
+  echo: (request) => new Response(request.body),
+  redirect: () => Response.redirect("/next?from=" + location.pathname, 307),
+  describe: async (request) => Response.json([request.method, request.url, request.headers.get("x-name"), await request.text()]),
+};
+Deno.serve(async (request) => {
+  calls += 1;
+  const result = await ACTIONS[new URL(request.url).pathname.split("/")[2]](request);
+  return result instanceof Response ? result : Response.json({ calls, result });
+});"#;
+
+const SETTINGS: &str = "/admin/functions/probe";
+
+/// A node with [`PROBE`] as the function `probe`.
+struct ProbeNode {
+    api: TestApi,
+    dir: TempDir,
+}
+
+/// An invocation that has ended.
+#[derive(Debug)]
+struct ProbeCall {
+    /// Its body is empty if it was interrupted.
+    response: TestResponse,
+    /// Its entry in the list of invocations.
+    record: Value,
+}
+
+impl ProbeNode {
+    async fn start(memory_bytes_max: usize) -> Self {
+        let dir = TempDir::new().unwrap();
+        let mut options = with_functions(&dir);
+        options.functions.as_mut().unwrap().memory_bytes_max = memory_bytes_max;
+        let routes =
+            Router::new().route("/test/never", any(never)).route("/test/endless", get(endless));
+        let api = TestApi::with(options, Limits::default(), routes).await;
+        functions::start(&api.state, in_process(&api.service));
+        let node = Self { api, dir };
+        node.deploy("probe").await;
+        node
+    }
+
+    async fn start_reusing() -> Self {
+        let node = Self::start(512 << 20).await;
+        node.change(json!({ "reuse_instances": true })).await;
+        node
+    }
+
+    async fn deploy(&self, name: &str) {
+        let (path, kind) =
+            (format!("/admin/functions/{name}"), ("content-type", "text/javascript"));
+        let deployed = self.api.send(Method::PUT, &path, &[kind], PROBE).await;
+        assert_eq!(deployed.status, 200, "{deployed:?}");
+    }
+
+    async fn change(&self, change: Value) -> Value {
+        self.api.done("PATCH", SETTINGS, Some(KEY), &change).await
+    }
+
+    async fn list_items(&self, list: &str) -> Vec<Value> {
+        let page = self.api.get(&format!("{SETTINGS}/{list}")).await.json();
+        page["items"].as_array().unwrap().clone()
+    }
+
+    /// Waits for the end of the invocation, because its instance is busy until then.
+    async fn invoke(&self, action: &str) -> ProbeCall {
+        let earlier = self.list_items("invocations").await.len();
+        let path = format!("/functions/v1/probe/{action}");
+        let invoking = async {
+            let response =
+                self.api.open(Method::POST, &path, &[("x-name", "Ada")], Body::from("sent")).await;
+            let (parts, body) = response.into_parts();
+            let body = axum::body::to_bytes(body, ANSWER_BYTES_MAX).await.unwrap_or_default();
+            let response = TestResponse { status: parts.status, headers: parts.headers, body };
+            loop {
+                if let Some(record) = self.list_items("invocations").await.get(earlier) {
+                    return ProbeCall { response, record: record.clone() };
+                }
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        timeout(PATIENCE, invoking).await.expect("the invocation ends")
+    }
+
+    /// Returns the number of invocations that the instance has handled, and the action's result.
+    async fn run_action(&self, action: &str) -> (u64, Value) {
+        let call = self.invoke(action).await;
+        assert!(call.response.status == 200 && call.record["error"].is_null(), "{call:?}");
+        let body = call.response.json();
+        let calls = body["calls"].as_u64().unwrap();
+        assert_eq!(call.record["reused"], calls > 1, "{call:?}");
+        (calls, body["result"].clone())
+    }
+
+    async fn count_calls(&self) -> u64 {
+        self.run_action("count").await.0
+    }
+
+    async fn end(self) {
+        self.api.end().await;
+        drop(self.dir);
+    }
+}
+
+async fn never() -> StatusCode {
+    std::future::pending().await
+}
+
+async fn endless() -> Body {
+    Body::from_stream(futures::stream::pending::<Result<Bytes, Infallible>>())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn instances_are_reused_only_on_request_and_until_the_function_changes() {
+    let node = ProbeNode::start(512 << 20).await;
+    assert_eq!(node.api.get(SETTINGS).await.json()["reuse_instances"], false);
+    let (first, second) = (node.run_action("random").await, node.run_action("random").await);
+    assert_eq!((first.0, second.0), (1, 1));
+    assert!(first.1[0] != second.1[0] && first.1[1] != second.1[1], "{first:?} {second:?}");
+
+    let changed = node.change(json!({ "reuse_instances": true, "env": { "SECRET": "a" } })).await;
+    assert_eq!(changed["reuse_instances"], true);
+    assert_eq!(node.run_action("secret").await, (1, json!("a")));
+    assert_eq!(node.run_action("secret").await, (2, json!("a")));
+    node.change(json!({ "env": { "SECRET": "b" } })).await;
+    assert_eq!(node.run_action("secret").await, (1, json!("b")));
+    node.change(json!({ "access": "user" })).await;
+    assert_eq!([node.count_calls().await, node.count_calls().await], [1, 2]);
+    node.deploy("probe").await;
+    assert_eq!([node.count_calls().await, node.count_calls().await], [1, 2]);
+    node.change(json!({ "reuse_instances": false })).await;
+    assert_eq!([node.count_calls().await, node.count_calls().await], [1, 1]);
+    node.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reused_instances_exchange_the_same_requests_and_responses() {
+    let node = ProbeNode::start(512 << 20).await;
+    let mut outcomes = Vec::new();
+    for is_reusing in [false, true] {
+        node.change(json!({ "reuse_instances": is_reusing })).await;
+        node.count_calls().await;
+        let mut responses = Vec::new();
+        for action in ["small", "large", "empty", "echo", "redirect", "describe"] {
+            let ProbeCall { response, record } = node.invoke(action).await;
+            assert_eq!(record["reused"], is_reusing, "{action}: {record}");
+            assert!(record["error"].is_null(), "{action}: {record}");
+            assert!(response.status.as_u16() < 400, "{action}: {response:?}");
+            let mut headers = Vec::new();
+            for name in ["content-type", "host", "location", "set-cookie"] {
+                headers.extend(response.headers.get_all(name).iter().cloned());
+            }
+            responses.push((response.status, headers, response.body));
+        }
+        outcomes.push(responses);
+    }
+    assert_eq!(outcomes[0], outcomes[1]);
+    node.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_bodies_limits_and_logs_belong_to_one_invocation() {
+    let node = ProbeNode::start_reusing().await;
+    node.api.create("notes").await;
+    node.api.write(Method::PUT, "/api/notes/a", r#"{"text":"hello"}"#).await;
+    // The two invocations send three requests in total.
+    node.change(json!({ "limits": { "requests_max": 2 } })).await;
+    assert_eq!(node.run_action("keep").await, (1, json!(200)));
+    assert_eq!(node.run_action("recall").await, (2, json!([[401, 200], "closed", true])));
+
+    let (calls, lines) = (node.list_items("invocations").await, node.list_items("logs").await);
+    assert_ne!(calls[0]["request_id"], calls[1]["request_id"]);
+    for (text, call) in [("first", 0_usize), ("second", 1), ("key of an earlier invocation", 1)] {
+        let line = lines.iter().find(|line| line["text"].as_str().unwrap().contains(text));
+        let line = line.unwrap_or_else(|| panic!("{text:?} is not in {lines:?}"));
+        assert_eq!(line["request_id"], calls[call]["request_id"], "{text}");
+    }
+    node.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unfinished_work_never_resumes_in_a_later_invocation() {
+    let node = ProbeNode::start_reusing().await;
+    node.run_action("timers").await;
+    assert_eq!(node.run_action("events").await, (2, json!(["background"])));
+    for action in ["request", "aborted", "upload", "download"] {
+        assert!(node.run_action(action).await.0 > 1, "{action}");
+        assert_eq!(node.count_calls().await, 1, "{action}");
+    }
+    node.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failures_and_exceeded_limits_discard_the_instance() {
+    let node = ProbeNode::start_reusing().await;
+    for (action, limits, error) in [
+        ("fail", json!({}), None),
+        ("stuck", json!({}), Some("never responded")),
+        ("spin", json!({ "cpu_ms_max": 500 }), Some("cpu_ms_max")),
+        ("sleep", json!({ "wall_ms_max": 2_000 }), Some("wall_ms_max")),
+        ("exhaust", json!({ "memory_bytes_max": 64 << 20 }), Some("memory_bytes_max")),
+        // It succeeds, but leaves less than half of the memory.
+        ("grow", json!({ "memory_bytes_max": 64 << 20 }), None),
+        ("small", json!({ "response_bytes_max": 1_000 }), Some("response_bytes_max")),
+    ] {
+        node.change(json!({ "limits": limits })).await;
+        assert_eq!(node.count_calls().await, 1, "{action}");
+        let record = node.invoke(action).await.record;
+        assert_eq!(record["reused"], true, "{action}: {record}");
+        match error {
+            Some(error) => assert!(record["error"].to_string().contains(error), "{record}"),
+            None => assert!(record["error"].is_null(), "{action}: {record}"),
+        }
+        assert_eq!(node.count_calls().await, 1, "{action}");
+    }
+    node.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_instances_give_their_memory_to_running_invocations() {
+    // Enough for two new instances, or for one that has grown.
+    let node = ProbeNode::start(64 << 20).await;
+    node.deploy("other").await;
+    node.change(json!({ "reuse_instances": true })).await;
+    assert_eq!([node.count_calls().await, node.count_calls().await], [1, 2]);
+    let grown = node.api.get("/functions/v1/other/grow").await;
+    assert_eq!(grown.json(), json!({ "calls": 1, "result": 24 << 20 }));
+    assert_eq!(node.count_calls().await, 1);
+    node.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn project_files_set_instance_reuse_and_components_refuse_it() {
+    let node = ProbeNode::start(512 << 20).await;
+    let api = &node.api;
+    let pull = async || api.get("/admin/project").await.json()["files"]["functions/probe"].clone();
+    let mut file = pull().await;
+    file["reuse_instances"] = json!(true);
+    let project = json!({ "files": { "functions/probe": file } }).to_string();
+    let kind = [("content-type", "application/json")];
+    let plan = api.send(Method::PUT, "/admin/project?dry_run=true", &kind, project.clone()).await;
+    assert!(plan.json()["changes"][0]["opens"].to_string().contains("share"), "{plan:?}");
+    let pushed = api.send(Method::PUT, "/admin/project", &kind, project).await;
+    assert!(pushed.status.is_success(), "{pushed:?}");
+    assert_eq!(pull().await, file);
+
+    let wasm = [("content-type", "application/wasm")];
+    let guest: &'static [u8] = include_bytes!("../../wasm/tests/guest.wasm");
+    api.send(Method::PUT, SETTINGS, &wasm, guest).await.refused(400, "invalid_parameter");
+    node.change(json!({ "reuse_instances": false })).await;
+    assert_eq!(api.send(Method::PUT, SETTINGS, &wasm, guest).await.status, 200);
+    let refused = api.ask("PATCH", SETTINGS, Some(KEY), r#"{"reuse_instances":true}"#).await;
+    refused.refused(400, "invalid_parameter");
+    node.end().await;
+}

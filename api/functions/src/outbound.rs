@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use aerodb_wasm::{BoxError, BoxedBody, RequestSender, SendError};
+use aerodb_wasm::{BoxError, BoxedBody, InstanceSecret, RequestSender, SendError};
 use axum::body::HttpBody;
 use axum::extract::Request as Incoming;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::header::{AUTHORIZATION, HOST};
@@ -24,7 +26,8 @@ use aerodb_api_http::route::CallingFunction;
 
 pub(super) const API_KEY: &str = "apikey";
 
-/// The keys of one call. They are good in this process, and only for requests of that call.
+/// The keys of an instance. Only the gateway of the call that is running in it accepts them, with
+/// that call's rights and limits.
 #[derive(Clone)]
 pub(super) struct CallKeys {
     pub(super) anonymous: String,
@@ -38,9 +41,6 @@ pub(super) struct CallKeys {
 #[derive(Debug, PartialEq)]
 enum KeyHolder {
     Service,
-
-    /// The key belongs to another call, such as an earlier one in a reused instance.
-    OtherCall,
 
     /// The request says it by itself, if at all.
     Other,
@@ -88,14 +88,6 @@ impl OutboundGateway {
             KeyHolder::Service => self.state.service_caller().map(|known| {
                 Some(if self.keys.by_developer { Arc::new(known.for_developers()) } else { known })
             }),
-            KeyHolder::OtherCall => {
-                self.journal.note(
-                    "a request used the key of an earlier invocation, which has expired: read keys \
-                     and create clients inside the handler"
-                        .to_owned(),
-                );
-                Ok(None)
-            }
             KeyHolder::Other => Ok(None),
         };
         match known {
@@ -162,6 +154,15 @@ impl RequestSender for OutboundGateway {
 }
 
 impl CallKeys {
+    /// Derives the keys of the instance that has `secret`. Neither key reveals the other.
+    pub(super) fn derive(secret: &InstanceSecret, by_developer: bool) -> Self {
+        let derive_key = |role: &str| {
+            let hash = blake3::keyed_hash(secret, role.as_bytes());
+            format!("aerodb_call_{role}_{}", URL_SAFE_NO_PAD.encode(&hash.as_bytes()[..24]))
+        };
+        Self { anonymous: derive_key("anon"), service: derive_key("service"), by_developer }
+    }
+
     /// Takes the keys of the call out of `headers`, and says who asks. Other credentials stay, such
     /// as the token of the function's caller.
     fn take(&self, headers: &mut HeaderMap) -> KeyHolder {
@@ -185,14 +186,9 @@ impl CallKeys {
         // As everywhere, `apikey` counts only without the other.
         match bearer.or(key) {
             Some(key) if key == self.service => KeyHolder::Service,
-            Some(key) if key != self.anonymous && is_call_key(&key) => KeyHolder::OtherCall,
             _ => KeyHolder::Other,
         }
     }
-}
-
-fn is_call_key(key: &str) -> bool {
-    ["aerodb_call_anon_", "aerodb_call_service_"].iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// Whether `allowed` has the host, or `*.` and a domain above it.

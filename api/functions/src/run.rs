@@ -4,19 +4,21 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
-use aerodb_wasm::{CallFailure, CallReport, FunctionCall, ImageStage, InstanceLease, Limit};
+use aerodb_wasm::{
+    CallFailure, CallReport, FunctionCall, FunctionRuntime, ImageStage, InstanceLease,
+    InstanceSecret, Limit, ReuseKey,
+};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use http::request::Parts;
 use http::{HeaderValue, StatusCode, Uri, header};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::activity::{CallJournal, Invocation};
 use super::node::FunctionHost;
-use super::operator_credentials::ReplacedCredentials;
+use super::operator_credentials::{ReplacedCredentials, request_texts};
 use super::outbound::{CallKeys, OutboundGateway};
 use super::record::FunctionDocument;
 use super::redaction::header_secrets;
@@ -68,8 +70,8 @@ pub(super) async fn run(
         ReplacedCredentials::find(state, &parts, &settings.env, by_developer, limits.wall_ms_max)
             .await?;
     replaced.replace_in_request(&mut parts)?;
+    let lease = function.reuse_key().map(|key| lease_instance(&runtime, key, &parts));
     let request = Request::from_parts(parts, body);
-    let lease = function.reuse_key().map(|key| runtime.lease_instance(key));
     let is_reused = lease.as_ref().is_some_and(InstanceLease::is_reused);
     let image = image.filter(|image| !is_reused && image.fits(&limits));
     let secrets = settings.env.values().chain(replaced.secrets()).cloned();
@@ -98,7 +100,8 @@ pub(super) async fn run(
         printed_bytes: AtomicU64::new(0),
         frames: FrameMapper::new(&function.name, ready.source.clone()),
     });
-    let keys = CallKeys { anonymous: call_key("anon"), service: call_key("service"), by_developer };
+    let secret: InstanceSecret = lease.as_ref().map_or_else(rand::random, InstanceLease::secret);
+    let keys = CallKeys::derive(&secret, by_developer);
     let mut env = variables(state, function, &keys, request.headers(), &replaced);
     if let (Some(source), None, false) = (&ready.source, &image, is_reused) {
         env.push(("AERODB_FUNCTION_SOURCE".to_owned(), source.to_string()));
@@ -138,6 +141,19 @@ pub(super) async fn run(
     }
 }
 
+/// Leases an instance whose service key is not in `request`. Functions forward their caller's
+/// credentials to the API, so a caller who had learned that key would gain its rights.
+fn lease_instance(runtime: &FunctionRuntime, key: ReuseKey, request: &Parts) -> InstanceLease {
+    let mut lease = runtime.lease_instance(key, rand::random());
+    if lease.is_reused() {
+        let service_key = CallKeys::derive(&lease.secret(), false).service;
+        if request_texts(request).iter().any(|text| text.contains(service_key.as_str())) {
+            lease.discard_instance(rand::random());
+        }
+    }
+    lease
+}
+
 fn stage_name(stage: ImageStage) -> &'static str {
     match stage {
         ImageStage::Compiled => "compiled",
@@ -173,12 +189,6 @@ fn failed(name: &str, report: &CallReport) -> Problem {
         }
         None => Problem::new(Code::FunctionFailed, format!("{name} returned no response")),
     }
-}
-
-/// A key that is good for one call, within this process.
-fn call_key(role: &str) -> String {
-    let random: [u8; 24] = rand::random();
-    format!("aerodb_call_{role}_{}", URL_SAFE_NO_PAD.encode(random))
 }
 
 /// The answer of a function as it leaves this node. It shares its origin with the dashboard, where

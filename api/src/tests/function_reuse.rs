@@ -15,22 +15,27 @@ const PROBE: &str = r#"let calls = 0, kept;
 const events = [];
 const key = () => Deno.env.get("SUPABASE_SERVICE_ROLE_KEY");
 const send = (path, init, apikey = key()) => fetch(Deno.env.get("SUPABASE_URL") + path, { headers: { apikey }, ...init });
+const readNote = async (apikey) => (await send("/api/notes/a", {}, apikey)).status;
+const hasCallersKey = (env, request) => JSON.parse(env.SUPABASE_SECRET_KEYS).default === request.headers.get("apikey");
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 const ACTIONS = {
   count() {},
   random: () => [Math.random(), crypto.randomUUID()],
   secret: () => Deno.env.get("SECRET"),
-  async keep() {
+  async keep(request) {
     console.log("first");
-    kept = { key: key(), env: process.env, response: await send("/api/notes/a") };
+    kept = { key: key(), token: request.headers.get("apikey"), env: process.env, response: await send("/api/notes/a") };
     return kept.response.status;
   },
-  async recall() {
+  async recall(request) {
     console.log("second");
-    const statuses = [(await send("/api/notes/a", {}, kept.key)).status, (await send("/api/notes/a")).status];
+    const statuses = [await readNote(kept.token), await readNote(kept.key)];
     const body = await kept.response.text().catch(() => "closed");
-    return [statuses, body, kept.env.SUPABASE_SERVICE_ROLE_KEY === key()];
+    return [statuses, body, hasCallersKey(kept.env, request)];
   },
+  topLevel: async (request) => [await Promise.all(topLevelKeys.map(readNote)), hasCallersKey(process.env, request)],
+  reveal: () => key(),
+  relay: (request) => readNote(new URL(request.url).searchParams.get("key")),
   timers() {
     const call = calls;
     const fire = () => void (calls === call || events.push("timer"));
@@ -71,6 +76,12 @@ Deno.serve(async (request) => {
   return result instanceof Response ? result : Response.json({ calls, result });
 });"#;
 
+/// Precedes [`PROBE`] to read keys as a client at the top level does.
+const TOP_LEVEL_KEYS: &str = r#"const topLevelKeys = [
+  Deno.env.get("SUPABASE_SERVICE_ROLE_KEY"),
+  JSON.parse(Deno.env.get("SUPABASE_SECRET_KEYS")).default,
+];"#;
+
 const SETTINGS: &str = "/admin/functions/probe";
 
 /// A node with [`PROBE`] as the function `probe`.
@@ -109,9 +120,13 @@ impl ProbeNode {
     }
 
     async fn deploy(&self, name: &str) {
+        self.deploy_source(name, PROBE.to_owned()).await;
+    }
+
+    async fn deploy_source(&self, name: &str, source: String) {
         let (path, kind) =
             (format!("/admin/functions/{name}"), ("content-type", "text/javascript"));
-        let deployed = self.api.send(Method::PUT, &path, &[kind], PROBE).await;
+        let deployed = self.api.send(Method::PUT, &path, &[kind], source).await;
         assert_eq!(deployed.status, 200, "{deployed:?}");
     }
 
@@ -221,7 +236,7 @@ async fn reused_instances_exchange_the_same_requests_and_responses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_bodies_limits_and_logs_belong_to_one_invocation() {
+async fn tokens_bodies_limits_and_logs_belong_to_one_invocation() {
     let node = ProbeNode::start_reusing().await;
     node.api.create("notes").await;
     node.api.write(Method::PUT, "/api/notes/a", r#"{"text":"hello"}"#).await;
@@ -232,11 +247,36 @@ async fn keys_bodies_limits_and_logs_belong_to_one_invocation() {
 
     let (calls, lines) = (node.list_items("invocations").await, node.list_items("logs").await);
     assert_ne!(calls[0]["request_id"], calls[1]["request_id"]);
-    for (text, call) in [("first", 0_usize), ("second", 1), ("key of an earlier invocation", 1)] {
+    for (text, call) in [("first", 0_usize), ("second", 1)] {
         let line = lines.iter().find(|line| line["text"].as_str().unwrap().contains(text));
         let line = line.unwrap_or_else(|| panic!("{text:?} is not in {lines:?}"));
         assert_eq!(line["request_id"], calls[call]["request_id"], "{text}");
     }
+    node.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_from_the_top_level_work_in_their_instance_and_nowhere_else() {
+    let node = ProbeNode::start_reusing().await;
+    node.api.create("notes").await;
+    node.api.write(Method::PUT, "/api/notes/a", r#"{"text":"hello"}"#).await;
+    node.deploy("other").await;
+    node.deploy_source("probe", format!("{TOP_LEVEL_KEYS}\n{PROBE}")).await;
+    for calls in 1..=3_u64 {
+        assert_eq!(node.run_action("topLevel").await, (calls, json!([[200, 200], true])));
+    }
+
+    let revealed = node.run_action("reveal").await.1;
+    let key = revealed.as_str().unwrap();
+    assert_eq!(node.api.ask("GET", "/api/notes/a", Some(key), "").await.status, 401);
+    let relayed = node.api.get(&format!("/functions/v1/other/relay?key={key}")).await;
+    assert_eq!(relayed.json()["result"], 401);
+    // A caller who presents the key gets a new instance, which has other keys.
+    assert_eq!(node.run_action(&format!("relay?key={key}")).await, (1, json!(401)));
+    assert_eq!(node.run_action("topLevel").await, (2, json!([[200, 200], true])));
+
+    node.change(json!({ "reuse_instances": false })).await;
+    assert_ne!(node.run_action("reveal").await.1, node.run_action("reveal").await.1);
     node.end().await;
 }
 

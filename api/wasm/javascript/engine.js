@@ -33,14 +33,25 @@ let environment, denoVariables, processVariables;
 const readEnvironment = () => (environment ??= new Map(getEnvironment()));
 const copyVariables = () => [...readEnvironment()].filter(([name]) => ![SOURCE, FILE, CHECK].includes(name));
 
-/** Replaces the previous invocation's variables in place, because code may keep `process.env`. */
+/** Updates the variables that have changed, in place, because code may keep `process.env`. */
 function refreshVariables() {
+  const previous = environment;
   environment = undefined;
   if (!denoVariables && !processVariables) return;
   for (const [name, value] of copyVariables()) {
+    if (previous?.get(name) === value) continue;
     denoVariables?.set(name, value);
     if (processVariables) Reflect.set(processVariables, name, value);
   }
+}
+
+/** Runs top-level code for an instance that may be reused. `SUPABASE_SECRET_KEYS` can contain the
+ * caller's invocation token, which would expire in a client that is created here. */
+async function evaluateForReuse() {
+  const variables = readEnvironment();
+  variables.set("SUPABASE_SECRET_KEYS", JSON.stringify({ default: variables.get("SUPABASE_SERVICE_ROLE_KEY") }));
+  await program();
+  refreshVariables();
 }
 
 /** Abandons the image that is being built, if any: the host traps on every import then. */
@@ -239,7 +250,7 @@ async function answer(request) {
     }
   }
   try {
-    await (evaluation ??= program());
+    await (evaluation ??= invocationUrl ? evaluateForReuse() : program());
     if (!handler) throw new TypeError(NO_HANDLER);
     return sent(await handler(request, { remoteAddr: ADDRESS, completed: Promise.resolve() }));
   } catch (error) {

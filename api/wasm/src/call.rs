@@ -25,7 +25,7 @@ use crate::memory::{MemoryLimiter, MemoryPool};
 use crate::output::LineSink;
 use crate::progress::ResponseProgress;
 use crate::request_body::{RequestBody, send_after_request};
-use crate::reuse::{self, InstanceLease, InvokeExport};
+use crate::reuse::{self, InstanceLease, InstanceSecret, InvokeExport};
 
 /// Limits of one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -177,6 +177,8 @@ pub(crate) struct GuestInstance {
     ticker: Arc<EpochTicker>,
     /// Present once it has been instantiated for reuse.
     pub(crate) invoke: Option<InvokeExport>,
+    /// Present once it has been kept for another call.
+    pub(crate) secret: Option<InstanceSecret>,
     /// Whether its last call has finished and left no work behind.
     is_reusable: bool,
 }
@@ -278,7 +280,8 @@ impl LoadedFunction {
         let memory = MemoryLimiter::new(self.memory.clone(), limits.memory_bytes_max);
         let mut store = Store::new(self.component.engine(), GuestHost::new(services, memory));
         store.limiter_async(|host| &mut host.memory);
-        GuestInstance { store, ticker: self.ticker.clone(), invoke: None, is_reusable: false }
+        let ticker = self.ticker.clone();
+        GuestInstance { store, ticker, invoke: None, secret: None, is_reusable: false }
     }
 
     async fn answer(

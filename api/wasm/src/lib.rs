@@ -42,7 +42,7 @@ pub use host::RequestSender;
 pub use idle::ReuseKey;
 pub use image::{FunctionImage, ImageError, ImageSource, ImageStage};
 pub use output::{LineSink, StandardStream};
-pub use reuse::InstanceLease;
+pub use reuse::{InstanceLease, InstanceSecret};
 pub use runtime::{FunctionRuntime, LoadError, Options};
 /// Why an outgoing request failed, as a function sees it.
 pub use wasmtime_wasi_http::Error as SendError;

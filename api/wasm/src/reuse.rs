@@ -1,7 +1,8 @@
 //! Instance reuse: one instance of the JavaScript engine handles consecutive calls of a function.
 //!
-//! Everything that the host provides belongs to one call and is replaced for the next. An instance
-//! is kept only if its event loop is empty, so that no work of a call can resume during another.
+//! Except for its [`InstanceSecret`], everything that the host provides to an instance belongs to
+//! one call and is replaced for the next. An instance is kept only if its event loop is empty, so
+//! that no work of a call can resume during another.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -31,17 +32,37 @@ const POLL_INTERFACE: &str = "wasi:io/poll@0.2.12";
 /// The `invoke` export of `javascript/world.wit`.
 pub(crate) type InvokeExport = TypedFunc<(String, String, Vec<(String, String)>), (bool,)>;
 
+/// Random bytes that stay with an instance, for deriving keys that its code can keep between calls.
+pub type InstanceSecret = [u8; 32];
+
 /// Lets one call run in an idle instance, if there was one, and leave its instance for the next.
 pub struct InstanceLease {
     pool: Arc<IdlePool<GuestInstance>>,
     key: ReuseKey,
+    secret: InstanceSecret,
     pub(crate) instance: Option<GuestInstance>,
 }
 
 impl InstanceLease {
-    pub(crate) fn new(pool: Arc<IdlePool<GuestInstance>>, key: ReuseKey) -> Self {
+    pub(crate) fn new(
+        pool: Arc<IdlePool<GuestInstance>>,
+        key: ReuseKey,
+        new_secret: InstanceSecret,
+    ) -> Self {
         let instance = pool.take(&key, Instant::now());
-        Self { pool, key, instance }
+        let secret = instance.as_ref().and_then(|idle| idle.secret).unwrap_or(new_secret);
+        Self { pool, key, secret, instance }
+    }
+
+    /// The secret of the instance that the call will run in.
+    pub fn secret(&self) -> InstanceSecret {
+        self.secret
+    }
+
+    /// Discards the idle instance, so that the call runs in a new one with `new_secret`.
+    pub fn discard_instance(&mut self, new_secret: InstanceSecret) {
+        self.instance = None;
+        self.secret = new_secret;
     }
 
     /// Whether the call gets an instance that has already loaded the function's source.
@@ -50,7 +71,8 @@ impl InstanceLease {
     }
 
     /// Keeps the instance of a successful call, unless it is worn out or its memory is needed.
-    pub(crate) fn release(self, instance: GuestInstance, limits: &Limits) {
+    pub(crate) fn release(self, mut instance: GuestInstance, limits: &Limits) {
+        instance.secret = Some(self.secret);
         let host = instance.store.data();
         let bytes = host.memory.bytes;
         // Memory never shrinks, and the next call must not fail because of earlier ones.

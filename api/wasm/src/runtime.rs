@@ -19,7 +19,7 @@ use crate::idle::{IdlePool, ReuseKey, sweep_expired};
 use crate::image::{FunctionImage, ImageBuilder, ImageError, ImageSource, build_image};
 use crate::memory::MemoryPool;
 use crate::progress;
-use crate::reuse::InstanceLease;
+use crate::reuse::{InstanceLease, InstanceSecret};
 
 /// By how much the priority of functions is lower than that of everything else.
 const NICE: i32 = 10;
@@ -135,9 +135,9 @@ impl FunctionRuntime {
     }
 
     /// Reserves an idle instance with this key, if there is one, for
-    /// [`LoadedFunction::run_leased`].
-    pub fn lease_instance(&self, key: ReuseKey) -> InstanceLease {
-        InstanceLease::new(self.0.idle.clone(), key)
+    /// [`LoadedFunction::run_leased`]. Otherwise the call's instance gets `new_secret`.
+    pub fn lease_instance(&self, key: ReuseKey, new_secret: InstanceSecret) -> InstanceLease {
+        InstanceLease::new(self.0.idle.clone(), key, new_secret)
     }
 
     /// The function whose component is called `id`, if it is loaded.

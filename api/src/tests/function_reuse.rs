@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 
 use aerodb_api_functions as functions;
+use axum::response::Redirect;
 use axum::routing::{any, get};
 use serde_json::json;
 
@@ -53,6 +54,8 @@ const ACTIONS = {
   },
   upload: () => void send("/test/never", { method: "POST", body: new ReadableStream() }).catch(() => {}),
   download: async () => void (await send("/test/endless")).text().catch(() => {}),
+  reserved: () => fetch("http://invocation.invalid/200", { headers: { "x-secret": "a" } }).catch(String),
+  misled: () => send("/test/mislead").catch(String),
   fail() {
     throw new Error("on purpose");
   },
@@ -104,8 +107,10 @@ impl ProbeNode {
         let dir = TempDir::new().unwrap();
         let mut options = with_functions(&dir);
         options.functions.as_mut().unwrap().memory_bytes_max = memory_bytes_max;
-        let routes =
-            Router::new().route("/test/never", any(never)).route("/test/endless", get(endless));
+        let routes = Router::new()
+            .route("/test/never", any(never))
+            .route("/test/endless", get(endless))
+            .route("/test/mislead", get(mislead));
         let api = TestApi::with(options, Limits::default(), routes).await;
         functions::start(&api.state, in_process(&api.service));
         let node = Self { api, dir };
@@ -181,6 +186,10 @@ impl ProbeNode {
 
 async fn never() -> StatusCode {
     std::future::pending().await
+}
+
+async fn mislead() -> Redirect {
+    Redirect::temporary("http://invocation.invalid/200")
 }
 
 async fn endless() -> Body {
@@ -277,6 +286,16 @@ async fn keys_from_the_top_level_work_in_their_instance_and_nowhere_else() {
 
     node.change(json!({ "reuse_instances": false })).await;
     assert_ne!(node.run_action("reveal").await.1, node.run_action("reveal").await.1);
+    node.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outgoing_requests_cannot_become_the_response() {
+    let node = ProbeNode::start_reusing().await;
+    for action in ["reserved", "misled"] {
+        let error = node.run_action(action).await.1;
+        assert!(error.to_string().contains("the host is reserved"), "{action}: {error}");
+    }
     node.end().await;
 }
 

@@ -4,7 +4,8 @@
 //
 // This file comes first, because it needs the engine's own functions, which later files wrap.
 
-const INVOCATION_ORIGIN = "http://invocation.invalid";
+const INVOCATION_HOST = "invocation.invalid";
+const INVOCATION_ORIGIN = `http://${INVOCATION_HOST}`;
 /** Bodies up to this size are sent with `respond`, which is much faster than `fetch`. The bindings
  * never free their copy of its arguments. */
 const WHOLE_BODY_BYTES_MAX = 16 << 10;
@@ -39,6 +40,12 @@ replaceLocationUser(Response, "redirect", (url, status = 302) => {
   }
   return new Response(null, { status, headers: { location: new URL(url, invocationUrl).href } });
 });
+
+/** Keeps the function's own requests from the intercepted URL. A caller-supplied URL or a redirect
+ * could otherwise turn a request, including its secret headers, into the response. */
+function refuseInvocationHost(url) {
+  if (invocationUrl && url.hostname === INVOCATION_HOST) throw new TypeError(`cannot fetch ${url.href}: the host is reserved`);
+}
 
 /** Resolves once the whole body has been written. */
 async function sendResponse(response) {

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use aerodb_api_functions as functions;
 use axum::response::Redirect;
-use axum::routing::{any, get};
+use axum::routing::{any, get, post};
 use serde_json::json;
 
 use super::functions::with_functions;
@@ -70,6 +70,11 @@ const ACTIONS = {
   large: () => new Response("l".repeat(100000)),
   empty: () => new Response(null, { status: 204 }),
   echo: (request) => new Response(request.body),
+  copy: async (request) => new Response(await new Request(request).text()),
+  amend: async (request) => new Response(await new Request(new Request(request), { headers: { a: "b" } }).text()),
+  pipe: (request) => new Response(request.body.pipeThrough(new TransformStream())),
+  resend: async (request) => new Response(await (await fetch(request)).text()),
+  proxy: async (request) => new Response(await (await fetch(new URL("resend", request.url), request)).text()),
   redirect: () => Response.redirect("/next?from=" + location.pathname, 307),
   describe: async (request) => Response.json([request.method, request.url, request.headers.get("x-name"), await request.text()]),
 };
@@ -110,7 +115,9 @@ impl ProbeNode {
         let routes = Router::new()
             .route("/test/never", any(never))
             .route("/test/endless", get(endless))
-            .route("/test/mislead", get(mislead));
+            .route("/test/mislead", get(mislead))
+            // The URL that the action `resend` sees as its own.
+            .route("/probe/resend", post(echo));
         let api = TestApi::with(options, Limits::default(), routes).await;
         functions::start(&api.state, in_process(&api.service));
         let node = Self { api, dir };
@@ -188,6 +195,10 @@ async fn never() -> StatusCode {
     std::future::pending().await
 }
 
+async fn echo(body: Bytes) -> Bytes {
+    body
+}
+
 async fn mislead() -> Redirect {
     Redirect::temporary("http://invocation.invalid/200")
 }
@@ -241,6 +252,20 @@ async fn reused_instances_exchange_the_same_requests_and_responses() {
         outcomes.push(responses);
     }
     assert_eq!(outcomes[0], outcomes[1]);
+    node.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn request_bodies_can_be_copied_piped_and_forwarded() {
+    let node = ProbeNode::start(512 << 20).await;
+    for is_reusing in [false, true] {
+        node.change(json!({ "reuse_instances": is_reusing })).await;
+        for action in ["copy", "amend", "pipe", "resend", "proxy"] {
+            let call = node.invoke(action).await;
+            assert!(call.record["error"].is_null(), "{action}, reuse {is_reusing}: {call:?}");
+            assert_eq!(call.response.body, "sent", "{action}, reuse {is_reusing}: {call:?}");
+        }
+    }
     node.end().await;
 }
 

@@ -54,8 +54,8 @@ function keepRequestSettings() {
     Object.defineProperty(Request.prototype, name, { get, configurable: true, enumerable: true });
   }
   const construct = (target, given, asked) => {
-    const request = Reflect.construct(target, given, asked);
     const [from, init] = given;
+    const request = Reflect.construct(target, from instanceof Request ? [from, inheritBody(from, init)] : given, asked);
     const before = from instanceof Request ? requestSettings.get(from) : undefined;
     if (before || init) requestSettings.set(request, { ...before, ...init });
     return request;

@@ -154,6 +154,23 @@ function copyParts(prototype) {
   };
 }
 
+/** The engine traps if a received body is piped through a `TransformStream` without a transformer:
+ * it takes a shortcut that needs the destination to be on the network already. */
+function supplyTransformers() {
+  const construct = (target, [transformer, ...strategies], newTarget) =>
+    Reflect.construct(target, [transformer ?? {}, ...strategies], newTarget);
+  globalThis.TransformStream = new Proxy(TransformStream, { construct });
+  TransformStream.prototype.constructor = TransformStream;
+}
+
+/** Adds the body of `input` to `init`, if `input` is a request whose body is to be inherited. The
+ * engine would pass it on by the same shortcut. */
+function inheritBody(input, init) {
+  if (!(input instanceof Request) || init?.body != null || input.bodyUsed || !input.body) return init;
+  const body = input.body.pipeThrough(new TransformStream());
+  return { ...init, method: init?.method, headers: init?.headers, body };
+}
+
 /** Redirects that a request follows. */
 const REDIRECTS_MAX = 20;
 /** Headers for one server only. */
@@ -183,6 +200,8 @@ function redirected(from, to, { method, body, headers, ...init }, status) {
 /** The engine's `fetch` gives back a redirect. The host checks the address of every request. */
 function followRedirects(send) {
   return async (input, init) => {
+    // Spreading a request yields none of its members.
+    if (init instanceof Request) [input, init] = [new Request(input, init), undefined];
     const asked = input instanceof Request ? input : undefined;
     if (init?.integrity ?? asked?.integrity) {
       throw new TypeError("the integrity option of fetch is not supported: compare a digest of the body instead");
@@ -194,7 +213,7 @@ function followRedirects(send) {
     // Sending takes the memory of bytes.
     if (ArrayBuffer.isView(body)) body = new Uint8Array(body.buffer, body.byteOffset, body.byteLength).slice();
     else if (body instanceof ArrayBuffer) body = new Uint8Array(body.slice(0));
-    let answer = await (asked && !init ? send(asked) : send(input, { ...init, redirect: "manual" }));
+    let answer = await send(input, inheritBody(input, { ...init, redirect: "manual" }));
     let next;
     for (let followed = 0; [301, 302, 303, 307, 308].includes(answer.status); followed += 1) {
       const location = answer.headers.get("location");
@@ -267,6 +286,7 @@ ReadableStream.prototype[Symbol.asyncIterator] ??= ReadableStream.prototype.valu
 Response.prototype.clone ??= clone;
 describeArguments();
 guardTimers();
+supplyTransformers();
 globalThis.fetch = followRedirects(globalThis.fetch);
 readForms(Request.prototype);
 readForms(Response.prototype);

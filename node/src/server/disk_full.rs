@@ -3,7 +3,7 @@
 //! for free space without open ports or files, and then starts the node.
 
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use anyhow::Error;
 use tokio::time::sleep;
 
 use super::run::{NodeFenced, wait_for_stop_signal};
+use crate::shared::os;
 
 /// Room that makes starting again worth while, bytes: for a log file and a table or two.
 const ROOM_BYTES: u64 = 256 << 20;
@@ -58,15 +59,7 @@ pub(super) fn restart() -> Error {
 
 /// This process with its arguments, and the program that is installed now.
 fn again() -> Command {
-    let program = std::env::current_exe().ok().map(|program| {
-        // Linux marks a replaced file like this.
-        let name = program.to_string_lossy().into_owned();
-        name.strip_suffix(" (deleted)").map_or(program, PathBuf::from)
-    });
-    // The file may have been removed; otherwise its own name, by which processes are found.
-    let program =
-        program.filter(|program| program.exists()).unwrap_or_else(|| "/proc/self/exe".into());
-    let mut command = Command::new(program);
+    let mut command = Command::new(os::find_installed_binary());
     command.args(std::env::args_os().skip(1));
     command
 }

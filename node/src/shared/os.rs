@@ -1,11 +1,32 @@
-//! Direct calls to the operating system: signals to children, their death with their parent, and
-//! its own end.
+//! Direct calls to the operating system: this process's binary, signals to children, their death
+//! with their parent, and its own end.
 
 use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use rustix::process::{Resource, Rlimit};
 use tokio::process::Command;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// The path that this process was started from. `current_exe` follows the file instead: after an
+/// upgrade in place, it returns the old file's new name, or a path that ends in ` (deleted)`.
+static BINARY_PATH: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
+    let path = std::env::current_exe().ok()?;
+    let original = path.to_str().and_then(|path| path.strip_suffix(" (deleted)"));
+    Some(original.map(PathBuf::from).unwrap_or(path))
+});
+
+/// Records the path for [`find_installed_binary`]. Call it at startup.
+pub(crate) fn record_binary_path() {
+    LazyLock::force(&BINARY_PATH);
+}
+
+/// The binary to start or restart a node from: the file that is now at this process's original
+/// path, or the running binary if that file was removed.
+pub(crate) fn find_installed_binary() -> &'static Path {
+    BINARY_PATH.as_deref().filter(|path| path.exists()).unwrap_or(Path::new("/proc/self/exe"))
+}
 
 /// Ends a child with its parent, however the parent ends: a supervisor that was killed leaves no
 /// node behind that holds the ports. SIGKILL, because a node survives that by design and because a

@@ -12,6 +12,7 @@ mod quickstart;
 #[path = "../../../cluster-tests/src/skip.rs"]
 mod skip;
 mod starting;
+mod supervisor;
 mod terminal;
 mod terminology;
 mod texts;

@@ -5,11 +5,11 @@ use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(30);
-const LOOK: Duration = Duration::from_millis(50);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const LOOK: Duration = Duration::from_millis(50);
 
 /// Ends the node with the test, however that ends.
-struct ChildGuard(Child);
+pub(crate) struct ChildGuard(pub(crate) Child);
 
 impl Drop for ChildGuard {
     fn drop(&mut self) {
@@ -18,7 +18,7 @@ impl Drop for ChildGuard {
     }
 }
 
-fn free_port() -> u16 {
+pub(crate) fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
@@ -37,7 +37,7 @@ fn ask(port: u16, method: &str, path: &str) -> Option<(u16, String)> {
 }
 
 /// Asks until the answer is as it should be, and returns its text.
-fn wait_for(port: u16, path: &str, status: u16, says: &str) -> String {
+pub(crate) fn wait_for(port: u16, path: &str, status: u16, says: &str) -> String {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let answer = ask(port, "GET", path);

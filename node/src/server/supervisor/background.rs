@@ -112,7 +112,7 @@ impl BackgroundCluster {
     fn spawn(&self, key: &Secret, settings: &SharedNodeSettings) -> io::Result<Child> {
         // The first start writes the password of the first admin to it.
         let log = OpenOptions::new().create(true).append(true).mode(0o600).open(self.log())?;
-        let mut command = Command::new(std::env::current_exe()?);
+        let mut command = Command::new(os::find_installed_binary());
         let names = std::env::vars_os().map(|(name, _)| name);
         for name in names.filter(|name| is_withheld(name.as_encoded_bytes())) {
             command.env_remove(name);

@@ -148,7 +148,7 @@ fn start(options: &Options) -> io::Result<(Child, u32)> {
     // Created each time: a node whose folder was deleted comes back with the others' data.
     std::fs::create_dir_all(&options.dir)?;
     let log = open_log(&plan::log_file(&options.dir))?;
-    let mut command = command(options)?;
+    let mut command = command(options);
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     // A group of its own: Ctrl-C reaches the supervisor only, which then decides how its nodes
     // stop.
@@ -159,9 +159,9 @@ fn start(options: &Options) -> io::Result<(Child, u32)> {
     Ok((child, pid))
 }
 
-fn command(options: &Options) -> io::Result<Command> {
+fn command(options: &Options) -> Command {
     let Options { id, plan, .. } = options;
-    let mut command = Command::new(std::env::current_exe()?);
+    let mut command = Command::new(os::find_installed_binary());
     for name in NOT_INHERITED {
         command.env_remove(name);
     }
@@ -176,7 +176,7 @@ fn command(options: &Options) -> io::Result<Command> {
     if let Some(key) = &options.service_key {
         command.env("AERODB_SERVICE_KEY", key.expose());
     }
-    Ok(command)
+    command
 }
 
 fn open_log(path: &Path) -> io::Result<File> {

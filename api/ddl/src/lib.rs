@@ -14,7 +14,7 @@ mod targets;
 
 pub use definitions::{
     AdoptionPlan, CollectionColumn, ColumnKind, IdCounter, KeyCheck, collection_columns,
-    document_id, plan_adoption, plan_project, read_schema,
+    describe_custom_settings, document_id, plan_adoption, plan_project, read_schema,
 };
 pub use plan::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 pub use server::{

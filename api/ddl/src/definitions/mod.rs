@@ -5,6 +5,7 @@ mod adoption;
 mod checks;
 mod collection;
 mod columns;
+mod custom_settings;
 mod defaults;
 mod ids;
 mod indexes;
@@ -23,6 +24,7 @@ pub(crate) mod tokens;
 
 pub use adoption::{AdoptionPlan, IdCounter, KeyCheck, plan_adoption};
 pub use columns::{CollectionColumn, ColumnKind, collection_columns};
+pub use custom_settings::describe_custom_settings;
 pub use ids::document_id;
 pub(crate) use project::COLLECTIONS_MAX;
 pub use project::plan_project;

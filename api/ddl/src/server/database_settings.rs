@@ -33,7 +33,7 @@ pub(super) fn read_setting_name(cursor: &mut StatementCursor<'_>) -> SqlResult<S
 }
 
 /// Whether a setting has no effect until the app's own SQL reads it.
-pub(super) fn is_custom_setting(name: &str) -> bool {
+pub(crate) fn is_custom_setting(name: &str) -> bool {
     name.split_once('.').is_some_and(|(prefix, _)| !RESERVED_PREFIXES.contains(&prefix))
         && !name.split('.').any(str::is_empty)
         && !is_tuning_setting(name)

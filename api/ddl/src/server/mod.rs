@@ -10,7 +10,7 @@ mod changes;
 mod column_grants;
 mod constraints;
 mod cursor;
-mod database_settings;
+pub(crate) mod database_settings;
 mod dependents;
 mod drops;
 mod exposed_schemas;

@@ -131,3 +131,16 @@ async fn report_names_child_tables_of_a_live_database() {
     server.run_sql(schema).unwrap();
     check_source_report(Path::new(&server.url), 0, "child table of public.animals").await;
 }
+
+#[tokio::test]
+async fn report_names_custom_settings_of_a_live_database() {
+    let Some(server) = PostgresServer::start().await else { return skip_test(MISSING) };
+    let schema = "CREATE TABLE items (id text PRIMARY KEY);
+        CREATE ROLE editor;
+        ALTER DATABASE postgres SET app.settings.key = 'hush';
+        ALTER ROLE editor SET app.mode = 'hush'";
+    server.run_sql(schema).unwrap();
+    for subject in ["setting app.settings.key of the database", "setting app.mode of role editor"] {
+        check_source_report(Path::new(&server.url), 0, subject).await;
+    }
+}

@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::path::PathBuf;
 
-use aerodb_ddl::{AdoptionPlan, plan_adoption};
+use aerodb_ddl::{AdoptionPlan, describe_custom_settings, plan_adoption};
 
 use crate::postgres::accounts::{AccountReader, count_users, describe_sign_in};
 use crate::postgres::connection::read_database;
@@ -112,6 +112,7 @@ impl PostgresProject {
         let mut notes = content.describe_limits();
         notes.extend(content.notes);
         notes.extend(large_ids);
+        notes.extend(describe_custom_settings(&content.statements));
         for ((table_schema, name), parts) in undefined {
             let place = parts.first().map(|part| format!("{}{}", part.place, part.first));
             let place = place.unwrap_or_default();

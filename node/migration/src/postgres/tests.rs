@@ -468,3 +468,40 @@ fn users_and_files_are_read() {
     assert_eq!(files[0].content_type.as_deref(), Some("image/png"));
     assert_eq!(files[0].metadata["alt"], "cat");
 }
+
+#[test]
+fn custom_settings_are_reported_without_their_values() {
+    let script = r#"ALTER ROLE anon SET "app.tier" TO 'hush';
+ALTER ROLE anon SET statement_timeout TO '3s';
+ALTER ROLE postgres SET "pgaudit.log" TO 'none';
+\connect template1
+ALTER DATABASE template1 SET "app.other" TO 'hush';
+\connect postgres
+ALTER DATABASE postgres SET "App.Settings.Key" TO 'hush';
+\connect postgres
+CREATE TABLE public.items (id text PRIMARY KEY);
+ALTER ROLE ALL SET app.region = 'hush';
+ALTER ROLE editor IN DATABASE postgres SET app.mode TO 'hush';
+ALTER DATABASE postgres SET app.old = 'hush';
+ALTER DATABASE postgres RESET app.old;
+ALTER DATABASE postgres SET app.older = 'hush';
+ALTER DATABASE postgres SET app.older TO DEFAULT;
+ALTER USER guest SET app.mode = 'hush';
+ALTER USER guest RESET ALL;
+"#;
+    let (_folder, path) = file("all.sql", script.as_bytes());
+    let mut project = open_dump(&[path]).unwrap();
+    for plan in [project.plan().unwrap(), project.plan_sql(&[]).unwrap().unwrap().plan] {
+        let missing = plan.notes.iter().filter(|note| note.kind == NoteKind::Missing);
+        let settings: Vec<_> =
+            missing.filter_map(|note| note.subject.strip_prefix("setting ")).collect();
+        let expected = [
+            "app.tier of role anon",
+            "app.settings.key of the database",
+            "app.region of all roles",
+            "app.mode of role editor",
+        ];
+        assert_eq!(settings, expected);
+        assert!(!format!("{plan:?}").contains("hush"), "{plan:?}");
+    }
+}

@@ -304,6 +304,19 @@ const API_SETTINGS: &str = "
         AND s.setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
     ORDER BY s.setdatabase, 2";
 
+/// The custom settings of this database and of roles, for the report. Their values are often
+/// secrets, so they stay on the server.
+const CUSTOM_SETTINGS: &str = "
+    SELECT 'pg_db_role_setting', format('ALTER %s SET %I TO %L',
+        CASE WHEN s.setrole <> 0 THEN format('ROLE %I', pg_get_userbyid(s.setrole))
+            WHEN s.setdatabase = 0 THEN 'ROLE ALL'
+            ELSE format('DATABASE %I', current_database()) END,
+        split_part(setting, '=', 1), '')
+    FROM pg_db_role_setting s CROSS JOIN unnest(s.setconfig) setting
+    WHERE split_part(setting, '=', 1) LIKE '%.%' AND setting NOT ILIKE 'pgrst.%'
+        AND s.setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+    ORDER BY 2";
+
 /// The policies. Their expressions are as `pg_dump` writes them.
 const POLICIES: &str = "
     SELECT 'policy ' || policyname, format('CREATE POLICY %I ON %I.%I%s%s TO %s%s%s', policyname,
@@ -330,7 +343,8 @@ pub(crate) const TABLES: &str = "
 /// All queries for definitions.
 pub(crate) fn definition_queries() -> Vec<String> {
     let queries = DEFINITIONS.iter().map(|(query, parts)| own(query, *parts));
-    let global = [POLICIES, DEFAULT_PRIVILEGES, MEMBERSHIPS, API_SETTINGS, SCHEDULER];
+    let global =
+        [POLICIES, DEFAULT_PRIVILEGES, MEMBERSHIPS, API_SETTINGS, CUSTOM_SETTINGS, SCHEDULER];
     queries.chain(global.map(str::to_owned)).collect()
 }
 

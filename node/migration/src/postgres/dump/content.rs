@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_ddl::describe_custom_settings;
+
 use crate::postgres::SqlStatement;
 use crate::postgres::rows::{RowPart, TableRows};
 use crate::{NoteKind, PlanNote, SourceError};
@@ -123,8 +125,8 @@ pub(crate) fn choose_database(
         return Ok(all);
     }
     let users = ("auth".to_owned(), "users".to_owned());
-    let mut found: Vec<_> =
-        databases.into_iter().filter(|(_, content)| content.has_tables()).collect();
+    let (mut found, without_tables): (Vec<_>, Vec<_>) =
+        databases.into_iter().partition(|(_, content)| content.has_tables());
     if has_tables > 1 {
         let is_project = |(name, content): &(Option<String>, DumpContent)| {
             name.as_deref() == Some("postgres") && content.rows.contains_key(&users)
@@ -144,5 +146,11 @@ pub(crate) fn choose_database(
             found[0].1.notes.push(note.advise("dump it separately with `pg_dump NAME`"));
         }
     }
-    Ok(found.swap_remove(0).1)
+    let (chosen, mut project) = found.swap_remove(0);
+    // The settings of roles precede the first `\connect`, and another `\connect` follows those of
+    // a database.
+    let preamble = without_tables.into_iter().filter(|(name, _)| name.is_none() || *name == chosen);
+    let statements: Vec<_> = preamble.flat_map(|(_, content)| content.statements).collect();
+    project.notes.extend(describe_custom_settings(&statements));
+    Ok(project)
 }

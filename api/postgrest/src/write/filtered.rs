@@ -1,0 +1,206 @@
+//! Updates and deletes of the rows that filters select.
+
+use aerodb_engine::credential::AccessOperation;
+use aerodb_engine::filter::Filter;
+use aerodb_engine::json::Value;
+use aerodb_proto::bulk_write::Action;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use http::{StatusCode, header};
+
+use super::{ROUNDS_MAX, RowWrite, set, too_many_affected};
+use crate::embed::{Embedder, query, query_time};
+use crate::embedding_budget::EMBEDDED_BYTES_MAX;
+use crate::error::{RestError, RestFailure};
+use crate::read::content_range;
+use crate::request::{ROWS_MAX, RowSelection};
+use crate::rows::DocumentRow;
+use crate::written_rows::WrittenRows;
+use aerodb_api_core::access::{BulkSelection, CallerWriter, DocumentReader, WriteScope};
+use aerodb_api_core::postgrest_query::TableSchema;
+use aerodb_api_core::state::{Freshness, FreshnessMode};
+use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::response::ReadRevision;
+
+/// Bytes of an argument in a command that an error names.
+const ARGUMENT_BYTES_MAX: usize = 1_000;
+
+impl<'a> RowWrite<'a> {
+    /// Changes the rows that the filters select: by `all`, or, where they are wanted, each by the
+    /// operation that `change` makes for it.
+    pub(super) async fn selected(
+        &self,
+        all: Action,
+        change: impl Fn(&DocumentRow) -> Value,
+    ) -> Result<Response, RestFailure> {
+        if !self.query.is_filtered {
+            let name = if self.action == AccessOperation::Delete { "DELETE" } else { "UPDATE" };
+            return Err(RestError::new(
+                400,
+                "21000",
+                format!("{name} requires a WHERE clause: add a filter"),
+            )
+            .hint("`id=not.is.null` selects all rows")
+            .into());
+        }
+        if let WriteScope::Nothing(revision) | WriteScope::Unread(revision) = self.scope {
+            self.check(0)?;
+            return self.answer(StatusCode::NO_CONTENT, WrittenRows::none(revision)).await;
+        }
+        let RowSelection { limit, offset, .. } = self.query.rows;
+        // A bulk write takes a maximum of 0 as no maximum.
+        let may_change_rows = self.preferences.affected_max != Some(0);
+        // The leader would compare such IDs by code point.
+        let has_id_range = self.types.has_text_id()
+            && query(&self.query.rows.conditions, None, &self.types, Vec::new())?
+                .filter
+                .is_some_and(|filter| filter.has_text_id_range());
+        let is_whole =
+            limit.is_none() && offset == 0 && self.assigned_id.is_none() && !has_id_range;
+        if !self.returns_rows() && is_whole && may_change_rows {
+            return self.bulk(all).await;
+        }
+        for round in 1.. {
+            let (read, rows) = self.rows(None).await?;
+            let checked = self.check(rows.len());
+            if rows.is_empty() || checked.is_err() {
+                // An earlier attempt may have changed them already.
+                if let Some(written) = self.repeated().await? {
+                    return self.answer(StatusCode::NO_CONTENT, written).await;
+                }
+                checked?;
+                return self.answer(StatusCode::NO_CONTENT, WrittenRows::none(read)).await;
+            }
+            let operations = self.remembering(&rows, rows.iter().map(&change).collect());
+            match self.transact(operations, read).await {
+                Err(RestFailure::Problem(problem))
+                    if matches!(problem.code(), Code::Conflict | Code::NotFound)
+                        && round < ROUNDS_MAX => {}
+                done => {
+                    let mut written = done?;
+                    // Deleted rows are shown with their last values.
+                    match self.action {
+                        AccessOperation::Delete
+                            if written.revision > read || written.skipped.contains(&true) =>
+                        {
+                            // The deletes are the last operations.
+                            let first = written.skipped.len().saturating_sub(rows.len());
+                            let is_deleted =
+                                |at: usize| written.skipped.get(first + at) != Some(&true);
+                            let deleted =
+                                rows.into_iter().enumerate().filter(|(at, _)| is_deleted(*at));
+                            written.rows = deleted.map(|(_, row)| row).collect();
+                        }
+                        _ => {
+                            let answered = self.with_deleted(written).await;
+                            written = answered.map_err(RestFailure::after_write)?;
+                        }
+                    }
+                    return self.answer(StatusCode::NO_CONTENT, written).await;
+                }
+            }
+        }
+        Err(Problem::internal("the retry loop of a write exited unexpectedly").into())
+    }
+
+    async fn bulk(&self, action: Action) -> Result<Response, RestFailure> {
+        let documents = self.open(None).await?;
+        let types = TableSchema::of(documents.collection());
+        let revision = documents.at().revision;
+        let mut embedder = Embedder::new(self.state, self.caller, revision, &self.query);
+        let joined = embedder.inner_join_filters(self.collection, &self.query.items, "").await?;
+        let filter =
+            query(&self.query.rows.conditions, None, &types, joined)?.filter.unwrap_or_default();
+        let text = filter.to_value().to_bytes().into();
+        let max_affected = self.preferences.affected_max.unwrap_or(0);
+        let which = BulkSelection { filter, text, max_affected, part: None };
+        let writer = CallerWriter {
+            state: self.state,
+            caller: self.caller,
+            key: self.key.clone(),
+            minimal: true,
+        };
+        let done = match writer.bulk(self.collection, &which, action).await {
+            Err(problem) if problem.code() == Code::TooManyAffected => {
+                return Err(too_many_affected().details(problem.detail()).into());
+            }
+            Err(problem) if problem.code() == Code::TooLarge => {
+                return Err(self.too_large(problem.detail(), &which.filter).into());
+            }
+            done => done?,
+        };
+        let counted = (self.preferences.count != Default::default()).then_some(done.matched);
+        let mut response = StatusCode::NO_CONTENT.into_response();
+        response.headers_mut().insert(header::CONTENT_RANGE, content_range(0, 0, counted));
+        Ok(ReadRevision::revision(done.revision).add_to(response))
+    }
+
+    /// The documents that the caller may read and change in this way, now or at a former revision.
+    async fn open(&self, as_of: Option<u64>) -> Result<DocumentReader<'a>, Problem> {
+        let freshness = Freshness { mode: FreshnessMode::Linearizable, as_of };
+        DocumentReader::open_for(self.state, self.caller, freshness, self.collection, self.action)
+            .await
+    }
+
+    /// The rows that the filters select, and the revision that they were read at.
+    pub(super) async fn rows(
+        &self,
+        as_of: Option<u64>,
+    ) -> Result<(u64, Vec<DocumentRow>), RestFailure> {
+        let documents = self.open(as_of).await?;
+        let types = TableSchema::of(documents.collection());
+        let revision = documents.at().revision;
+        let RowSelection { conditions, order, limit, offset, .. } = &self.query.rows;
+        let (limit, max) = (limit.unwrap_or(usize::MAX), self.state.limits().bulk_documents_max);
+        let mut rows = Vec::new();
+        if limit == 0 {
+            return Ok((revision, rows));
+        }
+        let mut embedder = Embedder::new(self.state, self.caller, revision, &self.query);
+        let joined = embedder.inner_join_filters(self.collection, &self.query.items, "").await?;
+        let mut query = query(conditions, order.as_deref(), &types, joined)?;
+        (query.as_of, query.offset) = (Some(revision), *offset);
+        let mut bytes = 0;
+        loop {
+            // One more than may change tells that there are too many.
+            query.limit = (limit.min(max + 1) - rows.len()).min(ROWS_MAX);
+            let page = documents.page(&query, query_time(self.state)).await?;
+            let page_bytes = page.items.iter().map(Bytes::len).sum::<usize>();
+            bytes += page_bytes;
+            rows.extend(page.items.into_iter().map(DocumentRow::new));
+            if rows.len() > max || bytes > EMBEDDED_BYTES_MAX {
+                let bound = if rows.len() > max {
+                    format!("{max} rows")
+                } else {
+                    format!("{} MiB", EMBEDDED_BYTES_MAX >> 20)
+                };
+                let detail = format!("the filter matches more than {bound}: nothing was changed");
+                let filter = query.filter.unwrap_or_default();
+                return Err(self.too_large(&detail, &filter).into());
+            }
+            embedder.admit_rows(page_bytes).await?;
+            if page.next_cursor.is_none() || rows.len() >= limit {
+                return Ok((revision, rows));
+            }
+            (query.cursor, query.offset) = (page.next_cursor, 0);
+        }
+    }
+
+    /// Refuses to change more at once than one command may, with the command that works in parts.
+    fn too_large(&self, detail: &str, filter: &Filter) -> RestError {
+        let quoted = |json: String| match json.len() <= ARGUMENT_BYTES_MAX {
+            true => format!("'{}'", json.replace('\'', r"'\''")),
+            false => "'…'".to_owned(),
+        };
+        let (name, filter) = (self.collection, quoted(filter.to_value().to_string()));
+        let row = self.types.row_to_document(self.named(self.body.clone()));
+        let command = match (self.action, set(&row)) {
+            (AccessOperation::Update, Ok(patch)) => {
+                let patch = quoted(patch.to_string());
+                format!("aerodb update {name} --filter {filter} --patch {patch}")
+            }
+            _ => format!("aerodb delete {name} --filter {filter}"),
+        };
+        RestError::new(400, "54000", detail).hint(format!("to run it in batches, use: {command}"))
+    }
+}

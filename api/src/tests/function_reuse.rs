@@ -315,6 +315,23 @@ async fn keys_from_the_top_level_work_in_their_instance_and_nowhere_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn top_level_code_does_not_keep_the_first_callers_publishable_key() {
+    const SOURCE: &str = r#"const read = () => JSON.parse(Deno.env.get("SUPABASE_PUBLISHABLE_KEYS")).default;
+const topLevel = read();
+Deno.serve(() => Response.json([topLevel === Deno.env.get("SUPABASE_ANON_KEY"), read()]));"#;
+    let node = ProbeNode::start_reusing().await;
+    node.deploy_source("probe", SOURCE.to_owned()).await;
+    let new = json!({ "name": "web", "kind": "publishable" });
+    let created = node.api.done("POST", "/admin/api-keys", Some(KEY), &new).await;
+    let key = created["key"].as_str().unwrap();
+    let request = Request::post("/functions/v1/probe").header("apikey", key);
+    let response = node.api.service.answer(request.body(Body::empty()).unwrap()).await;
+    let body = axum::body::to_bytes(response.into_body(), ANSWER_BYTES_MAX).await.unwrap();
+    assert_eq!(serde_json::from_slice::<Value>(&body).unwrap(), json!([true, key]));
+    node.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn outgoing_requests_cannot_become_the_response() {
     let node = ProbeNode::start_reusing().await;
     for action in ["reserved", "misled"] {

@@ -45,11 +45,12 @@ function refreshVariables() {
   }
 }
 
-/** Runs top-level code for an instance that may be reused. `SUPABASE_SECRET_KEYS` can contain the
- * caller's invocation token, which would expire in a client that is created here. */
+/** Runs top-level code for an instance that may be reused. The two key lists can contain the first
+ * caller's key or invocation token, which must not stay in a client that is created here. */
 async function evaluateForReuse() {
   const variables = readEnvironment();
   variables.set("SUPABASE_SECRET_KEYS", JSON.stringify({ default: variables.get("SUPABASE_SERVICE_ROLE_KEY") }));
+  variables.set("SUPABASE_PUBLISHABLE_KEYS", JSON.stringify({ default: variables.get("SUPABASE_ANON_KEY") }));
   await program();
   refreshVariables();
 }

@@ -38,7 +38,10 @@ replaceLocationUser(Response, "redirect", (url, status = 302) => {
   if (![301, 302, 303, 307, 308].includes(Number(status))) {
     throw new RangeError(`invalid redirect status ${status}: expected 301, 302, 303, 307 or 308`);
   }
-  return new Response(null, { status, headers: { location: new URL(url, invocationUrl).href } });
+  const { href } = new URL(url, invocationUrl);
+  // A relative URL stays relative, as without reuse: the browser resolves it against the public URL.
+  const isAbsolute = /^[a-z][a-z\d+.-]*:/i.test(url);
+  return new Response(null, { status, headers: { location: isAbsolute ? href : String(url) } });
 });
 
 /** Keeps the function's own requests from the intercepted URL. A caller-supplied URL or a redirect

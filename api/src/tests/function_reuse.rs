@@ -332,6 +332,26 @@ Deno.serve(() => Response.json([topLevel === Deno.env.get("SUPABASE_ANON_KEY"), 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn instances_become_idle_before_later_invocations_start() {
+    const CLIENTS: usize = 12;
+    let node = ProbeNode::start_reusing().await;
+    node.count_calls().await;
+    let count_new_instances = async || {
+        let mut created = 0_usize;
+        for _ in 0..60 {
+            let response = node.api.get("/functions/v1/probe/count").await;
+            assert_eq!(response.status, 200, "{response:?}");
+            created += usize::from(response.json()["calls"] == 1);
+        }
+        created
+    };
+    let counts = futures::future::join_all((0..CLIENTS).map(|_| count_new_instances())).await;
+    // A client's next request can overlap the end of its previous invocation.
+    assert!(counts.iter().sum::<usize>() <= 2 * CLIENTS, "{counts:?}");
+    node.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn outgoing_requests_cannot_become_the_response() {
     let node = ProbeNode::start_reusing().await;
     for action in ["reserved", "misled"] {

@@ -4,9 +4,11 @@
 //! one call and is replaced for the next. An instance is kept only if its event loop is empty, so
 //! that no work of a call can resume during another.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures::FutureExt;
 use http::Request;
 use wasmtime::component::{Linker, Resource, TypedFunc};
 use wasmtime::{Result, StoreContextMut, format_err};
@@ -151,7 +153,17 @@ fn poll_and_count(
 ) -> PollFuture<'_> {
     Box::new(async move {
         let host = store.data_mut();
-        host.polled_tasks = pollables.len();
-        PollHost::poll(&mut host.table, pollables).await.map(|ready| (ready,))
+        let tasks = pollables.len();
+        host.polled_tasks = tasks;
+        let mut polling = pin!(PollHost::poll(&mut host.table, pollables));
+        // An expired timer yields once, which puts the call behind all newly arrived ones. Calls
+        // that have already responded would then pile up on their last timer, each holding an
+        // instance. Polling twice skips the yield; a single task has no other that it could starve.
+        let early = if tasks == 1 { polling.as_mut().now_or_never() } else { None };
+        let ready = match early {
+            Some(ready) => ready,
+            None => polling.await,
+        };
+        ready.map(|ready| (ready,))
     })
 }

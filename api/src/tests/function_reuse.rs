@@ -334,7 +334,9 @@ Deno.serve(() => Response.json([topLevel === Deno.env.get("SUPABASE_ANON_KEY"), 
 #[tokio::test(flavor = "multi_thread")]
 async fn instances_become_idle_before_later_invocations_start() {
     const CLIENTS: usize = 12;
-    let node = ProbeNode::start_reusing().await;
+    // Enough memory that no idle instance is evicted.
+    let node = ProbeNode::start(2 << 30).await;
+    node.change(json!({ "reuse_instances": true })).await;
     node.count_calls().await;
     let count_new_instances = async || {
         let mut created = 0_usize;

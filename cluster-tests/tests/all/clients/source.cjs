@@ -17,7 +17,7 @@ const engine = [
   "delete globalThis.Intl; delete String.prototype.normalize;",
   execFileSync(process.execPath, [join(folder, "locales.mjs"), ...LOCALES], { encoding: "utf8", maxBuffer: 1 << 26 }),
   ...files.map((name) => readFileSync(join(folder, `${name}.js`), "utf8")),
-].join("\n").replace(/^import \{.*$|^export (?=function)/gm, "")
+].join("\n").replace(/^import \{.*$|^export (?=(async )?function)/gm, "")
 
 /** Packages of the engine that are made of Node's own modules. */
 const PACKAGES = {
@@ -81,6 +81,12 @@ function cryptoOfEngine() {
   }
 }
 
+/** The engine's `location`. It has its own prototype, because the code around a function changes it. */
+function createLocation(url) {
+  const prototype = Object.create(URL.prototype, Object.getOwnPropertyDescriptors(URL.prototype))
+  return Object.setPrototypeOf(new URL(url), prototype)
+}
+
 /** The answer of `source` to `request`, what it printed, and the error that it reports if the
  * answer's stream fails. */
 exports.call = async (source, variables, request) => {
@@ -93,6 +99,7 @@ exports.call = async (source, variables, request) => {
     Headers, ReadableStream, ReferenceError, Request, Response, SyntaxError, TextDecoder, TextEncoder, TransformStream,
     TypeError, URL, URLSearchParams, Uint8Array, WritableStream, atob, btoa, clearInterval, clearTimeout, fetch,
     performance, queueMicrotask, setInterval, setTimeout, structuredClone, crypto: cryptoOfEngine(), ...system,
+    location: createLocation(request.url),
     // The engine adds members to `events`, which must not change the module of this process.
     require: (name) => (name === "events" ? class extends require(name) {} : require(PACKAGES[name] ?? name)),
     console: { debug: print, error: print, info: print, log: print, trace: print, warn: print },

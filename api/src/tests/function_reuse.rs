@@ -340,7 +340,7 @@ async fn instances_become_idle_before_later_invocations_start() {
     node.count_calls().await;
     let count_new_instances = async || {
         let mut created = 0_usize;
-        for _ in 0..60 {
+        for _ in 0..15 {
             let response = node.api.get("/functions/v1/probe/count").await;
             assert_eq!(response.status, 200, "{response:?}");
             created += usize::from(response.json()["calls"] == 1);

@@ -30,6 +30,15 @@ fn is_there(program: &str) -> bool {
     std::env::split_paths(&folders).any(|folder| folder.join(program).is_file())
 }
 
+/// Pebble generates its keys before it listens, and a node waits a minute after a failed order.
+async fn wait_for_acme_server() -> Result<()> {
+    let connect = || async {
+        tokio::net::TcpStream::connect(format!("{HUB}:14000")).await?;
+        Ok(())
+    };
+    wait_until(SOON, "the ACME server", connect).await
+}
+
 /// Three machines whose nodes share a domain, and an ACME server.
 struct DomainCluster {
     machines: MachineNetwork,
@@ -203,6 +212,7 @@ fn cluster_orders_and_renews_one_certificate_while_clients_write() {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let mut cluster = DomainCluster::start(machines).unwrap();
         cluster.name_nodes(1..=NODES).await.unwrap();
+        wait_for_acme_server().await.unwrap();
         (1..=NODES).for_each(|id| cluster.start_node(id).unwrap());
         let first = cluster.certificate(&[], SOON).await.unwrap();
         let orders =

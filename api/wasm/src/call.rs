@@ -306,7 +306,7 @@ impl LoadedFunction {
         let ResponseChannel { ending, bytes_max, spawner, client } = channel;
         let respond = move |response: Result<Response<WasiBody>, ErrorCode>| {
             let failure = match response {
-                // The engine has made the answer up. No client gets it.
+                // The engine generated this response itself, so it is not sent to the client.
                 Ok(response) if ending.progress.is_missing() => {
                     drop(
                         response

@@ -202,7 +202,7 @@ fn check_groups(items: &[SelectItem]) -> Result<(), RestError> {
     if !has_aggregates(items) || !items.iter().any(is_embedded) {
         return Ok(());
     }
-    // PostgREST answers so, too, where it does not support a combination.
+    // PostgREST returns the same code and message for unsupported combinations.
     Err(RestError::new(400, "PGRST127", "Feature not implemented")
         .details("Aggregates of written rows cannot be combined with embedded collections")
         .hint("run the write first, then a separate query"))

@@ -99,9 +99,9 @@ impl RowWrite<'_> {
         self.with_deleted(written).await.map(Some).map_err(RestFailure::after_write)
     }
 
-    /// The answer to a repeated request, with the rows that it deleted. Where they were too many to
-    /// be named in one transaction, they are those that the filters selected before and that were
-    /// gone behind it.
+    /// The response to a retried request, with the rows that it deleted. If there were too many to
+    /// list in one transaction, they are the rows that matched the filters before the write and no
+    /// longer existed after it.
     pub(super) async fn with_deleted(
         &self,
         mut written: WrittenRows,
@@ -124,9 +124,9 @@ impl RowWrite<'_> {
         Ok(written)
     }
 
-    /// The deletions `deletes` of `rows`, with a read of each before them: the answer that is kept
-    /// for an `Idempotency-Key` names only documents that were read or written. Without them where
-    /// one transaction cannot have so many.
+    /// Precedes `deletes` with a read of each of `rows`, because the response that is stored for an
+    /// `Idempotency-Key` lists only documents that were read or written. The reads are omitted if
+    /// they do not fit in one transaction.
     pub(super) fn remembering(&self, rows: &[DocumentRow], deletes: Vec<Value>) -> Vec<Value> {
         let limits = self.state.limits();
         let bytes: usize = rows.iter().map(|row| row.document.len()).sum();

@@ -65,7 +65,6 @@ fn find_profile() -> Option<String> {
     let output = std::env::var("OUT_DIR").ok()?;
     let name = match Path::new(&output).ancestors().nth(3)?.file_name()?.to_str()? {
         "debug" => "dev",
-        "release" if std::env::var("OPT_LEVEL").ok()? == "0" => "bench",
         name => name,
     };
     Some(name.to_owned())

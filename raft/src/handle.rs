@@ -372,6 +372,7 @@ impl Handle {
                 },
                 peer_addr: peer.peer_addr,
                 version: status.version,
+                is_optimized: status.is_optimized,
                 feature_level: status.feature_level,
                 clock_ahead_ms: status.clock_ahead_ms,
                 certificate_expires_ms: status.certificate_expires_ms,

@@ -272,6 +272,7 @@ impl RaftNode {
                 index: self.upkeep.metrics.durable_index.get() as u64,
             }),
             version: self.options.version.clone(),
+            is_optimized: self.options.is_optimized,
             http_addr: self.options.http_addr.clone(),
             peer_addr: self.options.peer_addr.clone(),
             started_ms: self.upkeep.started_ms,

@@ -27,6 +27,8 @@ pub struct Options {
     pub zone: String,
     /// This program's version, for the topology.
     pub version: String,
+    /// Whether this binary is fully optimized, for the topology.
+    pub is_optimized: Option<bool>,
     /// The members of a new cluster, by id: where the others reach them. This node is one of them.
     pub peers: BTreeMap<u64, String>,
     /// Members of a cluster that this node is to join, if its data folder is empty: where they are
@@ -106,6 +108,7 @@ impl Options {
             listen_peer: String::new(),
             zone: String::new(),
             version: String::new(),
+            is_optimized: None,
             peers: BTreeMap::new(),
             join: Vec::new(),
             learner: false,

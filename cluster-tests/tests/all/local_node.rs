@@ -114,7 +114,7 @@ async fn commands_reach_the_node_that_their_machine_configures() {
         serde_json::from_str(&node.run(&[args, &["--output", "json"]].concat()).unwrap()).unwrap()
     };
     let (program, cluster) = (json(&["version"]), json(&["cluster", "status"]));
-    for field in ["version", "commit", "committed_at"] {
+    for field in ["version", "commit", "committed_at", "optimized"] {
         assert_eq!(cluster["nodes"][0][field], program[field], "{field}");
     }
     let other = node.run(&["cluster", "status", "--url", &node.url]).unwrap_err().to_string();

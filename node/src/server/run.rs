@@ -295,6 +295,7 @@ fn replication(config: &ServerConfig, key: &str) -> Options {
         listen_peer: config.peer_addr.to_string(),
         zone: config.zone.clone().unwrap_or_default(),
         version: version::PROGRAM.to_string(),
+        is_optimized: Some(version::IS_OPTIMIZED),
         peers: config.peers.clone(),
         join: config.others_to_join().cloned().collect(),
         learner: config.learner,

@@ -12,7 +12,8 @@ pub(crate) const NUMBER: &str = env!("CARGO_PKG_VERSION");
 const COMMIT_CHARS: usize = 10;
 /// The Cargo profile of this build.
 const PROFILE: &str = env!("AERODB_PROFILE");
-const IS_OPTIMIZED: bool = matches!(env!("AERODB_OPT_LEVEL").as_bytes(), b"3");
+/// False for a development build.
+pub(crate) const IS_OPTIMIZED: bool = matches!(env!("AERODB_OPT_LEVEL").as_bytes(), b"3");
 
 /// This program's version, as it tells other nodes.
 pub(crate) static PROGRAM: LazyLock<ProgramVersion> =

@@ -51,6 +51,8 @@ pub struct NodeStatus {
     pub peer_addr: String,
     /// Its program's version; empty while it is not reachable.
     pub version: String,
+    /// Whether its binary is fully optimized, if it reports that.
+    pub is_optimized: Option<bool>,
     /// The highest feature level that its program supports; 0 while that is not known.
     pub feature_level: u32,
     /// How far its clock is ahead of the majority's, milliseconds, as far as it knows.

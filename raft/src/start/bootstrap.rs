@@ -76,6 +76,7 @@ pub(crate) fn data_status(
         last_log_id: last.as_ref().map(convert::log_id_proto).or(applied),
         applied,
         version: options.version.clone(),
+        is_optimized: options.is_optimized,
         http_addr: options.http_addr.clone(),
         peer_addr: options.peer_addr.clone(),
         zone: options.zone.clone(),

@@ -6131,6 +6131,8 @@ export interface components {
             matched_index?: number | null;
             /** Format: int64 */
             memory_bytes?: number | null;
+            /** @description Whether the binary is fully optimized. False for a development build, which is slower. */
+            optimized?: boolean | null;
             peer_addr: string;
             /** @description Why the node is recovering, and which node it is waiting for. */
             recovery?: string | null;

@@ -77,6 +77,7 @@ function rows(node: Node, cpu: number | undefined): [string, string][] {
     ['Last scrub', describeScrub(node, Date.now())],
     ['Repairs', describeRepairs(node, Date.now())],
     ['Version', node.version],
+    ['Build', node.optimized === false ? 'Development (slower)' : undefined],
     ['Certificate', expires == null ? undefined : `until ${time(expires)}`],
     [
       'Snapshot',

@@ -109,6 +109,8 @@ pub struct ClusterNode {
     pub commit: Option<String>,
     /// The time of that commit, in RFC 3339 format.
     pub committed_at: Option<String>,
+    /// Whether the binary is fully optimized. False for a development build, which is slower.
+    pub optimized: Option<bool>,
     /// The highest feature level that the node supports.
     pub feature_level: Option<u32>,
     /// The offset of the node's clock from the majority's. Negative if it is behind.
@@ -510,6 +512,7 @@ mod shapes {
             version: version.number,
             commit: version.build.as_ref().map(|build| build.commit.clone()),
             committed_at: version.build.map(|build| build.time.to_string()),
+            optimized: node.is_optimized,
             feature_level: (node.feature_level > 0).then_some(node.feature_level),
             clock_ahead_ms: node.clock_ahead_ms,
             certificate_expires_ms: node.certificate_expires_ms,

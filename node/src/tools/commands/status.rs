@@ -68,6 +68,14 @@ fn notes(cluster: &Topology) -> String {
         notes +=
             &format!("upgrade incomplete: install the newer version on {}\n", waits_for.join(", "));
     }
+    let unoptimized = cluster.nodes.iter().filter(|node| node.optimized == Some(false));
+    let unoptimized: Vec<_> = unoptimized.map(|node| format!("node {}", node.id)).collect();
+    if !unoptimized.is_empty() {
+        notes += &format!(
+            "development build on {}: it is slower, so use a package or deploy/build in production\n",
+            unoptimized.join(", ")
+        );
+    }
     for node in &cluster.nodes {
         for line in describe_data_problems(node).into_iter().chain(describe_repairs(node)) {
             notes += &format!("{line}\n");
@@ -274,11 +282,13 @@ ID  ROLE      STATE        HTTP            APPLIED    LAG  VERSION  LAST CONTACT
     #[test]
     fn cluster_status_says_what_has_to_be_done() {
         let cluster = serde_json::json!({"upgrade":{"feature_level":6,"waits_for":[2,3]},
-            "nodes":[{"id":1,"clock_ahead_ms":-90000},{"id":2,"clock_ahead_ms":900},{"id":3}]});
+            "nodes":[{"id":1,"clock_ahead_ms":-90000},{"id":2,"clock_ahead_ms":900,"optimized":true},
+                {"id":3,"optimized":false}]});
         let text = render(&cluster);
-        let notes: Vec<_> = text.lines().skip(1).take(3).collect();
+        let notes: Vec<_> = text.lines().skip(1).take(4).collect();
         let expected = [
             "upgrade incomplete: install the newer version on node 2, node 3",
+            "development build on node 3: it is slower, so use a package or deploy/build in production",
             "the clock of node 1 is 90.0 s behind; check NTP",
             "",
         ];

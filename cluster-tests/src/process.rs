@@ -40,10 +40,16 @@ pub fn spawn_in_namespace(command: Command, namespace: Option<&Path>) -> io::Res
 }
 
 /// Runs `command` to completion. If this process exits first, the child receives SIGTERM, so that
-/// it can clean up.
+/// it can clean up. Fails if the CLI could not decode a response, which is only a warning after a
+/// write.
 pub fn run(mut command: Command) -> io::Result<Output> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    start(command, None, libc::SIGTERM)?.wait_with_output()
+    let output = start(command, None, libc::SIGTERM)?.wait_with_output()?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    if errors.contains("cannot read the server's response") {
+        return Err(io::Error::other(errors.into_owned()));
+    }
+    Ok(output)
 }
 
 /// Builds the command for a node that writes its output to `log`.

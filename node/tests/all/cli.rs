@@ -1,6 +1,7 @@
 //! The program as scripts see it: exit codes, where configuration comes from, what is said and what
 //! is not.
 
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::process::{Command, Output};
 
@@ -193,4 +194,38 @@ fn a_local_cluster_says_which_port_is_taken_and_starts_nothing() {
     check(&[], &["cluster", "up", "--nodes=0"], 2, &["invalid --nodes value 0"], &[]);
     let quickstart = ["quickstart", "--http-port", &port, "--peer-port", peer];
     check(&[], &quickstart, 1, &[&port, "--http-port"], &[]);
+}
+
+/// Starts a server that responds to every request with `body`, and returns its URL.
+fn serve_json(body: &'static str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let mut request = BufReader::new(stream.try_clone().unwrap());
+            request.by_ref().lines().map_while(Result::ok).find(String::is_empty);
+            let head = "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nconnection: close";
+            write!(stream, "{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
+            // Closing a socket with unread data would reset the connection.
+            let _ = request.read_to_end(&mut Vec::new());
+        }
+    });
+    url
+}
+
+#[test]
+fn response_of_the_wrong_type_fails_a_read_and_warns_after_a_write() {
+    let url = serve_json(r#"{"revision":"9","items":7,"indexes":[{"entries":"many"}]}"#);
+    let env = [("AERODB_URL", url.as_str()), ("AERODB_TOKEN", "key")];
+    let unreadable = "cannot read the server's response";
+    for read in [
+        &["cluster", "status"][..],
+        &["cluster", "wait-ready"],
+        &["collection", "stats", "notes"],
+        &["index", "list", "notes"],
+        &["snapshot", "list"],
+    ] {
+        check(&env, read, 1, &[unreadable, "invalid type"], &["warning"]);
+    }
+    check(&env, &["snapshot", "create", "s"], 0, &["warning", unreadable, "created s"], &[]);
 }

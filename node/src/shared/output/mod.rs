@@ -12,6 +12,7 @@ use clap::ValueEnum;
 use indicatif::ProgressBar;
 use serde::Serialize;
 
+use crate::shared::exit::UserError;
 use sanitize::sanitize;
 pub(crate) use sanitize::{DataOutput, SanitizedFields, data_output, json_log_output};
 pub(crate) use table::{Align, TextTable, cell};
@@ -70,6 +71,31 @@ impl CommandOutput {
         text: impl FnOnce() -> String,
     ) -> io::Result<()> {
         if self.is_json() { self.json(value) } else { self.line(text()) }
+    }
+
+    /// Like [`CommandOutput::result`], for text that is made by decoding a response.
+    pub(crate) fn try_result(
+        self,
+        value: &impl Serialize,
+        text: impl FnOnce() -> Result<String, UserError>,
+    ) -> anyhow::Result<()> {
+        Ok(if self.is_json() { self.json(value) } else { self.line(text()?) }?)
+    }
+
+    /// Like [`CommandOutput::try_result`], after a successful write. A failure would invite the
+    /// caller to repeat the write, so an unreadable response gives a warning and `summary`.
+    pub(crate) fn write_result(
+        self,
+        value: &impl Serialize,
+        summary: &str,
+        text: impl FnOnce() -> Result<String, UserError>,
+    ) -> io::Result<()> {
+        self.result(value, || {
+            text().unwrap_or_else(|error| {
+                self.note(format_args!("warning: {error}"));
+                summary.to_owned()
+            })
+        })
     }
 
     /// A remark beside the result, on standard error. Programs that read JSON get it there too: it

@@ -138,8 +138,9 @@ pub(super) async fn run(command: ScheduleCommand, output: CommandOutput) -> anyh
     let mut answer: Value = client.send(&ApiRequest::get(SCHEDULE)).await?.json()?;
     if let Some(body) = command.changed(&answer["schedule"])? {
         answer = client.send(&ApiRequest::put(SCHEDULE).json(&body)?).await?.json()?;
+        return Ok(output.write_result(&answer, "saved the schedule", || describe(&answer))?);
     }
-    Ok(output.result(&answer, || describe(&answer))?)
+    output.try_result(&answer, || describe(&answer))
 }
 
 /// Has the cluster make its next backup now.
@@ -189,12 +190,12 @@ fn describe_recovery(status: &ScheduledBackups) -> Option<String> {
     Some(text.to_owned())
 }
 
-fn describe(response: &Value) -> String {
-    let status: ScheduledBackups = decode(response);
+fn describe(response: &Value) -> Result<String, UserError> {
+    let status: ScheduledBackups = decode(response)?;
     let restores = describe_recovery(&status).map(|text| format!("\nrestores   {text}"));
     let restores = restores.unwrap_or_default();
     let Some(schedule) = status.schedule else {
-        return "scheduled backups are not configured; set a destination with --to".to_owned();
+        return Ok("scheduled backups are not configured; set a destination with --to".to_owned());
     };
     let is_held = status.outside_effects_held;
     let next = if is_held { HELD.to_owned() } else { schedule.next_at.unwrap_or_default() };
@@ -224,10 +225,10 @@ fn describe(response: &Value) -> String {
     let encrypted =
         if keys.is_empty() { "no".to_owned() } else { format!("for {}", keys.join(", ")) };
     let BackupRetention { last, daily, weekly, monthly } = schedule.keep;
-    format!(
+    Ok(format!(
         "to         {}\nschedule   {} {}\nnext       {next}\nencrypted  {encrypted}\nkept       last {last}, daily {daily}, weekly {weekly}, monthly {monthly}{restores}{warnings}\n\n{table}",
         schedule.from, schedule.schedule, schedule.time_zone,
-    )
+    ))
 }
 
 #[cfg(test)]
@@ -274,7 +275,9 @@ mod tests {
         assert!(changed(&hour, &Value::Null).is_err(), "there is no target yet");
         let first = changed(&["--to", "/enc"], &Value::Null).unwrap().unwrap();
         assert_eq!(first, json!({ "target": { "type": "folder", "path": "/enc" } }));
-        assert!(describe(&json!({ "schedule": former })).contains("encrypted  for age1x\n"));
+        assert!(
+            describe(&json!({ "schedule": former })).unwrap().contains("encrypted  for age1x\n")
+        );
     }
 
     #[test]
@@ -283,7 +286,8 @@ mod tests {
             let text = describe(&json!({
                 "schedule": { "from": "/enc" }, "backups": backups, "recovery": recovery,
                 "archived_until": "2026-01-01T09:41:00Z",
-            }));
+            }))
+            .unwrap();
             assert!(text.contains(&format!("\nrestores   {expected}")), "{text}");
         };
         let completed = || json!([{ "state": "done", "time_ms": 1 }]);
@@ -300,7 +304,7 @@ mod tests {
         check(None, json!([{ "state": "running" }]), "nothing: no backup has completed");
         check(None, completed(), "until 2026-01-01T09:41:00Z: ");
         let current = json!({ "schedule": {}, "backups": completed(), "recovery": "available" });
-        assert!(!describe(&current).contains("restores"));
+        assert!(!describe(&current).unwrap().contains("restores"));
     }
 
     #[test]
@@ -311,7 +315,7 @@ mod tests {
             let answer = json!({
                 "schedule": schedule, "backups": backups, "outside_effects_held": is_held,
             });
-            describe(&answer)
+            describe(&answer).unwrap()
         };
         let held = shown(true);
         assert!(held.contains("next       held until `aerodb cluster release`"), "{held}");

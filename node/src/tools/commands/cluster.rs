@@ -81,7 +81,7 @@ pub(crate) async fn run(
         ClusterClientCommand::Status { check, connect } => {
             let cluster: Value =
                 connect.client()?.send(&ApiRequest::get("/cluster")).await?.json()?;
-            output.result(&cluster, || status::render(&cluster))?;
+            output.try_result(&cluster, || status::render(&cluster))?;
             if check {
                 status::check_health(&cluster)?;
             }

@@ -117,7 +117,7 @@ pub(crate) async fn run(command: CollectionCommand, output: CommandOutput) -> an
                 // The summary works without the count.
                 Err(error) => output.note(format!("cannot count the documents: {error}")),
             }
-            Ok(output.result(&answer, || describe(&answer))?)
+            output.try_result(&answer, || describe(&answer))
         }
         CollectionCommand::Stats { collection, connect } => {
             let client = connect.client()?;
@@ -244,7 +244,7 @@ fn kept(seconds: u64) -> String {
 }
 
 /// Every member of a description on its own line, what has members itself as JSON; and the indexes.
-fn describe(collection: &Value) -> String {
+fn describe(collection: &Value) -> Result<String, UserError> {
     let mut table = TextTable::new([("property", Align::Left), ("value", Align::Left)]);
     let indexes = items(&collection["indexes"], "indexes");
     for (name, value) in collection.as_object().into_iter().flatten() {
@@ -256,10 +256,10 @@ fn describe(collection: &Value) -> String {
             _ => table.row([name.clone(), cell(Some(value))]),
         }
     }
-    match indexes {
+    Ok(match indexes {
         [] => table.to_string(),
-        _ => format!("{table}\n\n{}", index::render(indexes)),
-    }
+        _ => format!("{table}\n\n{}", index::render(indexes)?),
+    })
 }
 
 /// How far the check of a schema is, or what came of it.
@@ -295,7 +295,7 @@ mod tests {
             "schema_check":{"state":"checked","checked_documents":3,"offending_documents":1}});
         let index = json!({"name":"n","fields":[{"path":"n","order":"asc"}],"state":"building","entries":1,"progress":0.4});
         merge(&mut description, json!({"documents":3,"indexes":[index]}));
-        let text = describe(&description);
+        let text = describe(&description).unwrap();
         for part in [
             "documents      3",
             "checking: 1,200 documents checked, 0 invalid",

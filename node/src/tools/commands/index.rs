@@ -173,10 +173,10 @@ pub(crate) async fn run(command: IndexCommand, output: CommandOutput) -> anyhow:
     match command {
         IndexCommand::List { collection, connect } => {
             let answer = indexes_of(&connect.client()?, &collection).await?;
-            Ok(output.result(&answer, || match items(&answer, "indexes") {
-                [] => format!("{collection} has no indexes"),
+            output.try_result(&answer, || match items(&answer, "indexes") {
+                [] => Ok(format!("{collection} has no indexes")),
                 indexes => render(indexes),
-            })?)
+            })
         }
         IndexCommand::Create(command) => create(command, output).await,
         IndexCommand::Rebuild(command) => rebuild::run(command, output).await,
@@ -271,10 +271,10 @@ async fn create(command: IndexCreateCommand, output: CommandOutput) -> anyhow::R
             _ => return Err(error.into()),
         },
     };
-    if command.wait && decode::<IndexDescription>(&index).state == "building" {
+    if command.wait && decode::<IndexDescription>(&index)?.state == "building" {
         index = build::wait(&client, &command.collection, &name, output).await?;
     }
-    let IndexDescription { state, entries, built_documents, failure, .. } = decode(&index);
+    let IndexDescription { state, entries, built_documents, failure, .. } = decode(&index)?;
     if state == "failed" {
         return Err(build::failed(&command.collection, &name, &failure.unwrap_or_default()).into());
     }

@@ -115,7 +115,6 @@ async fn ask(
 pub(crate) async fn restart(command: RestartCommand, output: CommandOutput) -> anyhow::Result<()> {
     let client = command.connect.client()?;
     let cluster = look(&client).await.context("failed to list the cluster's nodes")?;
-    let cluster: Topology = decode(&cluster);
     let known: Vec<u64> = cluster.nodes.iter().map(|node| node.id).collect();
     if let Some(unknown) = command.nodes.iter().find(|id| !known.contains(id)) {
         return Err(UserError::usage(format!("node {unknown} is not a member of the cluster"))
@@ -142,11 +141,11 @@ pub(crate) async fn restart(command: RestartCommand, output: CommandOutput) -> a
     })?)
 }
 
-async fn look(client: &ClusterClient) -> anyhow::Result<Value> {
+async fn look(client: &ClusterClient) -> anyhow::Result<Topology> {
     let mut failed = anyhow::anyhow!("no node URL is configured");
     for url in client.urls() {
         match client.probe(url, &ApiRequest::get("/cluster"), LOOK_TIMEOUT).await {
-            Ok(answer) => return Ok(answer.json()?),
+            Ok(answer) => return Ok(decode(&answer.json()?)?),
             Err(why) => failed = anyhow::anyhow!("{url}: {why}"),
         }
     }
@@ -208,15 +207,14 @@ async fn wait_until_well(
 }
 
 /// The first node in this state.
-fn node_in_state(cluster: &Value, state: &str) -> Option<u64> {
-    let Topology { nodes, .. } = decode(cluster);
-    nodes.iter().find(|node| node.state == state).map(|node| node.id)
+fn node_in_state(cluster: &Topology, state: &str) -> Option<u64> {
+    cluster.nodes.iter().find(|node| node.state == state).map(|node| node.id)
 }
 
 /// The first problem of the cluster, if there is one. The process of the node `restarted` must be
 /// younger than that.
-fn unwell(cluster: &Value, restarted: Option<(u64, Duration)>) -> Option<String> {
-    let Topology { leader, nodes, .. } = decode(cluster);
+fn unwell(cluster: &Topology, restarted: Option<(u64, Duration)>) -> Option<String> {
+    let Topology { leader, nodes, .. } = cluster;
     if leader.is_none() {
         return Some("there is no leader".to_owned());
     }
@@ -240,7 +238,7 @@ mod tests {
     fn restarted_node_is_healthy_once_its_process_is_new() {
         let cluster = |state: &str, uptime_ms: u64| {
             let nodes = json!([{"id":1,"state":"healthy","uptime_ms":90_000},{"id":2,"state":state,"uptime_ms":uptime_ms}]);
-            json!({"leader":1,"nodes":nodes})
+            decode::<Topology>(&json!({"leader":1,"nodes":nodes})).unwrap()
         };
         let restarted = Some((2, Duration::from_secs(5)));
         assert_eq!(unwell(&cluster("healthy", 90_000), None), None);
@@ -255,6 +253,6 @@ mod tests {
         );
         assert_eq!(node_in_state(&cluster("paused", 3_000), "paused"), Some(2));
         assert_eq!(node_in_state(&cluster("healthy", 3_000), "paused"), None);
-        assert!(unwell(&json!({"leader":null,"nodes":[]}), None).is_some());
+        assert!(unwell(&Topology::default(), None).is_some());
     }
 }

@@ -49,7 +49,7 @@ enum ScrubProgress {
 pub(crate) async fn run(command: ScrubCommand, output: CommandOutput) -> anyhow::Result<()> {
     let client = command.connect.client()?;
     let before = read_cluster(&client).await?;
-    let all = decode::<Topology>(&before).nodes.into_iter().map(|node| node.id);
+    let all = decode::<Topology>(&before)?.nodes.into_iter().map(|node| node.id);
     let ids: Vec<u64> = command.node.map_or_else(|| all.collect(), |id| vec![id]);
     let (mut started, mut failures) = (Vec::new(), Vec::new());
     for id in ids {
@@ -109,7 +109,11 @@ async fn wait_for_scrub(
         // The node that serves the request may be the one that restarts for a repair.
         let cluster = read_cluster(client).await.unwrap_or_default();
         let node = find_node(&cluster, id).clone();
-        match judge_progress(id, before, &node) {
+        let progress = match judge_progress(id, before, &node) {
+            Ok(progress) => progress,
+            Err(error) => return (node, Err(format!("node {id}: {error}"))),
+        };
+        match progress {
             ScrubProgress::Finished(summary) => return (node, Ok(summary)),
             ScrubProgress::Blocked(problem) => {
                 if blocked_since.get_or_insert_with(Instant::now).elapsed() >= REPAIR_WAIT_MAX {
@@ -125,13 +129,13 @@ async fn wait_for_scrub(
 }
 
 /// Compares a node's status with the one from before the scrub was requested.
-fn judge_progress(id: u64, before: &Value, node: &Value) -> ScrubProgress {
-    let node = decode::<Option<ClusterNode>>(node).filter(|node| node.state != "unreachable");
+fn judge_progress(id: u64, before: &Value, node: &Value) -> Result<ScrubProgress, UserError> {
+    let node = decode::<Option<ClusterNode>>(node)?.filter(|node| node.state != "unreachable");
     let Some(node) = node else {
-        return ScrubProgress::Blocked(format!("node {id} is unreachable"));
+        return Ok(ScrubProgress::Blocked(format!("node {id} is unreachable")));
     };
-    let (old, new) = (decode::<ClusterNode>(before).integrity, &node.integrity);
-    if node.state == "recovering" || new.is_scrubbing {
+    let (old, new) = (decode::<ClusterNode>(before)?.integrity, &node.integrity);
+    Ok(if node.state == "recovering" || new.is_scrubbing {
         ScrubProgress::Running
     } else if let Some(problem) = status::describe_data_problems(&node).into_iter().next() {
         ScrubProgress::Blocked(problem)
@@ -144,7 +148,7 @@ fn judge_progress(id: u64, before: &Value, node: &Value) -> ScrubProgress {
         ScrubProgress::Finished(format!("verified {bytes} in {time}"))
     } else {
         ScrubProgress::Blocked(format!("the scrub of node {id} was interrupted; run it again"))
-    }
+    })
 }
 
 #[cfg(test)]
@@ -156,6 +160,7 @@ mod tests {
         let before = json!({"integrity": {"repairs": 1, "last_scrub_ms": 5}});
         let judge = |state: &str, integrity: Value| {
             judge_progress(2, &before, &json!({"id": 2, "state": state, "integrity": integrity}))
+                .unwrap()
         };
         let running = json!({"is_scrubbing": true, "last_scrub_ms": 9});
         assert_eq!(judge("healthy", running), ScrubProgress::Running);

@@ -6,6 +6,7 @@ use aerodb_api::responses::{
     ChangedDocument, RestoreDescription, RestoreProblem, SnapshotDescription, SnapshotDifferences,
     SnapshotList,
 };
+use anyhow::Context;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -92,7 +93,7 @@ pub(crate) async fn run(command: SnapshotCommand, output: CommandOutput) -> anyh
         SnapshotCommand::Create(command) => create(&command, output).await,
         SnapshotCommand::List { connect } => {
             let list: Value = connect.client()?.send(&ApiRequest::get(SNAPSHOTS)).await?.json()?;
-            Ok(output.result(&list, || table(decode(&list)).to_string())?)
+            output.try_result(&list, || Ok(table(decode(&list)?).to_string()))
         }
         SnapshotCommand::Diff(command) => diff(&command, output).await,
         SnapshotCommand::Restore(command) => restore(&command, output).await,
@@ -112,10 +113,10 @@ async fn create(command: &SnapshotCreateCommand, output: CommandOutput) -> anyho
     }
     let call = ApiRequest::post(SNAPSHOTS).json(&body)?;
     let made: Value = command.connect.client()?.send(&call).await?.json()?;
-    Ok(output.result(&made, || {
-        let SnapshotDescription { revision, collections, .. } = decode(&made);
+    Ok(output.write_result(&made, &format!("created {}", command.name), || {
+        let SnapshotDescription { revision, collections, .. } = decode(&made)?;
         let collections = units::plural(collections.len() as u64, "collection");
-        format!("{} is revision {revision} at {collections}", command.name)
+        Ok(format!("{} is revision {revision} at {collections}", command.name))
     })?)
 }
 
@@ -151,8 +152,8 @@ async fn diff(command: &SnapshotDiffCommand, output: CommandOutput) -> anyhow::R
             .maybe_query("collection", command.collection.clone())
             .maybe_query("after", after.take());
         let page: Value = client.send(&call).await?.json()?;
-        output.result(&page, || differences(&page))?;
-        let SnapshotDifferences { collections } = decode(&page);
+        let SnapshotDifferences { collections } = decode(&page)?;
+        output.try_result(&page, || differences(&page))?;
         after = collections.into_iter().next().and_then(|first| first.next);
         if after.is_none() {
             return Ok(());
@@ -161,12 +162,12 @@ async fn diff(command: &SnapshotDiffCommand, output: CommandOutput) -> anyhow::R
 }
 
 /// The counts of each collection; of a single one its documents, a line for each.
-fn differences(page: &Value) -> String {
-    let SnapshotDifferences { collections } = decode(page);
+fn differences(page: &Value) -> Result<String, UserError> {
+    let SnapshotDifferences { collections } = decode(page)?;
     let documents = collections.first().map_or(&[][..], |only| only.documents.as_slice());
     if !documents.is_empty() {
         let line = |found: &ChangedDocument| format!("{}  {}", found.change, found.id);
-        return documents.iter().map(line).collect::<Vec<_>>().join("\n");
+        return Ok(documents.iter().map(line).collect::<Vec<_>>().join("\n"));
     }
     let mut table = TextTable::new([
         ("collection", Align::Left),
@@ -181,7 +182,7 @@ fn differences(page: &Value) -> String {
             [found.added, found.changed, found.deleted].map(|count| count.to_string());
         table.row([found.name, added, changed, deleted, settings]);
     }
-    table.to_string()
+    Ok(table.to_string())
 }
 
 async fn restore(command: &SnapshotRestoreCommand, output: CommandOutput) -> anyhow::Result<()> {
@@ -192,7 +193,9 @@ async fn restore(command: &SnapshotRestoreCommand, output: CommandOutput) -> any
     }
     let path = format!("{SNAPSHOTS}/{}/restore", segment(&command.name));
     let job: Value = client.send(&ApiRequest::post(path).json(&body)?).await?.json()?;
-    let (response, job) = wait_for_restore(&client, job).await?;
+    let (response, job) = wait_for_restore(&client, job)
+        .await
+        .context("the restore was started, but its outcome is unknown")?;
     if job.state == "refused" {
         return Err(refused(&job).into());
     }
@@ -211,12 +214,12 @@ async fn wait_for_restore(
     client: &ClusterClient,
     mut response: Value,
 ) -> anyhow::Result<(Value, RestoreDescription)> {
-    let mut job: RestoreDescription = decode(&response);
+    let mut job: RestoreDescription = decode(&response)?;
     let path = format!("/admin/restores/{}", segment(&job.id));
     while !matches!(job.state.as_str(), "done" | "refused") {
         sleep(ASK_EVERY).await;
         response = client.send(&ApiRequest::get(path.as_str())).await?.json()?;
-        job = decode(&response);
+        job = decode(&response)?;
     }
     Ok((response, job))
 }
@@ -245,8 +248,8 @@ mod tests {
 COLLECTION  ADDED  CHANGED  DELETED  SETTINGS
 notes           1        2        0  schema
 tags            0        0        7  dropped";
-        assert_eq!(differences(&counts), expected);
+        assert_eq!(differences(&counts).unwrap(), expected);
         let documents = json!({"collections":[{"documents":[{"id":"a","change":"added"}]}]});
-        assert_eq!(differences(&documents), "added  a");
+        assert_eq!(differences(&documents).unwrap(), "added  a");
     }
 }

@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::{index, items};
 use crate::shared::client::{ApiRequest, ClusterClient, decode, segment};
+use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::shared::units;
 
@@ -16,11 +17,11 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let path = format!("/admin/collections/{}/stats", segment(collection));
     let stats: Value = client.send(&ApiRequest::get(path)).await?.json()?;
-    Ok(output.result(&stats, || render(&stats))?)
+    output.try_result(&stats, || render(&stats))
 }
 
-fn render(stats: &Value) -> String {
-    let CollectionFigures { documents, bytes, revision, .. } = decode(stats);
+fn render(stats: &Value) -> Result<String, UserError> {
+    let CollectionFigures { documents, bytes, revision, .. } = decode(stats)?;
     let mut text = format!("{}, {}", units::plural(documents, "document"), units::bytes(bytes));
     if let Some(average) = bytes.checked_div(documents) {
         text.push_str(&format!(" ({} each)", units::bytes(average)));
@@ -28,9 +29,9 @@ fn render(stats: &Value) -> String {
     text.push_str(&format!(", at revision {revision}"));
     let indexes = items(&stats["indexes"], "indexes");
     if indexes.is_empty() {
-        return format!("{text}\n\nno indexes");
+        return Ok(format!("{text}\n\nno indexes"));
     }
-    format!("{text}\n\n{}", index::render(indexes))
+    Ok(format!("{text}\n\n{}", index::render(indexes)?))
 }
 
 #[cfg(test)]
@@ -54,8 +55,8 @@ mod tests {
 NAME    FIELDS    KIND             STATE          ENTRIES    BYTES  USES
 by_age  age.desc                   ready            1,200  4.0 KiB     7
 new     a,b.c     unique, partial  building 25 %       10      0 B     0";
-        assert_eq!(render(&stats), expected);
+        assert_eq!(render(&stats).unwrap(), expected);
         let none = json!({"documents":0,"bytes":0,"revision":1,"indexes":[]});
-        assert_eq!(render(&none), "0 documents, 0 B, at revision 1\n\nno indexes");
+        assert_eq!(render(&none).unwrap(), "0 documents, 0 B, at revision 1\n\nno indexes");
     }
 }

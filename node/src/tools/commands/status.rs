@@ -18,8 +18,8 @@ const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// The summary and the table of `aerodb cluster status`.
-pub(crate) fn render(response: &Value) -> String {
-    let (cluster, raw_nodes) = (decode::<Topology>(response), items(response, "nodes"));
+pub(crate) fn render(response: &Value) -> Result<String, UserError> {
+    let (cluster, raw_nodes) = (decode::<Topology>(response)?, items(response, "nodes"));
     // Without TLS there is nothing to renew.
     let has_tls = cluster.nodes.iter().any(|node| node.certificate_expires_ms.is_some());
     let has_https = cluster.nodes.iter().any(|node| node.https_certificate_expires_ms.is_some());
@@ -57,7 +57,7 @@ pub(crate) fn render(response: &Value) -> String {
         ];
         table.row(cells.into_iter().chain(optional.into_iter().flatten()));
     }
-    format!("{}\n{}\n{table}", summary(response), notes(&cluster))
+    Ok(format!("{}\n{}\n{table}", summary(&cluster), notes(&cluster)))
 }
 
 /// Tasks for the operator, one per line.
@@ -114,15 +114,15 @@ pub(crate) fn render_lag(nodes: &[Value]) -> String {
     table.to_string()
 }
 
-fn summary(response: &Value) -> String {
-    let Topology { cluster_id, term, leader, revision, quorum, nodes, .. } = decode(response);
+fn summary(cluster: &Topology) -> String {
+    let Topology { cluster_id, term, leader, revision, quorum, nodes, .. } = cluster;
     let health = match leader {
         _ if !quorum.ok => "QUORUM LOST",
         Some(_) => "quorum ok",
         None => "WRITES UNAVAILABLE",
     };
     let leader = leader.map_or_else(|| "no leader".to_owned(), |id| format!("node {id} leads"));
-    let (voters, revision) = (count_voters(&nodes), units::count(revision));
+    let (voters, revision) = (count_voters(nodes), units::count(*revision));
     format!(
         "cluster {cluster_id}: {leader} in term {term}, {health} ({voters}), revision {revision}"
     )
@@ -142,7 +142,7 @@ fn count_voters(nodes: &[ClusterNode]) -> String {
 
 /// Implements `--check`: fails unless the cluster has a leader and every node is healthy.
 pub(crate) fn check_health(response: &Value) -> Result<(), UserError> {
-    let cluster: Topology = decode(response);
+    let cluster: Topology = decode(response)?;
     let outage = if !cluster.quorum.ok {
         Some("there is no quorum")
     } else {
@@ -247,7 +247,8 @@ mod tests {
             let node = |(id, state)| serde_json::json!({"id": id, "state": state});
             let nodes: Vec<_> = (1..).zip(states).map(node).collect();
             let cluster = serde_json::json!({"leader":leader,"quorum":{"ok":ok},"nodes":nodes});
-            assert!(summary(&cluster).contains(text), "{}", summary(&cluster));
+            let summary = summary(&decode(&cluster).unwrap());
+            assert!(summary.contains(text), "{summary}");
             assert_eq!(check_health(&cluster).err().map(|error| code_of(&error.into())), exit);
         };
         let (up, degraded, down) = ("healthy", Some(Exit::Failed), Some(Exit::Unavailable));
@@ -274,7 +275,7 @@ cluster c-1: node 2 leads in term 4, quorum ok (1 of 2 healthy, 1 unreachable), 
 ID  ROLE      STATE        HTTP            APPLIED    LAG  VERSION  LAST CONTACT
  2  leader    healthy      127.0.0.1:7402    1,500      0  0.1.0
  3  follower  unreachable  127.0.0.1:7403       12  1,488  0.1.0      12.5 s ago";
-        assert_eq!(render(&cluster), expected);
+        assert_eq!(render(&cluster).unwrap(), expected);
         let lag = render_lag(cluster["nodes"].as_array().unwrap());
         assert_eq!(lag.lines().last().unwrap(), " 3  follower    1,488  87.9 KiB  12.5 s");
     }
@@ -284,7 +285,7 @@ ID  ROLE      STATE        HTTP            APPLIED    LAG  VERSION  LAST CONTACT
         let cluster = serde_json::json!({"upgrade":{"feature_level":6,"waits_for":[2,3]},
             "nodes":[{"id":1,"clock_ahead_ms":-90000},{"id":2,"clock_ahead_ms":900,"optimized":true},
                 {"id":3,"optimized":false}]});
-        let text = render(&cluster);
+        let text = render(&cluster).unwrap();
         let notes: Vec<_> = text.lines().skip(1).take(4).collect();
         let expected = [
             "upgrade incomplete: install the newer version on node 2, node 3",
@@ -298,14 +299,15 @@ ID  ROLE      STATE        HTTP            APPLIED    LAG  VERSION  LAST CONTACT
     #[test]
     fn cluster_status_has_a_column_for_certificates() {
         let text =
-            render(&serde_json::json!({"nodes":[{"id":1,"certificate_expires_ms":1},{"id":2}]}));
+            render(&serde_json::json!({"nodes":[{"id":1,"certificate_expires_ms":1},{"id":2}]}))
+                .unwrap();
         let rows: Vec<_> =
             text.lines().skip(2).map(|line| line.split_whitespace().last().unwrap()).collect();
         assert_eq!(rows, ["CERTIFICATE", "EXPIRED", "2"]);
         let text = render(
             &serde_json::json!({"nodes":[{"id":1,"certificate_expires_ms":1,"https_certificate_expires_ms":u64::MAX},
                                          {"id":2,"https_certificate_expires_ms":1}]}),
-        );
+        ).unwrap();
         let rows: Vec<_> = text.lines().skip(2).collect();
         assert!(rows[0].ends_with("HTTPS"), "{text}");
         assert!(rows[1].contains("EXPIRED") && rows[1].ends_with("days"), "{text}");
@@ -314,7 +316,7 @@ ID  ROLE      STATE        HTTP            APPLIED    LAG  VERSION  LAST CONTACT
 
     #[test]
     fn cluster_status_leaves_missing_values_blank() {
-        let text = render(&serde_json::json!({"leader":null,"nodes":[{"id":1}]}));
+        let text = render(&serde_json::json!({"leader":null,"nodes":[{"id":1}]})).unwrap();
         assert!(text.starts_with("cluster : no leader"), "{text}");
     }
 
@@ -327,7 +329,7 @@ ID  ROLE      STATE        HTTP            APPLIED    LAG  VERSION  LAST CONTACT
             {"id":2,"state":"healthy","integrity":{"damage":"bad block","is_scrubbing":true}},
             {"id":3,"state":"healthy","diverged":true,"integrity":{}},
             {"id":4,"state":"recovering","recovery":"waiting for node 5","integrity":{}}]});
-        let text = render(&cluster);
+        let text = render(&cluster).unwrap();
         let lines: Vec<_> = text.lines().skip(1).collect();
         let notes = [
             "node 1 has had 2 repairs, most recently 3 days ago: log",

@@ -37,7 +37,7 @@ pub(crate) async fn run(command: WaitReadyCommand, output: CommandOutput) -> any
     // Without --url the list is a guess, and one of its nodes that answers will do.
     let guessed = command.connect.url.is_empty();
     loop {
-        let seen = look(&client, command.nodes, guessed).await;
+        let seen = look(&client, command.nodes, guessed).await?;
         if seen.is_ready() {
             let took_ms = begun.elapsed().as_millis() as u64;
             let value =
@@ -80,24 +80,28 @@ impl ClusterReadiness {
     }
 }
 
-async fn look(client: &ClusterClient, wanted: Option<usize>, guessed: bool) -> ClusterReadiness {
+async fn look(
+    client: &ClusterClient,
+    wanted: Option<usize>,
+    guessed: bool,
+) -> Result<ClusterReadiness, UserError> {
     let mut last = String::new();
     if client.has_token() {
         for url in client.urls() {
             match client.probe(url, &ApiRequest::get("/cluster"), PROBE_TIMEOUT).await {
                 Ok(answer) => match answer.json::<Value>() {
-                    Ok(cluster) => return judge(&cluster, wanted),
+                    Ok(cluster) => return Ok(judge(&decode(&cluster)?, wanted)),
                     Err(error) => last = format!("{url}: {error}"),
                 },
                 Err(why) => last = format!("{url}: {why}"),
             }
         }
-        return ClusterReadiness {
+        return Ok(ClusterReadiness {
             ready: 0,
             wanted: wanted.unwrap_or(1),
             leader: false,
             missing: last,
-        };
+        });
     }
     let probes = client.urls().iter().map(|url| async move {
         client
@@ -109,12 +113,12 @@ async fn look(client: &ClusterClient, wanted: Option<usize>, guessed: bool) -> C
     let ready = results.iter().filter(|result| result.is_ok()).count();
     let missing: Vec<String> = results.into_iter().filter_map(Result::err).collect();
     let wanted = wanted.unwrap_or(if guessed { 1 } else { client.urls().len() });
-    ClusterReadiness { ready, wanted, leader: true, missing: missing.join("; ") }
+    Ok(ClusterReadiness { ready, wanted, leader: true, missing: missing.join("; ") })
 }
 
 /// Whether a cluster, by what it says of itself, is ready.
-fn judge(cluster: &Value, wanted: Option<usize>) -> ClusterReadiness {
-    let Topology { leader, quorum, nodes, .. } = decode(cluster);
+fn judge(cluster: &Topology, wanted: Option<usize>) -> ClusterReadiness {
+    let Topology { leader, quorum, nodes, .. } = cluster;
     let unhealthy = nodes.iter().filter(|node| node.state != "healthy");
     let problems: Vec<_> =
         unhealthy.map(|it| format!("node {} is {:?}", it.id, it.state)).collect();
@@ -137,7 +141,8 @@ mod tests {
         let cluster = |leader: Option<u64>, states: &[&str]| {
             let nodes: Vec<Value> =
                 states.iter().map(|state| serde_json::json!({"id":1,"state":state})).collect();
-            serde_json::json!({"leader":leader,"quorum":{"ok":true},"nodes":nodes})
+            let cluster = serde_json::json!({"leader":leader,"quorum":{"ok":true},"nodes":nodes});
+            decode::<Topology>(&cluster).unwrap()
         };
         assert!(judge(&cluster(Some(1), &["healthy", "healthy"]), None).is_ready());
         assert!(!judge(&cluster(Some(1), &["healthy", "lagging"]), None).is_ready());

@@ -26,7 +26,7 @@ pub(super) async fn wait(
     let call = ApiRequest::get(path_of(collection, name));
     let index = loop {
         let index: Value = client.send(&call).await?.json()?;
-        let IndexDescription { state, built_documents, .. } = decode(&index);
+        let IndexDescription { state, built_documents, .. } = decode(&index)?;
         if state != "building" {
             break index;
         }
@@ -51,7 +51,7 @@ pub(super) fn failed(collection: &str, name: &str, why: &str) -> UserError {
 pub(super) async fn documents_of(client: &ClusterClient, collection: &str) -> Option<u64> {
     let call = ApiRequest::get(format!("/admin/collections/{}/stats", segment(collection)));
     let stats: Value = client.send(&call).await.ok()?.json().ok()?;
-    Some(decode::<CollectionFigures>(&stats).documents)
+    Some(decode::<CollectionFigures>(&stats).ok()?.documents)
 }
 
 /// A bar over the documents that there were at the beginning; without that number a count.

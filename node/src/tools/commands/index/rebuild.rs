@@ -34,11 +34,13 @@ pub(super) async fn run(command: IndexRebuildCommand, output: CommandOutput) -> 
     let request = ApiRequest::post(format!("{path}/rebuild")).idempotency_key(random_key());
     let mut index: Value = client.send(&request).await?.json()?;
     let poll = ApiRequest::get(path);
-    while command.wait && is_rebuilding(&index) {
+    while command.wait && is_rebuilding(&decode(&index)?) {
         tokio::time::sleep(POLL_EVERY).await;
         index = client.send(&poll).await?.json()?;
     }
-    let IndexDescription { replacement, tokenizer_version, .. } = decode(&index);
+    let description: IndexDescription = decode(&index)?;
+    let is_running = is_rebuilding(&description);
+    let IndexDescription { replacement, tokenizer_version, .. } = description;
     if let Some(failed) = replacement.filter(|it| it.state == "failed") {
         let message = format!("index {name} of {collection} could not be rebuilt and is unchanged");
         return Err(UserError::failed(message)
@@ -47,7 +49,7 @@ pub(super) async fn run(command: IndexRebuildCommand, output: CommandOutput) -> 
             .into());
     }
     Ok(output.result(&index, || {
-        if is_rebuilding(&index) {
+        if is_running {
             format!(
                 "rebuilding index {name}; run `aerodb index list {collection}` to see the progress"
             )
@@ -58,6 +60,6 @@ pub(super) async fn run(command: IndexRebuildCommand, output: CommandOutput) -> 
 }
 
 /// A replacement that is ready may still wait for the collection's other replacements.
-fn is_rebuilding(index: &Value) -> bool {
-    decode::<IndexDescription>(index).replacement.is_some_and(|it| it.state != "failed")
+fn is_rebuilding(index: &IndexDescription) -> bool {
+    index.replacement.as_ref().is_some_and(|it| it.state != "failed")
 }

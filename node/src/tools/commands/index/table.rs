@@ -4,6 +4,7 @@ use aerodb_api::responses::{IndexDescription, IndexFieldSpec};
 use serde_json::Value;
 
 use crate::shared::client::decode;
+use crate::shared::exit::UserError;
 use crate::shared::output::{Align, TextTable, cell};
 use crate::shared::units;
 
@@ -27,8 +28,8 @@ const KNOWN: [&str; 15] = [
 ];
 
 /// The table of some indexes, and why those failed that did.
-pub(in crate::tools::commands) fn render(indexes: &[Value]) -> String {
-    let decoded: Vec<IndexDescription> = indexes.iter().map(decode).collect();
+pub(in crate::tools::commands) fn render(indexes: &[Value]) -> Result<String, UserError> {
+    let decoded: Vec<IndexDescription> = indexes.iter().map(decode).collect::<Result<_, _>>()?;
     let failures = decoded
         .iter()
         .filter_map(|index| Some(format!("\n{} failed: {}", index.name, index.failure.as_ref()?)));
@@ -41,11 +42,11 @@ pub(in crate::tools::commands) fn render(indexes: &[Value]) -> String {
         };
         Some(format!("\n{name} cannot be rebuilt{purpose}: {failure}. Fix this, then {remedy}"))
     });
-    format!("{}{}", table(indexes), failures.chain(of_texts).collect::<String>())
+    Ok(format!("{}{}", table(indexes, &decoded), failures.chain(of_texts).collect::<String>()))
 }
 
 /// A row for each index.
-fn table(indexes: &[Value]) -> TextTable {
+fn table(indexes: &[Value], decoded: &[IndexDescription]) -> TextTable {
     let mut columns = vec![
         ("name".to_owned(), Align::Left),
         ("fields".to_owned(), Align::Left),
@@ -70,11 +71,9 @@ fn table(indexes: &[Value]) -> TextTable {
     }
     columns.extend(more.iter().map(|name| (name.replace('_', " "), Align::Right)));
     let mut table = TextTable::new(columns);
-    for raw in indexes {
-        let index: IndexDescription = decode(raw);
+    for (raw, index) in indexes.iter().zip(decoded) {
         let entries = units::count(index.entries);
-        let mut row =
-            vec![index.name.clone(), fields(&index), kind(&index), state(&index), entries];
+        let mut row = vec![index.name.clone(), fields(index), kind(index), state(index), entries];
         row.extend(has_bytes.then(|| units::bytes(index.bytes)));
         row.extend(more.iter().map(|name| number(&raw[*name])));
         table.row(row);

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::scale::{PreviewFormat, PreviewRequest};
 use aerodb_api_blobs::UploadId;
+use aerodb_images::{PreviewFormat, PreviewRequest};
 
 /// Bytes of all previews that a node keeps.
 const BYTES_MAX: usize = 32 << 20;
@@ -70,8 +70,8 @@ impl PreviewCache {
 mod tests {
     use uuid::Uuid;
 
-    use super::super::scale::PreviewFit;
     use super::*;
+    use aerodb_images::PreviewFit;
 
     #[test]
     fn preview_cache_evicts_the_least_recently_used() {

@@ -2,8 +2,6 @@
 //! are asked for, on threads that may compute, and kept for a while.
 
 mod cache;
-mod read;
-mod scale;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,8 +30,8 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics;
 use aerodb_api_http::response::shapes::ProblemResponses;
+use aerodb_images::{PreviewError, PreviewFit, PreviewFormat, PreviewPlan, PreviewRequest};
 use cache::{Preview, PreviewCache};
-use scale::{PreviewError, PreviewFit, PreviewFormat, PreviewPlan, PreviewRequest};
 
 /// Bytes of an image that is changed.
 const IMAGE_BYTES_MAX: u64 = 32 << 20;

@@ -15,7 +15,7 @@ const PROFILE_SPACE: std::ops::Range<usize> = 16..20;
 
 /// How an image fills the asked size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) enum PreviewFit {
+pub enum PreviewFit {
     /// Fills the size; what stands over is cut off on both sides.
     #[default]
     Cover,
@@ -27,15 +27,18 @@ pub(super) enum PreviewFit {
 
 /// The format of a preview.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum PreviewFormat {
+pub enum PreviewFormat {
+    /// JPEG.
     Jpeg,
+    /// PNG.
     Png,
-    /// Without loss.
+    /// Lossless WebP.
     WebP,
 }
 
 impl PreviewFormat {
-    pub(super) fn content_type(self) -> &'static str {
+    /// The media type.
+    pub fn content_type(self) -> &'static str {
         match self {
             Self::Jpeg => "image/jpeg",
             Self::Png => "image/png",
@@ -55,20 +58,22 @@ impl PreviewFormat {
 
 /// The preview that is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct PreviewRequest {
+pub struct PreviewRequest {
     /// Pixels. Without it, and without a height, the image keeps its size.
-    pub(super) width: Option<u32>,
-    pub(super) height: Option<u32>,
-    pub(super) fit: PreviewFit,
+    pub width: Option<u32>,
+    /// Pixels.
+    pub height: Option<u32>,
+    /// How the image fills the size.
+    pub fit: PreviewFit,
     /// Of JPEG, 20 to 100.
-    pub(super) quality: u8,
+    pub quality: u8,
     /// That of the image without one.
-    pub(super) format: Option<PreviewFormat>,
+    pub format: Option<PreviewFormat>,
 }
 
 impl PreviewRequest {
     /// A number for these values, the same at every node.
-    pub(super) fn digest(&self) -> u32 {
+    pub fn digest(&self) -> u32 {
         let [a, b, c, d, ..] = *blake3::hash(format!("{self:?}").as_bytes()).as_bytes();
         u32::from_be_bytes([a, b, c, d])
     }
@@ -76,9 +81,10 @@ impl PreviewRequest {
 
 /// Why there is no preview.
 #[derive(Debug)]
-pub(super) enum PreviewError {
+pub enum PreviewError {
     /// The content is no image of a known format, or a damaged one.
     NotAnImage(String),
+    /// The image exceeds the limit on pixels or memory.
     TooLarge,
 }
 
@@ -92,7 +98,7 @@ impl From<ImageError> for PreviewError {
 }
 
 /// A preview that can be made: what stands before the pixels of its image has been read.
-pub(super) struct PreviewPlan {
+pub struct PreviewPlan {
     source: ImageSource,
     wanted: PreviewRequest,
     /// The size that the image is scaled to, before it is turned.
@@ -103,7 +109,7 @@ pub(super) struct PreviewPlan {
 
 impl PreviewPlan {
     /// A preview of the image in `content`.
-    pub(super) fn new(content: Bytes, wanted: PreviewRequest) -> Result<Self, PreviewError> {
+    pub fn new(content: Bytes, wanted: PreviewRequest) -> Result<Self, PreviewError> {
         let source = ImageSource::open(content)?;
         let turned = |(width, height): (u32, u32)| match source.orientation {
             Orientation::Rotate90
@@ -118,7 +124,7 @@ impl PreviewPlan {
     }
 
     /// Bytes of memory that [`PreviewPlan::make`] takes at most.
-    pub(super) fn bytes_max(&self) -> u64 {
+    pub fn bytes_max(&self) -> u64 {
         let pixels = |(width, height): (u32, u32)| u64::from(width) * u64::from(height);
         let read = self.source.read_size(self.size);
         // The image as it was read, scaled in one direction, and in both.
@@ -129,7 +135,7 @@ impl PreviewPlan {
     }
 
     /// The preview and its format.
-    pub(super) fn make(self) -> Result<(Vec<u8>, PreviewFormat), PreviewError> {
+    pub fn make(self) -> Result<(Vec<u8>, PreviewFormat), PreviewError> {
         let Self { source, wanted, size, shown } = self;
         let (image, area) = source.read(size)?;
         let mut image = resized(image, area, size)?;

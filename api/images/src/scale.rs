@@ -1,12 +1,15 @@
 //! Resized copies of images, within bounds of pixels and memory.
 
 use bytes::Bytes;
-use fast_image_resize::{FilterType, ResizeAlg, ResizeOptions, Resizer};
+use fast_image_resize::pixels::{U8, U8x2, U8x3, U8x4};
+use fast_image_resize::{
+    FilterType, IntoImageView, IntoImageViewMut, PixelTrait, ResizeAlg, ResizeOptions, Resizer,
+};
 use image::codecs::jpeg::JpegEncoder;
 use image::codecs::png::PngEncoder;
 use image::codecs::webp::WebPEncoder;
 use image::metadata::Orientation;
-use image::{DynamicImage, ImageEncoder, ImageError, ImageFormat};
+use image::{ColorType, DynamicImage, ImageEncoder, ImageError, ImageFormat};
 
 use super::read::ImageSource;
 
@@ -168,9 +171,28 @@ fn resized(
     // Not weighed by transparency, which would take a copy of the image.
     let options =
         ResizeOptions::new().resize_alg(filter).use_alpha(false).crop(0.0, 0.0, area.0, area.1);
-    let done = Resizer::new().resize(&image, &mut resized, &options);
-    done.map_err(|error| PreviewError::NotAnImage(error.to_string()))?;
+    // `Resizer::resize` would compile the resizer for 13 pixel types. Decoding produces only these.
+    let resize = match image.color() {
+        ColorType::L8 => resize_pixels::<U8>,
+        ColorType::La8 => resize_pixels::<U8x2>,
+        ColorType::Rgb8 => resize_pixels::<U8x3>,
+        _ => resize_pixels::<U8x4>,
+    };
+    resize(&image, &mut resized, &options).map_err(PreviewError::NotAnImage)?;
     Ok(resized)
+}
+
+/// Resizes `source` into `target`. Fails unless both have pixels of type `P`.
+fn resize_pixels<P: PixelTrait>(
+    source: &DynamicImage,
+    target: &mut DynamicImage,
+    options: &ResizeOptions,
+) -> Result<(), String> {
+    let (Some(pixels), Some(mut target)) = (source.image_view::<P>(), target.image_view_mut::<P>())
+    else {
+        return Err(format!("unsupported color type {:?}", source.color()));
+    };
+    Resizer::new().resize_typed(&pixels, &mut target, options).map_err(|error| error.to_string())
 }
 
 /// The size that an image is scaled to, and the part of it in the middle that is shown. No image
@@ -302,6 +324,20 @@ mod tests {
             scaled(&source, &wanted(Some(4), None, PreviewFit::Cover)).unwrap().1,
             PreviewFormat::Png
         );
+    }
+
+    #[test]
+    fn every_color_type_of_png_is_resized() {
+        use ColorType::{L8, L16, La8, La16, Rgb8, Rgb16, Rgba8, Rgba16};
+        for color in [L8, La8, Rgb8, Rgba8, L16, La16, Rgb16, Rgba16] {
+            let mut source = Vec::new();
+            let image = DynamicImage::new(30, 20, color);
+            image.write_with_encoder(PngEncoder::new(&mut source)).unwrap();
+            let (preview, _) = scaled(&source, &wanted(Some(21), None, PreviewFit::Cover)).unwrap();
+            let shown = image::load_from_memory(&preview).unwrap();
+            let found = (shown.width(), shown.height(), shown.color().has_alpha());
+            assert_eq!(found, (21, 14, color.has_alpha()), "{color:?}");
+        }
     }
 
     /// A file of some bytes can claim to be an image of any size.

@@ -7,11 +7,9 @@ use std::process::Command;
 
 use simulation::soak::{self, Soak, SoakSummary};
 
-/// The program itself: each seed runs in a process of its own. `deploy/test` names an optimised
-/// build, which takes a fraction of the time.
+/// Each seed runs in a process of its own.
 fn program() -> PathBuf {
-    std::env::var_os("AERODB_SIMULATION_BIN")
-        .map_or_else(|| PathBuf::from(env!("CARGO_BIN_EXE_simulation")), PathBuf::from)
+    PathBuf::from(env!("CARGO_BIN_EXE_simulation"))
 }
 
 fn replay(seed: u64, arguments: &[&str]) -> (bool, String) {

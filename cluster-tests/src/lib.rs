@@ -44,6 +44,7 @@ mod network;
 mod node;
 mod owner;
 mod ports;
+mod postgres;
 pub mod process;
 mod prometheus;
 mod s3_server;
@@ -70,6 +71,7 @@ pub use network::{
 };
 pub use node::TestNode;
 pub use ports::PortLease;
+pub use postgres::PostgresServer;
 pub use process::{ChildGuard, spawn};
 pub use prometheus::Exposition;
 pub use s3_server::{S3Server, url_path};

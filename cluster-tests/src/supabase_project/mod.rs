@@ -16,6 +16,9 @@ pub struct SupabaseProject {
 const PASSWORDS: [&str; 4] = ["correct horse", "Pässwörd 🔑", "it's \"1234\"", "supabase"];
 
 impl SupabaseProject {
+    /// Creates Supabase's roles, default privileges, and the schemas `auth` and `storage`.
+    pub const PLATFORM_SQL: &str = include_str!("platform.sql");
+
     /// The statements that make the project in an empty database. A superuser sends them together.
     pub fn sql(&self) -> String {
         let Self { rows, users, files } = self;
@@ -23,7 +26,7 @@ impl SupabaseProject {
             "SET project.rows = {rows}; SET project.users = {users}; SET project.files = {files};\n"
         );
         let parts = [
-            include_str!("platform.sql"),
+            Self::PLATFORM_SQL,
             include_str!("tables.sql"),
             include_str!("policies.sql"),
             include_str!("rows.sql"),

@@ -1,0 +1,68 @@
+//! Runs each file in `cases` as a test on its own node. With `AERODB_RECORD_SQL=1`, it first
+//! records the file's expected results from PostgreSQL. `README.md` describes the format.
+//!
+//! `sqllogictest` parses and prints the files, but its runner is not used: that one does not pass
+//! connection names to the database, records error messages instead of SQLSTATEs, and ignores
+//! whitespace in values.
+
+mod aerodb;
+mod outcome;
+mod postgres;
+mod rest;
+mod role;
+mod script;
+mod self_test;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::{Context, Result, ensure};
+use sqllogictest::harness::{self, Arguments, Failed, Trial};
+
+use crate::script::Script;
+
+fn main() -> Result<ExitCode> {
+    // Cargo sets the variable at run time too, which is right even if the checkout has moved.
+    let package = std::env::var("CARGO_MANIFEST_DIR");
+    let root = Path::new(package.as_deref().unwrap_or(env!("CARGO_MANIFEST_DIR"))).join("cases");
+    let mut trials = vec![Trial::test("runner_self_test", || block_on(self_test::run()))];
+    for path in find_cases(&root)? {
+        let name = path.strip_prefix(&root)?.display().to_string();
+        trials.push(Trial::test(name, move || block_on(run_case(&path))));
+    }
+    Ok(harness::run(&Arguments::from_args(), trials).exit_code())
+}
+
+fn block_on(test: impl Future<Output = Result<()>>) -> Result<(), Failed> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(test).map_err(|error| format!("{error:#}").into())
+}
+
+fn find_cases(directory: &Path) -> Result<Vec<PathBuf>> {
+    let name = directory.display();
+    let mut cases = Vec::new();
+    for entry in directory.read_dir().with_context(|| format!("cannot read {name}"))? {
+        let path = entry?.path();
+        if path.is_dir() {
+            cases.extend(find_cases(&path)?);
+        } else if !path.file_name().is_some_and(|it| it.as_encoded_bytes().starts_with(b".")) {
+            let is_case = path.extension().is_some_and(|it| it == "slt");
+            ensure!(is_case, "{} would not run: expected the extension .slt", path.display());
+            cases.push(path);
+        }
+    }
+    ensure!(!cases.is_empty(), "{name} has no cases");
+    cases.sort();
+    Ok(cases)
+}
+
+async fn run_case(path: &Path) -> Result<()> {
+    let name = path.display().to_string();
+    let mut text = std::fs::read_to_string(path)?;
+    if std::env::var("AERODB_RECORD_SQL").is_ok_and(|it| it == "1") {
+        text = postgres::record(Script::parse(&name, &text)?).await?;
+        std::fs::write(path, &text)?;
+    }
+    let script = Script::parse(&name, &text)?;
+    aerodb::Node::start(&script.list_users()).await?.replay(&script).await
+}

@@ -20,17 +20,9 @@ async fn send_script(api: &TestApi, token: &str, body: Value) -> TestResponse {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn explain_reports_how_each_table_is_read() {
+async fn explain_analyze_counts_the_work_of_each_scan() {
     let api = TestApi::start().await;
     api.run_sql(NOTES).await;
-    for (condition, access, index) in [
-        ("id = 'a'", "ID lookup", None),
-        ("topic = 'tea'", "index scan", Some("by_topic")),
-        ("secret = 'x'", "full scan", None),
-    ] {
-        let sql = format!("-- é\nEXPLAIN /* é */ select * from notes where {condition};");
-        assert_eq!(api.run_sql(&sql).await, json!([["public.notes", access, index]]), "{sql}");
-    }
     for option in ["analyze", "(analyze)"] {
         let sql = format!("explain {option} select count(*) from notes where topic = 'tea'");
         let response = send_script(&api, KEY, json!({ "sql": sql })).await.json();
@@ -41,26 +33,6 @@ async fn explain_reports_how_each_table_is_read() {
         assert_eq!(json!(total[..6]), json!([null, "total", null, 1, 2, 1]), "{response}");
         assert!(total[6].as_u64().unwrap() > scan[6].as_u64().unwrap(), "{response}");
     }
-    api.end().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn explain_refuses_what_it_cannot_explain_without_running_it() {
-    let api = TestApi::start().await;
-    api.run_sql(NOTES).await;
-    for (sql, sqlstate) in [
-        ("explain analyze delete from notes", "0A000"),
-        ("explain drop table notes", "0A000"),
-        ("explain (format json) select 1", "0A000"),
-        ("explain", "0A000"),
-        ("delete from notes; explain select 1", "0A000"),
-        ("explain analyze select clear()", "25006"),
-        ("explain select * from missing", "42P01"),
-    ] {
-        let response = send_script(&api, KEY, json!({ "sql": sql })).await;
-        assert_eq!(response.json()["sql"]["sqlstate"], sqlstate, "{sql}: {response:?}");
-    }
-    assert_eq!(api.run_sql("select count(*) from notes").await, json!([[3]]));
     api.end().await;
 }
 

@@ -1,4 +1,4 @@
-//! Responses to API writes whose rows a default or a trigger completes, skips or refuses.
+//! Responses to API writes whose rows a trigger completes, skips or refuses.
 
 use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
@@ -7,23 +7,12 @@ use cluster_tests::{Cluster, Options, TestAnswer, TestClient};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::{PASSWORD, TestAccount, assert_checks_pass, expect_rows, expect_sqlstate};
+use super::{PASSWORD, TestAccount, assert_checks_pass, expect_rows};
 
 const SCHEMA: &str = "
-    create table moods (id uuid primary key default auth.uid(), level int default 1, note text);
-    create table pins (board text, slot int default 1, label text, primary key (board, slot));
     create table tasks (id text primary key);
-    create function spare_task() returns trigger language plpgsql as $$
-    begin
-      if tg_op = 'DELETE' then
-        if old.id = 'kept' then return null; end if;
-        return old;
-      end if;
-      if new.id like 'draft%' then return null; end if;
-      if new.id = 'pin' then insert into pins (board) values ('tasks'); return null; end if;
-      return new;
-    end $$;
-    create trigger spare_task before insert or delete on tasks
+    create function spare_task() returns trigger language plpgsql as 'begin return null; end';
+    create trigger spare_task before insert on tasks
     for each row execute function spare_task();
     create function screen_user() returns trigger language plpgsql as $$
     begin
@@ -56,47 +45,17 @@ async fn api_writes_report_what_sql_made_of_their_rows() {
     let service = cluster.client(1);
     let ann = TestAccount::sign_up(&service, "ann").await.unwrap();
     assert_checks_pass(&[
-        ("upserts use default keys", check_upserts(&ann).await),
-        ("skipped rows are left out", check_skipped_rows(&service).await),
         ("operators can skip triggers", check_skip_header(&service, &ann).await),
         ("a trigger fails a sign-up", check_failed_sign_up(&service).await),
         ("new users show what triggers set", check_new_user_metadata(&service, &ann).await),
         ("write-only keys see no row", check_write_only_key(&service).await),
         ("a trigger fails an upload", check_failed_upload(&service).await),
-        ("an array can be skipped entirely", check_skipped_array(&service).await),
     ]);
-}
-
-async fn upsert(client: &TestClient, path: &str, body: Value) -> Result<TestAnswer> {
-    let request = client.request(Method::POST, path).json(&body);
-    request.header("prefer", "resolution=merge-duplicates,return=representation").send().await?.ok()
 }
 
 fn expect_body(response: &TestAnswer, expected: Value) -> Result<()> {
     ensure!(response.body == expected, "expected {expected}, got {response}");
     Ok(())
-}
-
-async fn check_upserts(ann: &TestAccount) -> Result<()> {
-    upsert(&ann.client, "/rest/v1/moods", json!({ "note": "calm" })).await?.expect_status(201)?;
-    let merged = upsert(&ann.client, "/rest/v1/moods", json!({ "level": 3 })).await?;
-    expect_body(&merged, json!([{ "id": ann.id, "level": 3, "note": "calm" }]))?;
-    let pins = "/rest/v1/pins?select=board,slot,label";
-    upsert(&ann.client, pins, json!({ "board": "a", "label": "old" })).await?;
-    let merged = upsert(&ann.client, pins, json!({ "board": "a", "label": "new" })).await?;
-    expect_body(&merged.expect_status(200)?, json!([{ "board": "a", "slot": 1, "label": "new" }]))?;
-    expect_sqlstate(&ann.client.post("/rest/v1/pins", &json!({ "colour": 1 })).await?, "PGRST204")
-}
-
-async fn check_skipped_rows(service: &TestClient) -> Result<()> {
-    service.post("/api/tasks", &json!({ "id": "draft" })).await?.expect_status(204)?;
-    let rows = json!([{ "id": "draft" }, { "id": "gone" }, { "id": "kept" }]);
-    let inserted = upsert(service, "/rest/v1/tasks", rows).await?;
-    expect_body(&inserted, json!([{ "id": "gone" }, { "id": "kept" }]))?;
-    let delete = service.request(Method::DELETE, "/rest/v1/tasks?id=not.is.null");
-    let deleted = delete.header("prefer", "return=representation").send().await?;
-    expect_body(&deleted, json!([{ "id": "gone" }]))?;
-    expect_rows(service, "select id from tasks", json!([["kept"]])).await
 }
 
 async fn check_skip_header(service: &TestClient, ann: &TestAccount) -> Result<()> {
@@ -149,10 +108,4 @@ async fn check_failed_upload(service: &TestClient) -> Result<()> {
     let response = upload.bytes("text/plain", "a").send().await?.expect_status(500)?;
     ensure!(response.body["message"] == "database error, code: P0001", "{response}");
     expect_rows(service, "select name from storage.objects", json!([])).await
-}
-
-/// The trigger writes another row, so the request has a revision but no documents.
-async fn check_skipped_array(service: &TestClient) -> Result<()> {
-    let response = service.post("/api/tasks", &json!([{ "id": "pin" }])).await?.ok()?;
-    expect_body(&response, json!({ "items": [] }))
 }

@@ -1,4 +1,5 @@
-//! SQL functions and triggers, observed through HTTP. Related checks share a cluster.
+//! SQL functions and triggers, observed through HTTP. Related checks share a cluster. Tests that
+//! need only statements and requests on one node are files in `cluster-tests/sql/cases`.
 
 mod alterations;
 mod api_writes;
@@ -6,14 +7,12 @@ mod column_grants;
 mod execution;
 mod exposed_schemas;
 mod extensions;
-mod language;
 mod outbound;
 mod persistence;
-mod policy_outcomes;
+mod policy_routes;
 mod predicates;
 mod privileges;
 mod seats;
-mod typed_columns;
 mod views;
 
 use std::time::Duration;

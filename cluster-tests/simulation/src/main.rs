@@ -83,7 +83,8 @@ struct SimulationArgs {
     /// Disks acknowledge before anything is durable: shows that the checkers bite.
     #[arg(long)]
     lying_disks: bool,
-    /// Adds corruption and power cuts to the faults of every seed.
+    /// Adds corruption and power cuts to the faults of every seed, and damaged snapshot transfers
+    /// to every fourth.
     #[arg(long, conflicts_with = "calm")]
     corruption: bool,
     /// Workload of half of the clients, instead of the seed's choice.

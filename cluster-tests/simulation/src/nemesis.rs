@@ -2,6 +2,7 @@
 //! disks and leadership transfers.
 
 mod corruption;
+mod snapshot_transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use turmoil::Sim;
 
+use self::snapshot_transfer::count_refused_transfer;
 use crate::call::SimRequest;
 use crate::clocks;
 use crate::network::SimNetwork;
@@ -51,6 +53,9 @@ pub enum SimFaultKind {
     Wipe,
     /// A node is gone for good, and another one joins in its place. Not drawn with the others.
     Replace,
+    /// A follower needs a snapshot while the leader's is damaged. Only `--corruption` adds it,
+    /// because drawing it with the others would change the faults of existing seeds.
+    DamagedTransfer,
 }
 
 impl SimFaultKind {
@@ -90,6 +95,8 @@ pub(crate) struct Nemesis {
     /// Nodes whose log or state is damaged or wiped, and not complete again yet.
     spoiled: BTreeSet<u64>,
     next: Duration,
+    /// The fault that comes before the random ones, because it needs a healthy cluster.
+    first_fault: Option<SimFaultKind>,
     /// Passing troubles and when each passes.
     passing: Vec<(Duration, TemporaryFault)>,
     over: bool,
@@ -102,6 +109,8 @@ enum TemporaryFault {
     Flapping { until: Duration, from: u64, to: u64, cut: bool },
     Links,
     LostEntries { victim: u64, holders: Vec<u64> },
+    DamagedSnapshotBlocks(u64),
+    DamagedSnapshotTables,
 }
 
 impl Nemesis {
@@ -116,6 +125,8 @@ impl Nemesis {
             damaged_hosts: BTreeSet::new(),
             spoiled: BTreeSet::new(),
             next: Duration::from_millis(1_500),
+            first_fault: Some(SimFaultKind::DamagedTransfer)
+                .filter(|kind| world.plan.kinds.contains(kind)),
             passing: Vec::new(),
             over: false,
             world,
@@ -130,8 +141,9 @@ impl Nemesis {
         if !self.over && now >= self.next {
             let pause = self.rng.random_range(20..=self.world.plan.pause_max.as_millis() as u64);
             self.next = now + Duration::from_millis(pause);
+            let first_fault = self.first_fault.take();
             // Healing is as likely as breaking, so that things also work now and then.
-            match self.world.plan.kinds.choose(&mut self.rng).copied() {
+            match first_fault.or_else(|| self.world.plan.kinds.choose(&mut self.rng).copied()) {
                 Some(kind) if self.network.is_whole() || self.rng.random_bool(0.6) => {
                     self.strike(sim, now, kind)
                 }
@@ -155,6 +167,7 @@ impl Nemesis {
         for id in nodes {
             let place = &self.world.places[&id];
             place.disk.set_faults(healthy(&self.world.plan));
+            place.disk.set_damages_snapshots(false);
             *place.slowness.lock() = self.world.plan.slowness;
             place.skew_ms.store(0, Ordering::Relaxed);
             if let Some(SimNodeState::Down(at)) = self.lives.get_mut(&id) {
@@ -220,6 +233,7 @@ impl Nemesis {
             SimFaultKind::Corruption => self.corrupt(sim, now),
             SimFaultKind::Wipe => self.wipe_one(sim, now, false),
             SimFaultKind::Replace => self.wipe_one(sim, now, true),
+            SimFaultKind::DamagedTransfer => self.damage_next_transfer(sim, now),
         }
     }
 
@@ -471,6 +485,7 @@ impl Nemesis {
             let failed = self.world.places[&id].disk.has_failed();
             self.crash(sim, now, id, false);
             let reason = ended.unwrap_or_default();
+            count_refused_transfer(&mut self.world.checker.lock().coverage, &reason);
             let damaged = self.damaged_hosts.contains(&id);
             if !is_excused(&reason, failed, damaged) {
                 let disk = match (failed, damaged) {
@@ -537,6 +552,10 @@ impl Nemesis {
                 TemporaryFault::LostEntries { victim, holders } => {
                     self.lose_latest_entries(sim, now, victim, &holders)
                 }
+                TemporaryFault::DamagedSnapshotBlocks(id) => {
+                    self.world.places[&id].disk.set_damages_snapshots(false)
+                }
+                TemporaryFault::DamagedSnapshotTables => self.damage_snapshot_tables(),
                 TemporaryFault::Flapping { until, from, to, cut } => {
                     if cut || now >= until {
                         self.network.mend(sim, from, to);

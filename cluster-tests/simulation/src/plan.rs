@@ -118,7 +118,8 @@ pub struct SimOptions {
     pub calm: bool,
     /// The disks acknowledge before anything is durable: the run must fail.
     pub lying_disks: bool,
-    /// Adds corruption and power cuts to the faults of the seed.
+    /// Adds corruption and power cuts to the faults of the seed, and damaged snapshot transfers to
+    /// every fourth seed.
     pub corruption: bool,
     /// This workload, instead of one that is dealt by the seed.
     pub workload: Option<SimWorkload>,
@@ -224,6 +225,12 @@ impl SimPlan {
                 SimFaultKind::Corruption,
                 SimFaultKind::PowerCut,
             ]);
+        }
+        if asked.corruption && seed.is_multiple_of(4) {
+            drawn.kinds.push(SimFaultKind::DamagedTransfer);
+            // A follower needs a snapshot only if the leader purges its log soon.
+            drawn.options.snapshot_log_entries = 8;
+            drawn.options.log_keep_entries = 0;
         }
         drawn.options.repairs_per_hour_max = REPAIRS_PER_HOUR_MAX;
         // Without scrubs, damage stays until something reads it.

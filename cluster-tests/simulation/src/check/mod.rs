@@ -14,6 +14,7 @@ pub mod observed_history;
 pub mod oracle;
 mod records;
 pub mod seats;
+mod snapshots;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,6 +64,8 @@ pub struct InvariantChecker {
     /// The engine's digest of all that a node holds after an index is applied, and the first node
     /// that held it.
     digests: BTreeMap<u64, (String, u64)>,
+    /// The snapshot files that fault injection has damaged: the host, and a hash of the result.
+    damaged_files: BTreeSet<(u64, u64)>,
     /// The replayed committed log.
     pub canon: CommittedHistory,
     /// Observed events, which prove that a run reached the intended situations.
@@ -79,6 +82,10 @@ pub struct SimCoverage {
     pub purges: u64,
     pub snapshots_installed: u64,
     pub snapshots_damaged: u64,
+    /// A node exited instead of sending a snapshot with a damaged block.
+    pub damaged_blocks_not_sent: u64,
+    /// A node exited instead of sending a snapshot with a damaged or missing file.
+    pub damaged_files_not_sent: u64,
     pub logs_damaged: u64,
     pub states_damaged: u64,
     pub metadata_damaged: u64,
@@ -191,6 +198,7 @@ impl InvariantChecker {
             committed: BTreeMap::new(),
             applied: BTreeMap::new(),
             digests: BTreeMap::new(),
+            damaged_files: BTreeSet::new(),
             canon: CommittedHistory::default(),
             coverage: SimCoverage::default(),
         }
@@ -319,6 +327,10 @@ impl DiskObserver for DiskChecker {
     }
 
     fn adopted_damage(&self) {
-        self.checker.lock().violate(format!("n{} installed a damaged snapshot", self.host));
+        self.checker.lock().report_damaged_install(self.host);
+    }
+
+    fn read_corrupt_snapshot(&self, table: &[u8]) {
+        self.checker.lock().check_corrupt_table(self.host, table);
     }
 }

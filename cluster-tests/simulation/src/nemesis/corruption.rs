@@ -145,15 +145,20 @@ impl Nemesis {
 
     /// Damages a table or the manifest of a snapshot, which may still be in transfer.
     fn damage_snapshot(&mut self, id: u64) {
-        let files = list_snapshot_files(&self.world.places[&id].dir.join("snapshots"));
+        let files = self.list_snapshot_files(id);
         if let Some(path) = files.choose(&mut self.rng) {
             self.damage_file(id, path);
         }
     }
 
+    /// Lists the tables and manifests of the snapshots on `id`.
+    pub(super) fn list_snapshot_files(&self, id: u64) -> Vec<PathBuf> {
+        list_tables_and_manifests(&self.world.places[&id].dir.join("snapshots"))
+    }
+
     /// Flips a bit in a real file, zeroes a block of it, truncates it or deletes it. Returns
     /// whether the file has changed.
-    fn damage_file(&mut self, id: u64, path: &Path) -> bool {
+    pub(super) fn damage_file(&mut self, id: u64, path: &Path) -> bool {
         let Some(intact) = fs::read(path).ok().filter(|bytes| !bytes.is_empty()) else {
             return false;
         };
@@ -177,23 +182,26 @@ impl Nemesis {
         let inside = path.strip_prefix(&self.world.places[&id].dir).unwrap_or(path);
         trace::note(format!("n{id}: {} is {what} at byte {at}", inside.display()));
         self.damaged_hosts.insert(id);
-        let coverage = &mut self.world.checker.lock().coverage;
+        let mut checker = self.world.checker.lock();
         if inside.starts_with("snapshots") {
-            coverage.snapshots_damaged += 1;
+            checker.coverage.snapshots_damaged += 1;
+            if let Ok(damaged) = fs::read(path) {
+                checker.note_damaged_file(id, &damaged);
+            }
         } else {
-            coverage.metadata_damaged += 1;
+            checker.coverage.metadata_damaged += 1;
         }
         true
     }
 }
 
 /// Lists the tables and manifests below `dir`, in the same order in every run.
-fn list_snapshot_files(dir: &Path) -> Vec<PathBuf> {
+fn list_tables_and_manifests(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let path = entry.path();
         if path.is_dir() {
-            found.extend(list_snapshot_files(&path));
+            found.extend(list_tables_and_manifests(&path));
         } else if path.extension().is_some_and(|suffix| suffix == "sst" || suffix == "aerodb") {
             found.push(path);
         }

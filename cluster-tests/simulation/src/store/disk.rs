@@ -43,6 +43,10 @@ pub trait DiskObserver: Send + Sync + 'static {
 
     /// A checkpoint with damaged blocks was opened as a live store.
     fn adopted_damage(&self);
+
+    /// A Raft snapshot that the node has built or accepted was opened, and its `table` does not
+    /// match its checksum.
+    fn read_corrupt_snapshot(&self, table: &[u8]);
 }
 
 /// An observer that ignores every event.
@@ -55,6 +59,7 @@ impl DiskObserver for NoDiskObserver {
     fn durable(&self, _: SimStoreRole, _: &SimStoreContent) {}
     fn opened(&self, _: SimStoreRole, _: &SimStoreContent) {}
     fn adopted_damage(&self) {}
+    fn read_corrupt_snapshot(&self, _: &[u8]) {}
 }
 
 /// Role of a store.
@@ -101,6 +106,8 @@ pub(super) struct SimDiskState {
     /// Counts the lives of the node: what an earlier one opened is gone.
     pub(super) life: u64,
     pub(super) faults: DiskFaultRates,
+    /// Each new Raft snapshot has a damaged block.
+    pub(super) damages_snapshots: bool,
     /// Something has failed in this life.
     failed: bool,
     pub(super) rng: SmallRng,
@@ -215,6 +222,7 @@ impl SimDisk {
             next: 1,
             life: 0,
             faults: DiskFaultRates::none(),
+            damages_snapshots: false,
             failed: false,
             rng: SmallRng::seed_from_u64(seed),
         };
@@ -253,6 +261,7 @@ impl SimDisk {
         let mut inner = self.inner.lock();
         inner.life += 1;
         inner.volumes.clear();
+        inner.damages_snapshots = false;
     }
 
     /// True when the node's log holds a vote, and not the note that it is still learning what it

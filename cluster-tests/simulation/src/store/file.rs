@@ -41,6 +41,17 @@ pub(super) fn look(dir: &Path) -> Result<SimFolderContent> {
     }
 }
 
+/// Whether `dir` is a Raft snapshot that the node builds or has accepted. Snapshots that are still
+/// being received are one level deeper, and other checkpoints are elsewhere.
+pub(super) fn is_raft_snapshot(dir: &Path) -> bool {
+    dir.parent().is_some_and(|parent| parent.ends_with("snapshots"))
+}
+
+/// The bytes of the table of the checkpoint in `dir`, unverified.
+pub(super) fn read_table(dir: &Path) -> io::Result<Vec<u8>> {
+    fs::read(dir.join(DATA))
+}
+
 /// Notes in `dir` that its store lives on the disk as `id`.
 pub(super) fn mark_live(dir: &Path, id: u64) -> Result<()> {
     let written =
@@ -83,7 +94,7 @@ pub(super) fn read(
     dir: &Path,
     digested: SimDigestFilter,
 ) -> Result<(SimStoreContent, SimDamagedRecords)> {
-    let file = fs::read(dir.join(DATA)).map_err(|error| match error.kind() {
+    let file = read_table(dir).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => Error::corruption("opening a checkpoint", "a table is missing"),
         _ => failed("opening a checkpoint", &error),
     })?;

@@ -100,7 +100,13 @@ impl StoreEnv for SimEnv {
     fn open_read_only(&self, dir: &Path, spec: &StoreOptions) -> Result<Arc<dyn KvStore>> {
         match file::look(dir)? {
             SimFolderContent::Checkpoint => {
-                let (content, damaged) = file::read(dir, |_, _| false)?;
+                let (content, damaged) = file::read(dir, |_, _| false).inspect_err(|_| {
+                    if file::is_raft_snapshot(dir)
+                        && let Ok(table) = file::read_table(dir)
+                    {
+                        self.disk.watch.read_corrupt_snapshot(&table);
+                    }
+                })?;
                 Ok(Arc::new(ReadOnlySimStore(SimSnapshot { content, damaged })))
             }
             SimFolderContent::Live(id) => {
@@ -235,8 +241,11 @@ impl KvStore for SimStore {
         let content = self.disk.inner.lock().flush(self.id, self.life)?;
         self.disk.watch.durable(self.role(), &content);
         let mut inner = self.disk.inner.lock();
-        let (volume, ..) = inner.volume(self.id, self.life)?;
-        file::write(dir, &content, &volume.damaged)
+        let mut damaged = inner.volume(self.id, self.life)?.0.damaged.clone();
+        if file::is_raft_snapshot(dir) {
+            damaged.extend(inner.choose_snapshot_damage(&content));
+        }
+        file::write(dir, &content, &damaged)
     }
 
     fn is_stalled(&self) -> bool {

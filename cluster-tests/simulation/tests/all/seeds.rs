@@ -88,6 +88,26 @@ fn cluster_survives_torn_logs_on_all_nodes() {
     assert!(is_reached, "no seed tore the logs of all nodes at once");
 }
 
+/// A node that is about to send a damaged snapshot finds the damage and repairs itself. This test
+/// runs seeds until that has happened with both a damaged block and a damaged file.
+#[test]
+fn damaged_snapshots_are_not_sent() {
+    let mut missing = vec!["damaged_blocks_not_sent", "damaged_files_not_sent"];
+    // Only every fourth seed has this fault.
+    let is_reached = (4..=200).step_by(4).any(|seed| {
+        let summary = run(seed, 1, &["--corruption"]);
+        assert!(
+            summary.is_clean(),
+            "{}\n{:#?}",
+            summary.text(),
+            (&summary.failed, &summary.unknown)
+        );
+        missing.retain(|counter| summary.seen[*counter] == 0);
+        missing.is_empty()
+    });
+    assert!(is_reached, "no seed reached {missing:?}");
+}
+
 /// Each workload, and what it must go through to be worth anything.
 #[test]
 fn each_workload_holds() {

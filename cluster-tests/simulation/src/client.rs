@@ -110,8 +110,14 @@ impl SimClient {
 
     /// Asks until it is done, or refused as done before.
     async fn insist(&mut self, op: &SimOperation) {
+        let mut keyed = true;
         loop {
-            match self.write(op.clone(), true).await {
+            match self.write(op.clone(), keyed).await {
+                // No key expires during a run, so a full key store stays full.
+                ObservedWriteEnd::Answered(proto::Outcome {
+                    result: Some(proto::outcome::Result::Refusal(refusal)),
+                    ..
+                }) if refusal.code == "idempotency_full" => keyed = false,
                 // Until the cluster has its first key it refuses every caller.
                 ObservedWriteEnd::Answered(outcome) if outcome.revision > 0 => break,
                 _ => sleep(Duration::from_millis(50)).await,

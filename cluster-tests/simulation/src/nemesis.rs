@@ -154,6 +154,16 @@ impl Nemesis {
                 None => {}
             }
         }
+        self.note_isolation(now);
+    }
+
+    /// Records which nodes are cut off from all others.
+    fn note_isolation(&self, now: Duration) {
+        for (id, place) in &self.world.places {
+            let others = self.lives.keys().copied().filter(|other| other != id);
+            let mut since = place.isolated_since.lock();
+            *since = self.network.is_isolated(*id, others).then(|| since.unwrap_or(now));
+        }
     }
 
     /// Stops all faults, repairs everything and starts stopped nodes.

@@ -66,6 +66,11 @@ impl SimNetwork {
         }
     }
 
+    /// Whether the links between `node` and all `others` are cut in both directions.
+    pub(crate) fn is_isolated(&self, node: u64, mut others: impl Iterator<Item = u64>) -> bool {
+        others.all(|other| self.cut.contains(&(node, other)) && self.cut.contains(&(other, node)))
+    }
+
     /// True when no link is cut.
     pub(crate) fn is_whole(&self) -> bool {
         self.cut.is_empty()

@@ -10,7 +10,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::mpsc;
 
-use crate::call;
+use crate::call::{self, SimReply};
 use crate::plan::{SimPlan, name};
 use crate::seams::{SimClock, SimConnector, SimMachine, SimThreads};
 use crate::store::SimEnv;
@@ -51,14 +51,24 @@ pub(crate) async fn run_node(world: Arc<SimWorld>, place: Arc<SimHost>) -> turmo
             reason = fence.fenced() => return end(&place, &reason).await,
             request = requests.recv() => {
                 let Some(request) = request else { return end(&place, "nobody can reach it any more").await };
-                tokio::spawn(serve(handle.clone(), request));
+                tokio::spawn(serve(world.clone(), place.clone(), handle.clone(), request));
             }
         }
     }
 }
 
-async fn serve(handle: Handle, request: SimCall) {
+/// Responds to a request. Every outcome of a write, even a rejection, needs a quorum after the
+/// request has arrived, so a node that is isolated for the whole request must not return one.
+async fn serve(world: Arc<SimWorld>, place: Arc<SimHost>, handle: Handle, request: SimCall) {
+    let isolated_since = *place.isolated_since.lock();
     let reply = call::answer(&handle, request.ask).await;
+    if let SimReply::Outcome(outcome) = &reply
+        && isolated_since.is_some()
+        && isolated_since == *place.isolated_since.lock()
+    {
+        let problem = format!("n{} decided a write while it was isolated: {outcome:?}", place.id);
+        world.checker.lock().violate(problem);
+    }
     // The caller may have given up.
     drop(request.reply.send(reply));
 }

@@ -44,6 +44,8 @@ pub struct SimHost {
     pub inbox: Mutex<Option<mpsc::UnboundedSender<SimCall>>>,
     /// The running node.
     pub handle: Mutex<Option<Handle>>,
+    /// Since when all its links to other nodes are cut, if they are.
+    pub isolated_since: Mutex<Option<Duration>>,
     /// Why the node ended by itself, if it has.
     pub ended: Mutex<Option<String>>,
 }
@@ -87,6 +89,7 @@ impl SimWorld {
                 lives: Mutex::new(0),
                 inbox: Mutex::default(),
                 handle: Mutex::default(),
+                isolated_since: Mutex::default(),
                 ended: Mutex::default(),
             };
             (id, Arc::new(place))

@@ -89,6 +89,11 @@ impl Catalog {
         self.get(SQL_COLLECTION)?.sql_definitions.as_deref()
     }
 
+    /// Whether the setting `aerodb.postgres_rules` is on.
+    pub fn has_postgres_rules(&self) -> bool {
+        self.sql_definitions().is_some_and(|definitions| definitions.postgres_rules)
+    }
+
     /// Whether columns, checks or triggers apply to this kind of write. It is also true if a
     /// trigger does not compile, so that the write is refused. Nothing is compiled for a collection
     /// without triggers.

@@ -14,7 +14,7 @@ pub use v1::*;
 
 /// The highest feature level that this program supports: what it can read in log entries and stored
 /// records. A node that meets a higher one stops (A9).
-pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_8;
+pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_9;
 /// The level of a cluster that has never raised it: that of the first release.
 pub const FEATURE_LEVEL_FIRST: u32 = 5;
 /// The first level of this release. From this level on, entries may have parts that the first
@@ -26,6 +26,9 @@ pub const FEATURE_LEVEL_7: u32 = 7;
 /// From this level on, collections and settings may have fields that nodes at level 7 would drop or
 /// ignore, such as size quotas and rate limit rules.
 pub const FEATURE_LEVEL_8: u32 = 8;
+/// From this level on, SQL definitions, settings and commands may have restrictions that nodes at
+/// level 8 would ignore, such as PostgreSQL's access rules.
+pub const FEATURE_LEVEL_9: u32 = 9;
 /// The value of `Index::replaces` that makes a `CreateIndex` command rebuild the existing text
 /// index of the same name. It is never stored.
 pub const REPLACES_BY_NAME: u32 = u32::MAX;

@@ -116,6 +116,7 @@ impl SqlSchema {
             schemas: definitions.schemas.clone(),
             exposed_schemas: definitions.exposed_schemas.clone(),
             database_settings: definitions.database_settings.clone(),
+            postgres_rules: definitions.postgres_rules,
             views: definitions.views.clone(),
             ..SqlDefinitions::default()
         };

@@ -29,6 +29,8 @@ pub(super) struct DefinitionModel {
     pub(super) exposed_schemas: BTreeSet<String>,
     /// The names of the custom settings of the database, in lowercase.
     pub(super) database_settings: BTreeSet<String>,
+    /// The setting `aerodb.postgres_rules`.
+    pub(super) postgres_rules: bool,
     /// The extensions and roles that statements have created.
     pub(super) extensions: BTreeSet<String>,
     pub(super) roles: BTreeSet<String>,

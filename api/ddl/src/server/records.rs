@@ -81,6 +81,7 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         service_triggers: model.service_triggers.clone(),
         exposed_schemas: model.exposed_schemas.iter().cloned().collect(),
         database_settings: model.database_settings.iter().cloned().collect(),
+        postgres_rules: model.postgres_rules,
         closed_access: Vec::new(),
         has_file_policies: !model.file_policies.is_empty(),
         source: String::new(),

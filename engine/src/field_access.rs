@@ -9,14 +9,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use aerodb_proto::{Collection, Policy, PolicyOperation};
+use aerodb_proto::{Collection, Policy, PolicyOperation, SqlColumn};
 use bytes::Bytes;
 
 use crate::credential::{AccessOperation, Principal};
 use crate::date_time::InCollection;
 use crate::filter::Filter;
 use crate::json::{self, FieldPath, Value};
-use crate::policy::{ANON, AUTHENTICATED};
+use crate::policy::has_role;
 use crate::prepare::SYSTEM_FIELDS;
 use crate::view::ListQuery;
 
@@ -68,12 +68,9 @@ fn covers_operation(policy: &Policy, operation: AccessOperation) -> bool {
     }
 }
 
-fn has_role(who: &Principal, role: &str) -> bool {
-    match who {
-        Principal::Anonymous => role == ANON,
-        Principal::User(user) => role == AUTHENTICATED || role == user.role,
-        Principal::Scoped(_) | Principal::Service => false,
-    }
+/// The field that stores `column`.
+pub(crate) fn name_field(column: &SqlColumn) -> &String {
+    if column.field.is_empty() { &column.name } else { &column.field }
 }
 
 /// The top-level field that `path` begins with.
@@ -100,6 +97,19 @@ impl FieldAccess {
             return Self::default();
         }
         Self(Some(Arc::new(FieldList { collection: collection.name.clone(), operation, names })))
+    }
+
+    /// This read access without the fields that are not columns, if `collection` is a SQL table.
+    /// Earlier versions of its rows can have the fields of dropped columns.
+    #[must_use]
+    pub fn limit_to_columns(self, collection: &Collection) -> Self {
+        let columns = crate::order::list_sql_columns(collection);
+        if columns.is_empty() {
+            return self;
+        }
+        let fields = columns.iter().map(name_field).filter(|name| self.allows(name));
+        let (names, collection) = (fields.cloned().collect(), collection.name.clone());
+        Self(Some(Arc::new(FieldList { collection, operation: AccessOperation::Select, names })))
     }
 
     /// Whether no field is excluded.

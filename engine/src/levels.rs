@@ -17,3 +17,20 @@ pub fn check(in_force: u32, needed: u32, what: &str) -> Result<(), String> {
          node still runs an older version. Upgrade that node (see GET /cluster), then retry"
     ))
 }
+
+/// Checks that nodes at `level` enforce all of `definitions`. The node that plans them checks too,
+/// because an older leader would drop the fields that it does not know.
+///
+/// # Errors
+/// As [`check`].
+pub fn check_definitions(
+    level: u32,
+    definitions: Option<&aerodb_proto::SqlDefinitions>,
+) -> Result<(), String> {
+    let what = match definitions {
+        Some(it) if it.postgres_rules => "The setting aerodb.postgres_rules",
+        Some(it) if !it.roles.is_empty() => "Revoking a role from authenticator",
+        _ => return Ok(()),
+    };
+    check(level, aerodb_proto::FEATURE_LEVEL_9, what)
+}

@@ -33,6 +33,11 @@ pub struct DatabaseSchema {
     pub schema_grants: Vec<SchemaGrant>,
     /// Pairs of a role and one of its members.
     pub memberships: BTreeSet<(String, String)>,
+    /// The roles as which no request can run.
+    pub revoked_roles: BTreeSet<String>,
+    /// The server has `aerodb.postgres_rules` on. Grants and policies then name each role that they
+    /// apply to, and custom roles get nothing from `authenticated`.
+    pub has_postgres_rules: bool,
     /// The views that exist after the last statement.
     pub views: Vec<SourceView>,
     /// Functions and procedures.

@@ -1,5 +1,6 @@
 //! Subscribes channels to database changes and serializes the events.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_engine::json::{self, Value};
@@ -9,13 +10,13 @@ use tokio::sync::Notify;
 
 use super::config::ChangeBinding;
 use super::frame::quoted;
-use aerodb_api_core::access::{FollowedChanges, SettledCollections, follow};
+use aerodb_api_core::access::{FollowedChanges, SettledCollections, follow, retain_readable};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::feed::{EventBatch, GroupEvent, GroupFollower};
 use aerodb_api_core::postgrest_query::TableSchema;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::budget::SocketBacklog;
-use aerodb_api_http::error::Problem;
+use aerodb_api_http::error::{Code, Problem};
 
 /// A channel's subscription to database changes.
 pub(super) struct ChangeSubscription {
@@ -28,6 +29,12 @@ pub(super) struct ChangeSubscription {
     may_change: bool,
     /// Collections whose changes before the subscription are not sent.
     settled: SettledCollections,
+    /// The collections that the caller was allowed to follow at `since`.
+    collections: BTreeSet<u32>,
+    /// A requested table that the publication lacks.
+    pub(super) unpublished: Option<String>,
+    /// Whether it began at the current revision because the caller cannot resume.
+    pub(super) has_gap: bool,
 }
 
 /// An event for some of a channel's bindings.
@@ -54,8 +61,17 @@ impl ChangeSubscription {
             since: since.unwrap_or(0),
             may_change: false,
             settled: SettledCollections::default(),
+            collections: BTreeSet::new(),
+            unpublished: None,
+            has_gap: false,
         };
-        changes.follow(state, caller, since, woken).await?;
+        match changes.follow(state, caller, since, woken).await {
+            Err(problem) if problem.code() == Code::Compacted => {
+                changes.has_gap = true;
+                changes.skip(state, caller, woken).await?;
+            }
+            followed => followed?,
+        }
         Ok(changes)
     }
 
@@ -91,9 +107,13 @@ impl ChangeSubscription {
             self.bindings.iter().map(|binding| binding.interest.clone()).collect();
         // Drop the old subscription last, so that groups common to both stay alive.
         let former = self.follower.take();
-        let follower = follow(state, caller, &interests, since, woken).await;
+        let follower = follow(state, caller, &interests, since, &self.collections, woken).await;
         drop(former);
-        let FollowedChanges { follower, may_change, settled } = follower?;
+        if follower.as_ref().is_err_and(|problem| problem.code().status() < 500) {
+            self.collections.clear();
+        }
+        let FollowedChanges { follower, may_change, settled, collections, unpublished } = follower?;
+        (self.collections, self.unpublished) = (collections, unpublished);
         // A resumed subscription may still receive changes from before its renewal, so it keeps
         // `settled`.
         if since.is_none() {
@@ -144,17 +164,25 @@ impl ChangeSubscription {
     }
 
     /// The next changes, if any, and their batch, which counts against `backlog` until dropped.
-    pub(super) fn take(
+    pub(super) async fn take(
         &mut self,
-        now_ms: u64,
+        state: &ApiState,
+        caller: &Caller,
         backlog: &SocketBacklog,
     ) -> Result<Option<(Vec<BindingChange>, EventBatch)>, Problem> {
         let Some(follower) = &mut self.follower else { return Ok(None) };
-        match follower.take(backlog) {
+        let mut taken = follower.take(backlog);
+        if self.may_change
+            && let Ok(Some(batch)) = &mut taken
+        {
+            let checked = Box::pin(retain_readable(state, caller, batch)).await;
+            taken = checked.and(taken);
+        }
+        match taken {
             Ok(None) => Ok(None),
             Ok(Some(taken)) => {
                 self.since = taken.revision;
-                Ok(Some((self.render_events(&taken, now_ms), taken)))
+                Ok(Some((self.render_events(&taken, state.now_ms()), taken)))
             }
             Err(problem) => {
                 self.follower = None;
@@ -233,11 +261,19 @@ fn render(event: &GroupEvent, columns: Option<&[String]>, now_ms: u64) -> Bytes 
         ChangeKind::Update => (Some(after), Some(before)),
         ChangeKind::Delete => (None, Some(before)),
     };
-    for (name, document) in [(r#","record":"#, record), (r#","old_record":"#, old_record)] {
-        if let Some(document) = document {
-            out.extend_from_slice(name.as_bytes());
-            project_row(document, &event.change.id, &event.types, columns).write(&mut out);
+    if let Some(document) = record {
+        out.extend_from_slice(br#","record":"#);
+        project_row(document, &event.change.id, &event.types, columns).write(&mut out);
+    }
+    if let Some(document) = old_record {
+        let mut row = project_row(document, &event.change.id, &event.types, columns);
+        if let (Some(rules), Value::Object(members)) = (&event.rules, &mut row) {
+            let is_delete = event.kind == ChangeKind::Delete;
+            let identity = if is_delete { &rules.delete_columns } else { &rules.update_columns };
+            members.retain(|(name, _)| identity.contains(name));
         }
+        out.extend_from_slice(br#","old_record":"#);
+        row.write(&mut out);
     }
     let (revision, position) = event.place();
     out.extend_from_slice(

@@ -7,6 +7,7 @@ use super::changes::ChangeSubscription;
 use super::channel::{JoinedChannel, PREFIX, ResumePoint, reason};
 use super::config::JoinPayload;
 use super::connection::WebSocketConnection;
+use super::connection::database_changes::COMPACTED;
 use super::connections::ChannelEntry;
 use super::frame::{ClientMessage, MessageBody};
 use super::hub::{ChannelId, JoinOptions};
@@ -139,8 +140,11 @@ async fn confirm_join(
 ) -> Result<(), SocketClose> {
     let bindings = channel.changes.as_ref().map(ChangeSubscription::bindings).unwrap_or_default();
     let response = serde_json::json!({ "postgres_changes": bindings }).to_string();
-    let (topic, name, follows) =
-        (channel.topic.clone(), channel.id.topic.clone(), channel.changes.is_some());
+    let (topic, name) = (channel.topic.clone(), channel.id.topic.clone());
+    let changes = channel
+        .changes
+        .as_ref()
+        .map(|it| (it.unpublished.clone(), it.has_gap.then_some(it.since())));
     let revision = channel.unreported_revision();
     connection
         .open
@@ -149,11 +153,18 @@ async fn confirm_join(
     connection.open.entry.has_joined.store(true, Ordering::Relaxed);
     connection.channels.push(channel);
     connection.reply(received, &response).await?;
-    if follows {
-        let message = Ok("Subscribed to PostgreSQL");
-        return connection
-            .send_system_message(&topic, &name, "postgres_changes", message, revision)
-            .await;
+    let Some((unpublished, gap_end)) = changes else { return Ok(()) };
+    let failure = unpublished.map(|table| {
+        format!("Unable to subscribe to changes: add table {table:?} to the publication supabase_realtime")
+    });
+    let message = failure.as_deref().map_or(Ok("Subscribed to PostgreSQL"), Err);
+    // A client that misses the next message must not resume after the gap.
+    let revision = revision.filter(|_| gap_end.is_none());
+    connection.send_system_message(&topic, &name, "postgres_changes", message, revision).await?;
+    if gap_end.is_some() {
+        connection
+            .send_system_message(&topic, &name, "postgres_changes", Ok(COMPACTED), gap_end)
+            .await?;
     }
     Ok(())
 }

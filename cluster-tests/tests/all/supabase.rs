@@ -135,6 +135,11 @@ async fn supabase_js_uses_sql_functions_and_triggers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn postgres_rules_close_old_rows_and_separate_roles() {
+    run("postgres_rules.cjs").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn edge_functions_run_with_their_packages() {
     // The services that they call listen on this machine.
     let args = vec!["--private-networks=127.0.0.0/8".to_owned()];

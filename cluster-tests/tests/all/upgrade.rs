@@ -151,6 +151,8 @@ async fn wait_for_order_of_moments(cluster: &Cluster) {
     cluster.wait_until(SOON, "times in the order of their moments", is_in_order).await.unwrap();
 }
 
+const POSTGRES_RULES_FEATURE_LEVEL: u64 = 9;
+
 /// Node 1 runs the current binary, and must refuse SQL that older nodes could not store.
 async fn check_sql_is_refused(cluster: &Cluster) {
     let level = cluster.status(1).await.unwrap()["feature_level"].as_u64();
@@ -159,6 +161,11 @@ async fn check_sql_is_refused(cluster: &Cluster) {
             let response = cluster.client(1).run_sql(sql).await.unwrap();
             assert_eq!(response.code(), Some("upgrade_unfinished"), "{sql}: {response}");
         }
+    }
+    if level < Some(POSTGRES_RULES_FEATURE_LEVEL) {
+        let sql = "alter database postgres set aerodb.postgres_rules = on";
+        let response = cluster.client(1).run_sql(sql).await.unwrap();
+        assert_eq!(response.code(), Some("upgrade_unfinished"), "{sql}: {response}");
     }
 }
 

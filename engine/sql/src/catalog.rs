@@ -47,6 +47,13 @@ pub struct SqlCatalog {
     pub(crate) schema_grantees: BTreeMap<String, BTreeSet<String>>,
     /// The lowercase names of the settings whose database-wide values are unknown.
     pub(crate) database_settings: BTreeSet<String>,
+    /// The setting `aerodb.postgres_rules`.
+    pub(crate) has_postgres_rules: bool,
+    /// The grantees whose privileges each listed role has.
+    pub(crate) role_grantees: BTreeMap<String, BTreeSet<String>>,
+    /// The roles that can call a function on a sequence, by sequence and function. Every role can
+    /// make the other calls.
+    pub(crate) sequence_grantees: BTreeMap<(String, String), BTreeSet<String>>,
 }
 
 type ProgramKey = (usize, Option<u32>, usize);
@@ -209,6 +216,22 @@ impl SqlCatalog {
     /// Lets only `roles` name the functions of `schema`.
     pub fn restrict_schema(&mut self, schema: &str, roles: &[String]) {
         self.schema_grantees.insert(schema.to_owned(), roles.iter().cloned().collect());
+    }
+
+    /// Lets only `roles` call `function`, such as `nextval`, on the sequence `schema.name`.
+    pub fn restrict_sequence(&mut self, sequence: &str, function: &str, roles: &[String]) {
+        let key = (sequence.to_owned(), function.to_owned());
+        self.sequence_grantees.insert(key, roles.iter().cloned().collect());
+    }
+
+    /// Gives `role` exactly the privileges of `grantees`.
+    pub fn add_role(&mut self, role: &str, grantees: &[String]) {
+        self.role_grantees.insert(role.to_owned(), grantees.iter().cloned().collect());
+    }
+
+    /// Sets `aerodb.postgres_rules`, under which a user's role has no privileges unless it was added.
+    pub fn set_postgres_rules(&mut self, is_on: bool) {
+        self.has_postgres_rules = is_on;
     }
 
     /// Makes `current_setting` fail for a setting whose database-wide value is not stored.

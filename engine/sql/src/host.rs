@@ -271,6 +271,12 @@ pub trait SqlHost {
     /// Turns policies off for the code of a definer, or on again.
     fn set_definer(&mut self, is_definer: bool);
 
+    /// Says whether a volatile function is running, which sees the writes of the statement that
+    /// calls it. Returns the previous value.
+    fn set_volatile(&mut self, _is_volatile: bool) -> bool {
+        false
+    }
+
     /// Whether an index returns the rows in this order, with SQL's comparison of values and nulls.
     fn can_order(&self, table: &SqlTable, order: &ScanOrder) -> bool;
 

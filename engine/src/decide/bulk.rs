@@ -96,6 +96,11 @@ pub(super) fn write(
     let (mut bytes, mut matched, mut own) = (0, 0, 0);
     for ids in ids.chunks(FETCHED_MAX) {
         for (id, existing) in ids.iter().zip(writer.overlay.documents(to.id, ids)?) {
+            if let Some(document) = &existing
+                && !writer.is_still_permitted(&to, document, operation)?
+            {
+                continue;
+            }
             let (is_matched, is_modified) = match &change {
                 Some(change) => {
                     let written = writer.change(&to, id, change, existing)?;

@@ -135,7 +135,9 @@ impl<'w> PolicyGuard<'w> {
         let Some(policies) = overlay.catalog().policies(to.id) else {
             return Ok(Rc::new(DocumentAccess::Closed));
         };
-        let lookup = StatementLookup { overlay, cache: &self.lookups, meter: self.meter };
+        let is_for_write = operation != AccessOperation::Select;
+        let lookup =
+            StatementLookup { overlay, cache: &self.lookups, meter: self.meter, is_for_write };
         let rules = policies.resolve(path, self.who, (operation, side), self.now_ms, &lookup)?;
         self.meter.spend(rules.count() * POLICY_STEPS)?;
         let mut access = rules.access();
@@ -175,7 +177,12 @@ impl<'w> PolicyGuard<'w> {
             DocumentAccess::Closed => Ok(false),
             DocumentAccess::Open => Ok(true),
             DocumentAccess::Where(filter) if filter.has_predicates() => {
-                let lookup = StatementLookup { overlay, cache: &self.lookups, meter: self.meter };
+                let lookup = StatementLookup {
+                    overlay,
+                    cache: &self.lookups,
+                    meter: self.meter,
+                    is_for_write: true,
+                };
                 lookup.with_predicate_run(|run| run.admits(filter, body, self.meter))
             }
             DocumentAccess::Where(filter) => {
@@ -389,6 +396,20 @@ impl OverlayWriter<'_> {
             }
         }
         Ok(kept)
+    }
+
+    /// Whether a document that [`Self::keep_permitted`] has kept is still permitted. The earlier
+    /// rows of the statement can change the result of a volatile function.
+    pub(super) fn is_still_permitted(
+        &self,
+        to: &TargetCollection,
+        document: &DocumentRecord,
+        operation: AccessOperation,
+    ) -> Result<bool, DecideError> {
+        let guard = self.guard(to).filter(|_| self.overlay.catalog().has_postgres_rules());
+        let Some(guard) = guard else { return Ok(true) };
+        let access = guard.access(self.overlay, to, operation, PolicySide::Before)?;
+        Ok(!access.runs_sql() || guard.test_access(self.overlay, &access, &document.body)?)
     }
 
     /// Whether the caller could read the document as it was at `revision`, or as it was deleted

@@ -136,13 +136,15 @@ pub(super) struct StatementLookup<'a> {
     pub(super) overlay: &'a Overlay,
     pub(super) cache: &'a LookupCache,
     pub(super) meter: &'a WorkMeter<'a>,
+    /// The policies can be those of a write, whose volatile functions run for each row.
+    pub(super) is_for_write: bool,
 }
 
 impl MembershipLookup for StatementLookup<'_> {
     type Error = DecideError;
 
     fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, DecideError> {
-        let Self { overlay, cache, meter } = *self;
+        let Self { overlay, cache, meter, .. } = *self;
         let found = overlay.catalog().get(&of.collection).filter(|found| !is_system(&found.name));
         let Some(found) = found else { return Ok(None) };
         if found.restore().is_some() {

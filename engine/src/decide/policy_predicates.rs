@@ -1,5 +1,5 @@
 //! The SQL predicates of policies in decide. Like `$from` lookups, they see the state before the
-//! statement, and their work counts against the command's budget.
+//! statement, except in volatile functions, and their work counts against the command's budget.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -11,12 +11,13 @@ use super::documents::{DecideError, read};
 use super::overlay::Overlay;
 use super::policy_lookups::StatementLookup;
 use super::refusal;
+use super::sql::source::OverlaySource;
 use crate::catalog::Catalog;
 use crate::error::Error;
 use crate::filter::MembershipQuery;
 use crate::json::Value;
 use crate::kv::KvSnapshot;
-use crate::policy::{MembershipLookup, PredicateRun};
+use crate::policy::{CurrentState, MembershipLookup, PredicateRun};
 use crate::sql::ScanSource;
 use crate::state::keys;
 use crate::view::QueryError;
@@ -41,7 +42,13 @@ impl StatementLookup<'_> {
         let state = StatementState { lookup: self, applied: OnceCell::new() };
         let steps_left = self.meter.remaining() / WORK_STEPS_PER_SQL_STEP;
         let steps_max = SqlLimits::WRITING.steps_max.min(steps_left);
-        let run = PredicateRun::new(&state, &state, SqlLimits { steps_max, ..SqlLimits::WRITING });
+        let scans = OverlaySource { overlay: self.overlay, applied: &state.applied };
+        let is_written = |collection: u32| self.overlay.staged_of(collection).next().is_some();
+        let mut run =
+            PredicateRun::new(&state, &state, SqlLimits { steps_max, ..SqlLimits::WRITING });
+        if self.is_for_write && self.overlay.catalog().has_postgres_rules() {
+            run.current = Some(CurrentState { scans: &scans, is_written: &is_written });
+        }
         let result = match work(&run) {
             Ok(value) => Ok(value),
             Err(QueryError::Storage(error)) => return Err(error.into()),

@@ -15,6 +15,9 @@ use super::overlay::Overlay;
 use super::{refusal, snapshots, system};
 use crate::catalog::is_system;
 use crate::engine::decode_meta;
+use crate::field_access::name_field;
+use crate::levels;
+use crate::order::list_sql_columns;
 use crate::sql::{SQL_COLLECTION, SqlSchema, sql_collection, to_refusal};
 use crate::state::{self, META, keys};
 
@@ -23,6 +26,8 @@ use crate::state::{self, META, keys};
 const DEFINITIONS_BYTES_MAX: usize = 4 << 20;
 /// The size of one table's columns, checks, triggers and source.
 const TABLE_BYTES_MAX: usize = 512 << 10;
+/// The dropped columns that a table remembers. PostgreSQL cannot drop more.
+const DROPPED_FIELDS_MAX: usize = 1_600;
 /// The system collections whose document IDs are names under `/rest/v1/rpc`, with what they hold.
 const RPC_COLLECTIONS: [(&str, &str); 2] =
     [("_stored_queries", "a stored query"), ("_functions", "a JavaScript function")];
@@ -31,6 +36,8 @@ const RPC_COLLECTIONS: [(&str, &str); 2] =
 /// the catalog.
 pub(super) fn check_revision(overlay: &Overlay, change: &ChangeSql) -> Result<(), DecideError> {
     overlay.require_level(proto::FEATURE_LEVEL_8, "Defining SQL")?;
+    levels::check_definitions(overlay.feature_level(), change.definitions.as_ref())
+        .map_err(|detail| refusal(levels::UPGRADE_UNFINISHED, detail))?;
     let applied = overlay.get_meta(keys::STATE)?.map(|bytes| decode_meta(&bytes)).transpose()?;
     let applied = applied.unwrap_or_default();
     let has_pending_change = overlay.catalog().revision > applied.revision;
@@ -74,7 +81,7 @@ pub(super) fn change_definitions(
 ) -> Result<Vec<Effect>, DecideError> {
     let mut effects = Vec::new();
     for table in &change.tables {
-        effects.extend(change_table(writer.overlay, table)?);
+        effects.extend(change_table(writer.overlay, table, writer.stamp.revision)?);
     }
     if let Some(definitions) = &change.definitions {
         effects.extend(replace_definitions(writer, definitions)?);
@@ -103,6 +110,7 @@ fn store_record(overlay: &mut Overlay, collection: Collection) -> Result<Effect,
 fn change_table(
     overlay: &mut Overlay,
     change: &ChangeSqlTable,
+    revision: u64,
 ) -> Result<Option<Effect>, DecideError> {
     let name = &change.collection;
     if change.requires_empty && change.table.is_none() && overlay.catalog().get(name).is_none() {
@@ -121,7 +129,31 @@ fn change_table(
         return Ok(None);
     }
     let sql_table = change.table.clone().map(Box::new);
-    store_record(overlay, Collection { sql_table, ..Collection::clone(&collection) }).map(Some)
+    let mut changed = Collection { sql_table, ..Collection::clone(&collection) };
+    if overlay.feature_level() >= proto::FEATURE_LEVEL_9 && has_history(overlay, &collection)? {
+        track_dropped_fields(&collection, &mut changed, revision);
+    }
+    store_record(overlay, changed).map(Some)
+}
+
+/// Clients read only the current columns of earlier versions. That would show the values of a
+/// dropped column once another one takes its name, so their history then starts again.
+fn track_dropped_fields(before: &Collection, after: &mut Collection, revision: u64) {
+    let [old, new]: [BTreeSet<String>; 2] =
+        [before, &*after].map(|it| list_sql_columns(it).iter().map(name_field).cloned().collect());
+    if after.dropped_fields.iter().any(|field| new.contains(field)) {
+        after.client_history_start = revision;
+        after.dropped_fields.retain(|field| !new.contains(field));
+    }
+    after.dropped_fields.splice(0..0, old.difference(&new).cloned());
+    after.dropped_fields.truncate(DROPPED_FIELDS_MAX);
+}
+
+/// Whether a document was ever written to `collection`.
+fn has_history(overlay: &Overlay, collection: &Collection) -> Result<bool, DecideError> {
+    let applied = overlay.snapshot();
+    let counts = state::collection_counts(&|key| applied.get(META, key), collection.id)?;
+    Ok(counts.history_bytes_written > 0 || overlay.pending_since(collection.id, 0).next().is_some())
 }
 
 /// A deletion that has not been applied yet does not count, so this errs towards refusing.

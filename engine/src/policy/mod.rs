@@ -31,7 +31,7 @@ use std::sync::Arc;
 use aerodb_proto as proto;
 use proto::PolicyOperation;
 
-use crate::credential::{AccessOperation, Principal};
+use crate::credential::{ADMIN, AccessOperation, Principal, SessionUser};
 use crate::date_time::InCollection;
 use crate::error::Error;
 use crate::filter::{
@@ -44,7 +44,7 @@ use crate::view::QueryError;
 pub(crate) use checks::check_document;
 pub(crate) use dependencies::PredicateInputs;
 use predicates::ConditionCache;
-pub(crate) use predicates::{PredicateCaller, PredicateRun};
+pub(crate) use predicates::{CurrentState, PredicateCaller, PredicateRun};
 pub(crate) use setting_uses::{SettingScope, record_setting_change};
 pub(crate) use trial::values_given;
 pub use trial::{
@@ -59,6 +59,10 @@ pub(crate) use variables::{
 pub const ANON: &str = "anon";
 /// The role of all users, beside the one that each may have.
 pub const AUTHENTICATED: &str = "authenticated";
+/// The role of the users without a custom role.
+pub const AUTHENTICATED_ONLY: &str = "authenticated-only";
+/// The roles that policies can name although no user was given them.
+pub const BUILT_IN_ROLES: [&str; 3] = [ANON, AUTHENTICATED, AUTHENTICATED_ONLY];
 /// Policies of a collection at most.
 pub const POLICIES_MAX: usize = 64;
 /// What [`has_nested_lists`] finds, as a refusal of it begins.
@@ -472,13 +476,25 @@ impl ParsedPolicy {
             // Of a newer version: it opens nothing, and binds everything.
             Ok(PolicyOperation::Unknown) | Err(_) => definition.restrictive,
         };
-        let has_role = |role: &String| match who {
-            Principal::Anonymous => role == ANON,
-            Principal::User(user) => role == AUTHENTICATED || *role == user.role,
-            Principal::Scoped(_) | Principal::Service => false,
-        };
-        !definition.disabled && is_for_operation && definition.roles.iter().any(has_role)
+        !definition.disabled
+            && is_for_operation
+            && definition.roles.iter().any(|role| has_role(who, role))
     }
+}
+
+/// Whether a policy for `role` applies to `who`.
+pub(crate) fn has_role(who: &Principal, role: &str) -> bool {
+    match who {
+        Principal::Anonymous => role == ANON,
+        Principal::User(user) if role == AUTHENTICATED_ONLY => find_custom_role(user).is_none(),
+        Principal::User(user) => role == AUTHENTICATED || role == user.role,
+        Principal::Scoped(_) | Principal::Service => false,
+    }
+}
+
+/// An admin to whom policies apply has yet to pass MFA, and counts as an ordinary user.
+pub(crate) fn find_custom_role(user: &SessionUser) -> Option<&str> {
+    Some(user.role.as_str()).filter(|role| !["", AUTHENTICATED, ADMIN].contains(role))
 }
 
 impl EffectivePolicies<'_> {

@@ -13,7 +13,7 @@ use super::predicates::{PredicateRun, PredicateScope, fail_policy};
 use super::{AccessPath, DocumentAccess, PolicySide};
 use crate::credential::AccessOperation;
 use crate::filter::Filter;
-use crate::sql::{self, MappedTable, ScanError};
+use crate::sql::{self, MappedTable, ScanError, ScanSource};
 use crate::view::QueryError;
 use crate::work::{WORK_STEPS_MAX, WorkMeter};
 
@@ -39,13 +39,14 @@ pub(super) struct LookupHost<'a> {
     run: &'a PredicateRun<'a>,
     scope: &'a PredicateScope,
     is_definer: bool,
+    is_volatile: bool,
     /// What fails the evaluation, whatever SQL does afterwards.
     failure: OnceCell<QueryError>,
 }
 
 impl<'a> LookupHost<'a> {
     pub(super) fn new(run: &'a PredicateRun<'a>, scope: &'a PredicateScope) -> Self {
-        Self { run, scope, is_definer: false, failure: OnceCell::new() }
+        Self { run, scope, is_definer: false, is_volatile: false, failure: OnceCell::new() }
     }
 
     pub(super) fn into_failure(self) -> Option<QueryError> {
@@ -103,14 +104,28 @@ impl<'a> LookupHost<'a> {
         Ok(access)
     }
 
+    /// The state in which the running code reads `table`.
+    fn open_source(&self, table: &MappedTable) -> &'a dyn ScanSource {
+        match (self.run.current, &self.scope.volatile_reads) {
+            (Some(current), Some(reads)) if self.is_volatile => {
+                // A view of a system collection can have an ID of its own.
+                let stored_in = current.scans.catalog().get(&table.collection);
+                reads.lock().insert(stored_in.map_or(table.id(), |collection| collection.id));
+                current.scans
+            }
+            _ => self.run.scans,
+        }
+    }
+
     fn is_visible(
         &self,
         (table, key): (&MappedTable, &str),
         filter: &Filter,
         meter: &mut SqlMeter,
     ) -> SqlResult<bool> {
+        let source = self.open_source(table);
         self.with_nested_run(meter, |run| {
-            let Some(body) = run.scans.read_document(table.id(), key)? else { return Ok(false) };
+            let Some(body) = source.read_document(table.id(), key)? else { return Ok(false) };
             let work = WorkMeter::with_limit(WORK_STEPS_MAX);
             let result = run.admits(filter, &body, &work);
             run.charge(REREAD_STEPS + work.spent() / FILTER_STEPS_PER_STEP);
@@ -148,6 +163,10 @@ impl SqlHost for LookupHost<'_> {
         self.is_definer = is_definer;
     }
 
+    fn set_volatile(&mut self, is_volatile: bool) -> bool {
+        std::mem::replace(&mut self.is_volatile, is_volatile)
+    }
+
     fn can_order(&self, table: &SqlTable, order: &ScanOrder) -> bool {
         let table = self.scope.schema.mapped(table);
         table.is_ok_and(|table| sql::can_order(self.run.scans, table, order))
@@ -159,7 +178,7 @@ impl SqlHost for LookupHost<'_> {
         }
         let table: &MappedTable = self.scope.schema.mapped(request.table)?;
         let access = self.find_access(table, meter)?;
-        let page = sql::scan_page(self.run.scans, table, request, &access.widened, meter);
+        let page = sql::scan_page(self.open_source(table), table, request, &access.widened, meter);
         let mut page = page.map_err(|error| match error {
             ScanError::Sql(error) => error,
             ScanError::Storage(cause) => self.fail(cause.into()),

@@ -2,6 +2,9 @@
 //!
 //! A predicate is prepared once for a caller and a state, which evaluates the parts that do not
 //! read the row. The rest is evaluated once for each combination of the fields that it reads.
+//!
+//! Under PostgreSQL's rules, the volatile functions of a write policy also see the earlier rows of
+//! their statement. Results are then reused only until the command writes to what they have read.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,6 +63,8 @@ pub(super) struct PredicateScope {
     pub(super) schema: Arc<SqlSchema>,
     /// The caller's access to the collections that it has read, by their IDs.
     pub(super) lookups: Mutex<BTreeMap<u32, Arc<LookupAccess>>>,
+    /// The collections that volatile functions have read, if these see the [`CurrentState`].
+    pub(super) volatile_reads: Option<Mutex<BTreeSet<u32>>>,
 }
 
 /// A predicate whose caller-only parts have been replaced by their values.
@@ -83,9 +88,19 @@ impl RowTest for PreparedPredicate {
     }
 }
 
+/// The documents including the writes of the running statement.
+#[derive(Clone, Copy)]
+pub(crate) struct CurrentState<'a> {
+    pub(crate) scans: &'a dyn ScanSource,
+    /// Whether the command has written to the collection with this ID.
+    pub(crate) is_written: &'a dyn Fn(u32) -> bool,
+}
+
 /// The state that predicates read, and the work that they may do.
 pub(crate) struct PredicateRun<'a> {
     pub(super) scans: &'a dyn ScanSource,
+    /// What volatile functions read instead of `scans`.
+    pub(crate) current: Option<CurrentState<'a>>,
     members: &'a dyn MembershipLookup<Error = QueryError>,
     limits: SqlLimits,
     spent: Cell<u64>,
@@ -128,7 +143,7 @@ impl<'a> PredicateRun<'a> {
         members: &'a dyn MembershipLookup<Error = QueryError>,
         limits: SqlLimits,
     ) -> Self {
-        Self { scans, members, limits, spent: Cell::new(0), depth: 0 }
+        Self { scans, current: None, members, limits, spent: Cell::new(0), depth: 0 }
     }
 
     /// The SQL steps that it has taken, including those of failures.
@@ -182,6 +197,12 @@ impl<'a> PredicateRun<'a> {
         }
     }
 
+    /// Whether the command writes to a collection that a volatile function has read.
+    fn has_unstable_reads(&self, scope: &PredicateScope) -> bool {
+        let both = self.current.zip(scope.volatile_reads.as_ref());
+        both.is_some_and(|(current, reads)| reads.lock().iter().copied().any(current.is_written))
+    }
+
     fn test_row(
         &self,
         predicate: &PreparedPredicate,
@@ -192,7 +213,9 @@ impl<'a> PredicateRun<'a> {
             names.filter_map(|it| Some((it.name().to_owned(), document.get(it.name())?.clone())));
         let key = Value::Object(fields.collect()).to_bytes();
         self.charge((1 + key.len() / COPIED_BYTES_PER_STEP) as u64);
-        if let Some(holds) = predicate.results.lock().get(&key) {
+        if !self.has_unstable_reads(&predicate.scope)
+            && let Some(holds) = predicate.results.lock().get(&key)
+        {
             return Ok(*holds);
         }
         let row = predicate.table.read_row(&key).map_err(|error| fail_policy(&error))?;
@@ -200,7 +223,10 @@ impl<'a> PredicateRun<'a> {
             session.test_condition(&predicate.condition, row.values)
         })?;
         let mut results = predicate.results.lock();
-        if key.len() <= RESULT_KEY_BYTES_MAX && results.len() < RESULTS_MAX {
+        if key.len() <= RESULT_KEY_BYTES_MAX
+            && results.len() < RESULTS_MAX
+            && !self.has_unstable_reads(&predicate.scope)
+        {
             results.insert(key, holds);
         }
         Ok(holds)
@@ -291,10 +317,13 @@ impl MembershipLookup for PredicateRun<'_> {
             fail_policy(&error)
         })?;
         let table = policies.find_table(&schema).cloned();
-        let scope = PredicateScope { caller: caller.clone(), schema, lookups: Mutex::default() };
+        let keeps_calls = self.current.is_some() && table.is_some();
+        let (lookups, volatile_reads) = (Mutex::default(), keeps_calls.then(Mutex::default));
+        let scope = PredicateScope { caller: caller.clone(), schema, lookups, volatile_reads };
         let mut active = Vec::from_iter(policies.collection);
         self.check_recursion(&scope, &bound, &mut active, &mut BTreeSet::new())?;
-        let condition = self.with_session(&scope, |session| session.fold_condition(&bound))?;
+        let condition =
+            self.with_session(&scope, |session| session.fold_condition(&bound, keeps_calls))?;
         let Some(table) = table.filter(|_| condition.as_constant().is_none()) else {
             return Ok(PredicateOutcome::Constant(condition.as_constant() == Some(true)));
         };

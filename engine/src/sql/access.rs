@@ -9,7 +9,8 @@ use super::values::to_sql_json;
 use crate::catalog::Catalog;
 use crate::credential::{AccessOperation, Principal};
 use crate::json::Value;
-use crate::policy::{ANON, AUTHENTICATED, DocumentAccess, PolicyVariables};
+use crate::order::list_sql_columns;
+use crate::policy::{ANON, AUTHENTICATED, DocumentAccess, PolicyVariables, find_custom_role};
 
 const SERVICE_ROLE: &str = "service_role";
 /// The role of owners and developers, which the definer of every function has too.
@@ -121,6 +122,9 @@ fn find_closed_access<'c>(
 ) -> Option<&'c SqlClosedAccess> {
     let roles = match who {
         Principal::Anonymous => [ANON; 2],
+        Principal::User(user) if who.is_bound_by_policies() && catalog.has_postgres_rules() => {
+            [find_custom_role(user).unwrap_or(AUTHENTICATED); 2]
+        }
         Principal::User(user) if who.is_bound_by_policies() => [user.role.as_str(), AUTHENTICATED],
         _ => return None,
     };
@@ -149,6 +153,16 @@ pub fn check_privilege(
     who: &Principal,
     operation: AccessOperation,
 ) -> SqlResult<()> {
+    if let Principal::User(user) = who
+        && let Some(role) = find_custom_role(user)
+        && let Some(definitions) = catalog.sql_definitions().filter(|it| it.postgres_rules)
+        && definitions.roles.iter().all(|known| known.name != role)
+        && let Some(table) = catalog.get(collection).filter(|it| !list_sql_columns(it).is_empty())
+        && !catalog.policies(table.id).is_some_and(|policies| policies.can_open(who, operation))
+    {
+        let message = format!("permission denied: role \"{role}\" does not exist");
+        return Err(with_hint(SqlError::new("42501", message), "Create it, and grant it access."));
+    }
     match find_closed_access(catalog, collection, who, operation) {
         Some(closed) if !closed.sqlstate.is_empty() => {
             Err(SqlError::new(&closed.sqlstate, closed.message.clone()))

@@ -123,6 +123,13 @@ impl SqlSchema {
         for name in &definitions.database_settings {
             self.catalog.add_database_setting(name);
         }
+        self.catalog.set_postgres_rules(definitions.postgres_rules);
+        for role in &definitions.roles {
+            self.catalog.add_role(&role.name, &role.grantees);
+        }
+        for usage in &definitions.sequence_usage {
+            self.catalog.restrict_sequence(&usage.sequence, &usage.function, &usage.grantees);
+        }
         for usage in &definitions.schemas {
             self.catalog.restrict_schema(&usage.schema, &usage.grantees);
         }

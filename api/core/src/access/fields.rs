@@ -71,7 +71,7 @@ pub(crate) fn mask_change(fields: &FieldAccess, change: &Arc<FeedEvent>) -> Arc<
 /// Removes hidden fields from the documents of a write's outcome. The write has committed, so if
 /// the permissions cannot be determined, the documents are removed instead.
 pub(crate) async fn mask_outcome(state: &ApiState, caller: &Caller, outcome: &mut Outcome) {
-    let may_hide_fields = outcome.may_hide_fields;
+    let (may_hide_fields, revision) = (outcome.may_hide_fields, outcome.revision);
     let view = if may_hide_fields {
         // This node may not have applied the field policies under which the write was decided.
         let consistency = ReadConsistency::Session { min_revision: outcome.revision };
@@ -82,7 +82,9 @@ pub(crate) async fn mask_outcome(state: &ApiState, caller: &Caller, outcome: &mu
     let find = |id| {
         let view = view.as_ref()?;
         match view.collection_by_id(id) {
-            Some(collection) => find_readable(view, caller, &collection).ok(),
+            // A repeated request returns the documents as the first one wrote them.
+            Some(collection) if revision < collection.client_history_start => None,
+            Some(collection) => super::find_readable_in_history(view, caller, &collection).ok(),
             // A system collection has no field policies, but a dropped one may have had some.
             None => (!may_hide_fields).then(FieldAccess::default),
         }

@@ -1,6 +1,7 @@
 //! Change subscriptions for services with many subscribers. Each change is filtered and serialized
 //! once for all subscribers with the same filters and permissions.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aerodb_engine::InCollection;
@@ -9,16 +10,16 @@ use aerodb_engine::credential::{
 };
 use aerodb_engine::filter::Filter;
 use aerodb_engine::policy::{DocumentAccess, PolicySide};
-use aerodb_engine::view::StateView;
+use aerodb_engine::view::{ChangeKind, StateView};
 use aerodb_engine::work::WorkMeter;
-use aerodb_proto::Collection;
+use aerodb_proto::{Collection, SqlClientRules};
 use aerodb_raft::ReadConsistency;
 use tokio::sync::Notify;
 
-use super::{find_readable, refuse_field};
+use super::{check_revision, find_readable_in_history, refuse_field};
 use crate::audit::AuditedReader;
 use crate::caller::Caller;
-use crate::feed::{CollectionAccess, GroupFollower};
+use crate::feed::{CollectionAccess, EventBatch, GroupFollower};
 use crate::postgrest_query::{QuerySyntaxError, RowCondition, TableSchema};
 use crate::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -37,7 +38,8 @@ pub struct ChangeFilter {
 }
 
 /// Subscribes to all `interests` as one ordered stream, starting after revision `since` or, without
-/// it, now. `woken` is notified when events may be available.
+/// it, now. `continued` are the collections that the caller was subscribed to at `since`. `woken` is
+/// notified when events may be available.
 ///
 /// # Errors
 /// If the caller cannot read one of the collections, or a condition is invalid for it.
@@ -46,6 +48,7 @@ pub async fn follow(
     caller: &Caller,
     interests: &[ChangeFilter],
     since: Option<u64>,
+    continued: &BTreeSet<u32>,
     woken: &Arc<Notify>,
 ) -> Result<FollowedChanges, Problem> {
     let freshness = match since {
@@ -55,9 +58,20 @@ pub async fn follow(
     };
     let (view, _) = state.read(caller, freshness).await?;
     let (mut seen, mut may_change) = (Vec::with_capacity(interests.len()), false);
+    let (mut collections, mut unpublished) = (BTreeSet::new(), None);
     for interest in interests {
-        let sights = resolve_interest(state, &view, caller, interest).await?;
+        let mut sights = resolve_interest(state, &view, caller, interest).await?;
+        sights.retain(|sight| sight.rules.as_ref().is_none_or(|it| !it.published.is_empty()));
+        if sights.is_empty() {
+            unpublished = unpublished.or_else(|| interest.collection.clone());
+        }
         for sight in &sights {
+            collections.insert(sight.collection.id);
+            if let Some(since) = since {
+                let is_continued = continued.contains(&sight.collection.id);
+                let start = if is_continued { since } else { view.revision() };
+                check_revision(&view, caller, &sight.collection, since, start)?;
+            }
             if let Some(audited) = AuditedReader::of(caller, &sight.collection) {
                 audited.note_following(state);
             }
@@ -76,7 +90,55 @@ pub async fn follow(
         }
     };
     let follower = state.feed().follow(&view, seen, since, woken);
-    Ok(FollowedChanges { follower, may_change, settled })
+    Ok(FollowedChanges { follower, may_change, settled, collections, unpublished })
+}
+
+/// Removes the published rows that `caller` can no longer read. A group's filter has the results of
+/// lookups as they were at its last renewal, whereas Supabase evaluates policies for each change.
+pub async fn retain_readable(
+    state: &ApiState,
+    caller: &Caller,
+    batch: &mut EventBatch,
+) -> Result<(), Problem> {
+    let mut rows = BTreeMap::<u32, BTreeSet<String>>::new();
+    for (_, event) in &batch.events {
+        if event.rules.is_some() && event.kind != ChangeKind::Delete {
+            rows.entry(event.collection.id).or_default().insert(event.change.id.clone());
+        }
+    }
+    for (id, keys) in rows {
+        let view = state.local()?;
+        let collection = view.collection_by_id(id).filter(|it| has_dynamic_policies(&view, it));
+        let Some(collection) = collection else { continue };
+        let (who, now_ms, runs_sql) =
+            (caller.who(&view)?, state.now_ms(), view.policies_run_sql(&collection));
+        let find_hidden = move || {
+            let (select, mut hidden) = (AccessOperation::Select, BTreeSet::new());
+            let access = view.access(&collection, &who, select, PolicySide::Before, now_ms)?;
+            for key in keys {
+                if !view.admits_latest(&access, &collection, &key)? {
+                    hidden.insert(key);
+                }
+            }
+            Ok(hidden)
+        };
+        let hidden = state.run_policies(Some(caller), runs_sql, find_hidden).await?;
+        batch.events.retain(|(_, it)| {
+            it.collection.id != id
+                || it.kind == ChangeKind::Delete
+                || !hidden.contains(&it.change.id)
+        });
+    }
+    Ok(())
+}
+
+fn find_rules(
+    view: &StateView,
+    caller: &Caller,
+    collection: &Collection,
+) -> Option<Arc<SqlClientRules>> {
+    let rules = view.find_client_rules(collection).filter(|_| caller.is_bound_by_policies())?;
+    Some(Arc::new(rules.into_owned()))
 }
 
 /// Computes the starting point of a subscriber that joins at `revision`, from each collection's
@@ -113,6 +175,10 @@ pub struct FollowedChanges {
     pub may_change: bool,
     /// Collections whose earlier changes are also delivered and must be skipped.
     pub settled: SettledCollections,
+    /// The IDs of the collections whose changes are delivered.
+    pub collections: BTreeSet<u32>,
+    /// A requested table whose changes are not delivered, because the publication lacks it.
+    pub unpublished: Option<String>,
 }
 
 /// Resolves `interest` to the collections and documents that `caller` can read.
@@ -134,12 +200,21 @@ async fn resolve_interest(
                 .map(|condition| compile_condition(condition, &types))
                 .transpose()?
                 .in_collection(&collection);
-            let fields = find_readable(view, caller, &collection)?;
+            let fields = find_readable_in_history(view, caller, &collection)?;
             if let Some(wanted) = &wanted {
                 fields.check_filter(&collection, wanted).map_err(refuse_field)?;
             }
             let tells_exits = interest.tells_exits && wanted.is_some();
-            Ok(vec![CollectionAccess { collection, types, visible, fields, wanted, tells_exits }])
+            let rules = find_rules(view, caller, &collection);
+            Ok(vec![CollectionAccess {
+                collection,
+                types,
+                visible,
+                fields,
+                wanted,
+                tells_exits,
+                rules,
+            }])
         }
         None => {
             let mut sights = Vec::new();
@@ -148,7 +223,8 @@ async fn resolve_interest(
                     Ok(visible) => {
                         let types = Arc::new(TableSchema::of(&collection));
                         sights.push(CollectionAccess {
-                            fields: find_readable(view, caller, &collection)?,
+                            rules: find_rules(view, caller, &collection),
+                            fields: find_readable_in_history(view, caller, &collection)?,
                             collection,
                             types,
                             visible,

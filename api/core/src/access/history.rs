@@ -2,7 +2,7 @@
 
 use aerodb_engine::view::{VersionsPage, VersionsQuery};
 
-use super::find_readable;
+use super::{check_history, find_readable_in_history};
 use crate::audit::AuditedReader;
 use crate::caller::Caller;
 use crate::state::{ApiState, CollectionView, Freshness, FreshnessMode};
@@ -36,15 +36,18 @@ async fn read_versions(
 ) -> Result<(ReadRevision, VersionsPage), Problem> {
     let CollectionView { view, collection, at, access, .. } =
         state.read_collection(caller, Freshness { mode, as_of: None }, collection).await?;
+    check_history(&view, caller, &collection)?;
     if let Some(audited) = AuditedReader::of(caller, &collection) {
         audited.note_history(state, &query.id);
     }
-    let fields = find_readable(&view, caller, &collection)?;
+    let fields = find_readable_in_history(&view, caller, &collection)?;
+    let oldest = if caller.is_bound_by_policies() { collection.client_history_start } else { 0 };
     loop {
         let (view, collection) = (view.clone(), collection.clone());
         let (access, query, fields) = (access.clone(), query.clone(), fields.clone());
         let reading = state.blocking_of(Some(caller), move |expired| {
             let mut page = view.history_within(&access, &collection, &query, expired)?;
+            page.items.retain(|version| version.to.unwrap_or(page.revision + 1) > oldest);
             page.items.iter_mut().for_each(|version| fields.mask(&mut version.body));
             Ok(page)
         });

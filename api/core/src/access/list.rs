@@ -37,9 +37,20 @@ pub async fn list<'a>(
     state: &'a ApiState,
     caller: &Caller,
     collection: &str,
-    request: ListRequest,
+    mut request: ListRequest,
 ) -> Result<(DocumentReader<'a>, DocumentPage), Problem> {
     let documents = DocumentReader::open(state, caller, request.freshness, collection).await?;
+    let (query, reading) = (&mut request.query, &documents.reading);
+    if query.cursor.is_some()
+        && query.as_of.is_none()
+        && documents.check_history(caller).is_err()
+        && documents.authorize_revision(query.find_revision()).is_err()
+    {
+        // The caller cannot read at the cursor's revision, so the list continues with current rows.
+        let renewed =
+            reading.view.renew_cursor(&reading.collection, &documents.restrict_query(query));
+        query.cursor = renewed.or(query.cursor.take());
+    }
     match documents.page(&request.query, request.timeout).await {
         // A cursor from another node can refer to a revision that this node has not applied yet.
         Err(problem) if problem.code() == Code::RevisionAhead && request.query.cursor.is_some() => {

@@ -18,6 +18,7 @@ mod follow;
 mod history;
 mod json_patch;
 mod list;
+mod old_rows;
 mod page_size;
 mod pages;
 mod patch;
@@ -58,10 +59,11 @@ pub use fields::refuse_field;
 pub(crate) use fields::{find_readable, mask_change, mask_outcome};
 pub use follow::{
     ChangeFilter, FollowedChanges, SettledCollections, callers_version, follow, refresh_callers,
-    system_access, system_access_may_change,
+    retain_readable, system_access, system_access_may_change,
 };
 pub use history::history;
 pub use list::{ListRequest, list};
+pub(crate) use old_rows::{check_history, check_revision, find_readable_in_history};
 pub use page_size::PageSize;
 pub use pages::{ListTotals, PageWalker};
 pub use privileges::{WriteScope, authorize_table_write, find_granted_fields};
@@ -260,8 +262,9 @@ impl<'a> DocumentReader<'a> {
 
     /// Returns the document `id`, if it exists.
     pub async fn get(&self, id: &str) -> Result<Option<StoredDocument>, Problem> {
+        let fields = self.authorize_revision(self.as_of)?;
         let mut found = self.find_visible(id).await?;
-        found.iter_mut().for_each(|document| self.fields.mask(&mut document.body));
+        found.iter_mut().for_each(|document| fields.mask(&mut document.body));
         if let Some(audited) = &self.audited {
             audited.note(self.state, found.iter().map(|document| &document.body));
         }
@@ -296,6 +299,7 @@ impl<'a> DocumentReader<'a> {
     /// Returns the readable documents among `ids`, in the same order.
     pub async fn get_many(&self, ids: &[String]) -> Result<Vec<Bytes>, Problem> {
         let CollectionView { view, access, .. } = &self.reading;
+        let fields = self.authorize_revision(self.as_of)?;
         let revision = self.as_of.unwrap_or(view.revision());
         let mut visible = Vec::new();
         let ids = if *access != DocumentAccess::Open && self.reads_former_versions() {
@@ -329,7 +333,7 @@ impl<'a> DocumentReader<'a> {
             }
             DocumentAccess::Where(filter) => found = keep_matching(filter, found)?,
         }
-        found.iter_mut().for_each(|document| self.fields.mask(document));
+        found.iter_mut().for_each(|document| fields.mask(document));
         if let Some(audited) = &self.audited {
             audited.note(self.state, &found);
         }
@@ -384,7 +388,8 @@ impl<'a> DocumentReader<'a> {
 
     /// Reads a page of matching documents. `time` is the timeout, excluding time spent queued.
     pub async fn page(&self, query: &ListQuery, time: Duration) -> Result<DocumentPage, Problem> {
-        self.fields.check_query(self.collection(), query).map_err(refuse_field)?;
+        let fields = self.authorize_revision(query.find_revision().or(self.as_of))?;
+        fields.check_query(self.collection(), query).map_err(refuse_field)?;
         let mut page = match self.only_id(query) {
             Some(id) => DocumentPage {
                 items: self
@@ -405,7 +410,7 @@ impl<'a> DocumentReader<'a> {
         if page.items.iter().map(|item| item.len()).sum::<usize>() > ISOLATED_PAGE_BYTES_MIN {
             isolate_handler().await;
         }
-        fields::mask_page(&self.fields, query, &mut page);
+        fields::mask_page(&fields, query, &mut page);
         Ok(page)
     }
 

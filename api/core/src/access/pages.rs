@@ -9,7 +9,10 @@ use aerodb_proto as proto;
 use bytes::Bytes;
 
 use super::fields::mask_page;
-use super::{DocumentReader, ListRequest, PageSize, find_readable, list, refuse_field};
+use super::{
+    DocumentReader, ListRequest, PageSize, find_readable, find_readable_in_history, list,
+    refuse_field,
+};
 use crate::audit::AuditedReader;
 use crate::caller::Caller;
 use crate::state::{ApiState, StreamPermit};
@@ -154,7 +157,13 @@ impl PageWalker {
             return Err(dropped_error(&self.collection));
         }
         let (collection, mut query) = (self.collection.clone(), self.query.clone());
-        let fields = find_readable(&view, &self.caller, &collection)?;
+        let fields = if query.find_revision()
+            < Some(self.caller.arrival_revision().max(view.catalog_revision()))
+        {
+            find_readable_in_history(&view, &self.caller, &collection)?
+        } else {
+            find_readable(&view, &self.caller, &collection)?
+        };
         fields.check_query(&collection, &query).map_err(refuse_field)?;
         if self.caller.is_bound_by_policies() {
             // Policies may have changed since the previous page.

@@ -446,6 +446,11 @@ impl Caller {
         }
     }
 
+    /// The revision that this node had applied when it authenticated the request.
+    pub fn arrival_revision(&self) -> u64 {
+        self.known.valid_at.1
+    }
+
     /// Checks that the caller is still authorized in `view`.
     pub fn confirm(&self, view: &StateView) -> Result<(), Problem> {
         // An epoch and revision identify the same state on every node (A4).

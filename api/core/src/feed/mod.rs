@@ -107,9 +107,14 @@ impl SubscriptionRequest {
         )
     }
 
-    /// The fields that the caller can currently read. Fails if its filter reads another.
-    fn readable_fields(&self, view: &StateView) -> Result<FieldAccess, Problem> {
-        let fields = crate::access::find_readable(view, &self.caller, &self.collection)?;
+    /// The fields that the caller can read in the changes after `since`. Fails if it cannot read
+    /// these changes, or if its filter reads another field.
+    fn readable_fields(&self, view: &StateView, since: u64) -> Result<FieldAccess, Problem> {
+        let current = view.collection(&self.collection.name);
+        let collection = current.as_ref().unwrap_or(&self.collection);
+        crate::access::check_history(view, &self.caller, collection)?;
+        crate::access::check_revision(view, &self.caller, collection, since, since)?;
+        let fields = crate::access::find_readable_in_history(view, &self.caller, collection)?;
         if let Some(filter) = &self.filter {
             fields.check_filter(&self.collection, filter).map_err(crate::access::refuse_field)?;
         }

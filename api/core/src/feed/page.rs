@@ -156,7 +156,7 @@ pub(super) async fn read_changes(
         None => feed.0.node.local_view()?,
     };
     wanted.confirm(&view)?;
-    let fields = wanted.readable_fields(&view)?;
+    let fields = wanted.readable_fields(&view, since)?;
     feed.0.metrics.from_disk.inc();
     let options = feed.0.options;
     let reading = panics::spawn_blocking(move || {

@@ -209,7 +209,7 @@ impl Subscription {
             return Ok(None);
         }
         let access = self.wanted.access(&view)?;
-        let fields = self.wanted.readable_fields(&view)?;
+        let fields = self.wanted.readable_fields(&view, self.since)?;
         feed.metrics.from_memory.inc();
         let changes = found.batch.as_ref().map_or(&[][..], |batch| batch.changes.as_slice());
         let new = changes.iter().filter(|change| change.revision > self.since).cloned();

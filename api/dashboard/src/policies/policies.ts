@@ -127,7 +127,8 @@ export interface Right {
 
 /** What a role may do. Users with a role of their own are `authenticated` as well. */
 export function rightOf(all: Policy[], role: string, operation: Operation): Right {
-  const own = role === 'anon' || role === 'authenticated' ? [role] : [role, 'authenticated'];
+  const own = role === 'anon' ? [role] : [role, 'authenticated'];
+  if (role === 'authenticated') own.push('authenticated-only');
   const bound = all.filter(
     (policy) =>
       policy.enabled &&

@@ -26,6 +26,7 @@ pub use adoption::{AdoptionPlan, IdCounter, KeyCheck, plan_adoption};
 pub use columns::{CollectionColumn, ColumnKind, collection_columns};
 pub use custom_settings::describe_custom_settings;
 pub use ids::document_id;
+pub(crate) use policies::is_policy_role;
 pub(crate) use project::COLLECTIONS_MAX;
 pub use project::plan_project;
 pub use statements::read_schema;

@@ -74,7 +74,7 @@ pub(super) fn inherited_roles<'s>(schema: &'s DatabaseSchema, role: &'s str) -> 
 /// usually members of `authenticated`.
 fn grantees_of<'s>(schema: &'s DatabaseSchema, role: &'s str) -> BTreeSet<&'s str> {
     let mut grantees = inherited_roles(schema, role);
-    if role != "anon" {
+    if role != "anon" && !schema.has_postgres_rules {
         grantees.insert("authenticated");
     }
     grantees
@@ -90,6 +90,9 @@ pub(super) fn may_execute(schema: &DatabaseSchema, routine: &Routine, role: &str
 
 /// Whether a role has `USAGE` on the schema `name`.
 pub(super) fn may_use_schema(schema: &DatabaseSchema, name: &str, role: &str) -> bool {
+    if schema.revoked_roles.contains(role) {
+        return false;
+    }
     grantees_of(schema, role).into_iter().any(|grantee| {
         let mut grants = schema.schema_grants.iter().rev();
         match grants.find(|grant| grant.schema == name && grant.role == grantee) {

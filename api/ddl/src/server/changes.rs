@@ -102,7 +102,8 @@ pub(super) fn plan_changes(
         let known = old_table.filter(|_| !change.is_recreated);
         let known = known.map(|it| (it, old.model.is_exposed(&key.0)));
         let current = (table, reader.model.is_exposed(&key.0));
-        for (level, message) in list_table_notices(key, known, current) {
+        for (level, message) in list_table_notices(key, known, current, reader.model.postgres_rules)
+        {
             reader.notify(level, message);
         }
         collections.push(change);
@@ -299,6 +300,7 @@ fn list_table_notices(
     key: &ObjectKey,
     old: Option<(&ModelTable, bool)>,
     new: (&ModelTable, bool),
+    has_postgres_rules: bool,
 ) -> Vec<(&'static str, String)> {
     let name = describe_key(key);
     let list = |(table, is_exposed): (&ModelTable, bool)| {
@@ -307,7 +309,7 @@ fn list_table_notices(
         let holders = holders.filter(|(role, _)| role != "service_role");
         let roles: BTreeSet<_> = holders.map(|(role, _)| role.as_str()).collect();
         let (roles, others): (Vec<_>, Vec<_>) =
-            roles.into_iter().partition(|role| API_ROLES.contains(role));
+            roles.into_iter().partition(|role| has_postgres_rules || API_ROLES.contains(role));
         if let Some(role) = others.first().filter(|_| !table.has_row_security) {
             let message = format!(
                 "the grant on table {name} to the role {role} has no effect without row-level \

@@ -47,6 +47,9 @@ impl DefinitionReader {
             self.is_stale = true;
             return Ok(());
         }
+        if self.read_postgres_rules(cursor)? {
+            return Ok(());
+        }
         let start = *cursor;
         let verb = cursor.eat_any(&["set", "reset"]);
         let name = read_setting_name(cursor).ok().filter(|name| is_custom_setting(name));

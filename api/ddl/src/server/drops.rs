@@ -23,8 +23,11 @@ impl DefinitionReader {
         if cursor.eat_any(&["role", "user"]).is_some() {
             return self.drop_roles(cursor);
         }
+        if cursor.eat("publication") {
+            return self.drop_publications(cursor);
+        }
         // None of these is stored.
-        if cursor.eat_any(&["publication", "statistics", "event trigger if exists"]).is_some()
+        if cursor.eat_any(&["statistics", "event trigger if exists"]).is_some()
             || cursor.eat("materialized view if exists")
         {
             cursor.take_until(&[]);

@@ -7,7 +7,8 @@ use aerodb_sql::{SqlError, SqlResult};
 use super::cursor::{StatementCursor, exceed, refuse};
 use super::model::{API_ROLES, ModelTable, ObjectKey, is_key};
 use super::reader::{DefinitionReader, report_missing_relation};
-use super::roles::{is_internal_role, read_membership};
+use super::roles::is_internal_role;
+use super::sequence_grants::SEQUENCE_PRIVILEGES;
 use crate::ROW_OPERATIONS;
 use crate::definitions::names::is_app_schema;
 use crate::tables::COLUMN_OPERATIONS;
@@ -140,11 +141,17 @@ impl DefinitionReader {
         is_granted: bool,
     ) -> SqlResult<()> {
         if !cursor.tokens.contains("on") {
-            return read_membership(cursor, is_granted);
+            return self.read_membership(cursor, is_granted);
         }
         let mut change = PrivilegeChange::read(cursor, is_granted)?;
         if !is_granted && cursor.tokens.0.iter().any(|token| token.name() == Some("service_role")) {
             self.warn_of_service_role();
+        }
+        let mut schemas = cursor.tokens.after_each("schema").flat_map(|list| list.names());
+        if !is_granted && schemas.any(|name| name == "extensions" || name == "net") {
+            let message = "REVOKE is not enforced for the functions of extensions; revoke EXECUTE \
+                           on the functions that call them";
+            self.notify("warning", message.to_owned());
         }
         let mut routine = *cursor;
         if routine.eat_any(&["function", "procedure", "routine"]).is_some() {
@@ -185,7 +192,7 @@ impl DefinitionReader {
         if kind == "database" {
             return Ok(());
         }
-        self.skip_service_objects(&mut objects, kind.ends_with("schema"), &change)?;
+        self.skip_service_objects(&mut objects, kind, &change)?;
         if kind.ends_with("schema") {
             objects.iter().try_for_each(|(_, schema)| self.require_known_schema(schema))?;
         }
@@ -197,21 +204,22 @@ impl DefinitionReader {
             // The statement names only Supabase's internal roles, and often its internal tables.
             "table" if change.roles.is_empty() => return Ok(()),
             "table" => {
-                if objects.iter().any(|key| self.model.sequences.contains_key(key)) {
-                    self.warn_of_unenforced(&change);
-                }
+                self.change_sequence_privileges(&change, |key| objects.contains(key))?;
                 objects.retain(|key| !self.model.sequences.contains_key(key));
             }
-            _ => {
-                let is_missing = |key: &&ObjectKey| !self.model.sequences.contains_key(*key);
-                if let Some(missing) =
-                    objects.iter().find(is_missing).filter(|_| kind == "sequence")
+            "sequence" => {
+                if let Some(key) = objects.iter().find(|it| !self.model.sequences.contains_key(*it))
                 {
-                    return Err(report_missing_relation(missing));
+                    return Err(report_missing_relation(key));
                 }
-                self.warn_of_unenforced(&change);
-                return Ok(());
+                return self.change_sequence_privileges(&change, |key| objects.contains(key));
             }
+            "all sequences in schema" => {
+                let is_named = |key: &ObjectKey| objects.iter().any(|(_, schema)| *schema == key.0);
+                return self.change_sequence_privileges(&change, is_named);
+            }
+            // `USAGE` on a type is needed only to define objects, which clients cannot do.
+            _ => return Ok(()),
         }
         let grants = change.list_table_grants();
         let entries = grants.len() + change.columns.len() * (1 + change.roles.len());
@@ -226,19 +234,47 @@ impl DefinitionReader {
         Ok(())
     }
 
+    fn change_sequence_privileges(
+        &mut self,
+        change: &PrivilegeChange,
+        is_named: impl Fn(&ObjectKey) -> bool,
+    ) -> SqlResult<()> {
+        let mut entries = Vec::new();
+        for role in change.roles.iter().filter(|role| *role != "service_role") {
+            let privileges = SEQUENCE_PRIVILEGES.into_iter().filter(|it| change.includes(it));
+            entries.extend(privileges.map(|privilege| (role.clone(), privilege)));
+        }
+        let mut changed = 0;
+        for (_, sequence) in self.model.sequences.iter_mut().filter(|(key, _)| is_named(key)) {
+            sequence.change_grants(|grants| change.apply(grants, entries.iter().cloned()));
+            changed += entries.len();
+        }
+        if changed > 0 && !change.is_granted && !self.model.postgres_rules {
+            let message = "REVOKE on sequences is not enforced without aerodb.postgres_rules";
+            self.notify("warning", message.to_owned());
+        }
+        self.spend(changed / 8)
+    }
+
     /// Removes Supabase's own schemas or their tables from `objects`. Their privileges are fixed:
     /// callers have all of them on files, subject to policies, and none on other tables.
     fn skip_service_objects(
         &mut self,
         objects: &mut Vec<ObjectKey>,
-        are_schemas: bool,
+        kind: &str,
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
+        let are_schemas = kind.ends_with("schema");
         let names_callers = change.roles.iter().any(|role| role != "service_role");
         let skipped =
             objects.extract_if(.., |it| !is_app_schema(if are_schemas { &it.1 } else { &it.0 }));
         for key in skipped.collect::<Vec<_>>().iter().filter(|_| names_callers) {
             let is_files = is_key(key, "storage", "objects") || are_schemas && key.1 == "storage";
+            if is_files && kind.contains("table") {
+                let mut grants = change.list_table_grants();
+                grants.retain(|(role, _)| !API_ROLES.contains(&role.as_str()));
+                change.apply(&mut self.model.file_grants, grants);
+            }
             if is_files && !change.is_granted {
                 let has_access = |role: &String| matches!(role.as_str(), "anon" | "authenticated");
                 if change.roles.iter().any(has_access)
@@ -266,13 +302,13 @@ impl DefinitionReader {
 
     fn warn_of_unenforced(&mut self, change: &PrivilegeChange) {
         if !change.is_granted && !change.roles.is_empty() {
-            let message = "REVOKE on sequences and types is not enforced; clients reach them \
-                           only through tables and functions";
+            let message = "default privileges on sequences and types are not enforced; revoke \
+                           on each sequence";
             self.notify("warning", message.to_owned());
         }
     }
 
-    fn warn_of_native_collections(&mut self) {
+    pub(super) fn warn_of_native_collections(&mut self) {
         if !self.model.native_collections.is_empty() {
             let message = "privileges do not apply to collections that SQL did not create; their \
                            policies control access";

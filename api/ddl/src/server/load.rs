@@ -82,7 +82,7 @@ fn is_schema_wide(statement: &ScriptStatement<'_>) -> bool {
 fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
     let (verb, object) = statement.command.split_once(' ').unwrap_or((&statement.command, ""));
     match (verb, object) {
-        (_, "SCHEMA" | "EXTENSION" | "ROLE") => 0,
+        (_, "DATABASE" | "SCHEMA" | "EXTENSION" | "ROLE") => 0,
         (_, "DEFAULT PRIVILEGES") => 1,
         (_, "TYPE") | ("DO", _) => 2,
         (_, "DOMAIN") => 3,
@@ -91,6 +91,7 @@ fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
         (_, "TABLE" | "INDEX") => 6,
         (_, "SEQUENCE") => 7,
         ("CREATE" | "DROP", "FUNCTION" | "PROCEDURE" | "VIEW") => 8,
+        ("CREATE" | "DROP", "PUBLICATION") => 9,
         ("GRANT" | "REVOKE", _) if is_schema_wide(statement) => 9,
         _ => 10,
     }

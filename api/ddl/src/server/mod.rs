@@ -20,6 +20,8 @@ mod load;
 mod migration;
 mod model;
 mod policies;
+mod postgres_rules;
+pub(crate) mod publications;
 mod query_names;
 mod reader;
 mod recent;
@@ -28,12 +30,14 @@ mod renames;
 mod render;
 mod restrictions;
 mod rewrites;
+mod role_access;
 mod roles;
 mod routines;
 mod row_constraints;
 mod rules;
 mod script;
 mod search_indexes;
+mod sequence_grants;
 mod sequences;
 mod table_copies;
 mod table_renames;
@@ -59,6 +63,7 @@ pub use migration::{
     MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer, RowSelection,
     StepAction, TemporaryColumn, list_write_targets, plan_migration,
 };
+pub use postgres_rules::POSTGRES_RULES_ON;
 pub use render::{render_definitions_file, render_table_file};
 pub use restrictions::{AccessSnapshot, EarlyRestrictions, list_early_restrictions};
 pub(crate) use rules::lower_rule;
@@ -193,6 +198,8 @@ pub fn plan_files(
         statements
             .retain(|(_, it)| !matches!(it.kind, StatementKind::Begin | StatementKind::Commit));
         let mut reader = DefinitionReader::new(load::load_native(stored));
+        // Files that were written before the setting was turned on must not turn it off.
+        reader.model.postgres_rules = old.model.postgres_rules;
         (reader.compiled, reader.is_stale) = (Some(old.compiled.clone()), true);
         load::apply_files(&mut reader, &statements)
             .and_then(|()| plan_changes(&old, reader, false))

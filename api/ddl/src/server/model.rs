@@ -34,6 +34,15 @@ pub(super) struct DefinitionModel {
     /// The extensions and roles that statements have created.
     pub(super) extensions: BTreeSet<String>,
     pub(super) roles: BTreeSet<String>,
+    /// Pairs of a role and one of its members, which is a custom role.
+    pub(super) memberships: BTreeSet<(String, String)>,
+    /// The roles with `NOINHERIT`.
+    pub(super) non_inheriting_roles: BTreeSet<String>,
+    /// The roles that were revoked from `authenticator`.
+    pub(super) revoked_roles: BTreeSet<String>,
+    /// Pairs of a custom role and an operation on `storage.objects`.
+    pub(super) file_grants: BTreeSet<(String, &'static str)>,
+    pub(super) publication: super::publications::Publication,
     /// Pairs of a schema and a role with `USAGE` on it.
     pub(super) schema_usage: BTreeSet<(String, String)>,
     pub(super) default_privileges: BTreeSet<DefaultPrivilege>,
@@ -84,6 +93,8 @@ pub(super) struct ModelSequence {
     pub(super) increment: i64,
     /// The table and the column with which it is dropped.
     pub(super) owner: Option<(ObjectKey, String)>,
+    /// Pairs of a role and a privilege, unless they are Supabase's defaults.
+    pub(super) grants: Option<BTreeSet<(String, &'static str)>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -95,6 +106,12 @@ pub(super) struct ModelTable {
     pub(super) indexes: Vec<ModelIndex>,
     pub(super) checks: Vec<ModelCheck>,
     pub(super) has_row_security: bool,
+    /// The publication of realtime names it.
+    pub(super) is_published: bool,
+    /// `REPLICA IDENTITY FULL`.
+    pub(super) has_full_identity: bool,
+    /// The storage parameter `aerodb.client_history`.
+    pub(super) has_client_history: bool,
     pub(super) policies: Vec<PolicyStatement>,
     /// Pairs of a role and an operation.
     pub(super) grants: BTreeSet<(String, &'static str)>,

@@ -223,7 +223,8 @@ impl DefinitionReader {
             Some("schema") => self.create_schema(cursor),
             Some("extension") => self.accept_extension(cursor),
             Some("role" | "user") => self.create_role(cursor),
-            Some("publication" | "statistics") => {
+            Some("publication") => self.create_publication(cursor),
+            Some("statistics") => {
                 cursor.take_until(&[]);
                 Ok(())
             }
@@ -274,7 +275,7 @@ impl DefinitionReader {
                 self.require_known_schema(&cursor.read_name()?)?;
                 read_owner(cursor)
             }
-            Some(_) => self.accept_publication(cursor),
+            Some(_) => self.alter_publication(cursor),
             None => Err(refuse_object(cursor)),
         }
     }
@@ -376,30 +377,6 @@ impl DefinitionReader {
         self.model.extensions.insert(name);
         // The schema and the version do not matter for built-in functions.
         cursor.take_until(&[]);
-        Ok(())
-    }
-
-    /// Realtime serves every collection, subject to its policies.
-    fn accept_publication(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
-        cursor.read_name()?;
-        if cursor.is_at("set (") {
-            cursor.expect("set")?;
-            return cursor.take_group().map(drop);
-        }
-        let Some(action) = cursor.eat_any(&["add table", "set table", "drop table"]) else {
-            return read_owner(cursor);
-        };
-        let tables = cursor.read_list(|cursor| {
-            cursor.eat_any(&["table only", "table", "only"]);
-            cursor.read_key()
-        })?;
-        if let Some(missing) = tables.iter().find(|key| !self.has_table(key)) {
-            return Err(report_missing_relation(missing));
-        }
-        if action != "add table" {
-            let message = "realtime serves every table to the callers that its policies allow";
-            self.notify("warning", message.to_owned());
-        }
         Ok(())
     }
 }

@@ -84,6 +84,9 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         postgres_rules: model.postgres_rules,
         closed_access: Vec::new(),
         has_file_policies: !model.file_policies.is_empty(),
+        roles: model.describe_roles(),
+        client_rules: model.describe_client_rules(),
+        sequence_usage: model.describe_sequence_usage(),
         source: String::new(),
     }
 }

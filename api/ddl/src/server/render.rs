@@ -9,6 +9,8 @@ use super::model::{
     API_ROLES, ColumnType, DefinitionModel, ElementType, IndexKey, ModelCheck, ModelColumn,
     ModelIndex, ModelSequence, ModelTable, ObjectKey, ValueSource,
 };
+use super::postgres_rules::{CLIENT_HISTORY, POSTGRES_RULES_ON};
+use super::publications::PUBLICATION;
 use super::routines::find_signature;
 use super::row_constraints::is_generated;
 use crate::{PolicyStatement, ROW_OPERATIONS};
@@ -121,6 +123,7 @@ pub(super) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &Mod
     let (mut statements, mut ownerships) = (Vec::new(), Vec::new());
     for (sequence_key, sequence) in &model.sequences {
         let Some((_, column)) = sequence.owner.as_ref().filter(|it| it.0 == *key) else { continue };
+        ownerships.extend(sequence.render_grants(sequence_key));
         let is_identity = table.find_column(column).is_some_and(|column| {
             matches!(&column.source, ValueSource::Identity { sequence, .. }
                 if sequence == sequence_key)
@@ -150,6 +153,15 @@ pub(super) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &Mod
         statements.push(format!("alter table {name} enable row level security"));
     }
     statements.extend(table.policies.iter().map(|policy| render_policy(policy, &name)));
+    if table.has_client_history {
+        statements.push(format!("alter table {name} set ({CLIENT_HISTORY} = on)"));
+    }
+    if table.has_full_identity {
+        statements.push(format!("alter table {name} replica identity full"));
+    }
+    if table.is_published {
+        statements.push(format!("alter publication {PUBLICATION} add table {name}"));
+    }
     join_statements(&statements)
 }
 
@@ -290,6 +302,9 @@ pub(super) fn render_definitions(model: &DefinitionModel) -> String {
     statements.extend(super::exposed_schemas::render_exposure(&model.exposed_schemas));
     statements.extend(model.database_settings.iter().map(|name| render_database_setting(name)));
     statements.extend(render_privileges(model));
+    statements.extend(model.postgres_rules.then(|| POSTGRES_RULES_ON.to_owned()));
+    statements.extend(super::roles::render_role_access(model));
+    statements.extend(model.publication.render());
     for (key, labels) in &model.enums {
         let labels = labels.iter().map(|label| quote_string(label)).collect::<Vec<_>>().join(", ");
         statements.push(format!("create type {} as enum ({labels})", quote_key(key)));
@@ -310,6 +325,7 @@ pub(super) fn render_definitions(model: &DefinitionModel) -> String {
     }
     for (key, sequence) in model.sequences.iter().filter(|(_, it)| it.owner.is_none()) {
         statements.push(format!("create sequence {}{}", quote_key(key), render_steps(sequence)));
+        statements.extend(sequence.render_grants(key));
     }
     statements.extend(model.file_policies.iter().map(|it| render_policy(it, "storage.objects")));
     for (key, policies) in &model.service_policies {

@@ -1,22 +1,24 @@
-//! Roles and the settings of roles and databases. A request runs with the role of its user, so the
-//! model keeps only the names.
+//! Roles, their memberships, and the settings of roles and databases.
 
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, exceed, refuse};
 use super::grants::read_roles;
-use super::model::API_ROLES;
+use super::model::{API_ROLES, DefinitionModel};
 use super::reader::{DefinitionReader, accept_setting};
+use super::render::quote_name;
 
 /// The roles that statements can create.
 const CREATED_ROLES_MAX: usize = 1_000;
+/// The memberships of all roles.
+const MEMBERSHIPS_MAX: usize = 1_000;
 
 /// Whether it is one of Supabase's roles as which no request runs.
 pub(super) fn is_internal_role(role: &str) -> bool {
     role.starts_with("supabase_") || ["postgres", "authenticator", "dashboard_user"].contains(&role)
 }
 
-fn is_built_in(role: &str) -> bool {
+pub(super) fn is_built_in(role: &str) -> bool {
     API_ROLES.contains(&role) || is_internal_role(role)
 }
 
@@ -52,11 +54,9 @@ impl DefinitionReader {
     }
 
     fn read_role_options(&mut self, cursor: &mut StatementCursor<'_>, name: &str) -> SqlResult<()> {
-        const INERT: [&str; 12] = [
+        const INERT: [&str; 10] = [
             "with",
             "nologin",
-            "inherit",
-            "noinherit",
             "nosuperuser",
             "createdb",
             "nocreatedb",
@@ -71,6 +71,18 @@ impl DefinitionReader {
                 || !cursor.is_at("password null") && cursor.eat("password")
             {
                 cursor.read_string()?;
+            } else if let Some(option) = cursor.eat_any(&["inherit", "noinherit"]) {
+                self.model.non_inheriting_roles.remove(name);
+                if option == "noinherit" && !is_built_in(name) {
+                    self.model.non_inheriting_roles.insert(name.to_owned());
+                }
+            } else if cursor.eat("in role") {
+                for role in read_roles(cursor)? {
+                    self.change_membership(&role, name, true)?;
+                }
+            } else if name == "postgres" && self.model.postgres_rules && cursor.is_at("nobypassrls")
+            {
+                return Err(cursor.refuse_next("Use security invoker functions and views."));
             } else if cursor.eat("connection limit") {
                 cursor.read_integer()?;
             } else if let Some(option) = cursor.eat_any(&["login", "replication", "bypassrls"]) {
@@ -97,6 +109,10 @@ impl DefinitionReader {
                 let message = format!("role \"{name}\" cannot be dropped: objects depend on it");
                 return Err(SqlError::new("2BP01", message));
             }
+            self.model.memberships.retain(|(role, member)| *role != name && *member != name);
+            self.model.non_inheriting_roles.remove(&name);
+            self.model.revoked_roles.remove(&name);
+            self.model.file_grants.retain(|(role, _)| *role != name);
             if !self.model.roles.remove(&name) {
                 let error = SqlError::new("42704", format!("role \"{name}\" does not exist"));
                 self.fail_unless(is_optional, error)?;
@@ -104,24 +120,78 @@ impl DefinitionReader {
         }
         Ok(())
     }
+
+    /// Reads `GRANT role TO member` or its `REVOKE`.
+    pub(super) fn read_membership(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        is_granted: bool,
+    ) -> SqlResult<()> {
+        let (start, roles) = (*cursor, read_roles(cursor)?);
+        cursor.expect(if is_granted { "to" } else { "from" })?;
+        for member in read_roles(cursor)? {
+            for role in &roles {
+                self.change_membership(role, &member, is_granted).map_err(|it| start.locate(it))?;
+            }
+        }
+        cursor.eat_any(&["with admin option", "cascade", "restrict"]);
+        Ok(())
+    }
+
+    fn change_membership(&mut self, role: &str, member: &str, is_granted: bool) -> SqlResult<()> {
+        let is_default = matches!(role, "anon" | "authenticated");
+        let is_for_clients = is_default || !is_built_in(role) && !role.starts_with("pg_");
+        let has_rules = self.model.postgres_rules;
+        if member == "authenticator" && is_granted {
+            self.model.revoked_roles.remove(role);
+        } else if member == "authenticator" {
+            self.model.revoked_roles.extend(is_for_clients.then(|| role.to_owned()));
+            if is_default || (is_for_clients && has_rules) {
+                self.warn_of_native_collections();
+            } else {
+                let unless = if is_for_clients { " without aerodb.postgres_rules" } else { "" };
+                let message = format!("revoking {role} from authenticator has no effect{unless}");
+                self.notify("warning", message);
+            }
+        }
+        if is_internal_role(member) {
+            return Ok(());
+        }
+        if is_built_in(member) || !is_for_clients {
+            let alternative = "Grant privileges on objects directly to each role.";
+            return Err(refuse("this role membership", alternative));
+        }
+        // Without PostgreSQL's rules, every custom role is a member of just this role.
+        let is_implied = is_granted && role == "authenticated";
+        if !has_rules && !is_implied {
+            return Err(refuse("this role membership", "Turn aerodb.postgres_rules on."));
+        }
+        let membership = (role.to_owned(), member.to_owned());
+        self.model.memberships.remove(&membership);
+        self.model.memberships.extend(is_granted.then_some(membership));
+        if self.model.memberships.len() > MEMBERSHIPS_MAX {
+            return Err(exceed("memberships_max", MEMBERSHIPS_MAX));
+        }
+        Ok(())
+    }
 }
 
-/// Reads `GRANT role TO member` or its `REVOKE`. Every role of a user is a member of
-/// `authenticated`, and the memberships of internal roles do not matter.
-pub(super) fn read_membership(cursor: &mut StatementCursor<'_>, is_granted: bool) -> SqlResult<()> {
-    let (start, roles) = (*cursor, read_roles(cursor)?);
-    cursor.expect(if is_granted { "to" } else { "from" })?;
-    let members = read_roles(cursor)?;
-    cursor.eat("with admin option");
-    let is_implied = |member: &String| {
-        is_internal_role(member)
-            || is_granted && !API_ROLES.contains(&member.as_str()) && roles == ["authenticated"]
-    };
-    if members.iter().all(is_implied) {
-        return Ok(());
+/// The statements that define the memberships of roles, and their privileges on files.
+pub(super) fn render_role_access(model: &DefinitionModel) -> Vec<String> {
+    let mut statements = Vec::new();
+    for role in &model.non_inheriting_roles {
+        statements.push(format!("alter role {} noinherit", quote_name(role)));
     }
-    let alternative = "Grant privileges on objects directly to each role.";
-    Err(start.locate(refuse("this role membership", alternative)))
+    for (role, member) in &model.memberships {
+        statements.push(format!("grant {} to {}", quote_name(role), quote_name(member)));
+    }
+    for role in &model.revoked_roles {
+        statements.push(format!("revoke {} from authenticator", quote_name(role)));
+    }
+    for (role, operation) in &model.file_grants {
+        statements.push(format!("grant {operation} on storage.objects to {}", quote_name(role)));
+    }
+    statements
 }
 
 /// Reads the `SET` or `RESET` of `ALTER ROLE` and `ALTER DATABASE`.

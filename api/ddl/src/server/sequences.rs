@@ -9,7 +9,8 @@ use super::tables::USE_COLLECTION_API;
 
 /// The sequences of a cluster.
 const SEQUENCES_MAX: usize = 2_000;
-const DEFAULT_SEQUENCE: ModelSequence = ModelSequence { start: 1, increment: 1, owner: None };
+const DEFAULT_SEQUENCE: ModelSequence =
+    ModelSequence { start: 1, increment: 1, owner: None, grants: None };
 
 impl DefinitionReader {
     pub(super) fn create_sequence(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {

@@ -7,6 +7,7 @@ use super::model::{
     ColumnType, ElementType, ModelColumn, ModelTable, ObjectKey, ValueSource, describe_key,
     name_collection,
 };
+use super::postgres_rules::read_storage_parameters;
 use super::reader::{
     DefinitionReader, read_owner, report_duplicate_relation, report_missing_relation,
 };
@@ -87,9 +88,8 @@ impl DefinitionReader {
                 return Err(constraint.refuse_next("Remove this clause."));
             }
         }
-        // Storage parameters only tune PostgreSQL.
         if cursor.eat("with") {
-            cursor.take_group()?;
+            read_storage_parameters(cursor, self.edit_table(&key, USE_COLLECTION_API)?, true)?;
         }
         cursor.eat("tablespace pg_default");
         Ok(())
@@ -230,9 +230,6 @@ impl DefinitionReader {
         let inert = [
             "force row level security",
             "no force row level security",
-            "replica identity full",
-            "replica identity default",
-            "replica identity nothing",
             "set logged",
             "set unlogged",
             "set without cluster",
@@ -243,7 +240,16 @@ impl DefinitionReader {
         {
             return Ok(());
         }
-        if cursor.eat_any(&["replica identity using index", "cluster on"]).is_some() {
+        if cursor.eat("replica identity") {
+            let kind = cursor.eat_any(&["full", "default", "nothing", "using index"]);
+            let kind =
+                kind.ok_or_else(|| cursor.reject("FULL, DEFAULT, NOTHING or USING INDEX"))?;
+            if let Some(table) = self.model.tables.get_mut(key) {
+                table.has_full_identity = kind == "full";
+            }
+            return if kind == "using index" { cursor.read_name().map(drop) } else { Ok(()) };
+        }
+        if cursor.eat("cluster on") {
             return cursor.read_name().map(drop);
         }
         let switches = ["enable trigger", "enable always trigger", "disable trigger"];
@@ -265,8 +271,8 @@ impl DefinitionReader {
             return Ok(());
         }
         if cursor.is_at("set (") || cursor.is_at("reset (") {
-            cursor.read_name()?;
-            return cursor.take_group().map(drop);
+            let is_set = cursor.read_name()? == "set";
+            return read_storage_parameters(cursor, table, is_set);
         }
         match cursor.eat_any(&["add", "drop constraint", "drop", "alter", "validate constraint"]) {
             Some("add") if TABLE_CONSTRAINTS.iter().any(|word| cursor.is_at(word)) => {

@@ -404,7 +404,7 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
              begin return (select min(name) from vault.secrets); end $$",
             "peek uses vault.secrets",
         ),
-        ("revoke all on notes_position_seq from anon", "sequences and types is not enforced"),
+        ("revoke all on notes_position_seq from anon", "on sequences is not enforced"),
         ("revoke all on notes from service_role", "service_role is not enforced"),
         ("revoke all on function touch from service_role", "service_role is not enforced"),
         ("revoke usage on schema public from service_role", "service_role is not enforced"),

@@ -25,7 +25,12 @@ const INLINED_SOURCE_BYTES_MAX: usize = 16 << 10;
 
 /// The native form of all tables and of the policies of files.
 pub(super) fn translate_model(model: &DefinitionModel, compiled: &SqlSchema) -> ProjectPlan {
-    let mut plan = plan_project(&describe_database(model, compiled), String::new());
+    let mut schema = describe_database(model, compiled);
+    super::role_access::resolve_roles(model, &mut schema);
+    let mut plan = plan_project(&schema, String::new());
+    if model.postgres_rules {
+        super::role_access::exclude_custom_roles(&mut plan);
+    }
     plan.collections.retain(|it| !model.native_collections.contains_key(&it.name));
     plan.closed_access.retain(|it| !model.native_collections.contains_key(&it.collection));
     super::search_indexes::add_search_indexes(model, &mut plan);

@@ -58,7 +58,11 @@ impl RowWrite<'_> {
         status: StatusCode,
         written: WrittenRows,
     ) -> Result<(Response, usize), RestFailure> {
-        let WrittenRows { revision, mut rows, mut is_forgotten, .. } = written;
+        let WrittenRows { mut revision, mut rows, mut is_forgotten, .. } = written;
+        if self.caller.is_bound_by_policies() && self.state.catalog().has_postgres_rules() {
+            // A repeated request must not embed rows as they were at the first one.
+            revision = revision.max(self.caller.arrival_revision());
+        }
         if self.is_single() && rows.is_empty() {
             // It was written, and the caller may not read it.
             return Ok((response::typed(status, OBJECT_TYPE, "null"), 0));

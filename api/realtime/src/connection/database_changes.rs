@@ -14,7 +14,7 @@ use aerodb_api_http::panics;
 /// The progress message for a client that can resume.
 const COMPLETE: &str = "all changes up to `revision` have been sent";
 /// The message for a client whose resume revision has been compacted.
-pub(super) const COMPACTED: &str = "changes since the requested revision are no longer retained: \
+pub(crate) const COMPACTED: &str = "changes since the requested revision are no longer retained: \
      reload the documents; the channel resumes from `revision`";
 
 impl WebSocketConnection {
@@ -29,7 +29,13 @@ impl WebSocketConnection {
         match Box::pin(changes.renew(state, caller, woken)).await {
             Ok(()) => Ok(()),
             // The client was already notified.
-            Err(problem) if was_waiting && problem.code().status() < 500 => Ok(()),
+            Err(problem)
+                if was_waiting
+                    && problem.code().status() < 500
+                    && problem.code() != Code::Compacted =>
+            {
+                Ok(())
+            }
             Err(problem) => self.handle_interruption(at, &problem).await,
         }
     }
@@ -39,12 +45,14 @@ impl WebSocketConnection {
         if self.channels[at].changes.as_ref().is_some_and(ChangeSubscription::is_outdated) {
             self.resubscribe(at).await?;
         }
-        let now_ms = self.open.connections.state().now_ms();
-        let Some(JoinedChannel { changes: Some(changes), topic, .. }) = self.channels.get_mut(at)
+        let state = self.open.connections.state();
+        let Some(JoinedChannel { changes: Some(changes), topic, caller, .. }) =
+            self.channels.get_mut(at)
         else {
             return Ok(());
         };
-        let (taken, batch) = match changes.take(now_ms, self.queue.backlog()) {
+        let taken = changes.take(state, caller, self.queue.backlog()).await;
+        let (taken, batch) = match taken {
             Ok(None) => return Ok(()),
             Ok(Some(taken)) => taken,
             Err(problem) => return self.handle_interruption(at, &problem).await,

@@ -2,7 +2,7 @@
 
 mod channel_events;
 mod commands;
-mod database_changes;
+pub(crate) mod database_changes;
 mod replies;
 mod requests;
 

@@ -7,7 +7,9 @@ use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::Value;
-use aerodb_engine::policy::{ANON, AUTHENTICATED, SYSTEM_COLLECTIONS};
+use aerodb_engine::policy::{
+    AUTHENTICATED, AUTHENTICATED_ONLY, BUILT_IN_ROLES, SYSTEM_COLLECTIONS,
+};
 use aerodb_engine::view::ListQuery;
 use aerodb_proto as proto;
 use proto::{Collection, PolicyOperation, Validation};
@@ -177,7 +179,11 @@ fn own_warnings(
     if opens && writes && has_role("anon") && !has_variable(decides) && !mentions(decides, "$sql") {
         let which = if is_empty(decides) { "documents" } else { "matching documents" };
         warn("everybody_writes", format!("anyone can {what} {which} without signing in"));
-    } else if opens && writes && has_role("authenticated") && is_empty(decides) {
+    } else if opens
+        && writes
+        && (has_role(AUTHENTICATED) || has_role(AUTHENTICATED_ONLY))
+        && is_empty(decides)
+    {
         warn(
             "everybody_writes",
             format!("any signed-in user can {what} all documents, including those of other users"),
@@ -192,7 +198,7 @@ fn own_warnings(
                        `app_metadata`, which only admins can edit";
         warn("own_metadata", message.to_owned());
     }
-    for role in policy.roles.iter().filter(|role| ![ANON, AUTHENTICATED].contains(&role.as_str())) {
+    for role in policy.roles.iter().filter(|role| !BUILT_IN_ROLES.contains(&role.as_str())) {
         if !may_have_users(role, view)? {
             let message = format!(
                 "no user has the role {role:?} yet; to assign it, set `role` with PUT \

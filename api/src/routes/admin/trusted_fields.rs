@@ -3,7 +3,7 @@
 
 use aerodb_engine::field_access::ALL_FIELDS;
 use aerodb_engine::json::{self, Value};
-use aerodb_engine::policy::{ANON, AUTHENTICATED};
+use aerodb_engine::policy::{ANON, AUTHENTICATED, BUILT_IN_ROLES};
 use aerodb_proto::{Policy, PolicyOperation};
 
 /// Alternatives of a filter that are examined; `$or` within `$and` multiplies them.
@@ -88,7 +88,7 @@ pub(super) fn writable_fields<'t>(
     let mut fields = Vec::new();
     // A role that only writes is more privileged than the roles that the lookup decides about.
     let roles = writer.policy.roles.iter().filter(|role| {
-        [ANON, AUTHENTICATED].contains(&role.as_str()) || trusting.policy.roles.contains(role)
+        BUILT_IN_ROLES.contains(&role.as_str()) || trusting.policy.roles.contains(role)
     });
     let mut openings: Vec<(&str, PolicyOperation, Vec<Condition<'_>>)> = Vec::new();
     if trusting.policy.disabled || writer.policy.restrictive {

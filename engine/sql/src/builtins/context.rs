@@ -21,9 +21,19 @@ fn draw_bytes<const N: usize>(context: &mut CallContext<'_, '_>) -> [u8; N] {
     bytes
 }
 
-fn find_sequence(context: &mut CallContext<'_, '_>, name: &SqlValue) -> SqlResult<String> {
+/// The sequence on which the caller calls `function`.
+fn find_sequence(
+    context: &mut CallContext<'_, '_>,
+    function: &str,
+    name: &SqlValue,
+) -> SqlResult<String> {
     context.meter().spend(32 + name.str().len())?;
-    context.session.catalog.find_sequence(name.str(), context.path)
+    let catalog = context.session.catalog;
+    let key = (catalog.find_sequence(name.str(), context.path)?, function.to_owned());
+    if catalog.sequence_grantees.get(&key).is_some_and(|it| !context.session.is_granted(it)) {
+        bail!("42501", "permission denied for sequence {}", key.0);
+    }
+    Ok(key.0)
 }
 
 fn enqueue(
@@ -132,7 +142,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         Ok(Bytes(bytes.into()))
     });
     add_volatile("currval", "text -> int8", |c, a| {
-        let name = find_sequence(c, &a[0])?;
+        let name = find_sequence(c, "currval", &a[0])?;
         c.session.sequence_values.get(&name).copied().map(Int).ok_or_else(|| {
             error!("55000", "currval of sequence \"{name}\" is not yet defined in this session")
         })
@@ -144,13 +154,13 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         })
     };
     add_writing("nextval", "text -> int8", |c, a| {
-        let name = find_sequence(c, &a[0])?;
+        let name = find_sequence(c, "nextval", &a[0])?;
         let value = c.session.host.advance_sequence(&name, None)?;
         c.session.sequence_values.insert(name, value);
         Ok(Int(value))
     });
     add_writing("setval", "text, int8, is_called: bool = true -> int8", |c, a| {
-        let name = find_sequence(c, &a[0])?;
+        let name = find_sequence(c, "setval", &a[0])?;
         c.session.host.advance_sequence(&name, Some((a[1].int(), a[2].is_true())))?;
         c.session.sequence_values.extend(a[2].is_true().then_some((name, a[1].int())));
         Ok(a[1].clone())

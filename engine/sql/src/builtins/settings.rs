@@ -28,6 +28,9 @@ fn read_setting(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
     let value = match name.as_str() {
         "request.jwt.claims" => host.caller().claims.as_ref().map(JsonValue::to_string),
         "role" => Some(host.caller().role.clone()),
+        "aerodb.postgres_rules" => {
+            Some(if context.session.catalog.has_postgres_rules { "on" } else { "off" }.to_owned())
+        }
         "timezone" => Some("UTC".to_owned()),
         "session_replication_role" => Some("origin".to_owned()),
         other => host.read_setting(other),
@@ -45,8 +48,10 @@ fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
     let name = name.to_ascii_lowercase();
     let value: Arc<str> = if let Text(value) = &a[1] { value.clone() } else { "".into() };
     // Policies and the host would not follow a change of the caller or of the response.
-    let is_custom =
-        name.contains('.') && !name.starts_with("request.") && !name.starts_with("response.");
+    let is_custom = name.contains('.')
+        && name != "aerodb.postgres_rules"
+        && !name.starts_with("request.")
+        && !name.starts_with("response.");
     let is_inert =
         is_tuning_setting(&name) || name == "timezone" && value.eq_ignore_ascii_case("utc");
     if !is_custom && !is_inert {

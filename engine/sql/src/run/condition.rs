@@ -157,16 +157,26 @@ fn list_tables(catalog: &SqlCatalog, tokens: &[TokenWithSpan]) -> Vec<u32> {
     (0..tokens.len()).filter_map(find).collect()
 }
 
+fn varies_by_row(expr: &BoundExpr, keeps_calls: bool) -> bool {
+    expr.reads(|_| true)
+        || (keeps_calls && expr.any(&mut |kind| matches!(kind, ExprKind::Call(..))))
+}
+
 impl SqlSession<'_> {
-    /// `condition` with each part that does not read the row replaced by its value.
-    pub fn fold_condition(&mut self, condition: &RowCondition) -> SqlResult<RowCondition> {
+    /// `condition` with each part that does not read the row replaced by its value. With
+    /// `keeps_calls`, calls of defined functions stay, unless an uncorrelated subquery makes them.
+    pub fn fold_condition(
+        &mut self,
+        condition: &RowCondition,
+        keeps_calls: bool,
+    ) -> SqlResult<RowCondition> {
         self.with_row(condition, Vec::new(), |session, frame| {
             session.authorize_views(&condition.query.views)?;
             let mut folded = condition.clone();
-            if folded.expr.reads(|_| true) {
-                session.fold_expr(frame, &mut folded.expr, false)?;
+            if varies_by_row(&folded.expr, keeps_calls) {
+                session.fold_expr(frame, &mut folded.expr, keeps_calls, false)?;
             }
-            if !folded.expr.reads(|_| true) {
+            if !varies_by_row(&folded.expr, keeps_calls) {
                 let value = session.eval(frame, &folded.expr)?;
                 folded.expr = BoundExpr::constant(value, SqlType::Bool);
             }
@@ -217,10 +227,11 @@ impl SqlSession<'_> {
         &mut self,
         frame: &mut QueryFrame<'_>,
         expr: &mut BoundExpr,
+        keeps_calls: bool,
         is_in_let: bool,
     ) -> SqlResult<()> {
         self.meter.spend(1)?;
-        let varies = expr.reads(|_| true)
+        let varies = varies_by_row(expr, keeps_calls)
             || (is_in_let && expr.any(&mut |kind| matches!(kind, ExprKind::Subject)));
         if !varies {
             match self.eval(frame, expr) {
@@ -236,7 +247,7 @@ impl SqlSession<'_> {
             .then(|| ExprKind::Constant(SqlValue::Bool(matches!(expr.kind, ExprKind::Or))));
         let mut operands = std::mem::take(&mut expr.operands);
         for operand in &mut operands {
-            with_stack(|| self.fold_expr(frame, operand, is_in_let))?;
+            with_stack(|| self.fold_expr(frame, operand, keeps_calls, is_in_let))?;
             if decisive.as_ref() == Some(&operand.kind) {
                 expr.kind = operand.kind.clone();
                 return Ok(());

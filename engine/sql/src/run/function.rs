@@ -21,14 +21,22 @@ pub(super) fn name_operation(operation: RowOperation) -> &'static str {
 
 impl SqlSession<'_> {
     /// Whether the current role has a privilege that is granted to `grantees`.
-    pub(super) fn is_granted(&self, grantees: &BTreeSet<String>) -> bool {
-        let caller = self.host.caller();
-        self.is_definer
-            || caller.is_owner
-            || grantees.contains("public")
+    pub(crate) fn is_granted(&self, grantees: &BTreeSet<String>) -> bool {
+        let (caller, catalog) = (self.host.caller(), self.catalog);
+        if self.is_definer || caller.is_owner {
+            return true;
+        }
+        if let Some(held) = catalog.role_grantees.get(&caller.role) {
+            return !held.is_disjoint(grantees);
+        }
+        let is_user = caller.claims.as_ref().is_some_and(|claims| claims.get("sub").is_some());
+        // Operators have the role `admin`, which SQL does not define.
+        if is_user && catalog.has_postgres_rules && caller.role != "admin" {
+            return false;
+        }
+        grantees.contains("public")
             || grantees.contains(&caller.role)
-            || grantees.contains("authenticated")
-                && caller.claims.as_ref().is_some_and(|claims| claims.get("sub").is_some())
+            || (is_user && grantees.contains("authenticated"))
     }
 
     /// The service key needs `EXECUTE` where it acts for an app: in `rpc()`, and in the triggers of
@@ -191,8 +199,12 @@ impl SqlSession<'_> {
         let was_stored = std::mem::take(&mut self.is_in_stored_expression);
         let owner = self.find_path_owner(function);
         let outer_owner = std::mem::replace(&mut self.path_owner, owner);
+        let was_volatile = (!options.is_stable).then(|| self.host.set_volatile(true));
         let flow =
             self.descend(|session| session.run_statements(&mut run, &function.syntax.program.body));
+        if let Some(was_volatile) = was_volatile {
+            self.host.set_volatile(was_volatile);
+        }
         self.path_owner = outer_owner;
         self.is_in_stored_expression = was_stored;
         self.set_definer(was_definer);

@@ -14,7 +14,7 @@ mod outbox;
 mod rows;
 mod sequences;
 mod shares;
-mod source;
+pub(super) mod source;
 mod users;
 
 use std::cell::{LazyCell, OnceCell, RefCell};

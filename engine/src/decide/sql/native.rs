@@ -11,7 +11,9 @@ mod rows;
 use std::sync::Arc;
 
 use aerodb_proto::{OnConflict, Refusal};
-use aerodb_sql::{HostWrite, RequestRegexes, RowOperation, SqlError, SqlResult, SqlSession};
+use aerodb_sql::{
+    HostWrite, RequestRegexes, RowOperation, SqlError, SqlResult, SqlSession, TableField,
+};
 
 use super::foreign_keys::KeyChange;
 use super::with_session;
@@ -32,8 +34,9 @@ const SESSION_ROWS_MAX: usize = 32;
 pub(in crate::decide) struct NativeState {
     /// Stored rows whose AFTER triggers have not fired yet.
     queued: Vec<HostWrite>,
-    /// The tables and operations whose BEFORE statement triggers have fired.
-    started: Vec<(u32, RowOperation)>,
+    /// The tables and operations whose BEFORE statement triggers have fired, with the fields that
+    /// their rows have assigned.
+    started: Vec<((u32, RowOperation), Vec<TableField>)>,
     /// The actions of references are running.
     pub(in crate::decide) is_cascading: bool,
     /// Writes whose foreign keys have not been checked yet.
@@ -164,14 +167,15 @@ impl OverlayWriter<'_> {
         let collect = |target| -> Vec<_> {
             queued.as_slice().iter().filter(|write| write.target() == target).cloned().collect()
         };
-        let statements: Vec<_> = self.overlay.sql.native.started.drain(..).map(collect).collect();
+        let statements: Vec<_> =
+            self.overlay.sql.native.started.drain(..).map(|(target, _)| collect(target)).collect();
         while queued.len() > 0 {
             let writes = queued.by_ref().take(SESSION_ROWS_MAX).collect();
             self.run_for_rows(0, |session, regexes| session.fire_after_triggers(writes, regexes))?;
         }
         for writes in statements.iter().filter(|writes| !writes.is_empty()) {
             self.run_for_rows(0, |session, regexes| {
-                session.fire_statement_triggers(writes, false, regexes)
+                session.fire_statement_triggers(writes, false, None, regexes)
             })?;
         }
         Ok(())

@@ -320,6 +320,16 @@ impl OverlayHost<'_, '_> {
             })?),
             None => None,
         };
+        let is_invoker = !self.is_definer && !self.statement.writes.is_cascading;
+        if let Some(existing) = existing.as_ref().filter(|_| is_invoker)
+            && self.writer.overlay.catalog().has_postgres_rules()
+        {
+            // The rows that were written since the scan can change a volatile function's result.
+            let access = self.find_access(table, to_access(operation), PolicySide::Before)?;
+            if access.runs_sql() && !self.test_access(&access, &existing.body)? {
+                return Err(violate_policy(table));
+            }
+        }
         let Some(values) = new else {
             if let Some((old, existing)) = old.zip(existing) {
                 self.stage_deletion(to.id, &old.key, existing, true);
@@ -329,7 +339,6 @@ impl OverlayHost<'_, '_> {
         let document = self.build_document((table, &to), old.zip(existing.as_ref()), values)?;
         let (body, created_ms) = self.render(&document, existing.as_ref());
         meter.spend(body.len() / WRITTEN_BYTES_PER_STEP)?;
-        let is_invoker = !self.is_definer && !self.statement.writes.is_cascading;
         if is_invoker {
             self.require_access(table, &self.list_checks(operation), &body)?;
             if let Some(guard) = self.writer.guard {

@@ -16,9 +16,9 @@ use crate::sql::ScanSource;
 /// are applied after it is taken stay in the overlay until the command ends.
 pub(super) type AppliedState = OnceCell<(u64, Arc<dyn KvSnapshot>)>;
 
-pub(super) struct OverlaySource<'a> {
-    overlay: &'a Overlay,
-    applied: &'a AppliedState,
+pub(in crate::decide) struct OverlaySource<'a> {
+    pub(in crate::decide) overlay: &'a Overlay,
+    pub(in crate::decide) applied: &'a AppliedState,
 }
 
 impl OverlayHost<'_, '_> {

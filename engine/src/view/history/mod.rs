@@ -2,6 +2,7 @@
 
 pub(super) mod as_of;
 mod changes;
+mod clients;
 #[cfg(test)]
 mod tests;
 mod versions;

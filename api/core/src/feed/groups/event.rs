@@ -7,7 +7,7 @@ use aerodb_engine::filter::Filter;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::view::{ChangeKind, FeedEvent, QueryError};
 use aerodb_engine::work::WorkMeter;
-use aerodb_proto::Collection;
+use aerodb_proto::{Collection, SqlClientRules};
 use bytes::Bytes;
 
 use super::CollectionAccess;
@@ -25,6 +25,8 @@ pub struct GroupEvent {
     /// The kind of change for the members. A document that becomes visible is an insert. One that
     /// becomes hidden is a delete, as is one that leaves the filter if `tells_exits` is set.
     pub kind: ChangeKind,
+    /// Set if the members receive only what the table's publication has.
+    pub rules: Option<Arc<SqlClientRules>>,
     text: OnceLock<Bytes>,
 }
 
@@ -65,6 +67,15 @@ impl<'c> LazyChange<'c> {
         Ok([read(&self.before, &self.change.before)?, read(&self.after, &self.change.after)?])
     }
 
+    fn is_published(&self, sight: &CollectionAccess) -> bool {
+        let operation = match self.change.kind {
+            ChangeKind::Insert => "insert",
+            ChangeKind::Update => "update",
+            ChangeKind::Delete => "delete",
+        };
+        sight.rules.as_ref().is_none_or(|rules| rules.published.iter().any(|it| it == operation))
+    }
+
     /// The event for a document that is currently hidden. Only the change that hid it is delivered,
     /// regardless of the members' filter, which could otherwise reveal earlier versions.
     pub(super) fn departed(
@@ -77,11 +88,12 @@ impl<'c> LazyChange<'c> {
             })
         };
         let [before, after] = self.documents()?;
-        Ok((shows(before) && !shows(after)).then(|| GroupEvent {
+        Ok((self.is_published(sight) && shows(before) && !shows(after)).then(|| GroupEvent {
             collection: sight.collection.clone(),
             types: sight.types.clone(),
             change: partly(self.change, ChangeKind::Delete, None),
             kind: ChangeKind::Delete,
+            rules: sight.rules.clone(),
             text: OnceLock::new(),
         }))
     }
@@ -92,6 +104,9 @@ impl<'c> LazyChange<'c> {
         sight: &CollectionAccess,
         meter: &WorkMeter<'_>,
     ) -> Result<Option<GroupEvent>, QueryError> {
+        if !self.is_published(sight) {
+            return Ok(None);
+        }
         let event = |kind| {
             let (collection, types) = (sight.collection.clone(), sight.types.clone());
             Some(GroupEvent {
@@ -99,6 +114,7 @@ impl<'c> LazyChange<'c> {
                 types,
                 change: crate::access::mask_change(&sight.fields, self.change),
                 kind,
+                rules: sight.rules.clone(),
                 text: OnceLock::new(),
             })
         };
@@ -196,6 +212,7 @@ mod tests {
                 wanted,
                 tells_exits: false,
                 fields: Default::default(),
+                rules: None,
             };
             let seen =
                 LazyChange::new(&change).seen(&sight, &WorkMeter::with_limit(1_000)).unwrap();
@@ -233,6 +250,7 @@ mod tests {
                 wanted: filter(r#"{"done":false}"#),
                 tells_exits,
                 fields: Default::default(),
+                rules: None,
             };
             let seen =
                 LazyChange::new(&change).seen(&sight, &WorkMeter::with_limit(1_000)).unwrap();

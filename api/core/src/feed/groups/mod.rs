@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use aerodb_engine::filter::Filter;
-use aerodb_proto::Collection;
+use aerodb_proto::{Collection, SqlClientRules};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 
@@ -48,6 +48,8 @@ pub struct CollectionAccess {
     pub wanted: Option<Filter>,
     /// Whether a document that stops matching `wanted` is delivered as a delete.
     pub tells_exits: bool,
+    /// Set if the members receive only what the table's publication has.
+    pub rules: Option<Arc<SqlClientRules>>,
 }
 
 /// Key of a group.
@@ -216,6 +218,7 @@ fn key_of(epoch: u64, sights: &[CollectionAccess], form: &str) -> GroupKey {
         let caller = sight.visible.as_ref().and_then(Filter::describe_predicate_caller);
         add(caller.unwrap_or_default().as_bytes());
         add(&[u8::from(sight.tells_exits)]);
+        add(format!("{:?}", sight.rules).as_bytes());
     }
     hasher.finalize()
 }

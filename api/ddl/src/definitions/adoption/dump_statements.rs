@@ -56,7 +56,7 @@ pub(super) enum ObjectKind {
     Index,
     Extension,
     Schema,
-    /// Something that no request depends on, such as a publication.
+    /// Something whose omission opens nothing, such as a publication.
     Inert,
     Other,
 }

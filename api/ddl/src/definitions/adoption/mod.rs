@@ -9,6 +9,7 @@
 //! In rebuilt definitions, the native translation alone decides who can access a table. Policies
 //! become SQL policies only if the server translates them to exactly the same native ones.
 
+mod client_access;
 mod dump;
 mod dump_report;
 mod dump_statements;
@@ -344,7 +345,8 @@ impl<'s> PartSelection<'s> {
         if self.rejected.len() > known {
             return Ok(None);
         }
-        let script = statements.iter().flat_map(|it| [it.text.as_str(), "\n;\n"]).collect();
+        let script: String = statements.iter().flat_map(|it| [it.text.as_str(), "\n;\n"]).collect();
+        let script = script + &self.render_publication(source);
         let mut plan = self.revise_plan(base, wanted, &defined);
         for ((schema, table), operations) in self.list_closed_writes(&rights) {
             let text = format!(
@@ -386,7 +388,7 @@ impl<'s> PartSelection<'s> {
         });
         let (sequence_starts, sequence_updates) = self.render_sequence_updates(defined);
         AdoptionPlan {
-            script,
+            script: script + &self.render_memberships(source),
             collections: adopted.iter().map(|(_, name)| name.clone()).collect(),
             native_collections: self.list_native(),
             sequence_starts,

@@ -230,3 +230,20 @@ fn only_unconditional_rules_that_do_nothing_are_installed() {
     let adoption = adopt(&[DOCS, &rule.replace(" do ", " where old.role = 'a' do ")], &[]);
     assert!(!adoption.script.contains("do_nothing()") && !allows_updates(&adoption, "docs"));
 }
+
+#[test]
+fn rebuilt_definitions_keep_the_publication_and_memberships() {
+    let statements = [
+        DOCS,
+        "do $$ begin if true then alter publication supabase_realtime add table docs; end if; end $$",
+        "alter table docs replica identity full",
+        "create role aloof noinherit",
+        "grant authenticated to clerk, aloof",
+        "revoke anon from authenticator",
+    ];
+    let script = adopt(&statements, &[]).script.replace('"', "");
+    for kept in ["add table public.docs", "identity full", "to clerk", "anon from authenticator"] {
+        assert!(script.contains(kept), "{kept}: {script}");
+    }
+    assert!(!script.contains("to aloof"), "{script}");
+}

@@ -3,14 +3,10 @@
 use serde_json::{Value, json};
 
 use super::grants::{CALLERS, TableAccess};
-use super::{free_name, is_user_role};
+use super::{free_name, is_policy_role};
 use crate::TableSchema;
 use crate::definitions::names::fields;
 use crate::tables::COLUMN_OPERATIONS;
-
-/// Role names that a policy cannot have.
-const RESERVED_ROLES: [&str; 6] =
-    ["user", "users", "all", "everyone", "anonymous", "authenticated_user"];
 
 /// Adds field policies to `bodies` for each operation that some role has on some columns only.
 pub(in crate::definitions) fn add_field_policies(
@@ -19,7 +15,7 @@ pub(in crate::definitions) fn add_field_policies(
     bodies: &mut Vec<Value>,
 ) {
     let own_roles = access.list_roles().into_iter();
-    let own_roles = own_roles.filter(|role| is_user_role(role) && !RESERVED_ROLES.contains(role));
+    let own_roles = own_roles.filter(|role| is_policy_role(role));
     let roles: Vec<&str> = CALLERS.into_iter().chain(own_roles).collect();
     for operation in COLUMN_OPERATIONS {
         // Each list of fields, with its roles. `None` is all fields.

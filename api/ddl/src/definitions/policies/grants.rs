@@ -30,6 +30,8 @@ pub(in crate::definitions) struct TableAccess {
     /// What is not granted is closed: the source has all grants, some role is granted something, or
     /// the table is in a schema where Supabase grants nothing by itself.
     is_known: bool,
+    /// Custom roles have the privileges of `authenticated`.
+    assumes_membership: bool,
 }
 
 fn closes(restriction: &AccessRestriction, role: &str, operation: &str) -> bool {
@@ -51,6 +53,7 @@ impl TableAccess {
             failures: Vec::new(),
             is_unexposed: false,
             is_known: is_whole && is_app_schema(&table.schema),
+            assumes_membership: !schema.has_postgres_rules,
         };
         for grant in grants {
             access.is_known |= !grant.revoked && !grant.operations.is_empty();
@@ -95,7 +98,7 @@ impl TableAccess {
 
     /// The columns on which a role has an operation, if it has it on some but not on the table.
     pub(super) fn find_column_limit(&self, role: &str, operation: &str) -> Option<Vec<&str>> {
-        let is_user = role != "anon";
+        let is_user = role != "anon" && self.assumes_membership;
         // Every user has the fields of `authenticated`, so its role cannot have fewer.
         if self.column_grants.is_empty()
             || self.has_table_privilege(role, operation)
@@ -103,7 +106,7 @@ impl TableAccess {
         {
             return None;
         }
-        let holders = [role, "public", if is_user { "authenticated" } else { "anon" }];
+        let holders = [role, "public", if is_user { "authenticated" } else { role }];
         let granted = self
             .column_grants
             .iter()
@@ -138,7 +141,7 @@ impl TableAccess {
                 !self.is_known
             } else {
                 // Dumps omit memberships; the app's own roles usually inherit from this one.
-                self.has_table_privilege("authenticated", operation)
+                self.assumes_membership && self.has_table_privilege("authenticated", operation)
             }
         })
     }
@@ -220,7 +223,9 @@ pub(in crate::definitions) fn open_table(
     access: &TableAccess,
 ) -> (Vec<Value>, PlanNote) {
     let mut open: Vec<(Vec<&str>, Vec<&str>)> = Vec::new();
-    for role in CALLERS {
+    let custom = access.list_roles().into_iter();
+    let custom = custom.filter(|role| !access.assumes_membership && !CALLERS.contains(role));
+    for role in CALLERS.into_iter().chain(custom) {
         let is_open =
             |operation: &&str| access.is_stated(role, operation) && access.allows(role, operation);
         let operations: Vec<&str> = ROW_OPERATIONS.into_iter().filter(is_open).collect();
@@ -236,6 +241,7 @@ pub(in crate::definitions) fn open_table(
             if granted.len() == ROW_OPERATIONS.len() { &["all"][..] } else { &granted[..] };
         for operation in operations {
             let name = format!("granted {operation} to {}", roles.join(" and "));
+            let name = super::free_name(&name, &bodies);
             bodies
                 .push(json!({ "name": name, "operation": operation, "roles": roles, "using": {} }));
         }

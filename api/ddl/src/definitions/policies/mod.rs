@@ -26,6 +26,7 @@ mod recursion;
 mod restrictions;
 mod scope;
 mod updates;
+mod volatile;
 
 use std::collections::BTreeSet;
 
@@ -109,7 +110,9 @@ pub(super) fn policies(
                     // All users are `authenticated` here; there, those with another role are not.
                     let others = facts.user_roles.iter().filter(|own| !is_for(policy, own));
                     let asked = match role.as_str() {
-                        "authenticated" => about_roles(others, false),
+                        "authenticated" if !facts.schema.has_postgres_rules => {
+                            about_roles(others, false)
+                        }
                         _ => Formula::ALWAYS,
                     };
                     let bound = translated.into_iter().flat_map(|rule| access.bound(rule, &role));
@@ -215,6 +218,12 @@ fn is_user_role(role: &str) -> bool {
         && !matches!(role, "public" | "anon" | "authenticated" | "admin" | "service")
 }
 
+/// Whether a native policy can name this custom role.
+pub(crate) fn is_policy_role(role: &str) -> bool {
+    let reserved = ["user", "users", "all", "everyone", "anonymous", "authenticated_user"];
+    is_user_role(role) && !reserved.contains(&role)
+}
+
 /// Roles that users have or policies name, beside `authenticated`, and notes about them.
 pub(super) fn user_roles(schema: &DatabaseSchema) -> (BTreeSet<String>, Vec<PlanNote>) {
     let named = schema.tables.iter().flat_map(|table| &table.policies);
@@ -241,7 +250,7 @@ pub(super) fn user_roles(schema: &DatabaseSchema) -> (BTreeSet<String>, Vec<Plan
             );
         }
     }
-    for role in &roles {
+    for role in roles.iter().filter(|_| !schema.has_postgres_rules) {
         note(
             role,
             "policies for `authenticated` do not apply to them",
@@ -265,9 +274,7 @@ fn callers(policy: &PolicyStatement, notes: &mut Vec<PlanNote>) -> Vec<CallerCla
     for role in others.filter(|role| !matches!(*role, "public" | "anon" | "authenticated")) {
         if SERVICE_ROLES.contains(&role) {
             // The service key may do everything anyway.
-        } else if is_user_role(role)
-            && !matches!(role, "user" | "users" | "all" | "everyone" | "anonymous")
-        {
+        } else if is_policy_role(role) {
             callers.push(CallerClass::User(role.to_owned()));
         } else {
             let users = CallerClass::User("authenticated".to_owned());
@@ -299,7 +306,23 @@ fn translated(
         return Err(Refusal { text: reason.clone(), advice: USE_DUMP.to_owned() });
     }
     let translation = PolicyTranslation { facts, table, policy, caller };
-    translation.try_translations(|translate| build_rules(policy, translate))
+    if !volatile::sees_own_statement(facts.schema, table, policy) {
+        return translation.try_translations(|translate| build_rules(policy, translate));
+    }
+    // A lookup would see the state before the statement, so only reads can use one.
+    let mut rules = Vec::new();
+    for operation in
+        ROW_OPERATIONS.into_iter().filter(|it| ["all", *it].contains(&&*policy.operation))
+    {
+        let check = policy.check.clone().or_else(|| policy.using.clone());
+        let single = PolicyStatement { operation: operation.to_owned(), check, ..policy.clone() };
+        rules.extend(if operation == "select" {
+            translation.try_translations(|translate| build_rules(&single, translate))?
+        } else {
+            build_rules(&single, |text| translation.build_predicate(text))?
+        });
+    }
+    Ok(rules)
 }
 
 fn build_rules(

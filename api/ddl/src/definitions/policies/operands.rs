@@ -140,7 +140,9 @@ impl RuleScope<'_> {
     /// The caller's role. A user without one of those that policies name can have another.
     pub(super) fn role(&self) -> PolicyOperand {
         match self.caller {
-            CallerClass::User(role) if role == "authenticated" => {
+            CallerClass::User(role)
+                if role == "authenticated" && !self.facts.schema.has_postgres_rules =>
+            {
                 PolicyOperand::Variable("$auth.role".to_owned(), false)
             }
             caller => PolicyOperand::Constant(caller.role().to_owned()),

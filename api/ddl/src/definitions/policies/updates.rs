@@ -2,6 +2,8 @@
 //! beside what the policies for updates say. Where these do not see to it, a restrictive policy
 //! does.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use super::compare::{about_caller, about_roles};
@@ -25,18 +27,24 @@ struct UpdateScope<'s> {
 }
 
 /// Restrictive policies that keep changed documents readable, with the role that each is for.
-pub(super) fn readable_updates(
+pub(super) fn readable_updates<'t>(
     facts: &DatabaseFacts<'_>,
-    table: &TableSchema,
+    table: &'t TableSchema,
     access: &TableAccess,
-) -> Vec<(&'static str, PolicyRule)> {
+) -> Vec<(&'t str, PolicyRule)> {
     let own = table.policies.iter().flat_map(|policy| &policy.roles).map(String::as_str);
     let own = own.filter(|role| {
         !matches!(*role, "public" | "anon" | "authenticated") && !SERVICE_ROLES.contains(role)
     });
     let users = std::iter::once("authenticated").chain(own);
-    let users = users.map(|role| CallerClass::User(role.to_owned())).collect();
-    let kinds = [("anon", vec![CallerClass::Anonymous]), ("authenticated", users)];
+    let to_class = |role: &str| CallerClass::User(role.to_owned());
+    let mut kinds = vec![("anon", vec![CallerClass::Anonymous])];
+    if facts.schema.has_postgres_rules {
+        let users: BTreeSet<&str> = users.collect();
+        kinds.extend(users.into_iter().map(|role| (role, vec![to_class(role)])));
+    } else {
+        kinds.push(("authenticated", users.map(to_class).collect()));
+    }
     let policy = |(role, roles)| {
         let scope = UpdateScope { facts, table, access, roles };
         let rule = PolicyRule {
@@ -115,6 +123,7 @@ impl UpdateScope<'_> {
                 let text = check.or(policy.using.as_deref());
                 let condition = text.and_then(|text| translate(&translation, text));
                 conditions.extend(condition.map(|condition| match caller {
+                    _ if facts.schema.has_postgres_rules => condition,
                     CallerClass::User(role) if role != "authenticated" => {
                         let has_role = about_caller("$auth.role", json!({ "$eq": role }), false);
                         Formula::all([has_role, condition])

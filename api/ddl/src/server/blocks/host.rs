@@ -233,7 +233,10 @@ impl<'h> BlockHost<'h> {
     /// Most queries name nothing of the app, and so need not wait for its definitions to compile.
     fn run_query(&mut self, query: &BlockQuery<'_>, source: &str) -> SqlResult<QueryResult> {
         // The bare catalog would return null for a setting of the database.
-        if self.catalog.is_none() && self.reader.model.database_settings.is_empty() {
+        let model = &self.reader.model;
+        let has_settings = !model.database_settings.is_empty()
+            || (model.postgres_rules && source.contains("current_setting"));
+        if self.catalog.is_none() && !has_settings {
             match self.run_in(load_bare_catalog()?, query, source) {
                 Err(error) if UNKNOWN_NAME_CODES.contains(&error.code.as_str()) => {}
                 result => return result,

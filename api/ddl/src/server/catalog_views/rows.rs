@@ -14,10 +14,10 @@ use super::super::routines::list_search_path;
 use super::expressions::normalize_expression;
 use crate::PolicyStatement;
 use crate::definitions::tokens::{TokenCursor, tokenize};
+use crate::server::publications::PUBLICATION;
 
 /// Stands for SQL's null among the values of a row. No name or expression can contain it.
 const NULL: &str = "\0";
-const PUBLICATION: &str = "supabase_realtime";
 const SERVICE_SCHEMAS: [&str; 4] = ["public", "auth", "storage", "extensions"];
 const SERVICE_ROLES: &str = "anon authenticated service_role postgres authenticator \
                              supabase_admin supabase_auth_admin supabase_storage_admin";
@@ -108,7 +108,7 @@ impl DefinitionReader {
         }
         rows.add_shared_objects(&self.model);
         for (key, table) in &self.model.tables {
-            rows.add_table(key, table.has_row_security);
+            rows.add_table(&self.model, key, table.has_row_security);
             for (column, number) in table.columns.iter().zip(1..) {
                 rows.add_column(&self.model, key, column, number);
             }
@@ -206,19 +206,19 @@ impl ViewRows<'_> {
         let native = model.native_collections.keys().map(|name| ("public", name.as_str()));
         let services = [("auth", "users"), ("storage", "objects"), ("storage", "buckets")];
         for (schema, name) in native.chain(services) {
-            self.add_table(&(schema.to_owned(), name.to_owned()), true);
+            self.add_table(model, &(schema.to_owned(), name.to_owned()), true);
         }
         let objects = ("storage".to_owned(), "objects".to_owned());
         model.file_policies.iter().for_each(|policy| self.add_policy(&objects, policy));
     }
 
-    fn add_table(&mut self, key: &ObjectKey, has_row_security: bool) {
+    fn add_table(&mut self, model: &DefinitionModel, key: &ObjectKey, has_row_security: bool) {
         let is_protected = format_flag(has_row_security);
         self.add_relation(key, "r", NULL, [is_protected, NULL]);
         self.add("pg_tables", &[&key.0, &key.1, "postgres", is_protected]);
         self.add("tables", &[&key.0, &key.1, "BASE TABLE"]);
-        // Realtime serves every table, whatever was added to the publication.
-        if key.0 == "public" {
+        // Without PostgreSQL's rules, realtime serves every table.
+        if model.is_published(key) || (key.0 == "public" && !model.postgres_rules) {
             self.add("pg_publication_tables", &[PUBLICATION, &key.0, &key.1]);
             self.add("pg_publication_rel", &[PUBLICATION, &format_oid(key)]);
         }

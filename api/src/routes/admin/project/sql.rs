@@ -99,6 +99,7 @@ impl SqlPlanner<'_> {
             let catalog = self.add_native_collections(catalog, wanted, &before);
             let can_drop_functions = self.project.deletes || scripts.contains_key(DEFINITIONS_FILE);
             let plan = self.plan_scripts(&catalog, scripts, &current, &mut push.kept)?;
+            stored::check_plan_level(self.view, &plan).map_err(in_directory)?;
             let planned = stored::apply_plan(&catalog, &plan);
             let stays = |file: &&String| !self.project.deletes || self.project.is_left_alone(file);
             let staying = self.found.keys().filter(stays);
@@ -209,6 +210,10 @@ impl SqlPlanner<'_> {
             dangers.entry(DEFINITIONS_FILE).or_default().push(format!("drops function {name}"));
         }
         let current = self.view.sql_definitions();
+        if current.postgres_rules && !planned.definitions.postgres_rules {
+            let danger = "turns aerodb.postgres_rules off".to_owned();
+            dangers.entry(DEFINITIONS_FILE).or_default().push(danger);
+        }
         // The sequences of columns are not in `source`, and go with their tables.
         for it in current.sequences.iter().filter(|it| contains_word(&current.source, &it.name)) {
             let name = format!("{}.{}", it.schema, it.name);

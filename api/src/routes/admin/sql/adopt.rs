@@ -92,7 +92,12 @@ impl SqlAdoption {
         }
         let native = catalog.collections.iter().filter(|found| found.table.is_none());
         let collections = native.cloned().collect();
-        let plan = self.plan_creation(StoredCatalog { collections, ..StoredCatalog::default() })?;
+        let mut empty = StoredCatalog { collections, ..StoredCatalog::default() };
+        if catalog.definitions.postgres_rules {
+            // The setting changes how policies are translated.
+            empty.definitions.source = aerodb_ddl::POSTGRES_RULES_ON.to_owned();
+        }
+        let plan = self.plan_creation(empty)?;
         let translated = translate_stored(catalog).map_err(|error| convert_error(&error))?;
         if translated.get("_objects").is_some_and(|it| it.policies != plan.file_policies_after) {
             return Ok(false);

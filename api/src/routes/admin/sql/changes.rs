@@ -129,6 +129,7 @@ pub(super) fn check_definitions(
     catalog: &StoredCatalog,
     plan: &DefinitionPlan,
 ) -> Result<(), Problem> {
+    stored::check_plan_level(view, plan)?;
     for change in &plan.collections {
         let Some(after) = &change.after else { continue };
         native::add_table(json!({}), after)

@@ -25,6 +25,8 @@ use aerodb_api_http::response::{ReadRevision, serialized};
 /// The SQL definitions of a cluster.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct SqlDefinitionList {
+    /// Whether the setting `aerodb.postgres_rules` is on.
+    postgres_rules: bool,
     /// The tables that SQL created. Other collections are schemaless tables, and are not listed.
     tables: Vec<SqlTableDescription>,
     views: Vec<SqlViewDescription>,
@@ -210,6 +212,7 @@ fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionLis
         })
     });
     SqlDefinitionList {
+        postgres_rules: definitions.postgres_rules,
         tables: view.collections().iter().filter_map(|found| describe_table(found, show)).collect(),
         views: definitions.views.into_iter().map(|it| describe_view(it, schema, show)).collect(),
         enums: enums.collect(),

@@ -25,6 +25,15 @@ pub(in crate::routes::admin) fn check_feature_level(view: &StateView) -> Result<
         .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
 }
 
+/// Refuses definitions that some nodes would not enforce.
+pub(in crate::routes::admin) fn check_plan_level(
+    view: &StateView,
+    plan: &DefinitionPlan,
+) -> Result<(), Problem> {
+    levels::check_definitions(view.feature_level(), plan.definitions.as_ref())
+        .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
+}
+
 /// The definitions and user collections in `view`.
 pub(in crate::routes::admin) fn read_catalog(view: &StateView) -> StoredCatalog {
     let collections = view.collections().into_iter().map(|collection| StoredCollection {

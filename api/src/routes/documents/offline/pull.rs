@@ -131,6 +131,7 @@ async fn pulled(
     position: PullPosition,
 ) -> Result<Response, Problem> {
     let documents = DocumentReader::open_table(&state, &caller, FRESH, &name).await?;
+    documents.check_history(&caller)?;
     let seen = documents.access_digest(&caller, filter.as_ref()).await?;
     let mut answer = PullAnswer {
         documents: Vec::new(),

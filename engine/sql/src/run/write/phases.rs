@@ -124,18 +124,26 @@ impl SqlSession<'_> {
     }
 
     /// Fires the BEFORE or AFTER statement triggers for `writes`, which have the same
-    /// [`HostWrite::target`].
+    /// [`HostWrite::target`]. If they have fired for earlier rows, `earlier` has the fields that
+    /// those assigned, and only the further `UPDATE OF` triggers fire.
     pub fn fire_statement_triggers(
         &mut self,
         writes: &[HostWrite],
         is_before: bool,
+        earlier: Option<&[TableField]>,
         regexes: &mut RequestRegexes,
     ) -> SqlResult<()> {
         let Some(first) = writes.first() else { return Ok(()) };
         self.enter_with(regexes, |session| {
             let statement = RowChange::of_statement(&first.table, first.target().1);
             let assigned: Vec<_> = writes.iter().flat_map(|write| &write.assigned).collect();
-            let triggers = session.select_statement_triggers(&statement, &assigned, is_before)?;
+            let mut triggers =
+                session.select_statement_triggers(&statement, &assigned, is_before)?;
+            if let Some(earlier) = earlier {
+                let earlier: Vec<_> = earlier.iter().collect();
+                let fired = session.select_statement_triggers(&statement, &earlier, is_before)?;
+                triggers.retain(|at| !fired.contains(at));
+            }
             let events = writes.iter().filter(|_| !is_before).map(|it| {
                 let (old, new) = (it.old.clone(), it.new.clone());
                 (

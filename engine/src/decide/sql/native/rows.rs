@@ -253,15 +253,30 @@ impl OverlayWriter<'_> {
     ) -> Result<RowVerdict, DecideError> {
         let fires_triggers = !self.overlay.sql.skips_triggers;
         let is_cascade = self.overlay.sql.native.is_cascading;
-        let is_first = fires_triggers
-            && write.has_statement_triggers(self.overlay.catalog().sql().catalog())
-            && !self.overlay.sql.native.started.contains(&write.target());
-        if is_first {
-            self.overlay.sql.native.started.push(write.target());
+        let (mut fires_statement, mut earlier) = (false, None);
+        if fires_triggers && write.has_statement_triggers(self.overlay.catalog().sql().catalog()) {
+            // Without columns, a request could name any number of fields.
+            let tracks_fields = self.overlay.catalog().has_postgres_rules()
+                && !table.table.definition.is_schemaless;
+            let started = &mut self.overlay.sql.native.started;
+            match started.iter_mut().find(|(target, _)| *target == write.target()) {
+                Some(_) if !tracks_fields => {}
+                Some((_, known)) if write.assigned.iter().all(|it| known.contains(it)) => {}
+                Some((_, known)) => {
+                    (fires_statement, earlier) = (true, Some(known.clone()));
+                    known.retain(|it| !write.assigned.contains(it));
+                    known.extend_from_slice(&write.assigned);
+                }
+                None => {
+                    fires_statement = true;
+                    started.push((write.target(), write.assigned.clone()));
+                }
+            }
         }
         let verdict = self.run_for_rows(1, |session, regexes| {
-            if is_first {
-                session.fire_statement_triggers(std::slice::from_ref(&*write), true, regexes)?;
+            if fires_statement {
+                let writes = std::slice::from_ref(&*write);
+                session.fire_statement_triggers(writes, true, earlier.as_deref(), regexes)?;
             }
             session.prepare_row(write, fires_triggers, is_cascade, regexes)
         })?;

@@ -289,11 +289,38 @@ const DEFAULT_PRIVILEGES: &str = "
     WHERE d.defaclobjtype IN ('r', 'f') AND pg_get_userbyid(d.defaclrole) = 'postgres'
     ORDER BY s.step, 2";
 
-/// Role memberships.
+/// Role memberships, the members of `authenticated` that do not inherit, and a revoked `anon`.
 const MEMBERSHIPS: &str = "
     SELECT 'role ' || pg_get_userbyid(member),
         format('GRANT %I TO %I', pg_get_userbyid(roleid), pg_get_userbyid(member))
-    FROM pg_auth_members ORDER BY 1, 2";
+    FROM pg_auth_members
+    UNION SELECT 'role ' || rolname, format('ALTER ROLE %I NOINHERIT', rolname)
+    FROM pg_auth_members m JOIN pg_roles r ON r.oid = m.member
+    WHERE pg_get_userbyid(m.roleid) = 'authenticated' AND NOT pg_has_role(r.oid, m.roleid, 'USAGE')
+    UNION SELECT 'role authenticator', format('REVOKE %I FROM authenticator', r.rolname)
+    FROM pg_roles r JOIN pg_roles a ON a.rolname = 'authenticator'
+    WHERE r.rolname = 'anon' AND NOT pg_has_role(a.oid, r.oid, 'MEMBER')
+        AND EXISTS (SELECT FROM pg_auth_members WHERE member = a.oid)
+    ORDER BY 1, 2";
+
+/// What realtime publishes, except tables with a column list or a row filter. Servers before
+/// version 15 lack the columns for those, so they are read as JSON.
+const PUBLICATION: &str = "
+    SELECT 'table ' || c.relname, format(s.statement, c.oid::regclass)
+    FROM pg_publication p JOIN pg_publication_tables t USING (pubname)
+    JOIN pg_class c ON c.relname = t.tablename AND c.relnamespace = to_regnamespace('public')
+    LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid
+    CROSS JOIN LATERAL (SELECT 'ALTER PUBLICATION supabase_realtime ADD TABLE %s'
+        UNION ALL SELECT 'ALTER TABLE %s REPLICA IDENTITY FULL' WHERE c.relreplident = 'f'
+    ) s (statement)
+    WHERE pubname = 'supabase_realtime' AND t.schemaname = 'public' AND NOT c.relispartition
+        AND coalesce(to_jsonb(r) ->> 'prattrs', to_jsonb(r) ->> 'prqual') IS NULL
+    UNION ALL SELECT 'publication', format('ALTER PUBLICATION %I SET (publish = %L)', pubname,
+        concat_ws(', ', CASE WHEN pubinsert THEN 'insert' END,
+            CASE WHEN pubupdate THEN 'update' END, CASE WHEN pubdelete THEN 'delete' END))
+    FROM pg_publication
+    WHERE pubname = 'supabase_realtime' AND NOT (pubinsert AND pubupdate AND pubdelete)
+    ORDER BY 1, 2";
 
 /// The settings of PostgREST that restrict access. Those for this database come last, and win.
 const API_SETTINGS: &str = "
@@ -343,8 +370,15 @@ pub(crate) const TABLES: &str = "
 /// All queries for definitions.
 pub(crate) fn definition_queries() -> Vec<String> {
     let queries = DEFINITIONS.iter().map(|(query, parts)| own(query, *parts));
-    let global =
-        [POLICIES, DEFAULT_PRIVILEGES, MEMBERSHIPS, API_SETTINGS, CUSTOM_SETTINGS, SCHEDULER];
+    let global = [
+        POLICIES,
+        DEFAULT_PRIVILEGES,
+        MEMBERSHIPS,
+        PUBLICATION,
+        API_SETTINGS,
+        CUSTOM_SETTINGS,
+        SCHEDULER,
+    ];
     queries.chain(global.map(str::to_owned)).collect()
 }
 

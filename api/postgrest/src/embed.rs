@@ -586,10 +586,10 @@ impl<'a> Embedder<'a> {
     }
 
     pub(super) fn types(&self, collection: &str) -> TableSchema {
-        self.state
-            .catalog()
+        let (catalog, now_ms) = (self.state.catalog(), Some(self.state.now_ms()));
+        catalog
             .get(collection)
-            .map(|collection| TableSchema::of(collection))
+            .map(|collection| TableSchema::for_filters(&catalog, collection, now_ms))
             .unwrap_or_default()
     }
 
@@ -688,9 +688,8 @@ fn build_query_within(
         .map(|order| postgrest_query::order(order, types).map_err(|error| error.within("order")))
         .transpose()?;
     let order = order.unwrap_or_default();
-    let mut filter = filter.map_err(|error| refused(error.code(), error.to_string()))?;
+    let filter = filter.map_err(|error| refused(error.code(), error.to_string()))?;
     let order = if types.has_text_id() {
-        filter = filter.map(Filter::with_text_id);
         SortOrder::parse_with_text_id(&order)
     } else {
         SortOrder::parse(&order)

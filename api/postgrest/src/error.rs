@@ -63,7 +63,9 @@ impl RestError {
 impl From<QuerySyntaxError> for RestError {
     fn from(malformed: QuerySyntaxError) -> Self {
         let QuerySyntaxError { code, at, message, hint } = malformed;
-        let refused = Self { hint: hint.map(Cow::Owned), ..Self::new(400, code, message) };
+        // PostgREST reports a missing operator as it does a missing function.
+        let status = if code == "42883" { 404 } else { 400 };
+        let refused = Self { hint: hint.map(Cow::Owned), ..Self::new(status, code, message) };
         // The message names the column already.
         if code == "42703" { refused } else { refused.details(format!("at `{at}`")) }
     }

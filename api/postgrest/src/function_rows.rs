@@ -191,13 +191,9 @@ impl FunctionRowQuery {
         })
     }
 
-    /// Compares the values of `columns` as points in time.
+    /// Sorts the values of `columns` as points in time.
     pub(super) fn with_timestamps(self, columns: &[String]) -> Self {
-        Self {
-            filter: self.filter.comparing_date_times(columns),
-            order: self.order.comparing_date_times(columns),
-            ..self
-        }
+        Self { order: self.order.comparing_date_times(columns), ..self }
     }
 
     /// Whether rows are copied without being parsed.

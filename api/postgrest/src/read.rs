@@ -153,7 +153,11 @@ impl<'a> RowReader<'a> {
         let Self { state, caller, freshness, preferences } = *self;
         let opened = DocumentReader::open_table(state, caller, freshness, collection).await;
         let documents = opened.map_err(|problem| with_table(problem, state, caller, collection))?;
-        let types = TableSchema::of(documents.collection());
+        let types = TableSchema::for_filters(
+            &state.catalog(),
+            documents.collection(),
+            Some(state.now_ms()),
+        );
         asked.items = with_own_count(std::mem::take(&mut asked.items), &types);
         check_columns(&asked.items, &types)?;
         let revision = freshness.as_of.unwrap_or(documents.at().revision);

@@ -139,6 +139,19 @@ impl SqlFunction {
         &self.result
     }
 
+    /// The type of the result as `rpc()` returns it. A single named output is a column, although
+    /// SQL treats it as a scalar.
+    pub fn rpc_result_type(&self) -> SqlType {
+        let name = match self.outputs[..] {
+            [only] if !self.result.is_row() => &*self.syntax.parameters[only].name,
+            _ => "",
+        };
+        match RowType::new(vec![(name.to_owned(), self.result.clone())]) {
+            Ok(row) if !name.is_empty() => SqlType::Row(row),
+            _ => self.result.clone(),
+        }
+    }
+
     /// Whether it returns a set.
     pub fn returns_set(&self) -> bool {
         self.syntax.options.returns_set

@@ -8,7 +8,7 @@ use aerodb_search::text::TextSearch;
 use crate::{JsonValue, SortDirection, SqlError, SqlMeter, SqlResult, SqlTable, SqlValue};
 
 /// Who made the request.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct SqlCaller {
     /// The role that grants apply to, such as `anon`. Grants to `authenticated` also apply to
     /// every caller with a `sub` claim.

@@ -22,7 +22,7 @@ pub mod testing;
 mod value;
 mod view;
 
-pub use builtins::HIDDEN_PASSWORD_HASH;
+pub use builtins::{HIDDEN_PASSWORD_HASH, translate_regex};
 pub use catalog::{SqlCatalog, SqlFunction, SqlTrigger};
 pub use error::{ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
 pub use host::{
@@ -33,6 +33,7 @@ pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse, NewJob};
 pub use limits::{SqlLimits, SqlMeter};
 pub use run::condition::RowCondition;
 pub use run::dynamic::BlockQuery;
+pub use run::scalar::ScalarExpression;
 pub use run::write::phases::{HostWrite, RequestRegexes, RowVerdict};
 pub use session::{QueryResult, SqlSession, contain_panics, is_panic_contained};
 pub use syntax::definitions::{DefinitionName, SqlStatement, is_tuning_setting};

@@ -18,23 +18,6 @@ impl Filter {
         }
         self
     }
-
-    /// This filter for a SQL table whose IDs are a text column and compare like one. Its JSON form
-    /// does not keep that.
-    #[must_use]
-    pub fn with_text_id(mut self) -> Self {
-        apply_orders(&mut self, &|path| {
-            (*path == FieldPath::id()).then_some(StringOrder::Linguistic)
-        });
-        self
-    }
-
-    /// Whether [`Filter::with_text_id`] has changed one of its conditions.
-    pub fn has_text_id_range(&self) -> bool {
-        let mut is_found = false;
-        self.each_path(&mut |path| is_found |= path.is_linguistic_id());
-        is_found
-    }
 }
 
 fn apply_orders(filter: &mut Filter, find: &dyn Fn(&FieldPath) -> Option<StringOrder>) {

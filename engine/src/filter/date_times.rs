@@ -87,6 +87,7 @@ fn compare(test: &mut FieldTest) {
         | FieldTest::StartsWith(_)
         | FieldTest::Regex(_)
         | FieldTest::Text(_)
+        | FieldTest::Typed(_)
         | FieldTest::Near(_)
         | FieldTest::Within(_) => {}
     }

@@ -111,6 +111,17 @@ impl<'v, M: Metering> FilterOperand<'v, M> {
         meter
     }
 
+    /// The value of a top-level field, which is null if the field is missing.
+    fn read_whole(self) -> &'v Value {
+        match self {
+            FilterOperand::Field { path, document, .. } => {
+                let field = path.segments().first().and_then(|it| document.get(it.name()));
+                field.unwrap_or(&Value::Null)
+            }
+            FilterOperand::Element { value, .. } => value,
+        }
+    }
+
     /// All strings in question.
     fn texts(self) -> Vec<&'v str> {
         match self {
@@ -230,6 +241,7 @@ fn holds(test: &FieldTest, subject: FilterOperand<'_, impl Metering>) -> bool {
         FieldTest::StartsWith(start) => subject.any_string(|text| text.starts_with(start.as_str())),
         FieldTest::Regex(pattern) => subject.any_string(|text| pattern.search(text, meter)),
         FieldTest::Text(test) => has_words(test, subject.texts(), meter),
+        FieldTest::Typed(test) => test.holds(subject.read_whole(), meter),
         FieldTest::Near(test) => subject.any(|value| test.holds(value)),
         FieldTest::Within(area) => {
             let edges = area.count_edges();

@@ -1,8 +1,8 @@
-//! Filters that nodes below feature level 8 cannot parse or evaluate differently.
+//! Filters that nodes at an earlier feature level cannot parse or evaluate differently.
 //!
 //! Bulk writes and triggers are checked. Policies and partial indexes cannot contain searches.
 
-use aerodb_proto::{Collection, FEATURE_LEVEL_8};
+use aerodb_proto::{Collection, FEATURE_LEVEL_8, FEATURE_LEVEL_9};
 use aerodb_search::text::TokenizerVersion;
 
 use super::{ElemMatch, FieldTest, Filter, FilterCondition, TextTest};
@@ -10,12 +10,17 @@ use crate::index::{read_coordinates, read_number};
 use crate::json::Value;
 use crate::levels;
 
+const TYPED_FILTER: &str = "A filter with `$typed`";
+
 impl Filter {
     /// Checks that every node of a cluster at `level` can parse the filter `written`.
     ///
     /// # Errors
     /// The detail for `upgrade_unfinished`, if one cannot.
     pub fn check_syntax_level(written: &Value, level: u32) -> Result<(), String> {
+        if level < FEATURE_LEVEL_9 && Self::parse(written).is_ok_and(|it| it.has_typed_test()) {
+            return levels::check(level, FEATURE_LEVEL_9, TYPED_FILTER);
+        }
         if !has_level_8_syntax(written) {
             return Ok(());
         }
@@ -29,6 +34,9 @@ impl Filter {
     /// # Errors
     /// The detail for `upgrade_unfinished`, if it may not.
     pub fn check_bulk_level(&self, collection: &Collection, level: u32) -> Result<(), String> {
+        if self.has_typed_test() {
+            return levels::check(level, FEATURE_LEVEL_9, TYPED_FILTER);
+        }
         if level >= FEATURE_LEVEL_8 || !self.has_search() {
             return Ok(());
         }

@@ -17,6 +17,7 @@ mod predicate;
 mod print;
 mod text;
 mod times;
+mod typed;
 
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,8 @@ pub use predicate::{PREDICATE_BYTES_MAX, RowPredicate};
 pub(crate) use predicate::{PredicateEvaluator, PredicateOutcome, RowTest};
 pub(crate) use text::read_language;
 pub use text::{TextCondition, TextTest};
+pub(crate) use typed::TypedComparison;
+pub use typed::TypedTest;
 
 use crate::json::{FieldPath, JsonType, Value};
 use aerodb_search::places::PlaceArea;
@@ -59,6 +62,18 @@ impl Filter {
             FilterCondition::Not(filter) => filter.has_pattern(),
             FilterCondition::Field { tests, .. } => tests.iter().any(FieldTest::has_pattern),
             FilterCondition::Text(_) | FilterCondition::Predicate(_) => true,
+        })
+    }
+
+    /// Whether it has a `$typed` test, which always applies directly to a field.
+    pub fn has_typed_test(&self) -> bool {
+        self.conditions.iter().any(|condition| match condition {
+            FilterCondition::And(filters)
+            | FilterCondition::Or(filters)
+            | FilterCondition::Nor(filters) => filters.iter().any(Filter::has_typed_test),
+            FilterCondition::Not(filter) => filter.has_typed_test(),
+            FilterCondition::Field { tests, .. } => matches!(tests[..], [FieldTest::Typed(_)]),
+            FilterCondition::Text(_) | FilterCondition::Predicate(_) => false,
         })
     }
 
@@ -185,11 +200,13 @@ pub enum FieldTest {
     Near(NearTest),
     /// `$within`: a place in this area.
     Within(PlaceArea),
+    /// `$typed`: the whole field, read as a SQL type, passes this comparison.
+    Typed(TypedTest),
 }
 
 fn too_slow_reason(has_pattern: bool, tests: usize) -> Option<String> {
     if has_pattern {
-        return Some("cannot use $regex, $text, $near or $within".to_owned());
+        return Some("cannot use $regex, $typed, $text, $near or $within".to_owned());
     }
     (tests > DECIDED_TESTS_MAX).then(|| {
         format!("can have at most {DECIDED_TESTS_MAX} comparisons and list values, but has {tests}")
@@ -211,6 +228,7 @@ impl FieldTest {
     fn has_pattern(&self) -> bool {
         match self {
             FieldTest::Regex(_)
+            | FieldTest::Typed(_)
             | FieldTest::Text(_)
             | FieldTest::Near(_)
             | FieldTest::Within(_) => true,

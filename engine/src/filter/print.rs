@@ -55,6 +55,7 @@ impl FieldTest {
             FieldTest::StartsWith(start) => ("$startsWith", Value::from(start.as_str())),
             FieldTest::Regex(pattern) => ("$regex", Value::from(pattern.as_str())),
             FieldTest::Text(test) => ("$text", test.to_value()),
+            FieldTest::Typed(test) => ("$typed", test.bound.to_value()),
             FieldTest::Near(test) => ("$near", test.to_value()),
             FieldTest::Within(area) => ("$within", area_to_value(area)),
         };

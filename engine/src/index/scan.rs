@@ -290,8 +290,8 @@ impl IndexScan {
         let holds_filter = |filter: &Filter| {
             let mut all = true;
             filter.each_path(&mut |path| all &= place(path).is_some());
-            // A missing field is indexed as null.
-            all && filter.takes_missing_for_null()
+            // `$typed` needs the stored value, and a missing field is indexed as null.
+            all && !filter.has_typed_test() && filter.takes_missing_for_null()
         };
         let EntryRoles { members, unsortable, inexact, whole_floats } = self.roles;
         let each_entry = self.index.holds_values && !members && !unsortable && !inexact;

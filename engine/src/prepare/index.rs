@@ -81,6 +81,10 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
                 if filter.has_search() {
                     return Err(invalid(&path, "an index filter cannot contain search operators"));
                 }
+                if filter.has_typed_test() {
+                    // Entries must not change when the interpreter does.
+                    return Err(invalid(&path, "an index filter cannot contain $typed"));
+                }
                 index.filter = value.to_bytes().into();
             }
             _ => {

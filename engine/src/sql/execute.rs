@@ -4,7 +4,8 @@ use aerodb_proto::{
     Refusal, RunSql, SqlCall, SqlNotice, SqlResultColumn, SqlResultSet, SqlResults,
 };
 use aerodb_sql::{
-    ErrorKind, SqlError, SqlHost, SqlLimits, SqlResult, SqlSession, SqlStatement, SqlType, SqlValue,
+    ErrorKind, SqlError, SqlFunction, SqlHost, SqlLimits, SqlResult, SqlSession, SqlStatement,
+    SqlType, SqlValue,
 };
 use prost::Message;
 
@@ -109,6 +110,19 @@ pub fn execute(
     SqlOutput { result, steps, failed_statement }
 }
 
+/// Converts the result of a call to [`SqlFunction::rpc_result_type`].
+fn name_output(function: &SqlFunction, result: SqlValue) -> SqlValue {
+    let SqlType::Row(row_type) = function.rpc_result_type() else { return result };
+    let wrap = |value: &SqlValue| SqlValue::row(&row_type, vec![value.clone()]);
+    match &result {
+        _ if matches!(function.result_type(), SqlType::Row(_)) => result,
+        SqlValue::Array(rows) if function.returns_set() => {
+            SqlValue::array(rows.iter().map(wrap).collect())
+        }
+        value => wrap(value),
+    }
+}
+
 struct RequestExecution<'a> {
     schema: &'a SqlSchema,
     session: SqlSession<'a>,
@@ -140,7 +154,7 @@ impl RequestExecution<'_> {
             return Err(error);
         }
         if *function.result_type() != SqlType::Void {
-            self.writer.write_value(&value)?;
+            self.writer.write_value(&name_output(function, value))?;
         }
         Ok(SqlResultSet { columns: Vec::new(), json: self.writer.take_json()?.into(), row_count })
     }

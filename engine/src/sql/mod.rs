@@ -5,6 +5,7 @@
 
 mod access;
 mod cache;
+mod comparison;
 mod cron_jobs;
 mod errors;
 mod execute;
@@ -22,6 +23,7 @@ mod service_views;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod typed_column;
 mod user_rows;
 mod values;
 
@@ -31,6 +33,7 @@ pub use access::{
 };
 pub use aerodb_sql as interpreter;
 pub(crate) use cache::SchemaCache;
+pub use comparison::{ColumnComparison, JsonStep, quote_string};
 pub use cron_jobs::{CRON_JOBS, CRON_JOBS_MAX, CRON_RUNS, CronJob, JobSchedule};
 pub use errors::{SQL_ERROR, from_refusal, to_failure, to_refusal};
 pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTES_MAX, execute};
@@ -44,9 +47,11 @@ pub(crate) use scan::{
 };
 pub use schema::{DefinitionProblem, SqlSchema};
 pub use tables::{MappedTable, TableKind};
+pub use typed_column::{TypedColumn, translate_like};
 pub(crate) use user_rows::{
     raise_session_epoch, read_identities, refuse_operator, write_identities,
 };
+pub(crate) use values::read_plain_value;
 
 pub use crate::view::{SqlReadContext, SqlReadOutcome};
 

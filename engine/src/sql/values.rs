@@ -135,6 +135,11 @@ pub(super) fn read_value(
     }
 }
 
+/// Reads a stored value of a declared type, for which the stored form makes no difference.
+pub(crate) fn read_plain_value(stored: &Value, column_type: &SqlType) -> SqlResult<SqlValue> {
+    read_value(stored, column_type, StoredForm::Plain)
+}
+
 /// The JSON that stores `value`.
 pub(super) fn write_value(
     value: &SqlValue,

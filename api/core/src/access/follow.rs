@@ -193,7 +193,7 @@ async fn resolve_interest(
             caller.check(&caller.who(view)?, AccessOperation::Select, name)?;
             let collection = view.collection(name).ok_or_else(|| caller.no_collection(name))?;
             let visible = read_policy_filter(state, view, caller, &collection).await?;
-            let types = Arc::new(TableSchema::of(&collection));
+            let types = Arc::new(TableSchema::for_filters(&state.catalog(), &collection, None));
             let wanted = interest
                 .condition
                 .as_ref()

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use aerodb_engine::order::{DISTANCE, RELEVANCE};
 use serde_json::Value;
 
-use super::condition::{ColumnOperator, RowCondition};
+use super::condition::{ColumnCondition, ColumnOperator, RowCondition};
 use super::scan;
 
 /// The arguments of a call, by parameter name without the `$`.
@@ -57,15 +57,17 @@ impl RowCondition {
         let all = |items: Vec<Self>| {
             items.into_iter().map(|item| item.bind(arguments)).collect::<Result<Vec<_>, _>>()
         };
-        let (path, operator, operand) = match self {
+        let ColumnCondition { path, as_text, operator, operand } = match self {
             Self::All(items) => return Ok(Self::All(all(items)?)),
             Self::Any(items) => return Ok(Self::Any(all(items)?)),
             Self::Not(condition) => return Ok(Self::Not(Box::new(condition.bind(arguments)?))),
             Self::Selected(_) | Self::Unknown => return Ok(self),
-            Self::Compare { path, operator, operand } => (path, operator, operand),
+            Self::Compare(compared) => compared,
         };
+        let compare =
+            |operator, operand| Self::Compare(ColumnCondition { path, as_text, operator, operand });
         if parameters(&operand).is_empty() {
-            return Ok(Self::Compare { path, operator, operand });
+            return Ok(compare(operator, operand));
         }
         let (bound, has_null) = match operator {
             ColumnOperator::In => bind_list(&operand, ('(', ')'), arguments)?,
@@ -88,12 +90,12 @@ impl RowCondition {
                 (None, ColumnOperator::Is) => ("null".to_owned(), false),
                 (None, ColumnOperator::Distinct) => {
                     let operand = "not_null".to_owned();
-                    return Ok(Self::Compare { path, operator: ColumnOperator::Is, operand });
+                    return Ok(compare(ColumnOperator::Is, operand));
                 }
                 (None, _) => return Ok(Self::Unknown),
             },
         };
-        let compared = Self::Compare { path, operator, operand: bound };
+        let compared = compare(operator, bound);
         // As in SQL, `IN` with a null element is unknown, not false, if nothing else matches.
         Ok(if has_null { Self::Any(vec![compared, Self::Unknown]) } else { compared })
     }
@@ -103,8 +105,12 @@ impl RowCondition {
     pub fn lack_search(conditions: &[Self], rank: &str) -> bool {
         let has = |test: &dyn Fn(&Self) -> bool| conditions.iter().any(|it| it.has(test));
         let is_ranking = |condition: &Self| match condition {
-            Self::Compare { operator: ColumnOperator::Text { .. }, .. } => rank == RELEVANCE,
-            Self::Compare { operator: ColumnOperator::Around("$near"), .. } => rank == DISTANCE,
+            Self::Compare(ColumnCondition { operator: ColumnOperator::Text { .. }, .. }) => {
+                rank == RELEVANCE
+            }
+            Self::Compare(ColumnCondition {
+                operator: ColumnOperator::Around("$near"), ..
+            }) => rank == DISTANCE,
             _ => false,
         };
         has(&|condition| matches!(condition, Self::Unknown)) && !has(&is_ranking)
@@ -115,7 +121,7 @@ impl RowCondition {
         match self {
             Self::All(items) | Self::Any(items) => items.iter().any(|item| item.has(test)),
             Self::Not(condition) => condition.has(test),
-            Self::Compare { .. } | Self::Selected(_) | Self::Unknown => test(self),
+            Self::Compare(_) | Self::Selected(_) | Self::Unknown => test(self),
         }
     }
 }

@@ -3,11 +3,14 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use aerodb_engine::Catalog;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::order::list_sql_columns;
-use aerodb_engine::sql::interpreter::{JsonValue, SqlType, SqlValue};
+use aerodb_engine::sql::interpreter::{RowType, SqlType};
+use aerodb_engine::sql::{MappedTable, TypedColumn};
 use aerodb_proto as proto;
 
+use super::condition::typed::resolve_times;
 use super::parsed_schema::parsed;
 use super::{QuerySyntaxError, find_similar_name};
 
@@ -48,8 +51,20 @@ pub struct TableSchema {
     hides_id: bool,
     /// The `timestamptz` fields of a SQL table. They end in `Z` in documents and `+00:00` in rows.
     timestamps: Vec<String>,
-    /// The columns of a SQL table, with their types if a value has more than one spelling.
-    sql_columns: Vec<(String, Option<SqlType>)>,
+    /// The columns of a SQL table.
+    sql_columns: Vec<String>,
+    /// Where filters find the SQL types of columns.
+    sql_types: Option<SqlTypeSource>,
+    /// The fields that a JSON Schema declares as `date-time`.
+    date_times: Vec<String>,
+    /// The time that `now` stands for in a filter.
+    pub(super) now_ms: Option<u64>,
+}
+
+#[derive(Clone, Debug)]
+enum SqlTypeSource {
+    Table(Arc<MappedTable>, Arc<proto::Collection>),
+    FunctionResult(Arc<RowType>),
 }
 
 impl TableSchema {
@@ -58,9 +73,30 @@ impl TableSchema {
         Self { is_untyped: true, ..Self::default() }
     }
 
-    /// The column types of rows that are not documents, given as a JSON Schema.
-    pub fn of_result(schema: serde_json::Value) -> Self {
-        Self { schema: Some(Arc::new(schema)), ..Self::untyped() }
+    /// The column types of a SQL function's result.
+    pub fn of_result(result: &SqlType, now_ms: u64) -> Self {
+        let SqlType::Row(row) = result else { return Self::untyped() };
+        let names = row.fields().iter().map(|(name, _)| (name.clone(), serde_json::json!({})));
+        let schema = serde_json::json!({ "properties": names.collect::<serde_json::Map<_, _>>() });
+        let sql_types = Some(SqlTypeSource::FunctionResult(row.clone()));
+        Self { schema: Some(Arc::new(schema)), sql_types, now_ms: Some(now_ms), ..Self::untyped() }
+    }
+
+    /// Like [`Self::of`], with what filters need. Without `now_ms`, they cannot use `now`.
+    pub fn for_filters(
+        catalog: &Catalog,
+        collection: &proto::Collection,
+        now_ms: Option<u64>,
+    ) -> Self {
+        let mut types = Self { now_ms, ..Self::of(collection) };
+        if types.sql_columns.is_empty() {
+            types.date_times = collection.date_time_fields().to_vec();
+        } else if let Some(stored) = catalog.get(&collection.name)
+            && let Some(table) = catalog.sql().table(collection.id)
+        {
+            types.sql_types = Some(SqlTypeSource::Table(table.clone(), stored.clone()));
+        }
+        types
     }
 
     /// Derives column types from the collection's active schema.
@@ -68,11 +104,11 @@ impl TableSchema {
         let schema = collection.schema.as_ref().filter(|schema| !schema.failed);
         let schema = schema.and_then(|schema| parsed(&schema.json));
         let columns = list_sql_columns(collection).iter();
-        let sql_columns = columns.map(|it| (it.name.clone(), find_normalized_type(it))).collect();
+        let sql_columns = columns.map(|it| it.name.clone()).collect();
         Self { schema, sql_columns, ..Self::of_ids(collection) }
     }
 
-    /// Whether IDs sort and compare linguistically.
+    /// Whether IDs sort linguistically.
     pub fn has_text_id(&self) -> bool {
         self.has_text_id
     }
@@ -313,7 +349,7 @@ impl TableSchema {
         let is_known = match self.schema.as_deref().filter(is_closed) {
             _ if name == self.id_name() => true,
             _ if !self.sql_columns.is_empty() => {
-                name.starts_with('_') || self.sql_columns.iter().any(|(column, _)| column == name)
+                name.starts_with('_') || self.sql_columns.iter().any(|column| column == name)
             }
             _ if name == "id" => false,
             Some(schema) => {
@@ -355,14 +391,26 @@ impl TableSchema {
             .map(|field| if field == ID_COLUMN_FIELD && self.has_id_column { "id" } else { field })
     }
 
-    fn find_sql_type(&self, path: &str) -> Option<&SqlType> {
-        let name = self.row_name(path)?;
-        self.sql_columns.iter().find(|(column, _)| column == name)?.1.as_ref()
-    }
-
-    /// Whether the column at `path` has the type `citext`.
-    pub(super) fn ignores_case(&self, path: &str) -> bool {
-        self.find_sql_type(path) == Some(&SqlType::Citext)
+    /// The column `name`, if it has a SQL type. A column of a SQL table is never compared without.
+    pub(super) fn find_typed_column(
+        &self,
+        name: &str,
+    ) -> Result<Option<TypedColumn<'_>>, QuerySyntaxError> {
+        let column = match &self.sql_types {
+            Some(SqlTypeSource::Table(table, stored)) => table.find_typed_column(stored, name),
+            Some(SqlTypeSource::FunctionResult(row)) => {
+                let field = row.find(name).map(|at| &row.fields()[at]);
+                field.map(|(name, column_type)| TypedColumn::of_result(name, column_type))
+            }
+            None => None,
+        };
+        let column = column.filter(|it| *it.column_type != SqlType::Dynamic);
+        if column.is_none() && self.sql_columns.iter().any(|column| column == name) {
+            let message = "the column's definition has just changed or does not compile: retry, or \
+                           correct the table's definition";
+            return Err(QuerySyntaxError { code: "55000", ..QuerySyntaxError::new(name, message) });
+        }
+        Ok(column)
     }
 
     /// Returns the possible values of `text` for the column at `path`: one if the schema declares a
@@ -379,12 +427,16 @@ impl TableSchema {
         if self.has_integer_id(path) {
             return Ok(vec![Value::String(id_text(text.trim()).ok_or_else(|| wrong("bigint"))?)]);
         }
-        if let Some(column_type) = self.find_sql_type(path).filter(|it| **it != SqlType::Citext) {
-            match SqlValue::parse(text.trim(), column_type).and_then(|value| value.to_json()) {
-                Ok(JsonValue::String(stored)) => return Ok(vec![Value::from(&*stored)]),
-                _ if *column_type == SqlType::Uuid => return Err(wrong("uuid")),
-                _ => {}
+        if self.date_times.iter().any(|field| field == path) {
+            let time = resolve_times(text.to_owned(), &SqlType::TimestampTz, self.now_ms)?;
+            // A prefix such as `2026-03` sorts correctly, but any word sorts after all timestamps.
+            if time.bytes().take_while(u8::is_ascii_digit).count() != 4 {
+                return Err(QuerySyntaxError {
+                    code: "22007",
+                    ..wrong("timestamp with time zone")
+                });
             }
+            return Ok(vec![Value::String(time)]);
         }
         Ok(match self.get(path) {
             Some(LiteralType::Text) => vec![Value::String(text.to_owned())],
@@ -395,23 +447,6 @@ impl TableSchema {
                 .flatten()
                 .collect(),
         })
-    }
-}
-
-/// The type of a column in which different strings can mean the same value.
-/// Filters already compare the spellings of `timestamptz` as equal.
-fn find_normalized_type(column: &proto::SqlColumn) -> Option<SqlType> {
-    match column.sql_type.as_str() {
-        "uuid" => Some(SqlType::Uuid),
-        "citext" => Some(SqlType::Citext),
-        "date" => Some(SqlType::Date),
-        "time without time zone" => Some(SqlType::Time),
-        // A document ID has a space in place of the `T`.
-        "timestamp without time zone" if column.field != "id" => Some(SqlType::Timestamp),
-        it if column.field != "id" && it.starts_with("timestamp(") && it.ends_with(')') => {
-            Some(SqlType::Timestamp)
-        }
-        _ => None,
     }
 }
 

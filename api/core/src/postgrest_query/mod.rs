@@ -15,6 +15,8 @@ mod select;
 mod similar;
 mod sql;
 
+use aerodb_engine::sql::interpreter::SqlError;
+
 pub use arguments::{MissingArgument, QueryArguments, bind_text, parameters};
 pub use condition::RowCondition;
 pub use literal::TableSchema;
@@ -48,6 +50,17 @@ impl QuerySyntaxError {
     /// The error for a value that is invalid for the column at `path`.
     fn value(path: &str, message: String) -> Self {
         Self { code: "22P02", at: shortened(path), message: shortened(&message), hint: None }
+    }
+
+    /// The error of the SQL binder for a condition on `path`.
+    fn from_sql(path: &str, error: &SqlError) -> Self {
+        const CODES: [&str; 17] = [
+            "0A000", "22000", "22003", "22007", "22008", "2201B", "22023", "22025", "22026",
+            "22P05", "42704", "42725", "42804", "42883", "54000", "54001", "XX000",
+        ];
+        let invalid = Self::value(path, error.message.clone());
+        let code = CODES.into_iter().find(|code| *code == error.code).unwrap_or(invalid.code);
+        Self { code, hint: error.hint.clone(), ..invalid }
     }
 
     /// Prefixes a syntax error's message with the name of the query parameter.

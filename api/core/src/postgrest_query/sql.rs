@@ -5,24 +5,15 @@ use std::collections::BTreeMap;
 
 use aerodb_engine::search::text::SearchSyntax;
 use aerodb_engine::sql::interpreter::{RowType, SqlType};
+use aerodb_engine::sql::{ColumnComparison, quote_string};
 
-use super::condition::ColumnOperator;
+use super::condition::typed::format_array;
+use super::condition::{ColumnCondition, ColumnOperator};
 use super::{QuerySyntaxError, RowCondition, path, scan};
 
 /// `name` as an SQL identifier.
 pub fn quote_name(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
-}
-
-fn quote_string(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
-}
-
-/// An array literal, which takes its type from the context.
-fn quote_array(items: impl Iterator<Item = impl AsRef<str>>) -> String {
-    let escape = |item: &str| item.replace('\\', "\\\\").replace('"', "\\\"");
-    let items: Vec<_> = items.map(|item| format!("\"{}\"", escape(item.as_ref()))).collect();
-    quote_string(&format!("{{{}}}", items.join(",")))
 }
 
 fn is_number(text: &str) -> bool {
@@ -77,6 +68,8 @@ pub struct SqlRelation<'r> {
     pub alias: &'r str,
     /// Its columns.
     pub row_type: &'r RowType,
+    /// The time that `now` stands for in a filter.
+    pub now_ms: u64,
 }
 
 impl SqlRelation<'_> {
@@ -88,7 +81,7 @@ impl SqlRelation<'_> {
             return if as_text { column + "::text" } else { column };
         }
         let operator = if as_text { "#>>" } else { "#>" };
-        format!("(to_jsonb({column}) {operator} {})", quote_array(steps.split('.')))
+        format!("(to_jsonb({column}) {operator} {})", quote_string(&format_array(steps.split('.'))))
     }
 
     /// `condition` as SQL. `embedded` has, for each embedded resource, the condition that a row has
@@ -113,83 +106,63 @@ impl SqlRelation<'_> {
             RowCondition::All(items) => join(items, " and ")?,
             RowCondition::Any(items) => join(items, " or ")?,
             RowCondition::Not(inner) => format!("not {}", self.render_condition(inner, embedded)?),
-            RowCondition::Compare { path, operator, operand } => {
-                self.render_comparison(path, *operator, operand)?
-            }
+            RowCondition::Compare(compared) => self.render_comparison(compared)?,
             RowCondition::Unknown => "null::boolean".to_owned(),
             RowCondition::Selected(_) => return Err(refuse("a document filter")),
         };
         Ok(format!("({sql})"))
     }
 
-    fn render_comparison(
-        &self,
-        path: &str,
-        operator: ColumnOperator,
-        operand: &str,
-    ) -> Result<String, QuerySyntaxError> {
-        let is_nested = path.contains('.');
-        let (column, value) = (self.render_column(path, is_nested), quote_string(operand));
-        let declared = self.row_type.find(path).map(|at| &self.row_type.fields()[at].1);
-        let is_dynamic = !is_nested && declared.is_none_or(|it| *it == SqlType::Dynamic);
-        let container = if is_dynamic {
-            format!("to_jsonb({column})")
-        } else {
-            self.render_column(path, false)
+    fn render_comparison(&self, compared: &ColumnCondition) -> Result<String, QuerySyntaxError> {
+        let declared =
+            self.row_type.find(compared.column()).map(|at| &self.row_type.fields()[at].1);
+        let column_type = declared.unwrap_or(&SqlType::Dynamic);
+        let Some(comparison) = compared.to_comparison(column_type, Some(self.now_ms))? else {
+            return self.render_search(compared);
         };
-        Ok(match operator {
-            ColumnOperator::Equal if is_dynamic => render_dynamic_list(&column, &[operand]),
-            ColumnOperator::Equal => format!("{column} = {value}"),
-            ColumnOperator::Distinct if is_dynamic => {
+        if *column_type == SqlType::Dynamic {
+            return self.render_dynamic_comparison(compared, comparison);
+        }
+        let sql = comparison.render(&self.render_column(compared.column(), false), column_type);
+        sql.map_err(|error| QuerySyntaxError::from_sql(&compared.path, &error))
+    }
+
+    /// A comparison of a schemaless collection's field, which can hold any type.
+    fn render_dynamic_comparison(
+        &self,
+        ColumnCondition { path, operand, .. }: &ColumnCondition,
+        ColumnComparison { operator, literal, steps, .. }: ColumnComparison,
+    ) -> Result<String, QuerySyntaxError> {
+        let is_nested = !steps.is_empty();
+        let (column, value) = (self.render_column(path, is_nested), quote_string(&literal));
+        let json = format!("to_jsonb({})", self.render_column(path, false));
+        Ok(match (&*operator, &*literal) {
+            ("=", _) if !is_nested => render_dynamic_list(&column, &[operand]),
+            ("is distinct from", _) if !is_nested => {
                 format!("({}) is not true", render_dynamic_list(&column, &[operand]))
             }
-            ColumnOperator::Distinct => format!("{column} is distinct from {value}"),
-            ColumnOperator::Range(name) => {
-                let symbol = match name {
-                    "$gt" => ">",
-                    "$gte" => ">=",
-                    "$lt" => "<",
-                    _ => "<=",
-                };
-                if (is_dynamic || is_nested) && is_number(operand) {
-                    let is_numeric = format!("jsonb_typeof({container}) = 'number'");
-                    format!("{is_numeric} and {container} {symbol} {value}")
-                } else {
-                    format!("{column} {symbol} {value}")
-                }
+            ("<" | "<=" | ">" | ">=", _) if is_number(operand) => {
+                format!("jsonb_typeof({json}) = 'number' and {json} {operator} {value}")
             }
-            ColumnOperator::In => {
+            ("in", _) if is_nested => format!("{column} = any({value})"),
+            ("in", _) => {
                 let items = scan::elements(scan::within(operand, '(', ')')?);
                 let items: Vec<_> = items.into_iter().map(scan::unquoted).collect();
-                if is_dynamic {
-                    render_dynamic_list(&column, &items)
-                } else {
-                    format!("{column} = any({})", quote_array(items.iter()))
-                }
+                render_dynamic_list(&column, &items)
             }
-            ColumnOperator::Is => match operand.to_ascii_lowercase().as_str() {
-                "null" | "unknown" => format!("{column} is null"),
-                "not_null" => format!("{column} is not null"),
-                "true" | "false" => {
-                    let value = operand.to_ascii_lowercase();
-                    let value = if is_nested { quote_string(&value) } else { value };
-                    format!("{column} is not distinct from {value}")
-                }
-                _ => {
-                    let expected = "null, not_null, true, false or unknown after `is`";
-                    return Err(QuerySyntaxError::new(operand, expected));
-                }
-            },
-            ColumnOperator::Like { any_case } => {
-                let keyword = if any_case { "ilike" } else { "like" };
-                format!("{column} {keyword} {}", value.replace('*', "%"))
-            }
-            ColumnOperator::Match { any_case } => {
-                format!("{column} {} {value}", if any_case { "~*" } else { "~" })
-            }
-            ColumnOperator::Contains => format!("{container} @> {value}"),
-            ColumnOperator::ContainedBy => format!("{container} <@ {value}"),
-            ColumnOperator::Overlaps => format!("{container} && {value}"),
+            ("is", "null" | "unknown") => format!("{column} is null"),
+            ("is", "not null") => format!("{column} is not null"),
+            ("is", _) if is_nested => format!("{column} is not distinct from {value}"),
+            ("is", _) => format!("{column} is not distinct from {literal}"),
+            ("@>" | "<@" | "&&", _) => format!("{json} {operator} {value}"),
+            _ => format!("{column} {operator} {value}"),
+        })
+    }
+
+    fn render_search(&self, compared: &ColumnCondition) -> Result<String, QuerySyntaxError> {
+        let column = self.render_column(&compared.path, compared.path.contains('.'));
+        let value = quote_string(&compared.operand);
+        Ok(match compared.operator {
             ColumnOperator::Text { is_forgiving: true, .. } => return Err(refuse("fuzzy search")),
             ColumnOperator::Text { syntax, language, .. } => {
                 let function = match syntax {
@@ -201,7 +174,7 @@ impl SqlRelation<'_> {
                 let language = language.map(|it| quote_string(it.name()) + ", ");
                 format!("{column} @@ {function}({}{value})", language.unwrap_or_default())
             }
-            ColumnOperator::Around(_) => return Err(refuse("`near` or `within`")),
+            _ => return Err(refuse("`near` or `within`")),
         })
     }
 }
@@ -239,7 +212,7 @@ mod tests {
     #[test]
     fn names_and_values_cannot_leave_their_quotes() {
         let row_type = RowType::new(vec![("name".to_owned(), SqlType::Text)]).unwrap();
-        let relation = SqlRelation { alias: "v", row_type: &row_type };
+        let relation = SqlRelation { alias: "v", row_type: &row_type, now_ms: 0 };
         for (name, value, expected) in [
             ("name", "eq.o'clock", r#"("v"."name" = 'o''clock')"#),
             ("name", "in.(a',b\\)", r#"("v"."name" = any('{"a''","b\\"}'))"#),

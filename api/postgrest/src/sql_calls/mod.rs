@@ -134,7 +134,14 @@ impl SqlCall<'_> {
                     .map_or(RestFailure::Refused(error), RestFailure::Problem)
             })?;
         let can_write = schema.catalog().can_call_write(function);
-        let query = ResultQuery::plan(catalog, function, asked, preferences, can_write)?;
+        let query = ResultQuery::plan(
+            catalog,
+            function,
+            asked,
+            preferences,
+            can_write,
+            self.state.now_ms(),
+        )?;
         Ok(PlannedCall { arguments, can_write, query })
     }
 }

@@ -12,7 +12,7 @@ use aerodb_engine::view::CountMode;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::StatusCode;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
 use crate::embed::Embedder;
 use crate::error::{RestError, RestFailure};
@@ -58,13 +58,14 @@ impl ResultQuery {
         mut asked: UrlQuery,
         preferences: RequestPreferences,
         can_write: bool,
+        now_ms: u64,
     ) -> Result<Self, RestFailure> {
-        let (result_type, returns_set) = (function.result_type().clone(), function.returns_set());
+        let (result_type, returns_set) = (function.rpc_result_type(), function.returns_set());
         let fields = match &result_type {
             SqlType::Row(row) => row.fields(),
             _ => &[],
         };
-        let types = describe_fields(fields);
+        let types = TableSchema::of_result(&result_type, now_ms);
         asked.items = with_own_count(std::mem::take(&mut asked.items), &types);
         check_column_names(function, &asked)?;
         if can_write && matches!(preferences.form, RowFormat::Object { .. }) {
@@ -201,25 +202,10 @@ impl RowEmbedding {
     }
 }
 
-/// The column types, which determine how the values of filters are read.
-fn describe_fields(fields: &[(String, SqlType)]) -> TableSchema {
-    let properties = fields.iter().map(|(name, field)| {
-        let json_type = match field {
-            SqlType::Bool => "boolean",
-            SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => "integer",
-            SqlType::Numeric(_) | SqlType::Float4 | SqlType::Float8 => "number",
-            SqlType::Text | SqlType::Varchar(_) | SqlType::Uuid | SqlType::Enum(_) => "string",
-            SqlType::Citext => "string",
-            _ => return (name.clone(), json!({})),
-        };
-        (name.clone(), json!({ "type": [json_type, "null"] }))
-    });
-    TableSchema::of_result(json!({ "properties": properties.collect::<Map<_, _>>() }))
-}
-
 /// Refuses a query that names a column which the result does not have.
 fn check_column_names(function: &SqlFunction, asked: &UrlQuery) -> Result<(), RestError> {
-    let is_unknown = |name: &str| match function.result_type() {
+    let result_type = function.rpc_result_type();
+    let is_unknown = |name: &str| match &result_type {
         SqlType::Row(row) => row.find(name).is_none() && row.find(UNDECLARED_FIELDS).is_none(),
         SqlType::Record => false,
         _ => true,

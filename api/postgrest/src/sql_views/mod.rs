@@ -71,7 +71,7 @@ impl RowReader<'_> {
         freshness.mode = FreshnessMode::Session { min_revision: view.revision() };
         let statements = {
             let catalog = state.catalog();
-            let mut builder = QueryBuilder::new(&catalog, &asked, !caller.is_bound_by_policies());
+            let mut builder = QueryBuilder::new(&catalog, &asked, caller);
             let statements = builder.build(name, preferences.count != CountMode::None)?;
             for collection in builder.list_collections() {
                 caller.meter().count_read(Some(collection.as_str()))?;

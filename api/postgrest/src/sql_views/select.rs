@@ -8,6 +8,7 @@ use super::links::{RowSource, SourceLink, find_link, find_source};
 use crate::error::RestError;
 use crate::profiles::split_name;
 use crate::request::{ROWS_MAX, RowSelection, UrlQuery, not_embedded};
+use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::{
     AggregateCast, AggregateFunction, EmbeddedResource, RowCondition, SelectItem,
     SelectedAggregate, SqlRelation, has_aggregates, quote_name, split_order,
@@ -48,6 +49,8 @@ pub(super) struct QueryBuilder<'a> {
     asked: &'a UrlQuery,
     /// Whether errors can name relations that the request does not.
     may_suggest: bool,
+    /// The time that `now` stands for in a filter.
+    now_ms: u64,
     embedded_count: usize,
     copies: CopyBudget,
     /// The IDs of the collections whose columns the relations show.
@@ -223,7 +226,7 @@ fn render_order(
                     return Err(RestError::new(400, "PGRST118", message)
                         .details("only a to-one relationship can order its parent"));
                 }
-                let target = SqlRelation { alias, row_type: &link.target.row_type };
+                let target = SqlRelation { alias, row_type: &link.target.row_type, ..relation };
                 let column = target.render_column(&key.path, key.as_text);
                 let query = clauses.render_unordered(&column);
                 copies.spend(query.len())?;
@@ -238,11 +241,12 @@ fn render_order(
 }
 
 impl<'a> QueryBuilder<'a> {
-    pub(super) fn new(catalog: &'a Catalog, asked: &'a UrlQuery, may_suggest: bool) -> Self {
+    pub(super) fn new(catalog: &'a Catalog, asked: &'a UrlQuery, caller: &Caller) -> Self {
         Self {
             catalog,
             asked,
-            may_suggest,
+            may_suggest: !caller.is_bound_by_policies(),
+            now_ms: caller.now_ms(),
             embedded_count: 0,
             copies: CopyBudget(COPIED_SQL_BYTES_MAX),
             collections: BTreeSet::new(),
@@ -296,7 +300,7 @@ impl<'a> QueryBuilder<'a> {
         let top_level = (!self.has_written_rows).then_some(&asked.rows);
         let rows = if place.is_empty() { top_level } else { asked.embedded.get(place) };
         let rows = rows.unwrap_or(&all_rows);
-        let relation = SqlRelation { alias, row_type: &source.row_type };
+        let relation = SqlRelation { alias, row_type: &source.row_type, now_ms: self.now_ms };
         self.collections.extend(source.origins.iter().flatten().map(|(id, _)| *id));
         let from = format!("{} {}", quote_relation(self.catalog, &source.name), quote_name(alias));
         let mut clauses = SelectClauses { from, ..SelectClauses::default() };

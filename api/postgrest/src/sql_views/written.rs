@@ -48,7 +48,7 @@ impl WrittenRowsQuery {
         {
             return Ok(None);
         }
-        let mut builder = QueryBuilder::new(catalog, asked, !caller.is_bound_by_policies());
+        let mut builder = QueryBuilder::new(catalog, asked, caller);
         let (statement, tables) = builder.build_for_written(collection)?;
         let settings = describe_request(parts, &format!("/{}", split_name(catalog, collection).1));
         Ok(Some(Self { statement, settings, tables }))

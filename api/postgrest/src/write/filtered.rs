@@ -50,13 +50,12 @@ impl<'a> RowWrite<'a> {
         let RowSelection { limit, offset, .. } = self.query.rows;
         // A bulk write takes a maximum of 0 as no maximum.
         let may_change_rows = self.preferences.affected_max != Some(0);
-        // The leader would compare such IDs by code point.
-        let has_id_range = self.types.has_text_id()
+        // An older leader cannot evaluate `$typed`.
+        let is_too_new = self.state.feature_level() < aerodb_proto::FEATURE_LEVEL_9
             && query(&self.query.rows.conditions, None, &self.types, Vec::new())?
                 .filter
-                .is_some_and(|filter| filter.has_text_id_range());
-        let is_whole =
-            limit.is_none() && offset == 0 && self.assigned_id.is_none() && !has_id_range;
+                .is_some_and(|filter| filter.has_typed_test());
+        let is_whole = limit.is_none() && offset == 0 && self.assigned_id.is_none() && !is_too_new;
         if !self.returns_rows() && is_whole && may_change_rows {
             return self.bulk(all).await;
         }
@@ -105,7 +104,11 @@ impl<'a> RowWrite<'a> {
 
     async fn bulk(&self, action: Action) -> Result<Response, RestFailure> {
         let documents = self.open(None).await?;
-        let types = TableSchema::of(documents.collection());
+        let types = TableSchema::for_filters(
+            &self.state.catalog(),
+            documents.collection(),
+            Some(self.state.now_ms()),
+        );
         let revision = documents.at().revision;
         let mut embedder = Embedder::new(self.state, self.caller, revision, &self.query);
         let joined = embedder.inner_join_filters(self.collection, &self.query.items, "").await?;
@@ -148,7 +151,11 @@ impl<'a> RowWrite<'a> {
         as_of: Option<u64>,
     ) -> Result<(u64, Vec<DocumentRow>), RestFailure> {
         let documents = self.open(as_of).await?;
-        let types = TableSchema::of(documents.collection());
+        let types = TableSchema::for_filters(
+            &self.state.catalog(),
+            documents.collection(),
+            Some(self.state.now_ms()),
+        );
         let revision = documents.at().revision;
         let RowSelection { conditions, order, limit, offset, .. } = &self.query.rows;
         let (limit, max) = (limit.unwrap_or(usize::MAX), self.state.limits().bulk_documents_max);

@@ -152,7 +152,7 @@ fn columns_of(
         None => Value::Null,
     };
     let names = defaults.as_object().unwrap_or_default().iter().map(|(name, _)| name.clone());
-    let types = TableSchema::of(found);
+    let types = TableSchema::for_filters(&catalog, found, Some(state.now_ms()));
     let columns = found.sql_table.iter().filter(|_| wants_defaults).flat_map(|it| &it.columns);
     let columns = columns.map(|it| it.name.clone()).filter(|name| types.stored_path(name) != "id");
     let names = names.chain(columns).collect();

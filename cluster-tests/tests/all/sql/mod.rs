@@ -7,6 +7,7 @@ mod column_grants;
 mod execution;
 mod exposed_schemas;
 mod extensions;
+mod filters;
 mod outbound;
 mod persistence;
 mod policy_routes;

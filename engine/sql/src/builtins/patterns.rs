@@ -66,6 +66,12 @@ fn match_like(
     }
 }
 
+/// The pattern of `~` or `~*` in the syntax of the `regex` crate.
+pub fn translate_regex(pattern: &str, ignores_case: bool) -> SqlResult<String> {
+    let flags = if ignores_case { "(?is)" } else { "(?s)" };
+    Ok(format!("{flags}{}", translate_pattern(pattern, false)?.0))
+}
+
 /// Rewrites PostgreSQL's syntax as that of `regex-syntax`. For text that `is_ascii`, it avoids the
 /// Unicode classes, which are hundreds of times larger. Also estimates the code points in bracket
 /// expressions, each of which a compilation that ignores case visits.

@@ -49,6 +49,20 @@ fn test_bounds(a: &[SqlValue], test: fn(RangeBound, RangeBound) -> bool) -> SqlR
     Ok(Bool(ValueRange::of(&a[0]).0.is_some_and(|(lower, upper)| test(lower, upper))))
 }
 
+/// Compares the lower and upper bounds of two ranges. An empty range has no position.
+fn test_position(
+    a: &[SqlValue],
+    test: fn([RangeBound; 2], [RangeBound; 2]) -> bool,
+) -> SqlResult<SqlValue> {
+    let ranges = ValueRange::of(&a[0]).0.zip(ValueRange::of(&a[1]).0);
+    Ok(Bool(ranges.is_some_and(|(left, right)| test(left.into(), right.into()))))
+}
+
+/// Whether the bounds have the same value, and exactly one of them includes it.
+fn is_adjacent(upper: &RangeBound, lower: &RangeBound) -> bool {
+    (upper.0, &upper.1, upper.2 + 1) == (lower.0, &lower.1, lower.2)
+}
+
 fn register_ranges(r: &mut FunctionRegistry) {
     for (name, signature) in [
         ("int4range", "int4, int4, bounds: text = '[)' -> int4range"),
@@ -64,6 +78,13 @@ fn register_ranges(r: &mut FunctionRegistry) {
     const TESTS: &str = for_each_range!(R " -> bool");
     const BOUNDS: &str = for_each_range!(R " -> " E);
     r.add_typed("&&", PAIRS, |_, a| Ok(Bool(intersect(a).0.is_some())));
+    r.add_typed("<<", PAIRS, |_, a| test_position(a, |left, right| left[1] < right[0]));
+    r.add_typed(">>", PAIRS, |_, a| test_position(a, |left, right| left[0] > right[1]));
+    r.add_typed("&<", PAIRS, |_, a| test_position(a, |left, right| left[1] <= right[1]));
+    r.add_typed("&>", PAIRS, |_, a| test_position(a, |left, right| left[0] >= right[0]));
+    r.add_typed("-|-", PAIRS, |_, a| {
+        test_position(a, |a, b| is_adjacent(&a[1], &b[0]) || is_adjacent(&b[1], &a[0]))
+    });
     r.add_typed("*", for_each_range!(R ", " R " -> " R), |c, a| return_range(c, intersect(a)));
     for signatures in [PAIRS, for_each_range!(R ", " E " -> bool")] {
         r.add_typed("@>", signatures, |_, a| test_containment(&a[0], &a[1]));

@@ -8,6 +8,7 @@ mod eval;
 mod function;
 mod program;
 mod rows;
+pub(crate) mod scalar;
 mod search;
 mod view;
 pub(crate) mod write;

@@ -35,6 +35,15 @@ impl SqlValue {
         matches!(self, Self::Array(items) if matches!(items.first(), Some(Self::Array(_))))
     }
 
+    /// The elements of a multidimensional array in one dimension. Other values are unchanged.
+    #[must_use]
+    pub fn flatten(mut self) -> Self {
+        while self.is_multidimensional() {
+            self = Self::array(self.items().iter().flat_map(Self::items).cloned().collect());
+        }
+        self
+    }
+
     /// Refuses a value that an operation on the elements of an array would misread.
     pub(crate) fn require_one_dimension(&self) -> SqlResult<()> {
         if self.is_multidimensional() {

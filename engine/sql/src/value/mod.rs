@@ -2,6 +2,7 @@
 
 pub(crate) mod cast;
 pub(crate) mod collation;
+mod date_input;
 pub(crate) mod decimal;
 mod dimensions;
 pub(crate) mod json;

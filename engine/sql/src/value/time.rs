@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use super::date_input::read_date;
 use crate::{SqlError, SqlResult, SqlType, SqlValue};
 
 pub(crate) const SECOND: i64 = 1_000_000;
@@ -130,7 +131,7 @@ pub(crate) fn format_timestamp(micros: i64, separator: char, zone: &str) -> Stri
     format!("{date}{separator}{time}{zone}")
 }
 
-fn parse_digits(text: &str) -> Option<i64> {
+pub(super) fn parse_digits(text: &str) -> Option<i64> {
     (text.len() <= 9 && text.bytes().all(|byte| byte.is_ascii_digit()))
         .then(|| text.parse().ok())?
 }
@@ -158,7 +159,7 @@ fn invalid_input(text: &str) -> SqlError {
     error
 }
 
-/// The parts of an ISO 8601 date, time or timestamp.
+/// The parts of a date, time or timestamp.
 #[derive(Default)]
 pub(crate) struct DateTimeInput<'a> {
     pub(crate) days: Option<i64>,
@@ -179,15 +180,8 @@ impl<'a> DateTimeInput<'a> {
         let mut input = Self::default();
         let end = rest.find([' ', 'T', 't']).unwrap_or(rest.len());
         if !rest[..end].contains(':') {
-            let parts: Option<Vec<_>> = rest[..end].split(['-', '/']).map(parse_digits).collect();
-            input.days = Some(match parts.as_deref() {
-                Some(&[year, month, day]) if rest.find(['-', '/']) >= Some(3) => {
-                    join_date(year, month, day)?
-                }
-                Some(&[n]) if end == 8 => join_date(n / 10_000, n / 100 % 100, n % 100)?,
-                _ => return Err(invalid_input(text)),
-            });
-            rest = rest.get(end + 1..).unwrap_or("").trim_ascii();
+            let (days, after) = read_date(rest).ok_or_else(|| invalid_input(text))?;
+            (input.days, rest) = (Some(days?), after.trim_ascii());
         }
         let end = rest.find(|c| !matches!(c, '0'..='9' | ':' | '.')).unwrap_or(rest.len());
         input.zone = rest[end..].trim_ascii();

@@ -119,6 +119,8 @@ struct FilterParser<'s> {
     times: TimeStrictness,
     nodes: usize,
     regexes: usize,
+    /// The size of the operands of `$typed` so far.
+    typed_bytes: usize,
     /// The estimated steps of compiling the patterns so far.
     compile_steps: usize,
     /// The steps that compiling them has taken, including their automata.
@@ -184,6 +186,14 @@ impl FilterParser<'_> {
             _ => {
                 let path = FieldPath::parse(key)
                     .map_err(|error| self.error(FilterErrorKind::InvalidPath, error.to_string()))?;
+                if let Some([(operator, operand)]) = value.as_object()
+                    && operator == "$typed"
+                    && path.segments().len() == 1
+                    && !self.is_of_element
+                {
+                    let test = self.within(operator, |parser| parser.parse_typed(operand))?;
+                    return Ok(FilterCondition::Field { path, tests: vec![test] });
+                }
                 let mut tests = self.tests(value)?;
                 if self.times != TimeStrictness::AsText && times::is_system_time(&path) {
                     self.read_times(&path, &mut tests)?;

@@ -8,13 +8,19 @@ use crate::filter::near::{NearTest, read_area};
 use crate::filter::pattern::{ParsedPattern, REGEX_COMPILE_STEPS_MAX};
 use crate::filter::{
     ElemMatch, FieldTest, FilterRegex, REGEX_PATTERN_BYTES_MAX, REGEXES_PER_FILTER_MAX, TextTest,
-    ValueSet,
+    TypedComparison, TypedTest, ValueSet,
 };
 use crate::json::{JsonType, Value};
 use crate::work::{WorkExceeded, WorkNeed, offload};
 
 /// The steps of compiling a filter's patterns on the request's own thread: about 2 ms.
 const INLINE_COMPILE_STEPS_MAX: usize = 1_000_000;
+
+/// The size of all operands of `$typed` in one filter.
+const TYPED_BYTES_MAX: usize = 128 << 10;
+/// The steps of binding one of them, and the steps for each of its bytes.
+const TYPED_BIND_STEPS: usize = 10_000;
+const TYPED_BYTE_STEPS: usize = 32;
 
 /// Operators at the top of a filter or between fields.
 const LOGICAL_OPERATORS: [&str; 4] = ["$and", "$or", "$nor", "$not"];
@@ -81,6 +87,9 @@ impl FilterParser<'_> {
                 self.check_search(operator)?;
                 FieldTest::Within(read_area(value).map_err(|problem| self.invalid(problem))?)
             }
+            "$typed" => {
+                return Err(self.invalid("$typed must be the only operator of a top-level field"));
+            }
             "$options" => {
                 return Err(self.invalid(
                     "put $regex options in the pattern, such as `(?i)` for case-insensitive \
@@ -98,6 +107,28 @@ impl FilterParser<'_> {
                 )));
             }
         })
+    }
+
+    pub(super) fn parse_typed(&mut self, operand: &Value) -> FilterResult<FieldTest> {
+        self.count()?;
+        if self.scope.is_some() {
+            return Err(self.invalid("policies cannot use $typed: use $sql"));
+        }
+        let bytes = operand.to_bytes().len();
+        self.typed_bytes += bytes;
+        if self.typed_bytes > TYPED_BYTES_MAX {
+            let message =
+                format!("a filter can have at most {TYPED_BYTES_MAX} bytes of typed values");
+            return Err(self.error(FilterErrorKind::TooLarge, message));
+        }
+        let steps = TYPED_BIND_STEPS + bytes * TYPED_BYTE_STEPS;
+        if self.meter.is_some_and(|meter| meter.spend(steps).is_err()) {
+            return Err(self.error(FilterErrorKind::TooLarge, "the filter exceeds the work limit"));
+        }
+        let bound =
+            TypedComparison::parse(operand).map_err(|error| self.invalid(&*error.message))?;
+        let regex = bound.pattern.as_deref().map(|it| self.regex(&it.into())).transpose()?;
+        Ok(FieldTest::Typed(TypedTest { bound: bound.into(), regex }))
     }
 
     fn list(&mut self, operator: &str, value: &Value) -> FilterResult<ValueSet> {

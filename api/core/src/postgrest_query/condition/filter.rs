@@ -1,21 +1,12 @@
-//! Translates conditions into engine filters.
+//! Translates conditions into engine filters. A column with a SQL type has the meaning of SQL. Any
+//! other field has the meaning of document filters, which this module defines.
 
 use aerodb_engine::json::Value;
+use aerodb_engine::sql::translate_like;
 
 use super::reader::array_elements;
-use super::{ColumnOperator, RowCondition};
+use super::{ColumnCondition, ColumnOperator, RowCondition};
 use crate::postgrest_query::{QuerySyntaxError, TableSchema, scan};
-
-/// A pattern that matches exactly these strings, in any case.
-fn match_any_case(strings: &[String]) -> Value {
-    let escape = |character: char| {
-        let is_special = r"\.+*?()|[]{}^$".contains(character);
-        is_special.then_some('\\').into_iter().chain([character])
-    };
-    let escaped: Vec<String> =
-        strings.iter().map(|it| it.chars().flat_map(escape).collect()).collect();
-    Value::String(format!("(?i)^(?:{})$", escaped.join("|")))
-}
 
 impl RowCondition {
     /// Returns the equivalent filter or, with `negated`, the filter for documents where the
@@ -35,9 +26,7 @@ impl RowCondition {
             }
             Self::All(items) => Ok(if negated { any(all(items)?) } else { match_all(all(items)?) }),
             Self::Any(items) => Ok(if negated { match_all(all(items)?) } else { any(all(items)?) }),
-            Self::Compare { path, operator, operand } => {
-                compare(types, path, *operator, operand, negated)
-            }
+            Self::Compare(compared) => compare(types, compared, negated),
             Self::Selected(filter) if negated => {
                 Ok(object([("$nor", Value::Array(vec![filter.clone()]))]))
             }
@@ -49,15 +38,20 @@ impl RowCondition {
 
 fn compare(
     types: &TableSchema,
-    path: &str,
-    operator: ColumnOperator,
-    operand: &str,
+    compared: &ColumnCondition,
     negated: bool,
 ) -> Result<Value, QuerySyntaxError> {
+    let (path, operator, operand) = (&*compared.path, compared.operator, &*compared.operand);
     // A search can name a full-text index instead of a column.
     let is_index = matches!(operator, ColumnOperator::Text { .. }) && types.is_text_index(path);
     if !is_index {
         types.check(path)?;
+        if let Some(column) = types.find_typed_column(compared.column())?
+            && let Some(comparison) = compared.to_comparison(column.column_type, types.now_ms)?
+        {
+            let filter = column.build_filter(comparison, negated);
+            return filter.map_err(|error| QuerySyntaxError::from_sql(path, &error));
+        }
     }
     let path = types.stored_path(path);
     let test = |operator: &str, value: Value| object([(path, object([(operator, value)]))]);
@@ -69,13 +63,11 @@ fn compare(
             let operator = if negated { "$in" } else { "$nin" };
             return Ok(test(operator, list(types.values(path, operand)?)));
         }
-        ColumnOperator::Equal if types.ignores_case(path) => {
-            test("$regex", match_any_case(&[operand.to_owned()]))
-        }
-        ColumnOperator::In if types.ignores_case(path) && operand != "()" => {
-            let items = scan::elements(scan::within(operand, '(', ')')?);
-            let items: Vec<_> = items.iter().map(|item| scan::unquoted(item).to_string()).collect();
-            test("$regex", match_any_case(&items))
+        ColumnOperator::Position(_) => {
+            return Err(QuerySyntaxError::new(
+                path,
+                "sl, sr, nxl, nxr and adj need a range column",
+            ));
         }
         ColumnOperator::Equal => test("$in", list(types.values(path, operand)?)),
         ColumnOperator::In => {
@@ -107,12 +99,14 @@ fn compare(
                 .collect())
         }
         ColumnOperator::Like { any_case } => {
-            let any_case = any_case || types.ignores_case(path);
-            test("$regex", Value::String(translate_like(operand, any_case)))
+            // `*` is an alias for `%`, which must be escaped in URLs.
+            let pattern = operand.split("\\*").map(|part| part.replace('*', "%"));
+            let pattern = pattern.collect::<Vec<_>>().join("*");
+            test("$regex", Value::String(translate_like(&pattern, any_case)))
         }
         ColumnOperator::Match { any_case } => {
             // As in PostgreSQL, a dot also matches line breaks.
-            let flags = if any_case || types.ignores_case(path) { "(?is)" } else { "(?s)" };
+            let flags = if any_case { "(?is)" } else { "(?s)" };
             test("$regex", Value::String(format!("{flags}{operand}")))
         }
         ColumnOperator::Contains => match serde_json::from_str(operand) {
@@ -230,7 +224,15 @@ fn contains(path: &str, wanted: &serde_json::Value) -> Value {
                 .collect(),
         ),
         serde_json::Value::Array(items) if !items.is_empty() => {
-            match_all(items.iter().map(|item| contains(path, item)).collect())
+            let contains_item = |item: &serde_json::Value| match item.as_object() {
+                // One element must have all the members.
+                Some(members) if !members.is_empty() => {
+                    let tests = members.iter().map(|(name, value)| contains(name, value));
+                    object([(path, object([("$elemMatch", match_all(tests.collect()))]))])
+                }
+                _ => contains(path, item),
+            };
+            match_all(items.iter().map(contains_item).collect())
         }
         serde_json::Value::Object(_) | serde_json::Value::Array(_) => not_null(path, false),
         scalar => object([(path, object([("$eq", value(scalar))]))]),
@@ -251,32 +253,6 @@ fn value(scalar: &serde_json::Value) -> Value {
         }
         _ => Value::Null,
     }
-}
-
-/// Converts a `like` pattern to a regular expression. `*` is an alias for `%`, which must be
-/// escaped in URLs.
-fn translate_like(pattern: &str, any_case: bool) -> String {
-    let mut regex = String::from(if any_case { "(?is)^" } else { "(?s)^" });
-    let mut characters = pattern.chars();
-    while let Some(character) = characters.next() {
-        match character {
-            '%' | '*' => regex.push_str(".*"),
-            '_' => regex.push('.'),
-            '\\' => {
-                characters.next().into_iter().for_each(|literal| push_literal(&mut regex, literal))
-            }
-            other => push_literal(&mut regex, other),
-        }
-    }
-    regex.push('$');
-    regex
-}
-
-fn push_literal(regex: &mut String, character: char) {
-    if character.is_ascii_punctuation() {
-        regex.push('\\');
-    }
-    regex.push(character);
 }
 
 pub(super) fn object<const N: usize>(members: [(&str, Value); N]) -> Value {
@@ -356,6 +332,12 @@ mod tests {
         ] {
             assert_eq!(selected(name, text, &ROWS), expected, "{name}={text}");
         }
+    }
+
+    #[test]
+    fn one_element_must_contain_all_members() {
+        let rows = [r#"{"m":[{"a":1,"b":2}]}"#, r#"{"m":[{"a":1},{"b":2}]}"#];
+        assert_eq!(selected("m", r#"cs.[{"a":1,"b":2}]"#, &rows), [0]);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod filter;
 mod reader;
+pub(super) mod typed;
 
 use std::collections::BTreeMap;
 
@@ -18,23 +19,29 @@ pub enum RowCondition {
     /// The condition is false.
     Not(Box<RowCondition>),
     /// Compares a column with an operand.
-    Compare {
-        /// The column, as a path in the document.
-        path: String,
-        /// The comparison operator.
-        operator: ColumnOperator,
-        /// The operand, as the client wrote it.
-        operand: String,
-    },
+    Compare(ColumnCondition),
     /// The document matches this engine filter. The result is never unknown.
     Selected(Value),
     /// Neither true nor false: a comparison with null.
     Unknown,
 }
 
+/// A column, an operator and an operand.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ColumnCondition {
+    /// The column, as a path in the document.
+    pub(super) path: String,
+    /// Whether the last arrow of the path is `->>`, if it has arrows.
+    pub(super) as_text: Option<bool>,
+    /// The comparison operator.
+    pub(super) operator: ColumnOperator,
+    /// The operand, as the client wrote it.
+    pub(super) operand: String,
+}
+
 /// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ColumnOperator {
+pub(super) enum ColumnOperator {
     Equal,
     Distinct,
     Range(&'static str),
@@ -50,6 +57,8 @@ pub enum ColumnOperator {
     Contains,
     ContainedBy,
     Overlaps,
+    /// The position of one range relative to another, as a SQL operator.
+    Position(&'static str),
     /// Full-text search.
     Text {
         syntax: SearchSyntax,
@@ -86,6 +95,11 @@ impl ColumnOperator {
             "cs" => Self::Contains,
             "cd" => Self::ContainedBy,
             "ov" => Self::Overlaps,
+            "sl" => Self::Position("<<"),
+            "sr" => Self::Position(">>"),
+            "nxr" => Self::Position("&<"),
+            "nxl" => Self::Position("&>"),
+            "adj" => Self::Position("-|-"),
             _ => return None,
         })
     }
@@ -96,13 +110,13 @@ impl RowCondition {
     pub fn null_test(&self) -> Option<(&str, bool)> {
         match self {
             Self::Not(condition) => condition.null_test().map(|(path, is_null)| (path, !is_null)),
-            Self::Compare { path, operator: ColumnOperator::Is, operand } => {
-                match operand.to_ascii_lowercase().as_str() {
-                    "null" => Some((path, true)),
-                    "not_null" => Some((path, false)),
-                    _ => None,
-                }
-            }
+            Self::Compare(ColumnCondition {
+                path, operator: ColumnOperator::Is, operand, ..
+            }) => match operand.to_ascii_lowercase().as_str() {
+                "null" => Some((path, true)),
+                "not_null" => Some((path, false)),
+                _ => None,
+            },
             _ => None,
         }
     }
@@ -114,7 +128,7 @@ impl RowCondition {
                 items.iter().for_each(|item| item.null_tested(columns));
             }
             Self::Not(condition) => condition.null_tested(columns),
-            Self::Compare { .. } => columns.extend(self.null_test().map(|(column, _)| column)),
+            Self::Compare(_) => columns.extend(self.null_test().map(|(column, _)| column)),
             Self::Selected(_) | Self::Unknown => {}
         }
     }
@@ -126,7 +140,7 @@ impl RowCondition {
                 items.iter().find_map(|item| item.find_column(is_wanted))
             }
             Self::Not(condition) => condition.find_column(is_wanted),
-            Self::Compare { path, .. } => path.split('.').next().filter(|name| is_wanted(name)),
+            Self::Compare(compared) => Some(compared.column()).filter(|name| is_wanted(name)),
             Self::Selected(_) | Self::Unknown => None,
         }
     }
@@ -140,9 +154,8 @@ impl RowCondition {
             Self::All(items) => Self::All(all(items)?),
             Self::Any(items) => Self::Any(all(items)?),
             Self::Not(condition) => Self::Not(Box::new(condition.on_columns(find)?)),
-            Self::Compare { path, operator, operand } => {
-                let (operator, operand) = (*operator, operand.clone());
-                Self::Compare { path: find(path)?, operator, operand }
+            Self::Compare(compared) => {
+                Self::Compare(ColumnCondition { path: find(&compared.path)?, ..compared.clone() })
             }
             Self::Selected(_) | Self::Unknown => self.clone(),
         })
@@ -157,7 +170,7 @@ impl RowCondition {
             Self::All(items) => Self::All(all(items)),
             Self::Any(items) => Self::Any(all(items)),
             Self::Not(condition) => Self::Not(Box::new(condition.with_presence(present))),
-            Self::Compare { .. } | Self::Selected(_) | Self::Unknown => {
+            Self::Compare(_) | Self::Selected(_) | Self::Unknown => {
                 let test = self.null_test();
                 let found =
                     test.and_then(|(column, is_null)| Some((present.get(column)?, is_null)));

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use aerodb_engine::filter::FILTER_NODES_MAX;
 use aerodb_engine::search::text::TextLanguage;
 
-use super::{ColumnOperator, RowCondition};
+use super::{ColumnCondition, ColumnOperator, RowCondition};
 use crate::postgrest_query::{QuerySyntaxError, path, scan};
 
 /// Maximum nesting depth of `and` and `or`.
@@ -18,11 +18,11 @@ impl RowCondition {
             "and" | "or" | "not.and" | "not.or" => {
                 ConditionReader::read(value, |reader| reader.parse_tree(name, 0))
             }
-            _ => Self::parse_comparison(&path(name)?, value, false),
+            _ => Self::parse_comparison(name, value, false),
         }
     }
 
-    /// Whether a parameter value starts with a PostgREST operator, including unsupported ones.
+    /// Whether a parameter value starts with a PostgREST operator.
     pub fn begins_with_operator(value: &str) -> bool {
         let value = value.trim_start_matches("not.");
         let Some((operator, _)) = value.split_once('.') else { return false };
@@ -30,8 +30,7 @@ impl RowCondition {
         let name = name.unwrap_or(operator);
         // Full-text search may name its language.
         let name = name.split_once('(').map_or(name, |(name, _)| name);
-        let others = ["neq", "sl", "sr", "nxl", "nxr", "adj"];
-        ColumnOperator::from_name(name).is_some() || others.contains(&name)
+        ColumnOperator::from_name(name).is_some() || name == "neq"
     }
 
     /// Parses a conjunction such as `id=gt.5,status=eq.open`. Quoted values can contain commas.
@@ -40,12 +39,12 @@ impl RowCondition {
     }
 
     /// Parses `gte.21` or `not.eq.5`. In a list, quoted values can contain commas and parentheses.
-    fn parse_comparison(path: &str, text: &str, in_list: bool) -> Result<Self, QuerySyntaxError> {
+    fn parse_comparison(column: &str, text: &str, in_list: bool) -> Result<Self, QuerySyntaxError> {
         // Cancel pairs of negations here, because recursing on each could overflow the stack.
         let positive = text.trim_start_matches("not.");
         let negations = (text.len() - positive.len()) / "not.".len();
         if negations % 2 == 1 {
-            return Ok(Self::Not(Box::new(Self::parse_comparison(path, positive, in_list)?)));
+            return Ok(Self::Not(Box::new(Self::parse_comparison(column, positive, in_list)?)));
         }
         let text = positive;
         let (operator, operand) = text.split_once('.').ok_or_else(|| {
@@ -57,7 +56,7 @@ impl RowCondition {
         })?;
         if operator == "neq" {
             return Ok(Self::Not(Box::new(Self::parse_comparison(
-                path,
+                column,
                 &format!("eq.{operand}"),
                 in_list,
             )?)));
@@ -72,19 +71,28 @@ impl RowCondition {
             None => ColumnOperator::from_name(name),
         };
         let Some(operator) = operator else {
-            let known = "eq neq gt gte lt lte like ilike match imatch in is isdistinct cs cd ov fts plfts phfts wfts";
+            let known = "eq neq gt gte lt lte like ilike match imatch in is isdistinct cs cd ov \
+                         sl sr nxl nxr adj fts plfts phfts wfts";
             return Err(QuerySyntaxError::new(
                 text,
                 format!("one of the operators {known}, not `{name}`"),
             ));
         };
-        let compare = |operand: String| Self::Compare { path: path.to_owned(), operator, operand };
+        let (path, as_text) =
+            (path(column)?, column.rsplit_once("->").map(|it| it.1.starts_with('>')));
+        let compare = |operand: String| {
+            Self::Compare(ColumnCondition { path: path.clone(), as_text, operator, operand })
+        };
         match quantifier {
             None if in_list => Ok(compare(scan::unquoted(operand).into_owned())),
             None => Ok(compare(operand.to_owned())),
             Some(all) => {
-                let items = array_elements(operand)?;
-                let items = items.map(|item| compare(item.into_owned())).collect();
+                let items = array_elements(operand)?.map(|item| match item {
+                    // Only unquoted elements are borrowed.
+                    Cow::Borrowed(word) if word.eq_ignore_ascii_case("null") => Self::Unknown,
+                    item => compare(item.into_owned()),
+                });
+                let items = items.collect();
                 Ok(if all { Self::All(items) } else { Self::Any(items) })
             }
         }
@@ -225,7 +233,7 @@ impl<'t> ConditionReader<'t> {
         let (comparison, rest) =
             text.split_at(value + scan::value_len(&text[value..], ends, self.nested));
         self.rest = rest;
-        RowCondition::parse_comparison(&path(column)?, comparison.trim_end(), true)
+        RowCondition::parse_comparison(column, comparison.trim_end(), true)
     }
 }
 

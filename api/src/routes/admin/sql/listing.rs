@@ -292,7 +292,8 @@ fn describe_function(
         sql_type: sql_type.to_string(),
         has_default,
     });
-    let row = match function.result_type() {
+    let result_type = function.rpc_result_type();
+    let row = match &result_type {
         SqlType::Row(row) => Some(row),
         _ => None,
     };

@@ -1,0 +1,100 @@
+//! Reads a condition on a column with a SQL type as the comparison that PostgREST would generate.
+
+use std::borrow::Cow;
+
+use aerodb_engine::sql::interpreter::SqlType;
+use aerodb_engine::sql::{ColumnComparison, JsonStep};
+
+use super::{ColumnCondition, ColumnOperator};
+use crate::postgrest_query::{QuerySyntaxError, scan};
+
+/// An array literal, without the quotes of a SQL string.
+pub(in crate::postgrest_query) fn format_array(
+    items: impl Iterator<Item = impl AsRef<str>>,
+) -> String {
+    let escape = |item: &str| item.replace('\\', "\\\\").replace('"', "\\\"");
+    let items: Vec<_> = items.map(|item| format!("\"{}\"", escape(item.as_ref()))).collect();
+    format!("{{{}}}", items.join(","))
+}
+
+/// Splits the list of `in`. Whitespace after a comma is part of the next value.
+fn split_list(operand: &str) -> Result<impl Iterator<Item = Cow<'_, str>>, QuerySyntaxError> {
+    let items = scan::elements(scan::within(operand.trim(), '(', ')')?.trim_start()).into_iter();
+    Ok(items.map(|item| if item.trim() == item { scan::unquoted(item) } else { item.into() }))
+}
+
+/// Replaces words such as `now` in a literal. Without a current time, they are refused.
+pub(in crate::postgrest_query) fn resolve_times(
+    literal: String,
+    column_type: &SqlType,
+    now_ms: Option<u64>,
+) -> Result<String, QuerySyntaxError> {
+    let now_micros = now_ms.unwrap_or_default().cast_signed().saturating_mul(1_000);
+    match column_type.resolve_relative_times(&literal, now_micros) {
+        Some(_) if now_ms.is_none() => {
+            let message = "this filter cannot depend on the current time: use a fixed timestamp";
+            Err(QuerySyntaxError { code: "0A000", ..QuerySyntaxError::new(&literal, message) })
+        }
+        resolved => Ok(resolved.unwrap_or(literal)),
+    }
+}
+
+impl ColumnCondition {
+    /// The name of the column, without a JSON path.
+    pub(in crate::postgrest_query) fn column(&self) -> &str {
+        self.path.split('.').next().unwrap_or_default()
+    }
+
+    /// The comparison for a column of `column_type`. `None` for a search.
+    pub(in crate::postgrest_query) fn to_comparison(
+        &self,
+        column_type: &SqlType,
+        now_ms: Option<u64>,
+    ) -> Result<Option<ColumnComparison>, QuerySyntaxError> {
+        let operator = match self.operator {
+            ColumnOperator::Equal => "=",
+            ColumnOperator::Distinct => "is distinct from",
+            ColumnOperator::Range("$gt") => ">",
+            ColumnOperator::Range("$gte") => ">=",
+            ColumnOperator::Range("$lt") => "<",
+            ColumnOperator::Range(_) => "<=",
+            ColumnOperator::In => "in",
+            ColumnOperator::Is => "is",
+            ColumnOperator::Like { any_case: false } => "like",
+            ColumnOperator::Like { any_case: true } => "ilike",
+            ColumnOperator::Match { any_case: false } => "~",
+            ColumnOperator::Match { any_case: true } => "~*",
+            ColumnOperator::Contains => "@>",
+            ColumnOperator::ContainedBy => "<@",
+            ColumnOperator::Overlaps => "&&",
+            ColumnOperator::Position(symbol) => symbol,
+            ColumnOperator::Text { .. } | ColumnOperator::Around(_) => return Ok(None),
+        };
+        let operand = &self.operand;
+        let mut literal = match operator {
+            "in" => format_array(split_list(operand)?),
+            "like" | "ilike" => operand.replace('*', "%"),
+            "is" => match operand.to_ascii_lowercase().as_str() {
+                word @ ("null" | "not_null" | "true" | "false" | "unknown") => {
+                    word.replace('_', " ")
+                }
+                _ => {
+                    let expected = "null, not_null, true, false or unknown after `is`";
+                    return Err(QuerySyntaxError::new(operand, expected));
+                }
+            },
+            _ => operand.clone(),
+        };
+        let steps = self.path.split('.').skip(1).map(|step| match step.parse() {
+            Ok(index) => JsonStep::Index(index),
+            Err(_) => JsonStep::Key(step.trim_matches('"').to_owned()),
+        });
+        let steps: Vec<_> = steps.collect();
+        if steps.is_empty() {
+            literal = resolve_times(literal, column_type, now_ms)?;
+        }
+        // A path has no arrow if it comes from an alias in a stored query.
+        let as_text = !steps.is_empty() && self.as_text.unwrap_or(!matches!(operator, "@>" | "<@"));
+        Ok(Some(ColumnComparison { steps, as_text, operator: operator.to_owned(), literal }))
+    }
+}

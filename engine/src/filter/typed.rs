@@ -1,0 +1,262 @@
+//! `{"span": {"$typed": {"type": "interval", "operator": "<", "value": "1 day"}}}`: a field, read
+//! as a SQL type and compared by the interpreter.
+//!
+//! The test contains its type and reads nothing but the field, so it has the same result in a
+//! query, in a subscription and on the leader. It also contains its negation, because a comparison
+//! with null is neither true nor false.
+
+use std::sync::Arc;
+
+use aerodb_sql::{
+    EnumType, JsonValue, ScalarExpression, SqlCatalog, SqlError, SqlLimits, SqlResult, SqlType,
+    SqlValue, StructuredType, translate_regex,
+};
+
+use super::FilterRegex;
+use crate::json::Value;
+use crate::sql::{ColumnComparison, JsonStep, read_plain_value};
+use crate::work::Metering;
+
+/// The steps of filter evaluation that one SQL step costs.
+const STEPS_PER_SQL_STEP: usize = 32;
+/// The SQL steps of the first attempt, in addition to those for the size of the operands.
+const SQL_STEPS_MIN: usize = 64;
+
+/// A bound comparison.
+#[derive(Debug)]
+pub(crate) struct TypedComparison {
+    column_type: SqlType,
+    /// In a `NOT NULL` JSON column, a stored null is the JSON value `null`.
+    has_json_null: bool,
+    comparison: ColumnComparison,
+    is_negated: bool,
+    /// The condition or, if there is a `pattern`, the string to search.
+    expression: ScalarExpression,
+    /// The regular expression of `~` and `~*`, in the syntax of `$regex`.
+    pub(super) pattern: Option<String>,
+}
+
+/// The operand of `$typed`.
+#[derive(Clone, Debug)]
+pub struct TypedTest {
+    pub(super) bound: Arc<TypedComparison>,
+    /// Its pattern, compiled once and under the limits of `$regex`.
+    pub(super) regex: Option<FilterRegex>,
+}
+
+impl PartialEq for TypedTest {
+    fn eq(&self, other: &Self) -> bool {
+        self.bound.to_value() == other.bound.to_value()
+    }
+}
+
+fn find_element(column_type: &SqlType) -> &SqlType {
+    if let SqlType::Array(element) = column_type { element } else { column_type }
+}
+
+fn ignores_dimensions(comparison: &ColumnComparison) -> bool {
+    comparison.steps.is_empty() && matches!(&*comparison.operator, "@>" | "<@" | "&&")
+}
+
+impl TypedComparison {
+    pub(crate) fn new(
+        column_type: &SqlType,
+        is_not_null: bool,
+        comparison: ColumnComparison,
+        is_negated: bool,
+    ) -> SqlResult<Self> {
+        let column_type = match find_element(column_type) {
+            SqlType::Row(_) | SqlType::Record | SqlType::Dynamic => SqlType::Jsonb,
+            _ => column_type.base(),
+        };
+        let bind = |source: String| ScalarExpression::bind(&source, &column_type);
+        let mut expression = bind(comparison.render("$1", &column_type)?)?;
+        if matches!(column_type, SqlType::Array(_)) && ignores_dimensions(&comparison) {
+            // The interpreter refuses a multidimensional literal only when it is used.
+            expression.evaluate(&SqlValue::array(Vec::new()), SqlLimits::READING.steps_max)?;
+        }
+        let mut pattern = None;
+        if matches!(&*comparison.operator, "~" | "~*") {
+            let ignores_case = comparison.operator == "~*" || column_type == SqlType::Citext;
+            pattern = Some(translate_regex(&comparison.literal, ignores_case)?);
+            expression = bind(comparison.render_subject("$1", &column_type) + "::text")?;
+        }
+        let has_json_null = is_not_null && matches!(column_type, SqlType::Json | SqlType::Jsonb);
+        Ok(Self { column_type, has_json_null, comparison, is_negated, expression, pattern })
+    }
+
+    /// Reads what [`Self::to_value`] writes.
+    pub(super) fn parse(operand: &Value) -> SqlResult<Self> {
+        let malformed = || {
+            let message = "$typed requires the strings `type`, `operator` and `value`, and accepts \
+                           the arrays `labels` and `path` and the booleans `text`, `not` and \
+                           `not_null`";
+            SqlError::new("22023", message)
+        };
+        let read_step = |step: &Value| match step {
+            Value::String(key) => Some(JsonStep::Key(key.clone())),
+            Value::Int(index) => i32::try_from(*index).ok().map(JsonStep::Index),
+            _ => None,
+        };
+        let (mut comparison, mut labels) = (ColumnComparison::default(), None);
+        let (mut name, mut literal, mut is_negated, mut is_not_null) = (None, None, false, false);
+        for (member, value) in operand.as_object().ok_or_else(malformed)? {
+            match (member.as_str(), value) {
+                ("type", Value::String(text)) => name = Some(text),
+                ("operator", Value::String(text)) => comparison.operator.clone_from(text),
+                ("value", Value::String(text)) => literal = Some(text.clone()),
+                ("text", Value::Bool(flag)) => comparison.as_text = *flag,
+                ("not", Value::Bool(flag)) => is_negated = *flag,
+                ("not_null", Value::Bool(flag)) => is_not_null = *flag,
+                ("path", Value::Array(items)) => {
+                    let steps: Option<_> = items.iter().map(read_step).collect();
+                    comparison.steps = steps.ok_or_else(malformed)?;
+                }
+                ("labels", Value::Array(items)) => {
+                    let items = items.iter().map(|item| item.as_str().map(str::to_owned));
+                    labels = Some(items.collect::<Option<_>>().ok_or_else(malformed)?);
+                }
+                _ => return Err(malformed()),
+            }
+        }
+        let (name, literal) = name.zip(literal).ok_or_else(malformed)?;
+        let column_type = match labels {
+            None => SqlCatalog::default().parse_type(name)?,
+            Some(labels) => {
+                let element = EnumType { name: name.trim_end_matches("[]").to_owned(), labels };
+                let element = SqlType::Enum(Arc::new(element));
+                if name.ends_with("[]") { element.to_array() } else { element }
+            }
+        };
+        Self::new(&column_type, is_not_null, ColumnComparison { literal, ..comparison }, is_negated)
+    }
+
+    pub(crate) fn to_value(&self) -> Value {
+        let ColumnComparison { steps, as_text, operator, literal } = &self.comparison;
+        let element = find_element(&self.column_type);
+        let name = match element {
+            SqlType::Structured(StructuredType::Bits(length)) => format!("bit({length})"),
+            other => other.to_string(),
+        };
+        let suffix = if *element == self.column_type { "" } else { "[]" };
+        let mut members = vec![
+            ("type", Value::from(name + suffix)),
+            ("operator", operator.as_str().into()),
+            ("value", literal.as_str().into()),
+        ];
+        if let SqlType::Enum(enum_type) = element {
+            let labels = enum_type.labels.iter().map(|label| label.as_str().into());
+            members.push(("labels", Value::Array(labels.collect())));
+        }
+        if !steps.is_empty() {
+            let steps = steps.iter().map(|step| match step {
+                JsonStep::Key(key) => key.as_str().into(),
+                JsonStep::Index(index) => Value::Int((*index).into()),
+            });
+            members.push(("path", Value::Array(steps.collect())));
+        }
+        let flags =
+            [("text", *as_text), ("not", self.is_negated), ("not_null", self.has_json_null)];
+        members.extend(flags.iter().filter(|it| it.1).map(|it| (it.0, Value::Bool(true))));
+        Value::Object(members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
+    }
+
+    /// The field as a SQL value, unless it has another type.
+    fn read(&self, stored: &Value) -> Option<SqlValue> {
+        if self.has_json_null && stored.is_null() {
+            return Some(SqlValue::Json(JsonValue::Null));
+        }
+        let value = read_plain_value(stored, &self.column_type).ok()?;
+        Some(if ignores_dimensions(&self.comparison) { value.flatten() } else { value })
+    }
+}
+
+/// The SQL steps for converting `value`.
+fn estimate_steps(value: &Value) -> usize {
+    4 + match value {
+        Value::String(text) => text.len() / 4,
+        Value::Array(items) => items.iter().map(estimate_steps).sum(),
+        Value::Object(members) => {
+            members.iter().map(|(name, value)| name.len() / 4 + estimate_steps(value)).sum()
+        }
+        _ => 0,
+    }
+}
+
+impl TypedTest {
+    /// Whether the field passes. Halts `meter` if the interpreter fails.
+    pub(super) fn holds(&self, stored: &Value, meter: impl Metering) -> bool {
+        let bound = &*self.bound;
+        let mut steps = SQL_STEPS_MIN + estimate_steps(stored) + bound.comparison.literal.len();
+        // The interpreter cannot consult `meter`, so each attempt is paid for in advance.
+        while meter.allows(steps * STEPS_PER_SQL_STEP) {
+            let Some(input) = bound.read(stored) else { return false };
+            match (bound.expression.evaluate(&input, steps as u64), &self.regex) {
+                (Ok(SqlValue::Bool(result)), _) => return result != bound.is_negated,
+                (Ok(SqlValue::Text(text)), Some(regex)) => {
+                    return regex.search(&text, meter) != bound.is_negated;
+                }
+                (Ok(_), _) => return false,
+                (Err(error), _)
+                    if error.code == "54000"
+                        && steps as u64 * 4 <= SqlLimits::READING.steps_max =>
+                {
+                    steps *= 4;
+                }
+                (Err(_), _) => {
+                    meter.halt();
+                    break;
+                }
+            }
+        }
+        false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aerodb_proto::{Collection, FEATURE_LEVEL_8, FEATURE_LEVEL_9};
+
+    use crate::filter::Filter;
+    use crate::json::tests::value;
+    use crate::work::WorkMeter;
+
+    fn parse(operand: &str) -> Result<Filter, crate::filter::Error> {
+        Filter::parse(&value(&format!(r#"{{"a":{{"$typed":{{{operand}}}}}}}"#)))
+    }
+
+    #[test]
+    fn a_typed_test_prints_as_it_parses_and_needs_level_9() {
+        let operand =
+            r#""type":"size[]","labels":["s","l"],"operator":"<","value":"{l}","not":true"#;
+        let filter = parse(operand).unwrap();
+        assert_eq!(Filter::parse(&filter.to_value()).unwrap(), filter);
+        let documents = [r#"{"a":["l"]}"#, r#"{"a":["s"]}"#, r#"{"a":7}"#, "{}"];
+        assert_eq!(documents.map(|it| filter.matches(&value(it))), [true, false, false, false]);
+        for (level, is_known) in [(FEATURE_LEVEL_8, false), (FEATURE_LEVEL_9, true)] {
+            assert_eq!(filter.check_bulk_level(&Collection::default(), level).is_ok(), is_known);
+            assert_eq!(Filter::check_syntax_level(&filter.to_value(), level).is_ok(), is_known);
+        }
+    }
+
+    #[test]
+    fn a_typed_test_cannot_contain_other_sql() {
+        for operand in [
+            r#""type":"text","operator":"= now()::text or '' =","value":"""#,
+            r#""type":"text","operator":"is","value":"null or true""#,
+            r#""type":"text","operator":"=","value":"","other":true"#,
+        ] {
+            assert!(parse(operand).is_err(), "{operand}");
+        }
+    }
+
+    #[test]
+    fn the_work_of_the_interpreter_is_charged() {
+        let pattern = "a".repeat(100);
+        let filter = parse(&format!(r#""type":"text","operator":"like","value":"%{pattern}b""#));
+        let (filter, document) =
+            (filter.unwrap(), value(&format!(r#"{{"a":"{}b"}}"#, pattern.repeat(20))));
+        assert!(filter.matches(&document));
+        assert!(filter.matches_within(&document, &WorkMeter::with_limit(100_000)).is_err());
+    }
+}

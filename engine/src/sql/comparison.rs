@@ -1,0 +1,99 @@
+//! The comparison of a column with a literal, as a `/rest/v1` filter states it. Tables, views and
+//! function results all take its meaning from the SQL that is rendered here.
+
+use aerodb_sql::{SqlError, SqlResult, SqlType};
+
+/// The operators whose right side is one literal.
+const BINARY_OPERATORS: [&str; 18] = [
+    "=",
+    "<",
+    "<=",
+    ">",
+    ">=",
+    "is distinct from",
+    "like",
+    "ilike",
+    "~",
+    "~*",
+    "@>",
+    "<@",
+    "&&",
+    "<<",
+    ">>",
+    "&<",
+    "&>",
+    "-|-",
+];
+/// What can follow `is`.
+const IS_KEYWORDS: [&str; 5] = ["null", "not null", "true", "false", "unknown"];
+
+/// One `->` of a JSON path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum JsonStep {
+    /// A member of an object.
+    Key(String),
+    /// An element of an array. A negative index counts from the end.
+    Index(i32),
+}
+
+/// A comparison whose literal has no type yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ColumnComparison {
+    /// The path inside the column.
+    pub steps: Vec<JsonStep>,
+    /// Whether the last step is `->>`.
+    pub as_text: bool,
+    /// A SQL operator, `in` or `is`.
+    pub operator: String,
+    /// The literal. It is an array for `in`, and a keyword for `is`.
+    pub literal: String,
+}
+
+/// `text` as a SQL string.
+pub fn quote_string(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
+impl ColumnComparison {
+    /// The left side, given the SQL of the column.
+    pub(crate) fn render_subject(&self, column: &str, column_type: &SqlType) -> String {
+        let is_json = matches!(column_type, SqlType::Json | SqlType::Jsonb);
+        let mut sql = if is_json || self.steps.is_empty() {
+            column.to_owned()
+        } else {
+            format!("to_jsonb({column})")
+        };
+        for (at, step) in self.steps.iter().enumerate() {
+            let arrow = if self.as_text && at + 1 == self.steps.len() { "->>" } else { "->" };
+            sql += &match step {
+                JsonStep::Key(key) => format!(" {arrow} {}", quote_string(key)),
+                JsonStep::Index(index) => format!(" {arrow} ({index})"),
+            };
+        }
+        if self.steps.is_empty() { sql } else { format!("({sql})") }
+    }
+
+    /// The condition, given the SQL of the column.
+    ///
+    /// # Errors
+    /// If the operator is unknown, or can never be evaluated.
+    pub fn render(&self, column: &str, column_type: &SqlType) -> SqlResult<String> {
+        let (subject, literal) = (self.render_subject(column, column_type), &*self.literal);
+        let ends_in_escape = (literal.len() - literal.trim_end_matches('\\').len()) % 2 == 1;
+        match &*self.operator {
+            "like" | "ilike" if ends_in_escape => {
+                Err(SqlError::new("22025", "LIKE pattern must not end with escape character"))
+            }
+            "in" if self.steps.is_empty() && matches!(column_type, SqlType::Array(_)) => {
+                let message = format!("could not find array type for data type {column_type}");
+                Err(SqlError::new("42704", message))
+            }
+            "in" => Ok(format!("{subject} = any({})", quote_string(literal))),
+            "is" if IS_KEYWORDS.contains(&literal) => Ok(format!("{subject} is {literal}")),
+            operator if BINARY_OPERATORS.contains(&operator) => {
+                Ok(format!("{subject} {operator} {}", quote_string(literal)))
+            }
+            _ => Err(SqlError::new("42883", "operator does not exist")),
+        }
+    }
+}

@@ -201,8 +201,11 @@ async fn show_settings(State(state): State<ApiState>) -> Result<Response, AuthFa
     let view = state.local()?;
     let settings = AuthSettings::of(&view)?;
     let has_phone = settings.hooks.has(HookKind::SendSms);
-    let mut external =
-        json!({ "email": true, "phone": has_phone, "anonymous_users": settings.anonymous_users });
+    let mut external = json!({
+        "email": !settings.disable_email_sign_in,
+        "phone": has_phone,
+        "anonymous_users": settings.anonymous_users,
+    });
     settings.providers.keys().for_each(|name| external[name] = true.into());
     let shown = json!({
         "external": external,

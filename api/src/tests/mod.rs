@@ -6,6 +6,7 @@ mod accounts;
 mod auth;
 mod auth_flows;
 mod auth_hooks;
+mod auth_restrictions;
 mod backup_schedule;
 mod budgets;
 mod callers;

@@ -108,11 +108,8 @@ impl AuthService {
             PkceChallenge::of(asked.code_challenge, asked.code_challenge_method.as_deref())?;
         let view = self.fresh().await?;
         let settings = AuthSettings::of(&view)?;
-        if !settings.can_send_links(&view)? {
-            let message = "Email is not configured for this cluster: ask an operator to set an SMTP \
-                server";
-            return Err(AuthError::new(422, "email_provider_disabled", message).into());
-        }
+        settings.check_email_sign_in()?;
+        settings.check_link_delivery(&view)?;
         self.limit_requests("over_email_send_rate_limit", &settings.limits)?;
         let redirect = settings.redirect(params.take("redirect_to").as_deref());
         let now_ms = self.state.now_ms();

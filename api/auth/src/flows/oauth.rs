@@ -88,6 +88,9 @@ impl AuthService {
     ) -> Result<Response, AuthFailure> {
         let view = self.fresh().await?;
         let (settings, hidden) = (AuthSettings::of(&view)?, AuthSecrets::of(&view)?);
+        if link_to.is_some() {
+            settings.check_manual_linking()?;
+        }
         let name = params.take("provider").unwrap_or_default();
         let provider = EnabledProvider::of(&name, &settings, &hidden)?;
         if settings.public_url.is_empty() {
@@ -269,6 +272,7 @@ impl AuthService {
         let holder = by_email.as_ref().map(|account| account.id.clone());
         let account = match (link_to, known) {
             (Some((user, epoch)), known) => {
+                settings.check_manual_linking()?;
                 if known.is_some_and(|known| known.id != user) {
                     let message = "Identity is already linked to another user";
                     return Err(AuthError::new(422, "identity_already_exists", message).into());

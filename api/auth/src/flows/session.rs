@@ -98,7 +98,7 @@ impl AuthSession {
             counter: 0,
             refreshed_ms: now_ms,
             started_ms: now_ms,
-            expires_at: expiry(settings, now_ms),
+            expires_at: rfc3339(compute_expiry_ms(settings, now_ms, now_ms)),
             aal: "aal1".to_owned(),
             amr: vec![AuthMethod { method: method.to_owned(), timestamp: now_ms / 1_000 }],
             user_agent: user_agent.chars().take(256).collect(),
@@ -146,8 +146,13 @@ impl AuthSession {
     }
 }
 
-fn expiry(settings: &AuthSettings, now_ms: u64) -> String {
-    rfc3339(now_ms + settings.session_idle_days * DAY_MS)
+/// When a session expires unless it is refreshed again.
+fn compute_expiry_ms(settings: &AuthSettings, started_ms: u64, refreshed_ms: u64) -> u64 {
+    let limits = [
+        settings.session_idle_seconds.map(|seconds| refreshed_ms + seconds * 1_000),
+        settings.session_max_seconds.map(|seconds| started_ms + seconds * 1_000),
+    ];
+    limits.into_iter().flatten().fold(refreshed_ms + settings.session_idle_days * DAY_MS, u64::min)
 }
 
 pub(crate) fn find_session(view: &StateView, id: &str) -> Result<Option<AuthSession>, AuthFailure> {
@@ -245,6 +250,11 @@ impl AuthService {
             if session.epoch < account.session_epoch {
                 return Err(unknown().into());
             }
+            // The stored expiry time may predate the current settings.
+            if compute_expiry_ms(&settings, session.started_ms, session.refreshed_ms) <= now_ms {
+                let message = "Invalid Refresh Token: Session Expired";
+                return Err(AuthError::new(400, "session_expired", message).into());
+            }
             if account.is_banned(now_ms) {
                 return Err(AuthError::new(403, "user_banned", "User is banned").into());
             }
@@ -261,7 +271,11 @@ impl AuthService {
                     let next = AuthSession {
                         counter: token.counter + 1,
                         refreshed_ms: now_ms,
-                        expires_at: expiry(&settings, now_ms),
+                        expires_at: rfc3339(compute_expiry_ms(
+                            &settings,
+                            session.started_ms,
+                            now_ms,
+                        )),
                         ..session
                     };
                     let write =

@@ -1,6 +1,6 @@
 //! Sign-up, password sign-in and the creation of sessions.
 
-use aerodb_engine::credential::{SESSIONS, USERS};
+use aerodb_engine::credential::{ADMIN, SESSIONS, USERS};
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto::precondition::Kind as Condition;
 use serde::Deserialize;
@@ -93,6 +93,10 @@ impl AuthService {
         }
         let now_ms = self.state.now_ms();
         let email = match wanted.email.filter(|email| !email.is_empty()) {
+            Some(_) if settings.disable_email_sign_in => {
+                let message = "Email signups are disabled";
+                return Err(AuthError::new(400, "email_provider_disabled", message).into());
+            }
             Some(email) => {
                 let usable = normal_email(&email).filter(|email| takes_mails(email));
                 Some(usable.ok_or_else(|| invalid_email(&email))?)
@@ -120,6 +124,7 @@ impl AuthService {
             settings.password.check(&password, Some(email))?;
             secrets.password_hash = Some(self.hasher.hash(&password).await?);
             if settings.confirms(&view)? {
+                settings.check_link_delivery(&view)?;
                 let challenge = PkceChallenge::of(
                     wanted.code_challenge,
                     wanted.code_challenge_method.as_deref(),
@@ -268,6 +273,11 @@ impl AuthService {
             return Err(AuthError::new(400, "user_banned", "User is banned").into());
         }
         let (is_email, is_pending) = (login.contains('@'), secrets.password_hash.is_none());
+        // Admins need their password for the dashboard. Checking this only after the password
+        // keeps the response from revealing who is an admin.
+        if is_email && account.role != ADMIN {
+            settings.check_email_sign_in()?;
+        }
         if !is_email && (account.phone_confirmed_ms.is_none() || is_pending) {
             return Err(AuthError::new(400, "phone_not_confirmed", "Phone not confirmed").into());
         }

@@ -96,7 +96,9 @@ impl AuthService {
                     .filter(|email| account.email.as_ref() == Some(email) || takes_mails(email));
                 let email = usable.ok_or_else(|| invalid_email(email))?;
                 let is_new = account.email.as_ref() != Some(&email);
-                mails = is_new && settings.confirms(&view)?;
+                // An anonymous user's first address is confirmed like a sign-up.
+                let must_verify = settings.verify_email_change && !account.is_anonymous;
+                mails = is_new && (must_verify || settings.confirms(&view)?);
                 moves = is_new && account.new_email.as_ref() != Some(&email);
                 match mails {
                     true => account.new_email = Some(email),
@@ -115,6 +117,7 @@ impl AuthService {
             let mut write = SystemWrite::new();
             let mut secrets = secrets_of(&view, &id)?;
             if mails && !std::mem::replace(&mut is_counted, true) {
+                settings.check_link_delivery(&view)?;
                 self.limit_requests("over_email_send_rate_limit", &settings.limits)?;
                 self.limit_email_change(&view, &account, &settings)?;
             }

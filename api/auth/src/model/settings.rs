@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 use url::Url;
 
 use super::account::SECRETS;
-use super::error::AuthError;
+use super::error::{AuthError, AuthFailure};
 use super::hooks::{AuthHooks, HookKind};
 use super::limits::Limits;
 use super::mail_templates::MailTemplate;
@@ -32,6 +32,8 @@ const SETTINGS: SystemCollection =
 pub(crate) const ID: &str = SIGN_IN_SETTINGS.1;
 /// Where the secret ones are, beside those of users.
 const SECRETS_ID: &str = "settings";
+/// The longest session timeout: 3,660 days.
+const SESSION_SECONDS_MAX: u64 = 316_224_000;
 
 /// Auth settings. Omitted fields use their defaults.
 #[derive(Clone, Debug, Serialize, Deserialize, utoipa::ToSchema)]
@@ -53,6 +55,20 @@ pub(crate) struct AuthSettings {
     /// Whether email addresses are confirmed automatically. They always are if no SMTP server is
     /// configured.
     pub(crate) autoconfirm: bool,
+    /// Whether email addresses must always be confirmed. It overrides `autoconfirm`, and sign-ups
+    /// fail while emails cannot be sent.
+    #[serde(skip_serializing_if = "is_false")]
+    pub(crate) require_email_confirmation: bool,
+    /// Whether permanent users must confirm a new email address even if sign-ups are confirmed
+    /// automatically.
+    #[serde(skip_serializing_if = "is_false")]
+    pub(crate) verify_email_change: bool,
+    /// Disables sign-up and sign-in by email address. Admins can still sign in with a password.
+    #[serde(skip_serializing_if = "is_false")]
+    pub(crate) disable_email_sign_in: bool,
+    /// Prevents users from linking and unlinking identities themselves.
+    #[serde(skip_serializing_if = "is_false")]
+    pub(crate) disable_manual_linking: bool,
     /// The password policy.
     pub(crate) password: PasswordPolicy,
     /// Whether changing the password requires an emailed code when the session is more than a day
@@ -74,6 +90,12 @@ pub(crate) struct AuthSettings {
     pub(crate) access_token_seconds: u64,
     /// The number of days after which an unused session expires.
     pub(crate) session_idle_days: u64,
+    /// An inactivity timeout in seconds. It applies if it is shorter than `session_idle_days`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) session_idle_seconds: Option<u64>,
+    /// The number of seconds after sign-in at which a session expires, even if it is in use.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) session_max_seconds: Option<u64>,
     /// The email sender, such as `App <no-reply@app.example>`.
     pub(crate) mail_sender: String,
     /// Sign-in providers by name: a built-in one such as `apple`, `google` or `github`, or any
@@ -104,6 +126,10 @@ impl Default for AuthSettings {
             signup: true,
             anonymous_users: false,
             autoconfirm: false,
+            require_email_confirmation: false,
+            verify_email_change: false,
+            disable_email_sign_in: false,
+            disable_manual_linking: false,
             password: PasswordPolicy::default(),
             reauthentication: false,
             secure_email_change: false,
@@ -112,6 +138,8 @@ impl Default for AuthSettings {
             limits: Limits::default(),
             access_token_seconds: 3_600,
             session_idle_days: 180,
+            session_idle_seconds: None,
+            session_max_seconds: None,
             mail_sender: String::new(),
             providers: BTreeMap::new(),
             third_party: BTreeMap::new(),
@@ -150,7 +178,38 @@ impl AuthSettings {
 
     /// Whether addresses are confirmed by mail.
     pub(crate) fn confirms(&self, view: &StateView) -> Result<bool, Problem> {
-        Ok(!self.autoconfirm && self.can_send_links(view)?)
+        Ok(self.require_email_confirmation || (!self.autoconfirm && self.can_send_links(view)?))
+    }
+
+    /// Refuses a request that must send a link or code if nothing can deliver it.
+    pub(crate) fn check_link_delivery(&self, view: &StateView) -> Result<(), AuthFailure> {
+        if self.can_send_links(view)? {
+            return Ok(());
+        }
+        let message =
+            "Email is not configured for this cluster: ask an operator to set an SMTP server";
+        Err(AuthError::new(422, "email_provider_disabled", message).into())
+    }
+
+    /// Enforces `disable_email_sign_in`.
+    pub(crate) fn check_email_sign_in(&self) -> Result<(), AuthError> {
+        if self.disable_email_sign_in {
+            return Err(AuthError::new(
+                422,
+                "email_provider_disabled",
+                "Email logins are disabled",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Enforces `disable_manual_linking`.
+    pub(crate) fn check_manual_linking(&self) -> Result<(), AuthError> {
+        if self.disable_manual_linking {
+            let message = "Manual linking is disabled";
+            return Err(AuthError::new(404, "manual_linking_disabled", message));
+        }
+        Ok(())
     }
 
     /// Whether a hook or an SMTP server delivers emails with links and codes.
@@ -212,7 +271,18 @@ impl AuthSettings {
             || self.password.has_new_settings()
     }
 
+    /// Whether a setting is in use that nodes below feature level 9 refuse to read.
+    fn needs_level_9(&self) -> bool {
+        self.require_email_confirmation
+            || self.verify_email_change
+            || self.disable_email_sign_in
+            || self.disable_manual_linking
+            || self.session_idle_seconds.is_some()
+            || self.session_max_seconds.is_some()
+    }
+
     fn check(&self) -> Result<(), AuthError> {
+        let is_timeout = |seconds: u64| (1..=SESSION_SECONDS_MAX).contains(&seconds);
         let is_url = |text: &str| text.starts_with("https://") || text.starts_with("http://");
         let checks = [
             (is_url(&self.site_url), "site_url: expected a URL such as https://app.example"),
@@ -227,6 +297,14 @@ impl AuthSettings {
             (
                 (1..=3_660).contains(&self.session_idle_days),
                 "session_idle_days: expected 1 to 3660",
+            ),
+            (
+                self.session_idle_seconds.is_none_or(is_timeout),
+                "session_idle_seconds: expected 1 to 316224000",
+            ),
+            (
+                self.session_max_seconds.is_none_or(is_timeout),
+                "session_max_seconds: expected 1 to 316224000",
             ),
             (
                 self.password.is_sound(),
@@ -291,6 +369,10 @@ pub(crate) fn check(
             "This setting",
         );
         return Err(Problem::new(Code::UpgradeUnfinished, detail.err().unwrap_or_default()));
+    }
+    if changed.needs_level_9() {
+        aerodb_engine::levels::check(view.feature_level(), proto::FEATURE_LEVEL_9, "This setting")
+            .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))?;
     }
     check_extensions(view, changed, secrets)?;
     check_external_identity(view, changed, secrets)?;

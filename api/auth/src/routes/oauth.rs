@@ -16,6 +16,7 @@ use crate::flows::verify::is_from_elsewhere;
 use crate::model::account::{SECRETS, UserSecrets, identity_key};
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::phone::PHONE_PROVIDER;
+use crate::model::settings::AuthSettings;
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::request::body;
 use aerodb_api_core::request::params::QueryParams;
@@ -70,6 +71,7 @@ pub(crate) async fn unlink(
 ) -> Result<Response, AuthFailure> {
     let build = |view: &StateView| -> Result<_, AuthFailure> {
         let (mut account, session) = service.signed_in(view)?;
+        AuthSettings::of(view)?.check_manual_linking()?;
         check_level(&account, &find_session(view, &session)?.ok_or_else(contended)?)?;
         let place = account.identities.iter().position(|identity| identity.identity_id == id);
         let place = place

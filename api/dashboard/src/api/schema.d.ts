@@ -4309,6 +4309,16 @@ export interface components {
              * @default false
              */
             autoconfirm: boolean;
+            /**
+             * @description Disables sign-up and sign-in by email address. Admins can still sign in with a password.
+             * @default false
+             */
+            disable_email_sign_in: boolean;
+            /**
+             * @description Prevents users from linking and unlinking identities themselves.
+             * @default false
+             */
+            disable_manual_linking: boolean;
             /** @default {} */
             hooks: components["schemas"]["AuthHooks"];
             /**
@@ -4364,6 +4374,12 @@ export interface components {
              */
             redirect_urls: string[];
             /**
+             * @description Whether email addresses must always be confirmed. It overrides `autoconfirm`, and sign-ups
+             *     fail while emails cannot be sent.
+             * @default false
+             */
+            require_email_confirmation: boolean;
+            /**
              * @description Whether an email change must also be confirmed from the current address. Enabled by default,
              *     except in clusters whose auth settings predate this option.
              * @default false
@@ -4375,6 +4391,18 @@ export interface components {
              * @default 180
              */
             session_idle_days: number;
+            /**
+             * Format: int64
+             * @description An inactivity timeout in seconds. It applies if it is shorter than `session_idle_days`.
+             * @default null
+             */
+            session_idle_seconds: number | null;
+            /**
+             * Format: int64
+             * @description The number of seconds after sign-in at which a session expires, even if it is in use.
+             * @default null
+             */
+            session_max_seconds: number | null;
             /**
              * @description Whether new users can sign up.
              * @default true
@@ -4403,6 +4431,12 @@ export interface components {
             third_party: {
                 [key: string]: components["schemas"]["TrustedIssuer"];
             };
+            /**
+             * @description Whether permanent users must confirm a new email address even if sign-ups are confirmed
+             *     automatically.
+             * @default false
+             */
+            verify_email_change: boolean;
             /** @default null */
             webauthn: null | components["schemas"]["RelyingParty"];
         };

@@ -231,6 +231,11 @@ impl ChangeRisks {
             let days = &to["session_idle_days"];
             self.dangers.push(format!("expires sessions that are idle for {days} days"));
         }
+        for name in ["session_idle_seconds", "session_max_seconds"] {
+            if is_lowered(from, to, name) || (from[name].is_null() && !to[name].is_null()) {
+                self.dangers.push(format!("expires sessions that exceed {name}"));
+            }
+        }
         let providers = to["providers"].as_object().into_iter().flatten();
         for (name, provider) in providers {
             let old = &from["providers"][name];
@@ -266,6 +271,10 @@ impl ChangeRisks {
             ("signup", true, "anyone can sign up"),
             ("anonymous_users", true, "anyone can sign in anonymously"),
             ("autoconfirm", true, "email addresses are no longer verified"),
+            ("require_email_confirmation", false, "email confirmation is no longer required"),
+            ("verify_email_change", false, "email changes are no longer always verified"),
+            ("disable_email_sign_in", false, "users can sign in by email address"),
+            ("disable_manual_linking", false, "users can link and unlink identities"),
             ("reauthentication", false, "password changes no longer require an emailed code"),
             ("secure_email_change", false, "the old email address no longer confirms a change"),
             ("operators_need_factor", false, "admins no longer need MFA"),
@@ -297,7 +306,8 @@ impl ChangeRisks {
             self.opens.push(format!("pages at {origin} can use passkeys"));
         }
         let can_send = to["smtp_url"].is_string() || to["hooks"]["send_email"].is_object();
-        if from["smtp_url"].is_string() && !can_send && to["autoconfirm"] != true {
+        let depends_on_smtp = to["autoconfirm"] != true && to["require_email_confirmation"] != true;
+        if from["smtp_url"].is_string() && !can_send && depends_on_smtp {
             self.opens.push("without an SMTP server, email addresses are not verified".to_owned());
         }
         let site = Some(&to["site_url"]).filter(|url| **url != from["site_url"]);

@@ -179,15 +179,20 @@ pub enum CredentialError {
     Subject,
     /// The subject of a third-party JWT is the ID of a local user.
     LocalSubject,
+    /// A third-party JWT names a role that its issuer cannot assign.
+    Role,
 }
 
 impl CredentialError {
     /// The code of the refusal.
     pub fn code(self) -> &'static str {
         match self {
-            Self::Key | Self::Issuer | Self::Audience | Self::Subject | Self::LocalSubject => {
-                "unauthorized"
-            }
+            Self::Key
+            | Self::Issuer
+            | Self::Audience
+            | Self::Subject
+            | Self::LocalSubject
+            | Self::Role => "unauthorized",
             Self::Session => "session_not_found",
             Self::Banned => "user_banned",
         }
@@ -206,6 +211,7 @@ impl CredentialError {
                  be `anon`"
             }
             Self::LocalSubject => "invalid third-party token: `sub` is the ID of a local user",
+            Self::Role => "invalid third-party token: the issuer's `roles` do not list its `role`",
         }
     }
 }
@@ -312,11 +318,12 @@ fn members(names: &[&str]) -> MemberNames {
 pub(crate) fn identify<E: From<Error>>(
     caller: &proto::Caller,
     now_ms: u64,
+    has_postgres_rules: bool,
     find: impl Fn(&str, &str) -> Result<Option<Bytes>, E>,
 ) -> Result<Result<Principal, CredentialError>, E> {
     let proto::Caller { key_id, session_id, client_key_id, external_claims, operates: _ } = caller;
     if !external_claims.is_empty() {
-        return third_party::identify_third_party(external_claims, find);
+        return third_party::identify_third_party(external_claims, has_postgres_rules, find);
     }
     if !key_id.is_empty() {
         return Ok(find(SERVICE_KEYS.name, key_id)?
@@ -472,7 +479,7 @@ mod tests {
             };
             Ok(Some(Bytes::copy_from_slice(found.as_bytes())))
         };
-        identify(caller, 1_000, find).unwrap()
+        identify(caller, 1_000, false, find).unwrap()
     }
 
     #[test]

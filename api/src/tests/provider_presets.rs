@@ -407,3 +407,39 @@ async fn preset_settings_that_cannot_work_are_rejected() {
     }
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unverified_provider_email_gets_no_session_while_confirmations_are_on() {
+    const REFUSAL: &str = "provider_email_needs_verification";
+    let api = TestApi::with_mails(json!({})).await;
+    let overridden = json!({ "xms_edov": false, "email_verified": true });
+    for (name, mut claims) in [
+        ("google", json!({ "email_verified": false })),
+        ("company", json!({})),
+        ("azure", overridden.clone()),
+        ("entra", overridden),
+    ] {
+        let mock = MockProvider::start().await;
+        let keys = mock.serve_discovery("", &mock.url);
+        configure(&api, name, json!({ "issuer": mock.url })).await;
+        let exp = aerodb_api_http::clock::now_ms() / 1_000 + 600;
+        let common = json!({ "iss": mock.url, "aud": "app", "exp": exp, "sub": "1", "email": ADA });
+        claims.as_object_mut().unwrap().extend(common.as_object().unwrap().clone());
+        let grant = json!({ "provider": name, "id_token": keys.sign(&claims, 0).unwrap() });
+        let found = api.refusal("POST", "token?grant_type=id_token", None, &grant).await;
+        assert_eq!(found, (422, REFUSAL.to_owned()), "{name}");
+        let sent = begin_sign_in(&api, name).await.1;
+        mock.serve_id_token(&keys, &sent, claims);
+        let to = finish_sign_in(&api, &sent).await;
+        assert!(to.contains(REFUSAL), "{name}: {to}");
+
+        // As stored by earlier versions.
+        configure(&api, name, json!({ "require_verified_email": null })).await;
+        let session = api.done("POST", "/auth/v1/token?grant_type=id_token", None, &grant).await;
+        assert_ne!(session["user"]["email"], ADA, "{name}");
+        configure(&api, name, json!({ "require_verified_email": true })).await;
+        let again = api.refusal("POST", "token?grant_type=id_token", None, &grant).await;
+        assert_eq!(again, found, "{name}");
+    }
+    api.end().await;
+}

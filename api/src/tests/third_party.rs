@@ -130,7 +130,9 @@ impl ShiftedClock {
 }
 
 async fn trust(api: &TestApi, issuer: &MockIssuer) {
-    let trusted = json!({ "issuer": issuer.url, "audiences": ["shop"], "roles": ["editor"] });
+    let trusted = json!({
+        "issuer": issuer.url, "audiences": ["shop"], "roles": ["editor"], "require_role": false,
+    });
     api.done("PATCH", SETTINGS, Some(KEY), &json!({ "third_party": { "idp": trusted } })).await;
     api.load_rpc_script(SCHEMA).await;
 }
@@ -384,5 +386,41 @@ async fn only_owners_choose_user_ids_while_an_issuer_is_trusted() {
     api.done("POST", create, Some(&support), &json!({ "email": "bob@x.example" })).await;
     api.done("POST", create, Some(KEY), &user).await;
     api.done("POST", import, Some(KEY), &json!({ "users": [{ "id": "subject-2" }] })).await;
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn third_party_tokens_need_a_listed_role() {
+    let (api, issuer) = (TestApi::start().await, MockIssuer::start().await);
+    api.load_rpc_script(SCHEMA).await;
+    let configure = async |idp: Value| {
+        api.done("PATCH", SETTINGS, Some(KEY), &json!({ "third_party": { "idp": idp } })).await;
+    };
+    // The effective role for each claim, or the status of the error.
+    let list_roles = async || {
+        let mut found = Vec::new();
+        for role in [None, Some("pending"), Some("authenticated"), Some("editor")] {
+            let token = issuer.sign(json!({ "role": role }));
+            let response = send_as(&api, &token, "POST /rest/v1/rpc/claims", "{}").await;
+            found.push(match response.status.as_u16() {
+                200 => response.json()["role"].clone(),
+                status => json!(status),
+            });
+        }
+        Value::Array(found)
+    };
+    let strict = json!(["anon", 401, "authenticated", "editor"]);
+    configure(json!({ "issuer": issuer.url, "audiences": ["shop"], "roles": ["editor"] })).await;
+    assert_eq!(list_roles().await, strict);
+    let note = r#"{"id":"a","owner":"user_2abc"}"#;
+    let write = send_as(&api, &issuer.sign(json!({})), "POST /rest/v1/notes", note).await;
+    assert!(write.status.is_client_error(), "{write:?}");
+
+    // As stored by earlier versions.
+    configure(json!({ "require_role": null })).await;
+    let lenient = json!(["authenticated", "authenticated", "authenticated", "editor"]);
+    assert_eq!(list_roles().await, lenient);
+    api.run_sql("alter database postgres set aerodb.postgres_rules = on").await;
+    assert_eq!(list_roles().await.as_array().unwrap()[..3], strict.as_array().unwrap()[..3]);
     api.end().await;
 }

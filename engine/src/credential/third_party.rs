@@ -23,6 +23,7 @@ static OF_SETTINGS: LazyLock<MemberNames> = LazyLock::new(|| members(&["third_pa
 /// Identifies the user that the verified `claims` describe. That user is never an operator.
 pub(super) fn identify_third_party<E: From<Error>>(
     claims: &str,
+    has_postgres_rules: bool,
     find: impl Fn(&str, &str) -> Result<Option<Bytes>, E>,
 ) -> Result<Result<Principal, CredentialError>, E> {
     let claims = json::parse(claims.as_bytes(), &json::STORED).unwrap_or(Value::Null);
@@ -48,6 +49,15 @@ pub(super) fn identify_third_party<E: From<Error>>(
     }
     let roles = words(issuer, "roles").unwrap_or_default();
     let role = text("role").filter(|role| *role != ADMIN && roles.iter().any(|it| it == role));
+    let requires_role =
+        issuer.get("require_role").map_or(has_postgres_rules, |it| *it == Value::Bool(true));
+    if requires_role && role.is_none() {
+        match text("role") {
+            None => return Ok(Ok(Principal::Anonymous)),
+            Some(AUTHENTICATED) => {}
+            Some(_) => return Ok(Err(CredentialError::Role)),
+        }
+    }
     Ok(Ok(Principal::User(SessionUser {
         id: subject.to_owned(),
         session_id: String::new(),
@@ -128,7 +138,7 @@ mod tests {
                 _ => None,
             })
         };
-        identify_third_party(&format!("{{{claims}}}"), find).unwrap().map(|who| {
+        identify_third_party(&format!("{{{claims}}}"), false, find).unwrap().map(|who| {
             assert!(who.is_bound_by_policies() && who.operator().is_none());
             let Principal::User(user) = who else { panic!("{who:?}") };
             user.role

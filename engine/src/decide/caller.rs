@@ -55,7 +55,7 @@ pub(super) fn check(
         let Some(collection) = collection else { return Ok::<_, Error>(None) };
         Ok(overlay.document(collection, id)?.map(|document| document.body))
     };
-    Ok(match identify(caller, now_ms, find)? {
+    Ok(match identify(caller, now_ms, overlay.catalog().has_postgres_rules(), find)? {
         Err(invalid) => Err(refusal(invalid.code(), invalid.detail())),
         Ok(who) if who.is_owner() => Ok(Some(who)),
         Ok(who) if who.is_read_only_key() => {

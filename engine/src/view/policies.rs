@@ -90,6 +90,11 @@ impl StateView {
         crate::sql::is_delete_unread(&self.catalog, collection, who)
     }
 
+    /// Whether the setting `aerodb.postgres_rules` is on.
+    pub fn has_postgres_rules(&self) -> bool {
+        self.catalog.has_postgres_rules()
+    }
+
     /// Whether SQL has defined a policy on `storage.objects`.
     pub fn has_sql_file_policies(&self) -> bool {
         self.catalog.sql_definitions().is_some_and(|all| all.has_file_policies)

@@ -79,6 +79,27 @@ fn with_error(redirect: &str, is_pkce: bool, code: &str, message: &str) -> Strin
     format!("{}#{}", to.split('#').next().unwrap_or_default(), query_of(&pairs))
 }
 
+/// Enforces the provider's `require_verified_email`. Apps read the address from the user's metadata
+/// and identities, and assume that whoever has a session owns it.
+fn check_email_verified(
+    view: &StateView,
+    name: &str,
+    profile: &ProviderProfile,
+    settings: &AuthSettings,
+) -> Result<(), AuthFailure> {
+    let claimed = profile.data.get("email").and_then(Value::as_str);
+    let is_unverified = profile.email.is_none() && claimed.is_some_and(|email| !email.is_empty());
+    let is_required = settings.providers.get(name).is_some_and(|provider| {
+        provider.require_verified_email.unwrap_or_else(|| view.has_postgres_rules())
+            && provider.reports_verification(name, &profile.data)
+    });
+    if is_unverified && is_required && settings.confirms(view)? {
+        let message = format!("Unverified email with {name}: verify it there, then sign in again");
+        return Err(AuthError::new(422, "provider_email_needs_verification", message).into());
+    }
+    Ok(())
+}
+
 impl AuthService {
     /// Sends a browser to a provider.
     pub(crate) async fn depart(
@@ -290,6 +311,7 @@ impl AuthService {
             (None, None) => match by_email {
                 Some(account) => account,
                 None if settings.signup => {
+                    check_email_verified(view, provider, &profile, settings)?;
                     let mut account = UserAccount::new(Uuid::now_v7().to_string(), None, now_ms);
                     account.is_anonymous = false;
                     account.link(provider, profile.subject.clone(), profile.data.clone(), now_ms);
@@ -315,6 +337,9 @@ impl AuthService {
         }
         let mut account = account;
         let is_first = account.email_confirmed_ms.is_none();
+        if is_first && account.phone_confirmed_ms.is_none() {
+            check_email_verified(view, provider, &profile, settings)?;
+        }
         if account.is_anonymous {
             if holder.is_some_and(|holder| holder != account.id) {
                 let message = "A user with this email address has already been registered";

@@ -10,7 +10,7 @@ use super::id_tokens::{IdTokenError, profile_of, verify_id_token};
 use super::provider_requests::{HTTP, ask, failed};
 use crate::model::apple::sign_client_secret;
 use crate::model::error::{AuthError, AuthFailure};
-use crate::model::provider_presets::{ProviderPreset, ProviderProtocol};
+use crate::model::provider_presets::{DOMAIN_VERIFIED_CLAIM, ProviderPreset, ProviderProtocol};
 use crate::model::providers::OidcProvider;
 use crate::model::settings::{AuthSecrets, AuthSettings};
 use crate::model::url_query::{percent_encoded, query_of};
@@ -299,8 +299,19 @@ impl<'a> EnabledProvider<'a> {
             known.grant.access_token.clone(),
         );
         let (Some(endpoint), Some(token)) = (endpoint, token) else { return Ok(known) };
-        let told: Map<String, Value> =
+        let mut told: Map<String, Value> =
             ask(self.name, HTTP.get(endpoint).bearer_auth(token)).await?;
+        // Omitting a claim here must not override what the ID token says about the address.
+        if let Some(flag) = known.data.get(DOMAIN_VERIFIED_CLAIM) {
+            told.insert(DOMAIN_VERIFIED_CLAIM.to_owned(), flag.clone());
+        }
+        if let Some(email) = known.data.get("email").filter(|email| email.is_string()) {
+            if !told.get("email").is_some_and(Value::is_string) {
+                told.insert("email".to_owned(), email.clone());
+                told.remove("email_verified");
+            }
+            told.entry("email_verified").or_insert(Value::Bool(false));
+        }
         let told = self.read_claims(told);
         // The answer counts only if it is about the subject of the id token.
         Ok(if told.subject == known.subject {

@@ -3,6 +3,9 @@
 
 pub(crate) const APPLE: &str = "apple";
 pub(crate) const APPLE_ISSUER: &str = "https://appleid.apple.com";
+pub(crate) const AZURE: &str = "azure";
+/// Microsoft's claim that the owner of an email address's domain is verified.
+pub(crate) const DOMAIN_VERIFIED_CLAIM: &str = "xms_edov";
 pub(crate) const GITHUB: &str = "github";
 
 /// How to sign in with a provider.
@@ -99,10 +102,10 @@ pub(crate) static PRESETS: [ProviderPreset; 14] = [
         ..GENERIC_OIDC
     },
     ProviderPreset {
-        name: "azure",
+        name: AZURE,
         protocol: ProviderProtocol::Oidc("https://login.microsoftonline.com/common/v2.0"),
-        // The administrator of any tenant can give a user any address.
-        email_proof: EmailProof::Unchecked(&["/xms_edov", "/email_verified"]),
+        // The administrator of any tenant can give a user any address, and any `email_verified`.
+        email_proof: EmailProof::Unchecked(&["/xms_edov"]),
         ..GENERIC_OIDC
     },
     ProviderPreset {

@@ -1,11 +1,12 @@
 //! The settings of an OAuth or OpenID Connect provider.
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::apple::sign_client_secret;
 use super::provider_presets::{
-    APPLE, EmailProof, GENERIC_OIDC, GITHUB, PRESETS, ProviderPreset, ProviderProtocol,
+    APPLE, AZURE, DOMAIN_VERIFIED_CLAIM, EmailProof, GENERIC_OIDC, GITHUB, PRESETS, ProviderPreset,
+    ProviderProtocol,
 };
 use super::trusted_issuers::is_secure_url;
 
@@ -30,6 +31,10 @@ pub(crate) struct OidcProvider {
     /// Whether an email address counts as verified if the provider does not say.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     trust_email: bool,
+    /// Whether an unverified email address is refused while confirmations are on. `PATCH` enables
+    /// it for a new provider. If it is absent, it follows `aerodb.postgres_rules`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) require_verified_email: Option<bool>,
     /// For `apple`: the team ID. With `key_id`, it makes `client_secret` the `.p8` private key.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) team_id: String,
@@ -68,6 +73,10 @@ impl OidcProvider {
         let read = |pointer: &str| profile.pointer(pointer).filter(|value| !value.is_null());
         // Apple and Microsoft sometimes send flags as strings.
         let is_true = |flag: &Value| *flag == true || matches!(flag.as_str(), Some("true" | "1"));
+        // Microsoft can also be configured as a generic provider, under any name.
+        if profile.get(DOMAIN_VERIFIED_CLAIM).is_some_and(|flag| !is_true(flag)) {
+            return false;
+        }
         match preset.email_proof {
             EmailProof::Flags(flags) => {
                 flags.iter().all(|flag| read(flag).map_or(self.trust_email, is_true))
@@ -77,6 +86,13 @@ impl OidcProvider {
             EmailProof::Unstated => self.trust_email,
             EmailProof::Unchecked(flags) => flags.iter().any(|it| read(it).is_some_and(is_true)),
         }
+    }
+
+    /// Whether the provider reports on verification at all for a user with this identity `data`.
+    /// Facebook never does, and Microsoft only if the app registration asks for it.
+    pub(crate) fn reports_verification(&self, name: &str, data: &Map<String, Value>) -> bool {
+        !matches!(self.find_preset(name).email_proof, EmailProof::Unstated)
+            && (name != AZURE || data.contains_key(DOMAIN_VERIFIED_CLAIM))
     }
 
     /// Whether a field is set that needs feature level 8.

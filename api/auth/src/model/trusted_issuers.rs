@@ -30,9 +30,14 @@ pub(crate) struct TrustedIssuer {
     /// The URL of its public keys. Defaults to the `jwks_uri` of its OIDC discovery document.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) jwks_url: Option<String>,
-    /// The roles that the `role` claim can assign. Other users have the role `authenticated`.
+    /// The roles that the `role` claim can assign, besides `authenticated`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     roles: Vec<String>,
+    /// Whether a token without a `role` claim is anonymous, and one with an unlisted role is
+    /// rejected. Otherwise, both are `authenticated`. `PATCH` enables it for a new issuer. If it is
+    /// absent, it follows `aerodb.postgres_rules`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) require_role: Option<bool>,
 }
 
 /// The part of the auth settings that each request with a third-party JWT reads.

@@ -6761,6 +6761,12 @@ export interface components {
              */
             other_client_ids: string[];
             /**
+             * @description Whether an unverified email address is refused while confirmations are on. `PATCH` enables
+             *     it for a new provider. If it is absent, it follows `aerodb.postgres_rules`.
+             * @default null
+             */
+            require_verified_email: boolean | null;
+            /**
              * @description Additional scopes.
              * @default []
              */
@@ -7967,7 +7973,14 @@ export interface components {
              */
             jwks_url: string | null;
             /**
-             * @description The roles that the `role` claim can assign. Other users have the role `authenticated`.
+             * @description Whether a token without a `role` claim is anonymous, and one with an unlisted role is
+             *     rejected. Otherwise, both are `authenticated`. `PATCH` enables it for a new issuer. If it is
+             *     absent, it follows `aerodb.postgres_rules`.
+             * @default null
+             */
+            require_role: boolean | null;
+            /**
+             * @description The roles that the `role` claim can assign, besides `authenticated`.
              * @default []
              */
             roles: string[];

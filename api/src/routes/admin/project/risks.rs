@@ -244,6 +244,9 @@ impl ChangeRisks {
             {
                 self.opens.push(format!("accepts sign-ins from new clients of provider {name}"));
             }
+            if is_relaxed(old, provider, "require_verified_email") {
+                self.opens.push(format!("accepts unverified email addresses from provider {name}"));
+            }
             if provider["trust_email"] == true && old["trust_email"] != true {
                 self.opens.push(format!("treats email addresses from provider {name} as verified"));
             }
@@ -254,6 +257,7 @@ impl ChangeRisks {
             if ["issuer", "jwks_url", "audience_claim"].into_iter().any(|it| old[it] != issuer[it])
                 || has_more("audiences")
                 || has_more("roles")
+                || is_relaxed(old, issuer, "require_role")
             {
                 self.opens.push(format!("accepts new tokens or roles from issuer {name}"));
             }
@@ -355,6 +359,12 @@ fn describe_events(trigger: &Value) -> String {
         Some(collection) => format!("changes to {collection}"),
         None => "sign-up events".to_owned(),
     }
+}
+
+/// Whether the optional requirement `name` changes to anything weaker. Without a value, it can be
+/// either on or off.
+fn is_relaxed(from: &Value, to: &Value, name: &str) -> bool {
+    from[name] != to[name] && (from[name] == true || to[name] == false)
 }
 
 /// Whether both files have the number `name`, and `to` has the lower one.

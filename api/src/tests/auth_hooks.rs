@@ -376,3 +376,37 @@ async fn mfa_verification_that_the_token_hook_refuses_changes_nothing() {
     assert_eq!(refreshed["user"]["factors"][0]["status"], "unverified");
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn password_verification_hook_sees_and_rejects_attempts() {
+    let (api, mock) = TestApi::with_hook_mock("password_verification_attempt", json!({})).await;
+    let token = api.sign_up("ada@x.example", "authenticated").await;
+    assert_eq!(mock.take_one()["valid"], true);
+    assert_eq!(api.password_status("ada@x.example", "wrong").await, 400);
+    assert_eq!(mock.take_one()["valid"], false);
+    for signs_out in [false, true] {
+        mock.script(200, json!({ "decision": "reject", "should_logout_user": signs_out }));
+        let found = api.refusal("POST", PASSWORD, None, &credentials("ada@x.example")).await;
+        assert_eq!(found, refused(400, "invalid_credentials"));
+        let user = api.ask("GET", "/auth/v1/user", Some(&token), "").await;
+        assert_eq!(user.status.is_client_error(), signs_out);
+    }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mfa_verification_hook_rejects_and_signs_out() {
+    let (api, mock) = TestApi::with_hook_mock("mfa_verification_attempt", json!({})).await;
+    let token = api.sign_up("ada@x.example", "authenticated").await;
+    let (token, id, _) = api.with_factor(&token).await;
+    assert_eq!(mock.take_one()["valid"], true);
+    let path = format!("/auth/v1/factors/{id}/challenge");
+    let challenge = api.done("POST", &path, Some(&token), &json!({})).await;
+    mock.script(200, json!({ "decision": "reject" }));
+    let proof = json!({ "challenge_id": challenge["id"], "code": "wrong" });
+    let found = api.refusal("POST", &format!("factors/{id}/verify"), Some(&token), &proof).await;
+    assert_eq!(found, refused(403, "mfa_verification_rejected"));
+    assert_eq!(mock.take_one()["valid"], false);
+    assert!(api.ask("GET", "/auth/v1/user", Some(&token), "").await.status.is_client_error());
+    api.end().await;
+}

@@ -215,7 +215,12 @@ impl AuthService {
                     let (who, key) = ((&account, &session), (&*proof.challenge_id, key));
                     self.check_key(who, &mut secrets, id, key, &settings).await?
                 }
-                None => check_code(&mut secrets, id, proof, now_ms)?,
+                None => {
+                    let shown = check_code(&mut secrets, id, proof, now_ms)?;
+                    self.admit_totp_attempt(&account, id, shown.is_some(), &settings).await?;
+                    let ceremony = WebauthnCeremony::ShowFactor(id);
+                    shown.ok_or_else(|| ceremony.refused("Invalid TOTP code entered"))?
+                }
             };
             let ShownFactor { is_first, method, write } = shown;
             for shown in account.factors.iter_mut().filter(|factor| factor["id"] == id) {
@@ -317,24 +322,24 @@ fn with_factors(
     Ok(write.put(&USERS, &account.id, account)?.when(Condition::IfRevision(account.revision)))
 }
 
-/// Takes a code out of the app of the factor `id`.
+/// Checks a TOTP code for the factor `id`. Returns `None` if it is wrong or was already used.
 fn check_code(
     secrets: &mut UserSecrets,
     id: &str,
     proof: &FactorProof,
     now_ms: u64,
-) -> Result<ShownFactor, AuthFailure> {
+) -> Result<Option<ShownFactor>, AuthFailure> {
     let factor = secrets.factors.iter_mut().find(|factor| factor.id == id).ok_or_else(unknown)?;
     if !is_fresh(&proof.challenge_id, now_ms) {
         return Err(WebauthnCeremony::ShowFactor(id).expired_challenge().into());
     }
     let step = totp(&factor.secret)?.check(proof.code.trim(), now_ms / 1_000);
     let Some(step) = step.filter(|step| *step > factor.last_step) else {
-        return Err(WebauthnCeremony::ShowFactor(id).refused("Invalid TOTP code entered").into());
+        return Ok(None);
     };
     let is_first = !std::mem::replace(&mut factor.is_verified, true);
     factor.last_step = step;
-    Ok(ShownFactor { is_first, method: TOTP, write: SystemWrite::new() })
+    Ok(Some(ShownFactor { is_first, method: TOTP, write: SystemWrite::new() }))
 }
 
 /// Whether a challenge was made not long ago: when, is in its id.

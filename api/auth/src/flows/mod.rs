@@ -36,4 +36,5 @@ pub(crate) mod sign_in_networks;
 pub(crate) mod third_party;
 pub(crate) mod user;
 pub(crate) mod user_import;
+pub(crate) mod verification_hooks;
 pub(crate) mod verify;

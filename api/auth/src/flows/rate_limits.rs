@@ -148,11 +148,12 @@ fn refuse_sms(wait: Duration) -> AuthError {
 }
 
 /// Refusals that mean that a password or a code was wrong.
-const WRONG: [&str; 5] = [
+const WRONG: [&str; 6] = [
     "invalid_credentials",
     "otp_expired",
     "reauthentication_not_valid",
     "mfa_verification_failed",
+    "mfa_verification_rejected",
     "webauthn_verification_failed",
 ];
 

@@ -266,6 +266,7 @@ impl AuthService {
         let (Some(account), Some(mut secrets)) = (account, secrets) else {
             return Err(wrong().into());
         };
+        self.admit_password_attempt(&account, verdict != PasswordCheck::Wrong, &settings).await?;
         if verdict == PasswordCheck::Wrong {
             return Err(wrong().into());
         }

@@ -54,6 +54,10 @@ impl AuthError {
         Self { retry_after_seconds: Some(wait.as_secs() + 1), ..Self::new(429, code, message) }
     }
 
+    pub(crate) fn with_code(self, code: &'static str) -> Self {
+        Self { code, ..self }
+    }
+
     pub(crate) fn code(&self) -> &'static str {
         self.code
     }

@@ -21,11 +21,19 @@ pub(crate) enum HookKind {
     BeforeUserCreated,
     SendEmail,
     SendSms,
+    PasswordVerificationAttempt,
+    MfaVerificationAttempt,
 }
 
 impl HookKind {
-    pub(crate) const ALL: [Self; 4] =
-        [Self::CustomAccessToken, Self::BeforeUserCreated, Self::SendEmail, Self::SendSms];
+    pub(crate) const ALL: [Self; 6] = [
+        Self::CustomAccessToken,
+        Self::BeforeUserCreated,
+        Self::SendEmail,
+        Self::SendSms,
+        Self::PasswordVerificationAttempt,
+        Self::MfaVerificationAttempt,
+    ];
 
     /// The name of its setting.
     pub(crate) fn name(self) -> &'static str {
@@ -34,6 +42,8 @@ impl HookKind {
             Self::BeforeUserCreated => "before_user_created",
             Self::SendEmail => "send_email",
             Self::SendSms => "send_sms",
+            Self::PasswordVerificationAttempt => "password_verification_attempt",
+            Self::MfaVerificationAttempt => "mfa_verification_attempt",
         }
     }
 
@@ -44,6 +54,8 @@ impl HookKind {
             Self::BeforeUserCreated => "before-user-created",
             Self::SendEmail => "send-email",
             Self::SendSms => "send-sms",
+            Self::PasswordVerificationAttempt => "password-verification",
+            Self::MfaVerificationAttempt => "mfa-verification",
         }
     }
 }
@@ -64,6 +76,12 @@ pub(crate) struct AuthHooks {
     /// Sends one-time codes by SMS. Setting it enables phone sign-in.
     #[serde(skip_serializing_if = "Option::is_none")]
     send_sms: Option<AuthHook>,
+    /// Allows or rejects each password sign-in, whether or not the password is correct.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    password_verification_attempt: Option<AuthHook>,
+    /// Allows or rejects each TOTP verification, whether or not the code is correct.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mfa_verification_attempt: Option<AuthHook>,
 }
 
 /// The code that runs for an auth event.
@@ -129,6 +147,8 @@ impl AuthHooks {
             HookKind::BeforeUserCreated => self.before_user_created.as_ref(),
             HookKind::SendEmail => self.send_email.as_ref(),
             HookKind::SendSms => self.send_sms.as_ref(),
+            HookKind::PasswordVerificationAttempt => self.password_verification_attempt.as_ref(),
+            HookKind::MfaVerificationAttempt => self.mfa_verification_attempt.as_ref(),
         }
     }
 
@@ -147,6 +167,8 @@ impl AuthHooks {
             HookKind::BeforeUserCreated => &mut self.before_user_created,
             HookKind::SendEmail => &mut self.send_email,
             HookKind::SendSms => &mut self.send_sms,
+            HookKind::PasswordVerificationAttempt => &mut self.password_verification_attempt,
+            HookKind::MfaVerificationAttempt => &mut self.mfa_verification_attempt,
         };
         hook.as_mut()?.secret.take()
     }

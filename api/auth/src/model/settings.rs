@@ -294,6 +294,8 @@ impl AuthSettings {
             || self.disable_manual_linking
             || self.session_idle_seconds.is_some()
             || self.session_max_seconds.is_some()
+            || self.hooks.has(HookKind::PasswordVerificationAttempt)
+            || self.hooks.has(HookKind::MfaVerificationAttempt)
             || self.providers.values().any(|provider| provider.require_verified_email.is_some())
             || self.third_party.values().any(|issuer| issuer.require_role.is_some())
     }

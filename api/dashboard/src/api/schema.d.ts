@@ -4286,6 +4286,10 @@ export interface components {
             /** @default null */
             custom_access_token: null | components["schemas"]["AuthHook"];
             /** @default null */
+            mfa_verification_attempt: null | components["schemas"]["AuthHook"];
+            /** @default null */
+            password_verification_attempt: null | components["schemas"]["AuthHook"];
+            /** @default null */
             send_email: null | components["schemas"]["AuthHook"];
             /** @default null */
             send_sms: null | components["schemas"]["AuthHook"];

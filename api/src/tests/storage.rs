@@ -46,6 +46,46 @@ async fn deletes_need_a_read_policy_only_if_sql_defines_policies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn overwrites_need_the_insert_select_and_update_policies_of_sql() {
+    let api = TestApi::start().await;
+    let bearer = format!("Bearer {}", api.sign_up("ann@x.example", "authenticated").await);
+    let headers = [("authorization", bearer.as_str()), ("x-upsert", "true")];
+    // Each bucket is named after the policy that it lacks.
+    api.run_sql(
+        "create policy i on storage.objects for insert with check (bucket_id <> 'insert');
+         create policy s on storage.objects for select using (bucket_id <> 'select');
+         create policy u on storage.objects for update using (bucket_id <> 'update')",
+    )
+    .await;
+    for bucket in ["insert", "select", "update", "none"] {
+        api.bucket(json!({ "id": bucket, "public": true })).await;
+        for name in ["a", "b"] {
+            let path = format!("/storage/v1/object/{bucket}/{name}");
+            assert_eq!(api.send(Method::POST, &path, &[], "old").await.status, 200);
+        }
+        for (method, path, destination, optional) in [
+            (Method::POST, format!("{bucket}/a"), "", "none"),
+            (Method::PUT, format!("{bucket}/a"), "", "none"),
+            (Method::POST, format!("upload/sign/{bucket}/a"), "", "none"),
+            (Method::POST, format!("{bucket}/new"), "", "update"),
+            (Method::POST, "copy".to_owned(), "b", "none"),
+            (Method::POST, "move".to_owned(), "c", "insert"),
+        ] {
+            let body =
+                json!({ "bucketId": bucket, "sourceKey": "a", "destinationKey": destination });
+            let path = format!("/storage/v1/object/{path}");
+            let response = api.send(method, &path, &headers, body.to_string()).await;
+            if ["none", optional].contains(&bucket) {
+                assert_eq!(response.status, 200, "{bucket} {path}: {response:?}");
+            } else {
+                assert_eq!(response.json()["statusCode"], "403", "{bucket} {path}");
+            }
+        }
+    }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn refused_uploads_leave_nothing_behind() {
     let api = TestApi::start().await;
     let quota = json!({ "id": "photos", "file_size_limit": 100, "quota_bytes": 250, "allowed_mime_types": ["text/*"] });

@@ -52,6 +52,12 @@ impl FileAccess {
     ) -> StorageResult<StoredObject> {
         let mut new = source.renamed_to(to.0, to.1);
         new.object_id = new_id();
+        let (_, rights) = self.read().await?;
+        rights.check_sql_select(source).await?;
+        if rights.is_bound_by_sql() {
+            // As in Supabase. Otherwise, a caller could create objects in another user's name.
+            new.owner = self.owner(&rights);
+        }
         if let Some(properties) = properties {
             properties.check()?;
             properties.apply(&mut new);

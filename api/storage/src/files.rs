@@ -498,10 +498,10 @@ pub(super) async fn check_rights(
     upsert: bool,
     moved: Option<&StoredObject>,
 ) -> StorageResult<()> {
-    match (existing, moved) {
-        (Some(old), _) if upsert => return rights.check_update(old, new).await,
-        (_, Some(from)) => rights.check_update(from, new).await?,
-        (_, None) => rights.check_insert(new).await?,
+    match moved {
+        Some(from) => rights.check_update(from, new).await?,
+        None if upsert => return rights.check_upsert(existing, new).await,
+        None => rights.check_insert(new).await?,
     }
     if existing.is_some() { Err(StorageFailure::object_exists()) } else { Ok(()) }
 }

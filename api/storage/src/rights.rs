@@ -34,8 +34,8 @@ struct ObjectPolicies {
     /// As it is after it.
     changed: ObjectAccess,
     delete: ObjectAccess,
-    /// SQL defines policies, so a delete needs `read` too, as it does in PostgreSQL.
-    is_read_by_delete: bool,
+    /// SQL defines policies, so a write needs all that its statement needs in PostgreSQL.
+    is_defined_in_sql: bool,
 }
 
 impl ObjectPolicies {
@@ -48,7 +48,7 @@ impl ObjectPolicies {
             change: access(),
             changed: access(),
             delete: access(),
-            is_read_by_delete: false,
+            is_defined_in_sql: false,
         }
     }
 
@@ -66,7 +66,7 @@ impl ObjectPolicies {
             change: access(AccessOperation::Update, PolicySide::Before),
             changed: access(AccessOperation::Update, PolicySide::After),
             delete: access(AccessOperation::Delete, PolicySide::Before),
-            is_read_by_delete: view.has_sql_file_policies(),
+            is_defined_in_sql: view.has_sql_file_policies(),
         }
     }
 }
@@ -159,14 +159,43 @@ impl StorageRights {
         old: &StoredObject,
         new: &StoredObject,
     ) -> StorageResult<()> {
+        self.check_sql_select(old).await?;
+        self.check_sql_select(new).await?;
         allowed(self.admits(&self.objects.change, old).await?)?;
         allowed(self.admits(&self.objects.changed, new).await?)
+    }
+
+    /// Refuses a write of `new` that replaces `old` if that exists. Under SQL policies, this is
+    /// `INSERT ... ON CONFLICT DO UPDATE`, which always checks the insert and select policies.
+    pub(super) async fn check_upsert(
+        &self,
+        old: Option<&StoredObject>,
+        new: &StoredObject,
+    ) -> StorageResult<()> {
+        if old.is_none() || self.is_bound_by_sql() {
+            self.check_insert(new).await?;
+        }
+        match old {
+            Some(old) => self.check_update(old, new).await,
+            None => self.check_sql_select(new).await,
+        }
+    }
+
+    /// Whether policies apply to the caller, and SQL defines any of them.
+    pub(super) fn is_bound_by_sql(&self) -> bool {
+        self.objects.is_defined_in_sql
+    }
+
+    /// Under SQL policies, refuses a write that involves a row which the caller cannot select. A
+    /// public bucket opens only downloads.
+    pub(super) async fn check_sql_select(&self, object: &StoredObject) -> StorageResult<()> {
+        allowed(!self.is_bound_by_sql() || self.admits(&self.objects.read, object).await?)
     }
 
     /// Whether the caller may delete an object.
     pub(super) async fn deletes(&self, old: &StoredObject) -> StorageResult<bool> {
         let is_deletable = self.admits(&self.objects.delete, old).await?;
-        if !self.objects.is_read_by_delete {
+        if !self.objects.is_defined_in_sql {
             return Ok(is_deletable);
         }
         Ok(self.admits(&self.objects.read, old).await? && is_deletable)

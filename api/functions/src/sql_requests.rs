@@ -1,5 +1,6 @@
 //! HTTP requests that SQL has queued with `net.http_post` or a database webhook. They are sent
-//! after their transaction has committed, at least once.
+//! after their transaction has committed. As with pg_net, a receiver gets each at most once, so
+//! only an attempt that has sent nothing is retried.
 //!
 //! URLs, headers and bodies often contain secrets, and receivers repeat them. Errors therefore name
 //! only the host and the status.
@@ -104,6 +105,10 @@ fn percent_encode(text: &str) -> String {
 /// Sends the request of a job.
 pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOutcome> {
     async move {
+        if job.was_interrupted() {
+            let error = "the attempt was interrupted, and the request may have been sent";
+            return JobOutcome::Hopeless(error.to_owned());
+        }
         match FunctionHost::of(&state).serving() {
             Ok(serving) => send_with(&serving.outgoing, &job.id, job.data).await,
             Err(problem) => JobOutcome::Failed(problem.detail().to_owned()),
@@ -122,11 +127,11 @@ async fn send_with(outgoing: &OutgoingClient, id: &str, data: Value) -> JobOutco
     };
     match timeout(Duration::from_millis(queued.timeout_ms), outgoing.send(request)).await {
         Ok(Ok(response)) => judge_status(response.status()),
-        Ok(Err(error @ (OutgoingError::Url | OutgoingError::Private(_)))) => {
-            JobOutcome::Hopeless(error.to_string())
-        }
+        Ok(Err(
+            error @ (OutgoingError::Url | OutgoingError::Private(_) | OutgoingError::Http(_)),
+        )) => JobOutcome::Hopeless(error.to_string()),
         Ok(Err(error)) => JobOutcome::Failed(error.to_string()),
-        Err(_) => JobOutcome::Failed(format!(
+        Err(_) => JobOutcome::Hopeless(format!(
             "the receiver did not respond within {} ms",
             queued.timeout_ms
         )),
@@ -138,7 +143,6 @@ fn judge_status(status: StatusCode) -> JobOutcome {
     match status.as_u16() {
         200..300 => JobOutcome::Done,
         300..400 => JobOutcome::Hopeless(format!("{error}; redirects are not followed")),
-        408 | 425 | 429 | 500.. => JobOutcome::Failed(error),
         _ => JobOutcome::Hopeless(error),
     }
 }
@@ -177,7 +181,7 @@ async fn read_failures(state: &ApiState, caller: &Caller) -> Result<Vec<OutboxJo
 }
 
 /// Lists up to 1,000 failed requests of `net.http_post` and database webhooks, without their paths,
-/// headers and bodies. They are retried for two days; then the newest 1,000 are kept for a week.
+/// headers and bodies. Only connection failures are retried. The newest 1,000 are kept for a week.
 #[utoipa::path(
     get, path = "/admin/sql/failures", tag = "admin", operation_id = "listFailedSqlRequests",
     responses((status = 200, body = FailedSqlRequests), ProblemResponses)

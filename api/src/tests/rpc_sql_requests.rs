@@ -57,7 +57,7 @@ async fn wait_for_failures(api: &TestApi, count: usize) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sql_requests_follow_the_commit_and_are_retried() {
+async fn sql_requests_follow_the_commit_and_are_sent_once() {
     let (api, listener) = start_with_receiver(&["127.0.0.0/8"]).await;
     let failed = api.ask("POST", "/rest/v1/rpc/notify", None, r#"{"n":-1}"#).await;
     assert_eq!(failed.json()["code"], "P0001", "{failed:?}");
@@ -71,8 +71,35 @@ async fn sql_requests_follow_the_commit_and_are_retried() {
     assert_eq!(failures[0]["error"], "the receiver returned 503 Service Unavailable");
     assert!(!failures.to_string().contains("sesame"), "{failures}");
 
+    assert_eq!(failures[0]["next_at"], Value::Null);
+    let resend = format!("{FAILURES}/{}/resend", failures[0]["id"].as_str().unwrap());
+    assert_eq!(api.ask("POST", &resend, Some(KEY), "").await.status, 202);
     assert_eq!(receive(&listener, "200 OK").await, first);
     wait_for_failures(&api, 0).await;
+
+    let address = listener.local_addr().unwrap();
+    api.run_sql(&format!("select net.http_delete('http://{address}/a', body := '{{}}')")).await;
+    assert!(receive(&listener, "200 OK").await.starts_with("DELETE /a "));
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sql_requests_are_not_repeated_after_a_timeout_or_an_expired_lease() {
+    let (api, listener) = start_with_receiver(&["127.0.0.0/8"]).await;
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    api.run_sql(&format!("select net.http_get('{url}', timeout_milliseconds := 50)")).await;
+    let leased = json!({
+        "kind": "sql_http", "created_ms": api.state.now_ms(), "due_ms": 1, "attempts": 1,
+        "data": { "method": "GET", "url": url, "timeout_ms": 50 },
+    });
+    let queue = aerodb_engine::decide::SQL_OUTBOX;
+    let write = aerodb_engine::prepare::SystemWrite::new().insert(&queue, "leased", &leased);
+    api.state.write_as_service(write.unwrap(), None).await.unwrap();
+    let failures = wait_for_failures(&api, 2).await;
+    for (index, cause) in ["did not respond", "interrupted"].into_iter().enumerate() {
+        assert!(failures[index]["error"].to_string().contains(cause), "{failures}");
+        assert_eq!(failures[index]["next_at"], Value::Null);
+    }
     api.end().await;
 }
 

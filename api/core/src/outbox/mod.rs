@@ -103,6 +103,12 @@ pub struct OutboxJob {
 }
 
 impl OutboxJob {
+    /// For the handler of an HTTP request from SQL: whether the previous attempt recorded no
+    /// result, so that the request may have been sent.
+    pub fn was_interrupted(&self) -> bool {
+        self.attempts > 1 && self.error.is_none()
+    }
+
     /// A job that is due now.
     fn new(id: String, kind: &str, data: Value, now_ms: u64) -> Self {
         Self {
@@ -319,7 +325,11 @@ impl OutboxWorker {
             let (lease, attempts) = (self.state.now_ms() + LEASE_MS, job.attempts + 1);
             let taken = OutboxJob { due_ms: Some(lease), attempts, ..job };
             let unchanged = Condition::IfRevision(taken.revision);
-            let write = SystemWrite::new().put(self.queue, &taken.id, &taken)?.when(unchanged);
+            // The stored lease of a request has no error, so that `was_interrupted` can tell an
+            // expired lease from a scheduled retry.
+            let error = taken.error.clone().filter(|_| taken.kind != SQL_HTTP_JOB);
+            let stored = OutboxJob { error, ..taken.clone() };
+            let write = SystemWrite::new().put(self.queue, &taken.id, &stored)?.when(unchanged);
             // Another node may have leased it first.
             let Ok(outcome) = self.state.write_as_service(write, None).await else { continue };
             let taken = OutboxJob { revision: outcome.revision, ..taken };

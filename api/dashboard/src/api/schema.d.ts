@@ -1602,7 +1602,7 @@ export interface paths {
         };
         /**
          * Lists up to 1,000 failed requests of `net.http_post` and database webhooks, without their paths,
-         *     headers and bodies. They are retried for two days; then the newest 1,000 are kept for a week.
+         *     headers and bodies. Only connection failures are retried. The newest 1,000 are kept for a week.
          */
         get: operations["listFailedSqlRequests"];
         put?: never;

@@ -178,4 +178,10 @@ pub(super) fn register(r: &mut FunctionRegistry) {
          timeout_milliseconds: int4 = 5000 -> int8",
         |c, a| enqueue(c, "GET", &a[0], &Null, &a[1..]),
     );
+    add_writing(
+        "net.http_delete",
+        "url: text, params: jsonb = {}, headers: jsonb = {}, \
+         timeout_milliseconds: int4 = 5000, body: jsonb = null -> int8",
+        |c, a| enqueue(c, "DELETE", &a[0], &a[4], &a[1..4]),
+    );
 }

@@ -7549,6 +7549,8 @@ export interface components {
         SqlDefinitionList: {
             enums: components["schemas"]["SqlEnumDescription"][];
             functions: components["schemas"]["SqlFunctionDescription"][];
+            /** @description Whether the setting `aerodb.postgres_rules` is on. */
+            postgres_rules: boolean;
             /** Format: int64 */
             revision: number;
             sequences: components["schemas"]["SqlSequenceDescription"][];

@@ -5,6 +5,7 @@ import { useDraft } from '../api/drafts';
 import { attempt } from '../ui/confirm';
 import { DraftNotice } from '../ui/DraftNotice';
 import { PasswordRules } from './PasswordRules';
+import { Restrictions } from './Restrictions';
 import {
   changeSettings,
   type Edit,
@@ -23,6 +24,9 @@ export function General({ settings, editable }: { settings: Settings; editable: 
   const { base, typed } = (editable && draft.value) || { base: present, typed: present };
   const hasSecureChange = useField('AuthSettings', 'secure_email_change');
   const hasFactorRule = useField('AuthSettings', 'operators_need_factor');
+  const hasRestrictions = useField('AuthSettings', 'require_email_confirmation');
+  const mustConfirm = typed.require_email_confirmation ?? false;
+  const isAutomatic = !mustConfirm && !settings.sends_mail;
   const set = (change: Partial<GeneralSettings>) =>
     draft.change({ base, typed: { ...typed, ...change } });
 
@@ -75,12 +79,10 @@ export function General({ settings, editable }: { settings: Settings; editable: 
       />
       <Switch
         label="Confirm email addresses automatically"
-        description={
-          settings.sends_mail ? undefined : 'Always on until an SMTP server is configured'
-        }
-        checked={typed.autoconfirm || !settings.sends_mail}
+        description={isAutomatic ? 'Always on until an SMTP server is configured' : undefined}
+        checked={isAutomatic || (typed.autoconfirm && !mustConfirm)}
         onChange={(event) => set({ autoconfirm: event.currentTarget.checked })}
-        disabled={!editable || !settings.sends_mail}
+        disabled={!editable || isAutomatic || mustConfirm}
       />
       {hasSecureChange && (
         <Switch
@@ -124,6 +126,7 @@ export function General({ settings, editable }: { settings: Settings; editable: 
           disabled={!editable}
         />
       </Group>
+      {hasRestrictions && <Restrictions settings={typed} onChange={set} editable={editable} />}
       {editable && (
         <Group>
           <Button onClick={save}>Save</Button>

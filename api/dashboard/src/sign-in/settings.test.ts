@@ -13,6 +13,12 @@ const base: GeneralSettings = {
   session_idle_days: 60,
   secure_email_change: true,
   operators_need_factor: false,
+  require_email_confirmation: false,
+  verify_email_change: false,
+  disable_email_sign_in: false,
+  disable_manual_linking: false,
+  session_idle_seconds: null,
+  session_max_seconds: null,
 };
 
 test('only settings that were changed are sent', () => {

@@ -43,6 +43,12 @@ const GENERAL = [
   'session_idle_days',
   'secure_email_change',
   'operators_need_factor',
+  'require_email_confirmation',
+  'verify_email_change',
+  'disable_email_sign_in',
+  'disable_manual_linking',
+  'session_idle_seconds',
+  'session_max_seconds',
 ] as const;
 export type GeneralSettings = Pick<Settings, (typeof GENERAL)[number]>;
 

@@ -412,6 +412,7 @@ async fn preset_settings_that_cannot_work_are_rejected() {
 async fn unverified_provider_email_gets_no_session_while_confirmations_are_on() {
     const REFUSAL: &str = "provider_email_needs_verification";
     let api = TestApi::with_mails(json!({})).await;
+    api.run_sql("alter database postgres set aerodb.postgres_rules = on").await;
     let overridden = json!({ "xms_edov": false, "email_verified": true });
     for (name, mut claims) in [
         ("google", json!({ "email_verified": false })),
@@ -433,8 +434,7 @@ async fn unverified_provider_email_gets_no_session_while_confirmations_are_on() 
         let to = finish_sign_in(&api, &sent).await;
         assert!(to.contains(REFUSAL), "{name}: {to}");
 
-        // As stored by earlier versions.
-        configure(&api, name, json!({ "require_verified_email": null })).await;
+        configure(&api, name, json!({ "require_verified_email": false })).await;
         let session = api.done("POST", "/auth/v1/token?grant_type=id_token", None, &grant).await;
         assert_ne!(session["user"]["email"], ADA, "{name}");
         configure(&api, name, json!({ "require_verified_email": true })).await;

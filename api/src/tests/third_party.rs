@@ -131,7 +131,7 @@ impl ShiftedClock {
 
 async fn trust(api: &TestApi, issuer: &MockIssuer) {
     let trusted = json!({
-        "issuer": issuer.url, "audiences": ["shop"], "roles": ["editor"], "require_role": false,
+        "issuer": issuer.url, "audiences": ["shop"], "roles": ["editor"],
     });
     api.done("PATCH", SETTINGS, Some(KEY), &json!({ "third_party": { "idp": trusted } })).await;
     api.load_rpc_script(SCHEMA).await;
@@ -411,16 +411,12 @@ async fn third_party_tokens_need_a_listed_role() {
     };
     let strict = json!(["anon", 401, "authenticated", "editor"]);
     configure(json!({ "issuer": issuer.url, "audiences": ["shop"], "roles": ["editor"] })).await;
+    let lenient = json!(["authenticated", "authenticated", "authenticated", "editor"]);
+    assert_eq!(list_roles().await, lenient);
+    api.run_sql("alter database postgres set aerodb.postgres_rules = on").await;
     assert_eq!(list_roles().await, strict);
     let note = r#"{"id":"a","owner":"user_2abc"}"#;
     let write = send_as(&api, &issuer.sign(json!({})), "POST /rest/v1/notes", note).await;
     assert!(write.status.is_client_error(), "{write:?}");
-
-    // As stored by earlier versions.
-    configure(json!({ "require_role": null })).await;
-    let lenient = json!(["authenticated", "authenticated", "authenticated", "editor"]);
-    assert_eq!(list_roles().await, lenient);
-    api.run_sql("alter database postgres set aerodb.postgres_rules = on").await;
-    assert_eq!(list_roles().await.as_array().unwrap()[..3], strict.as_array().unwrap()[..3]);
     api.end().await;
 }

@@ -49,9 +49,7 @@ pub(super) fn identify_third_party<E: From<Error>>(
     }
     let roles = words(issuer, "roles").unwrap_or_default();
     let role = text("role").filter(|role| *role != ADMIN && roles.iter().any(|it| it == role));
-    let requires_role =
-        issuer.get("require_role").map_or(has_postgres_rules, |it| *it == Value::Bool(true));
-    if requires_role && role.is_none() {
+    if has_postgres_rules && role.is_none() {
         match text("role") {
             None => return Ok(Ok(Principal::Anonymous)),
             Some(AUTHENTICATED) => {}

@@ -31,8 +31,8 @@ pub(crate) struct OidcProvider {
     /// Whether an email address counts as verified if the provider does not say.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     trust_email: bool,
-    /// Whether an unverified email address is refused while confirmations are on. `PATCH` enables
-    /// it for a new provider. If it is absent, it follows `aerodb.postgres_rules`.
+    /// Whether an unverified email address is refused while confirmations are on. Defaults to
+    /// `aerodb.postgres_rules`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) require_verified_email: Option<bool>,
     /// For `apple`: the team ID. With `key_id`, it makes `client_secret` the `.p8` private key.

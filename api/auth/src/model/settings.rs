@@ -271,21 +271,6 @@ impl AuthSettings {
             || self.password.has_new_settings()
     }
 
-    /// Gives strict defaults to the providers and issuers that `former` lacks. Existing ones keep
-    /// their behavior, because their users could otherwise no longer sign in.
-    pub(crate) fn restrict_new_providers(&mut self, former: &Self) {
-        for (name, provider) in &mut self.providers {
-            if !former.providers.contains_key(name) {
-                provider.require_verified_email = provider.require_verified_email.or(Some(true));
-            }
-        }
-        for (name, issuer) in &mut self.third_party {
-            if !former.third_party.contains_key(name) {
-                issuer.require_role = issuer.require_role.or(Some(true));
-            }
-        }
-    }
-
     /// Whether a setting is in use that nodes below feature level 9 refuse to read.
     fn needs_level_9(&self) -> bool {
         self.require_email_confirmation
@@ -297,7 +282,6 @@ impl AuthSettings {
             || self.hooks.has(HookKind::PasswordVerificationAttempt)
             || self.hooks.has(HookKind::MfaVerificationAttempt)
             || self.providers.values().any(|provider| provider.require_verified_email.is_some())
-            || self.third_party.values().any(|issuer| issuer.require_role.is_some())
     }
 
     fn check(&self) -> Result<(), AuthError> {

@@ -33,11 +33,6 @@ pub(crate) struct TrustedIssuer {
     /// The roles that the `role` claim can assign, besides `authenticated`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     roles: Vec<String>,
-    /// Whether a token without a `role` claim is anonymous, and one with an unlisted role is
-    /// rejected. Otherwise, both are `authenticated`. `PATCH` enables it for a new issuer. If it is
-    /// absent, it follows `aerodb.postgres_rules`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) require_role: Option<bool>,
 }
 
 /// The part of the auth settings that each request with a third-party JWT reads.

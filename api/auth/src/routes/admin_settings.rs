@@ -82,9 +82,6 @@ pub(crate) async fn change(
     merge(&mut changed, patch.into());
     let mut changed: AuthSettings =
         serde_json::from_value(changed).map_err(|error| refused(error.to_string()))?;
-    if view.feature_level() >= aerodb_proto::FEATURE_LEVEL_9 {
-        changed.restrict_new_providers(&settings);
-    }
     for kind in HookKind::ALL {
         if let Some(secret) = changed.hooks.take_secret(kind) {
             parse_secret(kind, &secret)?;

@@ -257,7 +257,6 @@ impl ChangeRisks {
             if ["issuer", "jwks_url", "audience_claim"].into_iter().any(|it| old[it] != issuer[it])
                 || has_more("audiences")
                 || has_more("roles")
-                || is_relaxed(old, issuer, "require_role")
             {
                 self.opens.push(format!("accepts new tokens or roles from issuer {name}"));
             }

@@ -28,6 +28,7 @@ pub fn check_definitions(
     definitions: Option<&aerodb_proto::SqlDefinitions>,
 ) -> Result<(), String> {
     let what = match definitions {
+        Some(it) if it.api_settings.is_some() => "This API setting",
         Some(it) if it.postgres_rules => "The setting aerodb.postgres_rules",
         Some(it) if !it.roles.is_empty() => "Revoking a role from authenticator",
         _ => return Ok(()),

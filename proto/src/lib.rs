@@ -4,6 +4,8 @@
 //! This crate does not depend on a database, networking or consensus library. See invariant A9 in
 //! ARCHITECTURE.md for the compatibility rules.
 
+mod api_settings;
+
 /// Version 1 of the formats. Fields are only ever added and numbers never used again.
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod v1 {

@@ -13,8 +13,9 @@ mod tables;
 mod targets;
 
 pub use definitions::{
-    AdoptionPlan, CollectionColumn, ColumnKind, IdCounter, KeyCheck, collection_columns,
-    describe_custom_settings, document_id, plan_adoption, plan_project, read_schema,
+    AdoptionPlan, CollectionColumn, ColumnKind, IdCounter, KeyCheck, close_unknown_access,
+    collection_columns, describe_custom_settings, document_id, is_app_schema, plan_adoption,
+    plan_project, read_schema,
 };
 pub use plan::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 pub use server::{

@@ -23,6 +23,9 @@ pub struct ProjectPlan {
     /// Stored queries, in the place of views and functions in SQL: names, and bodies of
     /// `PUT /admin/queries/{name}`. They are set once the collections are there.
     pub queries: Vec<(String, Value)>,
+    /// The triggers that restrict sign-ups and are not migrated, so that sign-up must be disabled.
+    #[serde(skip)]
+    pub lost_sign_up_guards: Vec<String>,
     /// How many users can sign in, if that is known.
     pub users: Option<u64>,
     /// What differs or cannot come, beside what the collections say themselves.

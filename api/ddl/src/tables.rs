@@ -46,6 +46,18 @@ pub struct DatabaseSchema {
     pub exposed_schemas: Vec<String>,
     /// The schemas that PostgREST serves, if the database configures them.
     pub served_schemas: Option<Vec<String>>,
+    /// The values of `pgrst.db_max_rows` and `pgrst.db_aggregates_enabled`, by name.
+    pub api_limits: BTreeMap<String, String>,
+    /// Set by [`close_unknown_access`](crate::close_unknown_access).
+    pub fails_closed: bool,
+    /// The custom settings whose values are unknown, so that reading them must fail.
+    pub custom_settings: BTreeSet<String>,
+    /// Supabase's default grants on tables and views must not be assumed.
+    pub has_no_default_grants: bool,
+    /// An event trigger enables row-level security on new tables.
+    pub secures_new_tables: bool,
+    /// The tables that a migration installs as SQL tables, by schema and name.
+    pub installed_tables: BTreeSet<(String, String)>,
     /// The name of the function that PostgREST calls before each request.
     pub pre_request: Option<SqlStatement>,
     /// These are all grants, as a dump or a database has them. Migrations leave out those that
@@ -79,6 +91,15 @@ pub struct DatabaseSchema {
     pub others: Vec<SqlStatement>,
     /// What could not be read, and why.
     pub notes: Vec<PlanNote>,
+}
+
+impl DatabaseSchema {
+    /// Whether the API serves the schema `name`.
+    pub(crate) fn is_exposed(&self, name: &str) -> bool {
+        let is_listed = |names: &Vec<String>| names.iter().any(|it| it == name);
+        is_listed(&self.exposed_schemas)
+            || (name == "public" && self.served_schemas.as_ref().is_none_or(is_listed))
+    }
 }
 
 /// A type of a domain: another type with conditions.

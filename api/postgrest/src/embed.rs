@@ -22,6 +22,7 @@ use super::relations::{CollectionRelation, find_relation};
 use super::request::{RowSelection, UrlQuery};
 use super::row_writer::RowWriter;
 use super::rows::{DocumentRow, NULL_TEXT, check_columns, write_name};
+use super::settings::cap_rows;
 use aerodb_api_core::access::DocumentReader;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::{
@@ -582,7 +583,8 @@ impl<'a> Embedder<'a> {
     /// How many of the rows embedded at `place` are passed over, and how many are wanted.
     pub(super) fn limits(&self, place: &str) -> (usize, usize) {
         let rows = self.rows_of(place);
-        rows.map_or((0, usize::MAX), |rows| (rows.offset, rows.limit.unwrap_or(usize::MAX)))
+        let limit = rows.and_then(|rows| rows.limit).unwrap_or(usize::MAX);
+        (rows.map_or(0, |rows| rows.offset), cap_rows(&self.state.catalog(), limit))
     }
 
     pub(super) fn types(&self, collection: &str) -> TableSchema {

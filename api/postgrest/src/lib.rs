@@ -27,6 +27,7 @@ mod row_keys;
 mod row_writer;
 mod rows;
 mod rpc;
+mod settings;
 mod sql_calls;
 mod sql_errors;
 mod sql_views;

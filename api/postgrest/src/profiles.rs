@@ -3,6 +3,8 @@
 //! The names in such a request are replaced by those that are unique across schemas: the
 //! collection of a table, and `schema.view` for a view. Grants and policies then apply as usual.
 
+use std::borrow::Cow;
+
 use aerodb_engine::Catalog;
 use aerodb_engine::sql::TableKind;
 use aerodb_proto as proto;
@@ -29,12 +31,22 @@ fn list_exposed(catalog: &Catalog) -> impl Iterator<Item = &str> {
     catalog.sql_definitions().into_iter().flat_map(|all| &all.exposed_schemas).map(String::as_str)
 }
 
+/// Whether the API serves `schema`.
+pub(super) fn is_exposed(catalog: &Catalog, schema: &str) -> bool {
+    if schema == EXPOSED_SCHEMA {
+        !catalog.sql().api_settings().hides_public
+    } else {
+        list_exposed(catalog).any(|name| name == schema)
+    }
+}
+
 /// Refuses a schema that the API does not serve.
 pub(super) fn check_exposed(catalog: &Catalog, schema: &str) -> Result<(), RestError> {
-    if schema == EXPOSED_SCHEMA || list_exposed(catalog).any(|name| name == schema) {
+    if is_exposed(catalog, schema) {
         return Ok(());
     }
-    let exposed: Vec<&str> = [EXPOSED_SCHEMA].into_iter().chain(list_exposed(catalog)).collect();
+    let others = catalog.sql_definitions().into_iter().flat_map(|all| &all.exposed_schemas);
+    let exposed = catalog.sql().api_settings().list_schemas(others);
     Err(RestError::new(406, "PGRST106", format!("Invalid schema: {schema}"))
         .hint(format!("Only the following schemas are exposed: {}", exposed.join(", "))))
 }
@@ -44,15 +56,22 @@ pub(super) fn check_exposed(catalog: &Catalog, schema: &str) -> Result<(), RestE
 pub(super) async fn select_schema(state: &ApiState, parts: &mut Parts) -> Result<(), RestFailure> {
     let is_read = parts.method == Method::GET || parts.method == Method::HEAD;
     let value = parts.headers.get(if is_read { READ_HEADER } else { WRITE_HEADER });
-    let Some(value) = value.filter(|it| !it.is_empty() && **it != EXPOSED_SCHEMA) else {
-        return Ok(());
+    let schema = match value.filter(|it| !it.is_empty()) {
+        Some(value) => String::from_utf8_lossy(value.as_bytes()),
+        None => {
+            let configured = state.catalog().sql().api_settings().default_schema.clone();
+            configured.map_or(Cow::Borrowed(EXPOSED_SCHEMA), Cow::Owned)
+        }
     };
-    let schema = String::from_utf8_lossy(value.as_bytes()).into_owned();
-    let is_known = check_exposed(&state.catalog(), &schema).is_ok();
+    let is_known = is_exposed(&state.catalog(), &schema);
     if !is_known {
         wait_for_definitions(state).await?;
         check_exposed(&state.catalog(), &schema)?;
     }
+    if schema == EXPOSED_SCHEMA {
+        return Ok(());
+    }
+    let schema = schema.into_owned();
     // Some clients send both headers.
     parts.headers.remove(READ_HEADER);
     parts.headers.remove(WRITE_HEADER);

@@ -16,6 +16,7 @@ use super::relations::no_table;
 use super::request::{ROWS_MAX, RequestPreferences, RowFormat, UrlQuery, freshness};
 use super::row_formats::respond_with_rows;
 use super::rows::{DocumentRow, check_columns};
+use super::settings::{cap_rows, check_aggregates};
 use super::sql_views::requires_sql;
 use super::stored_queries::StoredQuery;
 use aerodb_api_core::access::DocumentReader;
@@ -89,6 +90,7 @@ async fn answer(
     let parse_query = || -> Result<UrlQuery, RestFailure> {
         let mut asked = UrlQuery::parse(&parts)?;
         resolve_embedded(&state.catalog(), get_schema(&parts), &mut asked.items)?;
+        check_aggregates(&state.catalog(), &asked.items)?;
         Ok(asked)
     };
     let asked = parse_query()?;
@@ -139,7 +141,8 @@ impl<'a> RowReader<'a> {
         collection: &str,
         asked: UrlQuery,
     ) -> Result<Response, RestFailure> {
-        let limit = asked.rows.limit.unwrap_or(ROWS_MAX).min(ROWS_MAX);
+        let limit =
+            cap_rows(&self.state.catalog(), asked.rows.limit.unwrap_or(ROWS_MAX).min(ROWS_MAX));
         self.find(collection, asked, limit).await?.answer(self.state, self.preferences.form).await
     }
 

@@ -211,7 +211,8 @@ impl FileAccess {
         properties.check()?;
         let (view, rights) = self.read().await?;
         let bucket = bucket_in(&view, bucket)?;
-        let bytes_max = bucket.file_size_limit.unwrap_or(OBJECT_BYTES_MAX).min(OBJECT_BYTES_MAX);
+        let limits = [bucket.file_size_limit, view.sql_schema().api_settings().file_bytes_max];
+        let bytes_max = limits.into_iter().flatten().fold(OBJECT_BYTES_MAX, u64::min);
         let begun = UploadDocument {
             revision: 0,
             expires_at: self.state.content().expiry(lifetime),

@@ -131,14 +131,14 @@ pub enum PolicySide {
 pub(crate) enum AccessPath {
     /// A request names it, or SQL that [`UNEXPOSED_POLICY`] applies to as well.
     Direct,
-    /// SQL names it as a table outside `public`.
+    /// SQL names it as a table outside `public`, or `public` is not exposed.
     Internal,
 }
 
 impl AccessPath {
     /// The path of SQL that names `table`.
     pub(crate) fn of(table: &crate::sql::MappedTable) -> Self {
-        if table.table.definition.schema == "public" { Self::Direct } else { Self::Internal }
+        if table.is_internal { Self::Internal } else { Self::Direct }
     }
 }
 

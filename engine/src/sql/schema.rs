@@ -60,6 +60,8 @@ pub struct SqlSchema {
     tables: BTreeMap<u32, Arc<MappedTable>>,
     /// The stored definitions without functions and triggers, which `catalog` has.
     stored: SqlDefinitions,
+    /// Those of `stored`, or the defaults.
+    api_settings: aerodb_proto::SqlApiSettings,
     /// By `schema.name`.
     sequences: BTreeMap<String, SqlSequence>,
     /// By source, for the next compilation.
@@ -106,7 +108,13 @@ impl SqlSchema {
         schema
     }
 
+    /// The settings that limit what the API serves.
+    pub fn api_settings(&self) -> &aerodb_proto::SqlApiSettings {
+        &self.api_settings
+    }
+
     fn add_types(&mut self, definitions: &SqlDefinitions) {
+        self.api_settings = definitions.api_settings.clone().unwrap_or_default();
         self.stored = SqlDefinitions {
             enums: definitions.enums.clone(),
             domains: definitions.domains.clone(),
@@ -114,6 +122,7 @@ impl SqlSchema {
             sequences: definitions.sequences.clone(),
             source: definitions.source.clone(),
             schemas: definitions.schemas.clone(),
+            api_settings: definitions.api_settings.clone(),
             exposed_schemas: definitions.exposed_schemas.clone(),
             database_settings: definitions.database_settings.clone(),
             postgres_rules: definitions.postgres_rules,
@@ -169,8 +178,16 @@ impl SqlSchema {
             None => self.catalog.add_table(definition)?,
         };
         let collection = collection.to_owned();
-        let mapped =
-            MappedTable { table, collection, kind, layout, column_failure, trigger_failure: None };
+        let is_internal = table.definition.schema != "public" || self.api_settings.hides_public;
+        let mapped = MappedTable {
+            table,
+            collection,
+            kind,
+            is_internal,
+            layout,
+            column_failure,
+            trigger_failure: None,
+        };
         self.tables.insert(mapped.id(), Arc::new(mapped));
         Ok(())
     }

@@ -78,6 +78,8 @@ pub struct MappedTable {
     pub collection: String,
     /// What the table shows.
     pub kind: TableKind,
+    /// SQL can reach it even if its schema is not exposed.
+    pub(crate) is_internal: bool,
     pub(super) layout: TableLayout,
     /// Why its columns do not compile. It can then be neither read nor written.
     pub(super) column_failure: Option<SqlError>,

@@ -7548,7 +7548,19 @@ export interface components {
         /** @description The SQL definitions of a cluster. */
         SqlDefinitionList: {
             enums: components["schemas"]["SqlEnumDescription"][];
+            /** @description The schemas that `/rest/v1` serves, starting with the default one. */
+            exposed_schemas: string[];
+            /**
+             * Format: int64
+             * @description The setting `aerodb.file_size_limit`, in bytes.
+             */
+            file_size_limit?: number | null;
             functions: components["schemas"]["SqlFunctionDescription"][];
+            /**
+             * Format: int64
+             * @description The setting `pgrst.db_max_rows`.
+             */
+            max_rows?: number | null;
             /** @description Whether the setting `aerodb.postgres_rules` is on. */
             postgres_rules: boolean;
             /** Format: int64 */

@@ -15,6 +15,26 @@ use crate::{TableCheck, TableColumn, TableSchema};
 /// Digits that any number has exactly.
 const EXACT_DIGITS: u32 = 15;
 
+fn define_fields<'f>(
+    facts: &'f DatabaseFacts<'f>,
+    table: &'f TableSchema,
+    columns: &[CollectionColumn],
+) -> FieldDefinitions<'f> {
+    let mut fields = FieldDefinitions::new(facts, table);
+    for (column, field) in table.columns.iter().zip(columns) {
+        fields.add(column, field);
+    }
+    for check in &table.checks {
+        fields.check(check, columns);
+    }
+    fields
+}
+
+/// The checks of a table and of its domains that a JSON Schema cannot enforce.
+pub(super) fn list_lost_checks(facts: &DatabaseFacts<'_>, table: &TableSchema) -> Vec<TableCheck> {
+    define_fields(facts, table, &columns_with(table, facts.schema, &facts.references)).lost_checks
+}
+
 /// The collection of a table, without notes about its foreign keys.
 pub(super) fn collection(
     facts: &DatabaseFacts<'_>,
@@ -23,13 +43,7 @@ pub(super) fn collection(
     closed: &mut Vec<aerodb_proto::SqlClosedAccess>,
 ) -> CollectionPlan {
     let columns = columns_with(table, facts.schema, &facts.references);
-    let mut fields = FieldDefinitions::new(facts, table);
-    for (column, field) in table.columns.iter().zip(&columns) {
-        fields.add(column, field);
-    }
-    for check in &table.checks {
-        fields.check(check, &columns);
-    }
+    let mut fields = define_fields(facts, table, &columns);
     fields.about_key(&columns);
     let (definition, mut notes) = fields.finish();
     if name != table.name {
@@ -81,12 +95,21 @@ struct FieldDefinitions<'s> {
     required: Vec<Value>,
     defaults: Map<String, Value>,
     notes: Vec<PlanNote>,
+    lost_checks: Vec<TableCheck>,
 }
 
 impl<'s> FieldDefinitions<'s> {
     fn new(facts: &'s DatabaseFacts<'s>, table: &'s TableSchema) -> Self {
         let (properties, required, defaults) = (Map::new(), Vec::new(), Map::new());
-        Self { facts, table, properties, required, defaults, notes: Vec::new() }
+        Self {
+            facts,
+            table,
+            properties,
+            required,
+            defaults,
+            notes: Vec::new(),
+            lost_checks: Vec::new(),
+        }
     }
 
     fn add(&mut self, column: &TableColumn, field: &CollectionColumn) {
@@ -211,6 +234,7 @@ impl<'s> FieldDefinitions<'s> {
 
     fn check(&mut self, check: &TableCheck, columns: &[CollectionColumn]) {
         if check.is_unvalidated {
+            self.lost_checks.push(check.clone());
             let text = "the constraint is NOT VALID, and a JSON Schema would reject the existing \
                         rows that violate it";
             let note = PlanNote::new(NoteKind::Missing, format!("check {}", check.name), text);
@@ -221,6 +245,7 @@ impl<'s> FieldDefinitions<'s> {
     }
 
     fn lost_check(&mut self, check: &TableCheck) {
+        self.lost_checks.push(check.clone());
         self.notes.push(PlanNote {
             kind: NoteKind::Missing,
             subject: format!("check {}", check.name),

@@ -8,8 +8,8 @@ use super::tokens::{TokenCursor, tokenize};
 use crate::server::database_settings::is_custom_setting;
 use crate::{NoteKind, PlanNote, SqlStatement};
 
-/// A note for each custom setting that `source` leaves set on the database or on a role.
-pub fn describe_custom_settings(source: &[SqlStatement]) -> Vec<PlanNote> {
+/// The location of each custom setting that `source` leaves set, by its owner and name.
+pub(super) fn list_custom_settings(source: &[SqlStatement]) -> BTreeMap<(String, String), &str> {
     let mut places: BTreeMap<(String, String), &str> = BTreeMap::new();
     for statement in source {
         let text = without_comments(&statement.text);
@@ -32,10 +32,24 @@ pub fn describe_custom_settings(source: &[SqlStatement]) -> Vec<PlanNote> {
             places.insert((owner, name), statement.place.as_str());
         }
     }
+    places
+}
+
+/// The note about a setting of which only the name is migrated.
+pub(super) fn describe_unreadable_setting(subject: String, name: &str) -> PlanNote {
+    let text =
+        "its value is not migrated, so `current_setting` fails for it, even with `missing_ok`";
+    PlanNote::new(NoteKind::Missing, subject, text).advise(&format!(
+        "keep the value in a table. If null is safe, run `alter database postgres reset {name}`"
+    ))
+}
+
+/// A note for each custom setting that `source` leaves set on the database or on a role.
+pub fn describe_custom_settings(source: &[SqlStatement]) -> Vec<PlanNote> {
     let text = "the setting is not migrated, so `current_setting` fails for it, or returns null \
                 with `missing_ok`";
     let advice = "check the policies and functions that read it, and keep the value in a table";
-    let notes = places.into_iter().map(|((owner, name), place)| {
+    let notes = list_custom_settings(source).into_iter().map(|((owner, name), place)| {
         let subject = format!("setting {name} of {owner}");
         PlanNote::new(NoteKind::Missing, subject, text).at(place).advise(advice)
     });

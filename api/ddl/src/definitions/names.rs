@@ -42,7 +42,7 @@ const FOREIGN_SCHEMAS: [&str; 30] = [
 ];
 
 /// Whether a schema holds tables of the app.
-pub(crate) fn is_app_schema(schema: &str) -> bool {
+pub fn is_app_schema(schema: &str) -> bool {
     !FOREIGN_SCHEMAS.contains(&schema) && !schema.starts_with("pg_")
 }
 

@@ -100,6 +100,9 @@ pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
             _ => {}
         }
     }
+    if schema.fails_closed {
+        plan.lost_sign_up_guards = super::policies::list_sign_up_guards(&facts);
+    }
     plan.notes.extend(role_notes);
     plan.notes.extend(schema.lacks_grants.then(|| absent_grants(&facts)));
     if !schema.runs_in_server {

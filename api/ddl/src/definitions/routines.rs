@@ -84,7 +84,9 @@ fn grantees_of<'s>(schema: &'s DatabaseSchema, role: &'s str) -> BTreeSet<&'s st
 pub(super) fn may_execute(schema: &DatabaseSchema, routine: &Routine, role: &str) -> bool {
     grantees_of(schema, role).into_iter().any(|grantee| {
         routine.executors.contains(grantee)
-            || (!schema.has_all_grants && routine.assumed_executors.contains(grantee))
+            || (!schema.has_all_grants
+                && !schema.has_no_default_grants
+                && routine.assumed_executors.contains(grantee))
     })
 }
 

@@ -4,6 +4,7 @@
 
 use aerodb_sql::{SqlResult, is_tuning_setting};
 
+use super::api_settings::DATABASE_SETTINGS;
 use super::cursor::{StatementCursor, exceed};
 use super::reader::DefinitionReader;
 use super::roles::read_stored_setting;
@@ -42,6 +43,9 @@ pub(crate) fn is_custom_setting(name: &str) -> bool {
 impl DefinitionReader {
     pub(super) fn alter_database(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         cursor.read_name()?;
+        if self.read_api_setting(cursor, &DATABASE_SETTINGS)? {
+            return Ok(());
+        }
         if cursor.eat("reset all") {
             self.model.database_settings.clear();
             self.is_stale = true;

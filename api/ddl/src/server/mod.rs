@@ -4,6 +4,7 @@
 //! the translation maps it to collections before and after. Nothing is skipped or approximated:
 //! what has no exact native form is an error.
 
+pub(crate) mod api_settings;
 mod blocks;
 mod catalog_views;
 mod changes;
@@ -13,7 +14,6 @@ mod cursor;
 pub(crate) mod database_settings;
 mod dependents;
 mod drops;
-mod exposed_schemas;
 mod foreign_keys;
 mod grants;
 mod load;
@@ -58,7 +58,6 @@ use aerodb_sql::{SqlError, SqlResult, contain_panics};
 use serde_json::Value;
 
 pub use blocks::{BlockContext, RowSampler};
-pub(crate) use exposed_schemas::render_exposure;
 pub use migration::{
     MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer, RowSelection,
     StepAction, TemporaryColumn, list_write_targets, plan_migration,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_proto::{SqlFunctionSource, SqlViewSource};
+use aerodb_proto::{SqlApiSettings, SqlFunctionSource, SqlViewSource};
 use aerodb_sql::{SqlError, SqlResult};
 
 use crate::definitions::names::free_name;
@@ -27,6 +27,7 @@ pub(super) struct DefinitionModel {
     pub(super) schemas: BTreeSet<String>,
     /// The schemas besides `public` that the API serves. They need not exist.
     pub(super) exposed_schemas: BTreeSet<String>,
+    pub(super) api_settings: SqlApiSettings,
     /// The names of the custom settings of the database, in lowercase.
     pub(super) database_settings: BTreeSet<String>,
     /// The setting `aerodb.postgres_rules`.
@@ -205,7 +206,8 @@ impl DefinitionModel {
     }
 
     pub(super) fn is_exposed(&self, schema: &str) -> bool {
-        schema == "public" || self.exposed_schemas.contains(schema)
+        (schema == "public" && !self.api_settings.hides_public)
+            || self.exposed_schemas.contains(schema)
     }
 
     pub(super) fn is_native(&self, key: &ObjectKey) -> bool {

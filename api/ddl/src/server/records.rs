@@ -79,6 +79,8 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         functions: model.functions.clone(),
         views: model.views.values().cloned().collect(),
         service_triggers: model.service_triggers.clone(),
+        api_settings: (model.api_settings != Default::default())
+            .then(|| model.api_settings.clone()),
         exposed_schemas: model.exposed_schemas.iter().cloned().collect(),
         database_settings: model.database_settings.iter().cloned().collect(),
         postgres_rules: model.postgres_rules,

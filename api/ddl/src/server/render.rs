@@ -299,7 +299,7 @@ pub(super) fn render_definitions(model: &DefinitionModel) -> String {
     let extensions = model.extensions.iter().map(|name| quote_name(name));
     statements.extend(extensions.map(|name| format!("create extension if not exists {name}")));
     statements.extend(model.roles.iter().map(|name| format!("create role {}", quote_name(name))));
-    statements.extend(super::exposed_schemas::render_exposure(&model.exposed_schemas));
+    statements.extend(super::api_settings::render_api_settings(model));
     statements.extend(model.database_settings.iter().map(|name| render_database_setting(name)));
     statements.extend(render_privileges(model));
     statements.extend(model.postgres_rules.then(|| POSTGRES_RULES_ON.to_owned()));

@@ -2,6 +2,7 @@
 
 use aerodb_sql::{SqlError, SqlResult};
 
+use super::api_settings::ROLE_SETTINGS;
 use super::cursor::{StatementCursor, exceed, refuse};
 use super::grants::read_roles;
 use super::model::{API_ROLES, DefinitionModel};
@@ -41,7 +42,7 @@ impl DefinitionReader {
         if cursor.eat("in database") {
             cursor.read_name()?;
         }
-        if name == "authenticator" && self.read_exposure(cursor)? {
+        if name == "authenticator" && self.read_api_setting(cursor, &ROLE_SETTINGS)? {
             return Ok(());
         }
         if cursor.is_at("set") || cursor.is_at("reset") {

@@ -53,7 +53,13 @@ impl DefinitionReader {
         let defaults = self.model.list_defaults(&key.0).into_iter();
         let defaults = defaults.filter(|(role, _)| key.0 != "public" || role != "service_role");
         let grants = defaults.filter(|(_, privilege)| *privilege != "execute").collect();
-        let table = ModelTable { grants, origin: self.origin, is_new: true, ..Default::default() };
+        let table = ModelTable {
+            grants,
+            has_row_security: self.model.api_settings.secures_new_tables,
+            origin: self.origin,
+            is_new: true,
+            ..Default::default()
+        };
         self.model.tables.insert(key.clone(), table);
         self.is_stale = true;
         if let Some(columns) = copied {

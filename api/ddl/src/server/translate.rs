@@ -60,6 +60,7 @@ fn describe_database(model: &DefinitionModel, compiled: &SqlSchema) -> DatabaseS
         DatabaseSchema { has_all_grants: true, runs_in_server: true, ..Default::default() };
     schema.interpreter = Some(compiled.catalog().clone());
     schema.exposed_schemas = model.exposed_schemas.iter().cloned().collect();
+    schema.served_schemas = model.api_settings.hides_public.then(Vec::new);
     for (name, has_integer_ids) in &model.native_collections {
         let sql_type = if *has_integer_ids { "bigint" } else { "text" }.to_owned();
         let id = TableColumn { name: "id".into(), sql_type, not_null: true, ..Default::default() };

@@ -23,6 +23,7 @@ use crate::error::{RestError, RestFailure};
 use crate::function_rows::refuse_max_affected;
 use crate::profiles::{check_exposed, get_schema, resolve_embedded};
 use crate::request::{RequestPreferences, UrlQuery, freshness};
+use crate::settings::check_aggregates;
 use aerodb_api_core::caller::{Caller, RouteAccess};
 use aerodb_api_core::request::as_of;
 use aerodb_api_core::request::authenticate::authorize_request;
@@ -126,6 +127,7 @@ impl SqlCall<'_> {
         check_exposed(catalog, selected)?;
         let mut asked = UrlQuery::of_request(given.row_parameters.clone(), headers)?;
         resolve_embedded(catalog, selected, &mut asked.items)?;
+        check_aggregates(catalog, &asked.items)?;
         let preferences = RequestPreferences::of(headers);
         refuse_max_affected(preferences)?;
         let (function, arguments) =

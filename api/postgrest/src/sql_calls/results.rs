@@ -22,6 +22,7 @@ use crate::json_text::{JsonText, split_array};
 use crate::read::FoundRows;
 use crate::request::{ROWS_MAX, RequestPreferences, RowFormat, UrlQuery};
 use crate::rows::{DocumentRow, NULL_TEXT};
+use crate::settings::cap_rows;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::{SelectItem, TableSchema, has_aggregates, with_own_count};
 use aerodb_api_core::sql::SqlOutcome;
@@ -71,7 +72,8 @@ impl ResultQuery {
         if can_write && matches!(preferences.form, RowFormat::Object { .. }) {
             check_row_count_is_known(&asked)?;
         }
-        asked.rows.limit = Some(asked.rows.limit.unwrap_or(ROWS_MAX).min(ROWS_MAX));
+        asked.rows.limit =
+            Some(cap_rows(catalog, asked.rows.limit.unwrap_or(ROWS_MAX).min(ROWS_MAX)));
         let (offset, mut embedding) = (asked.rows.offset, None);
         if asked.items.iter().any(|item| matches!(item, SelectItem::Embedded(_))) {
             let (items, rows) = (vec![SelectItem::Everything], asked.rows.clone());

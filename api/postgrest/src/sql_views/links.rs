@@ -10,7 +10,7 @@ use aerodb_proto::{Collection, SqlForeignKey};
 use serde_json::json;
 
 use crate::error::RestError;
-use crate::profiles::split_name;
+use crate::profiles::{is_exposed, split_name};
 use crate::relations::{ForeignKey, has_key_over, no_table, not_related, tables};
 use aerodb_api_core::postgrest_query::{EmbeddedResource, SelectItem};
 
@@ -57,6 +57,9 @@ struct TableKey {
 impl RowSource {
     pub(super) fn find(catalog: &Catalog, name: &str) -> Option<Self> {
         let (schema, (schema_name, own_name)) = (catalog.sql(), split_name(catalog, name));
+        if !is_exposed(catalog, schema_name) {
+            return None;
+        }
         if let Some(view) = schema.catalog().view(schema_name, own_name) {
             let (row_type, origins) = (view.row_type.clone(), view.origins.clone());
             return Some(Self { name: name.to_owned(), row_type, origins });
@@ -186,6 +189,9 @@ fn list_junctions(
     for near in keys.clone() {
         let Some(parent_column) = find_copy(parent, near) else { continue };
         let Some(junction) = catalog.get(&near.table) else { continue };
+        if !is_exposed(catalog, split_name(catalog, &junction.name).0) {
+            continue;
+        }
         for far in keys.clone().filter(|far| far.table == near.table && far.from != near.from) {
             if let Some(target_column) = find_copy(target, far)
                 && has_key_over(junction, &name_field(near), &name_field(far))

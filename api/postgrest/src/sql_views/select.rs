@@ -8,6 +8,7 @@ use super::links::{RowSource, SourceLink, find_link, find_source};
 use crate::error::RestError;
 use crate::profiles::split_name;
 use crate::request::{ROWS_MAX, RowSelection, UrlQuery, not_embedded};
+use crate::settings::cap_rows;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::{
     AggregateCast, AggregateFunction, EmbeddedResource, RowCondition, SelectItem,
@@ -362,7 +363,10 @@ impl<'a> QueryBuilder<'a> {
             clauses.order = render_order(relation, order, items, &embedded, &mut self.copies)?;
         }
         let limit_max = if place.is_empty() { ROWS_MAX } else { u32::MAX as usize };
-        let limit = rows.limit.unwrap_or(limit_max).min(limit_max);
+        let mut limit = rows.limit.unwrap_or(limit_max).min(limit_max);
+        if !(self.has_written_rows && place.is_empty()) {
+            limit = cap_rows(self.catalog, limit);
+        }
         clauses.range = format!(" limit {limit} offset {}", rows.offset);
         Ok(clauses)
     }

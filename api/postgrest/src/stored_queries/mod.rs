@@ -25,6 +25,7 @@ use crate::error::{RestError, RestFailure};
 use crate::function_rows::{FunctionRowQuery, OF_ROWS, turn};
 use crate::read::{FoundRows, RowReader};
 use crate::request::{ROWS_MAX, RequestPreferences, RowFormat, UrlQuery};
+use crate::settings::{cap_rows, check_aggregates};
 use aerodb_api_core::access::SystemDocuments;
 use aerodb_api_core::caller::{Caller, RouteAccess};
 use aerodb_api_core::postgrest_query::{
@@ -161,6 +162,7 @@ pub(super) async fn call(
         return Err(not_callable(name, &arguments, &known).into());
     }
     let asked = UrlQuery::of_request(pairs, &parts.headers)?;
+    check_aggregates(&state.catalog(), &asked.items)?;
     let reader = RowReader::of(state, &caller, &parts.headers)?;
     reader.answer_stored(name, stored, arguments, asked).await
 }
@@ -274,7 +276,10 @@ impl RowReader<'_> {
         // The selected rows are a second copy.
         self.state.front().budgets().reserve_response(2 * found.text.size()).await?;
         let (at, text, offset) = (found.at, found.text.into_bytes(), asked.rows.offset);
-        asked.rows.limit = Some(asked.rows.limit.unwrap_or(ROWS_MAX).min(ROWS_MAX));
+        asked.rows.limit = Some(cap_rows(
+            &self.state.catalog(),
+            asked.rows.limit.unwrap_or(ROWS_MAX).min(ROWS_MAX),
+        ));
         let selection = FunctionRowQuery::of(asked, self.preferences)?;
         let selected = {
             // Released before waiting for memory, which may be held by requests that need a turn.

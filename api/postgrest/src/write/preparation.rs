@@ -16,6 +16,7 @@ use crate::query_checks::check_filters;
 use crate::read::with_table;
 use crate::request::{RequestPreferences, UrlQuery};
 use crate::rows::check_columns;
+use crate::settings::check_aggregates;
 use crate::sql_views::WrittenRowsQuery;
 use crate::stored_queries::StoredQuery;
 use aerodb_api_core::access::{WriteScope, authorize_table_write};
@@ -54,6 +55,7 @@ impl<'a> RowWrite<'a> {
         state.acquire_write()?;
         let mut query = UrlQuery::parse(&parts)?;
         resolve_embedded(&state.catalog(), get_schema(&parts), &mut query.items)?;
+        check_aggregates(&state.catalog(), &query.items)?;
         let body =
             body::read_body(state, &parts.headers, body, state.limits().command_bytes_max).await?;
         let key = build_idempotency_key(&parts, &body.bytes)?;

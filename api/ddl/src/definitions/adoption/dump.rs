@@ -113,7 +113,7 @@ impl DumpSelection<'_, '_> {
                 _ => self.leave_out(at, "the statement cannot be parsed")?,
             }
         }
-        let exposure = crate::server::render_exposure(&self.parts.schema.exposed_schemas);
+        let exposure = super::settings::render_exposure(self.parts.schema);
         let preamble = format!("{PREAMBLE}{}", exposure.unwrap_or_default());
         let (preamble, epilogue) = (parse_fixed(&preamble)?, parse_fixed(EPILOGUE)?);
         for _ in 0..ROUNDS_MAX {

@@ -20,6 +20,7 @@ mod report;
 mod routines;
 mod rows;
 mod script;
+mod settings;
 #[cfg(test)]
 mod tests;
 mod unenforced;
@@ -37,6 +38,7 @@ use crate::{
     CollectionPlan, DatabaseSchema, DefinitionPlan, NoteKind, ProjectPlan, SqlStatement,
     StoredCatalog, StoredCollection, TableSchema, TableTrigger, classify_script, plan_statements,
 };
+pub(super) use report::returns;
 pub use rows::{IdCounter, KeyCheck};
 use script::{CLOSING_TRIGGER, PartStatement};
 
@@ -306,6 +308,7 @@ impl<'s> PartSelection<'s> {
             if self.has_table(&key) {
                 table.triggers.retain(|trigger| !self.has(&name_trigger(&key, trigger)));
                 table.checks.retain(|it| !self.has(&(key.clone(), format!("check {}", it.name))));
+                rest.installed_tables.insert(key);
             }
         }
         rest.others.retain(|statement| !self.creates_installed_view(statement));
@@ -345,8 +348,10 @@ impl<'s> PartSelection<'s> {
         if self.rejected.len() > known {
             return Ok(None);
         }
-        let script: String = statements.iter().flat_map(|it| [it.text.as_str(), "\n;\n"]).collect();
-        let script = script + &self.render_publication(source);
+        let mut script: String =
+            statements.iter().flat_map(|it| [it.text.as_str(), "\n;\n"]).collect();
+        script += &settings::render_closed_defaults(self.schema, source);
+        script += &self.render_publication(source);
         let mut plan = self.revise_plan(base, wanted, &defined);
         for ((schema, table), operations) in self.list_closed_writes(&rights) {
             let text = format!(
@@ -365,11 +370,16 @@ impl<'s> PartSelection<'s> {
     /// Adds what the rows need to an accepted `script`, whose result is `defined`.
     fn complete_plan(
         &self,
-        script: String,
+        mut script: String,
         defined: &DefinitionPlan,
         mut plan: ProjectPlan,
         source: &[SqlStatement],
     ) -> AdoptionPlan {
+        script.extend(settings::render_settings(self.schema).into_iter().map(|it| it + ";\n"));
+        plan.lost_sign_up_guards.retain(|name| {
+            let mut triggers = self.schema.service_triggers.iter();
+            triggers.any(|(table, it)| it.name == *name && !self.has(&name_trigger(table, it)))
+        });
         for name in defined.definitions.iter().flat_map(|it| &it.exposed_schemas) {
             let text = "it is exposed: `/rest/v1` serves it under its grants and policies, and \
                         other routes name its tables `schema_table`";

@@ -143,7 +143,7 @@ impl PartSelection<'_> {
                      {reason}"
                 );
                 PlanNote::new(NoteKind::Missing, subject, text)
-                    .advise("disable `signup` in `/admin/settings/auth` until you have replaced it")
+                    .advise("keep `signup` off in the auth settings until you have replaced it")
             } else {
                 PlanNote::new(NoteKind::Missing, subject, reason).advise(REWRITE)
             };
@@ -208,6 +208,6 @@ impl PartSelection<'_> {
 }
 
 /// Whether a `CREATE FUNCTION` statement has this result type, which dumps write in quotes.
-fn returns(source: &str, result: &str) -> bool {
+pub(in crate::definitions) fn returns(source: &str, result: &str) -> bool {
     tokenize(source).windows(2).any(|pair| pair[0].is("returns") && pair[1].name() == Some(result))
 }

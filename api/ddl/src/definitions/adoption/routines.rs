@@ -135,11 +135,9 @@ impl<'s> PartSelection<'s> {
 
     /// Whether it is unknown which clients could call the source's functions.
     pub(super) fn has_uncertain_grants(&self) -> bool {
-        let served = self.schema.served_schemas.as_ref();
         self.schema.lacks_grants
             || self.schema.pre_request.is_some()
-            || (served.is_some_and(|served| served.iter().all(|name| name != "public"))
-                && self.schema.exposed_schemas.iter().all(|name| name != "public"))
+            || !(self.schema.fails_closed || self.schema.is_exposed("public"))
     }
 
     /// The roles that can execute a function. The script does not revoke `USAGE` on `public`, so
@@ -148,7 +146,13 @@ impl<'s> PartSelection<'s> {
         let schema = self.schema;
         let mut roles = function.executors.clone();
         if !schema.has_all_grants {
-            roles.extend(function.assumed_executors.iter().cloned());
+            roles.extend(
+                function
+                    .assumed_executors
+                    .iter()
+                    .filter(|_| !schema.has_no_default_grants)
+                    .cloned(),
+            );
             roles.insert("service_role".to_owned());
         }
         let is_public = roles.contains("public");

@@ -266,7 +266,7 @@ impl ScriptWriter<'_> {
 
     fn add_schemas(&mut self) {
         let selection = self.selection;
-        if let Some(text) = crate::server::render_exposure(&selection.schema.exposed_schemas) {
+        if let Some(text) = super::settings::render_exposure(selection.schema) {
             self.statements.push(PartStatement { part: None, text, label: String::new() });
         }
         for name in selection.list_schemas() {

@@ -89,7 +89,7 @@ impl<'s> PartSelection<'s> {
     pub(super) fn list_readers(&self, (schema, name): &ObjectKey) -> BTreeSet<String> {
         let (source, mut roles) = (self.schema, BTreeSet::<&str>::new());
         // Migration files leave out the grants that Supabase makes by itself.
-        if !source.has_all_grants && schema == "public" {
+        if !source.has_all_grants && !source.has_no_default_grants && schema == "public" {
             roles.extend(CLIENT_ROLES);
         }
         let own = source.grants.iter().filter(|it| it.schema == *schema);

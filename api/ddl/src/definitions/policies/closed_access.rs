@@ -56,8 +56,7 @@ pub(in crate::definitions) fn list_closed_access(
                 let reason = "its column grants must include the primary key";
                 (DENIED, format!("permission denied for table {}: {reason}", table.name))
             } else if operation != "select"
-                && (table.schema == "public"
-                    || facts.schema.exposed_schemas.contains(&table.schema))
+                && facts.schema.is_exposed(&table.schema)
                 && access.allows(role, operation)
                 && !bodies.iter().any(opens)
             {

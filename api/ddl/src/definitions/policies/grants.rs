@@ -44,7 +44,8 @@ impl TableAccess {
     pub(in crate::definitions) fn of(table: &TableSchema, schema: &DatabaseSchema) -> Self {
         let own = |name: &Option<String>| name.as_ref() == Some(&table.name);
         let grants = schema.grants.iter().filter(|it| it.schema == table.schema && own(&it.table));
-        let is_whole = schema.has_all_grants || table.schema != "public";
+        let is_whole =
+            schema.has_all_grants || schema.has_no_default_grants || table.schema != "public";
         let mut access = Self {
             grants: BTreeMap::new(),
             column_grants: BTreeSet::new(),
@@ -278,6 +279,11 @@ pub(in crate::definitions) fn open_table(
 
 /// The note about a dump without grants, which stands for all its tables.
 pub(in crate::definitions) fn absent_grants(facts: &DatabaseFacts<'_>) -> PlanNote {
+    if facts.schema.has_no_default_grants {
+        let text = "the dump contains no grants, so the app's callers get no privileges";
+        return PlanNote::new(NoteKind::Missing, "grants", text)
+            .advise("dump without `--no-privileges`, or run GRANT with `aerodb sql` afterwards");
+    }
     let is_closed = |table: &TableSchema| {
         !table.row_security || !TableAccess::of(table, facts.schema).is_granted()
     };

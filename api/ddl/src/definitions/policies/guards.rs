@@ -7,10 +7,15 @@
 use std::collections::BTreeSet;
 
 use super::DatabaseFacts;
+use crate::definitions::collection::list_lost_checks;
 use crate::definitions::names::is_app_schema;
 use crate::definitions::routines::{called_bodies, depends_on_caller, raises_error};
+use crate::definitions::statements::without_comments;
 use crate::definitions::tokens::{SqlToken, TokenCursor, tokenize};
-use crate::{AccessRestriction, DatabaseSchema, TableSchema, TableTrigger, TriggerAction};
+use crate::{
+    AccessRestriction, DatabaseSchema, ROW_OPERATIONS, SqlStatement, TableCheck, TableSchema,
+    TableTrigger, TriggerAction,
+};
 
 /// Trigger functions of PostgreSQL and its extensions that restrict nothing.
 const HARMLESS_FUNCTIONS: [&str; 4] = [
@@ -80,25 +85,76 @@ pub(super) fn guard_triggers(
             }
         }
     }
+    if facts.schema.fails_closed {
+        let rules = facts.schema.others.iter();
+        restrictions.extend(rules.filter_map(|statement| guard_added_write(table, statement)));
+    }
     restrictions
 }
 
-/// Check constraints that depend on the caller, which a schema cannot express.
-pub(super) fn guard_checks(schema: &DatabaseSchema, table: &TableSchema) -> Vec<AccessRestriction> {
+/// The action of a `DO ALSO` rule on `table` can fail, which rejects the write that caused it.
+fn guard_added_write(table: &TableSchema, source: &SqlStatement) -> Option<AccessRestriction> {
+    let mut words = without_comments(&source.text).split_whitespace().take(4);
+    words.find(|word| word.eq_ignore_ascii_case("rule"))?;
+    let tokens = tokenize(&source.text);
+    let mut rule = TokenCursor(&tokens);
+    rule.eat_any(&["create or replace rule", "create rule"]).then_some(())?;
+    let (name, events) = (rule.name()?, rule.take_until(&["to"]));
+    rule.eat("to");
+    let target = rule.qualified_name()?.resolve();
+    rule.take_until(&["do"]);
+    rule.eat_any(&["do also", "do"]);
+    let can_fail = !rule.eat_any(&["instead", "nothing", "notify"]);
+    (can_fail && target.0 == table.schema && target.1 == table.name).then(|| AccessRestriction {
+        operations: ROW_OPERATIONS.into_iter().filter(|it| events.contains(it)).collect(),
+        role: None,
+        subject: format!("rule {name}"),
+        reason: "the rule can reject the write, but it is not migrated".to_owned(),
+        advice: "replace the rule with a trigger".to_owned(),
+        place: source.place.clone(),
+    })
+}
+
+/// The names of the triggers that can reject or alter a new user.
+pub(in crate::definitions) fn list_sign_up_guards(facts: &DatabaseFacts<'_>) -> Vec<String> {
+    let triggers = facts.schema.service_triggers.iter().filter(|((schema, table), trigger)| {
+        schema == "auth"
+            && ["users", "identities"].contains(&table.as_str())
+            && !trigger.is_disabled
+            && trigger.operations.contains(&"insert")
+            && guard_effect(facts, &TableSchema::default(), trigger, "insert").is_some()
+    });
+    triggers.map(|(_, trigger)| trigger.name.clone()).collect()
+}
+
+/// The check constraints that are not migrated. Unless the migration fails closed, only those count
+/// that depend on the caller.
+pub(super) fn guard_checks(
+    facts: &DatabaseFacts<'_>,
+    table: &TableSchema,
+) -> Vec<AccessRestriction> {
+    let restrict = |check: &TableCheck, reason: &str| AccessRestriction {
+        operations: vec!["insert", "update"],
+        role: None,
+        subject: format!("check {}", check.name),
+        reason: reason.to_owned(),
+        advice: "write a policy whose `check` enforces the same rule".to_owned(),
+        place: check.place.clone(),
+    };
+    let schema = facts.schema;
+    if schema.fails_closed && is_app_schema(&table.schema) {
+        // A SQL table enforces its domains, and `table` has only the checks that are left out.
+        let is_sql = schema.installed_tables.contains(&(table.schema.clone(), table.name.clone()));
+        let lost = if is_sql { table.checks.clone() } else { list_lost_checks(facts, table) };
+        return lost.iter().map(|it| restrict(it, "the constraint is not migrated")).collect();
+    }
     let guards = table.checks.iter().filter(|check| {
         let tokens = tokenize(&check.expression);
         depends_on_caller(&tokens)
             || called_bodies(schema, &tokens).iter().any(|body| depends_on_caller(body))
     });
     guards
-        .map(|check| AccessRestriction {
-            operations: vec!["insert", "update"],
-            role: None,
-            subject: format!("check {}", check.name),
-            reason: "the constraint depends on the caller and is not migrated".to_owned(),
-            advice: "write a policy whose `check` enforces the same rule".to_owned(),
-            place: check.place.clone(),
-        })
+        .map(|it| restrict(it, "the constraint depends on the caller and is not migrated"))
         .collect()
 }
 

@@ -43,7 +43,7 @@ pub(in crate::definitions) fn restricted_access(
         }
         found.extend(pre_request_check(table, schema));
         found.extend(guard_triggers(facts, table));
-        found.extend(guard_checks(schema, table));
+        found.extend(guard_checks(facts, table));
     }
     access.restrictions.extend(found);
     // The server passes only restrictions that PostgreSQL enforces too, so nothing is missing.
@@ -66,7 +66,7 @@ pub(in crate::definitions) fn list_guarded_operations(
     facts: &DatabaseFacts<'_>,
     table: &TableSchema,
 ) -> Vec<&'static str> {
-    let guards = guard_triggers(facts, table).into_iter().chain(guard_checks(facts.schema, table));
+    let guards = guard_triggers(facts, table).into_iter().chain(guard_checks(facts, table));
     guards.flat_map(|guard| guard.operations).collect()
 }
 
@@ -102,10 +102,7 @@ fn of_schema(table: &TableSchema, reason: String, advice: &str) -> AccessRestric
 fn unexposed_schema(table: &TableSchema, schema: &DatabaseSchema) -> Option<AccessRestriction> {
     let name = &table.schema;
     let is_served = schema.served_schemas.as_ref().is_none_or(|served| served.contains(name));
-    if !is_app_schema(name)
-        || schema.exposed_schemas.contains(name)
-        || (name == "public" && is_served)
-    {
+    if !is_app_schema(name) || schema.is_exposed(name) {
         return None;
     }
     let reason = if is_served {
@@ -150,11 +147,13 @@ fn pre_request_check(table: &TableSchema, schema: &DatabaseSchema) -> Option<Acc
         operations: ROW_OPERATIONS.to_vec(),
         role: None,
         subject: format!("function {}", setting.text),
-        reason: "`pgrst.db_pre_request` runs this function before each request, and the function \
-             can reject requests"
+        reason: "`pgrst.db_pre_request` may run this function before each request, and the \
+                 function can reject requests"
             .to_owned(),
-        advice: "write policies that make the same checks, or reset the setting and migrate again"
-            .to_owned(),
+        advice:
+            "write policies that make the same checks. If the setting is not needed, add a file \
+                 with `alter role authenticator reset pgrst.db_pre_request;` to the sources"
+                .to_owned(),
         place: setting.place.clone(),
     })
 }

@@ -28,7 +28,7 @@ impl SchemaReader {
         self.grant_defaults(&schema, &name);
         let mut table =
             TableSchema { schema, name, place: source.place.clone(), ..TableSchema::default() };
-        table.row_security = self.secures_new_tables;
+        table.row_security = self.schema.secures_new_tables;
         self.close_if_misplaced(&mut table, &create.name, source);
         let subject = format!("table {}.{}", table.schema, table.name);
         if create.query.is_some() || create.like.is_some() {

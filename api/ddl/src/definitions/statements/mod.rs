@@ -50,8 +50,6 @@ struct SchemaReader {
     /// What is granted on tables of a schema when they are made.
     new_tables: Vec<TableGrant>,
     new_functions: DefaultExecutors,
-    /// An event trigger enables row-level security on new tables.
-    secures_new_tables: bool,
     /// The file that is being read, and the first schema of its `search_path` unless that is
     /// `public`.
     search_path: Option<(String, String)>,

@@ -58,7 +58,7 @@ impl SchemaReader {
             // It enables row-level security on each table that is created later.
             let bodies = called_bodies(&self.schema, statement.0);
             let mut literals = bodies.iter().flat_map(|body| TokenCursor(body).literals());
-            self.secures_new_tables |=
+            self.schema.secures_new_tables |=
                 literals.any(|sql| sql.to_lowercase().contains("enable row level security"));
         } else if statement.eat("alter table") {
             self.switch_triggers(statement)?;

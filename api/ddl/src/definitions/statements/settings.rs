@@ -7,6 +7,7 @@ use super::SchemaReader;
 use super::routines::altered_table;
 use super::skipped::close_table;
 use crate::definitions::tokens::TokenCursor;
+use crate::server::api_settings::{AGGREGATES, MAX_ROWS, SCHEMAS};
 use crate::{SqlStatement, TableSchema};
 
 impl SchemaReader {
@@ -27,11 +28,13 @@ impl SchemaReader {
             statement.eat_any(&["set", "reset"]);
             let name = statement.take_until(&["to", "="]).0.iter().map(|token| token.text.as_str());
             let name: String = name.collect();
-            statement.eat_any(&["to", "="]);
-            let items =
-                if statement.eat("default") { Vec::new() } else { setting_items(statement) };
-            if name == "pgrst.db_schemas" {
-                self.schema.served_schemas = (!items.is_empty()).then_some(items);
+            let has_value = statement.eat_any(&["to", "="]) && !statement.eat("default");
+            let items = if has_value { setting_items(statement) } else { Vec::new() };
+            if name == SCHEMAS {
+                self.schema.served_schemas = has_value.then_some(items);
+            } else if name == MAX_ROWS || name == AGGREGATES {
+                self.schema.api_limits.remove(&name);
+                self.schema.api_limits.extend(items.into_iter().next().map(|value| (name, value)));
             } else if name == "pgrst.db_pre_request" {
                 let call = |text| SqlStatement { text, place: source.place.clone() };
                 self.schema.pre_request = items.into_iter().next().map(call);

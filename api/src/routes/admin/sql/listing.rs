@@ -30,6 +30,12 @@ pub(crate) struct SqlDefinitionList {
     /// The tables that SQL created. Other collections are schemaless tables, and are not listed.
     tables: Vec<SqlTableDescription>,
     views: Vec<SqlViewDescription>,
+    /// The schemas that `/rest/v1` serves, starting with the default one.
+    exposed_schemas: Vec<String>,
+    /// The setting `pgrst.db_max_rows`.
+    max_rows: Option<u64>,
+    /// The setting `aerodb.file_size_limit`, in bytes.
+    file_size_limit: Option<u64>,
     enums: Vec<SqlEnumDescription>,
     sequences: Vec<SqlSequenceDescription>,
     functions: Vec<SqlFunctionDescription>,
@@ -211,10 +217,15 @@ fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionLis
             source: show(trigger.source()),
         })
     });
+    let settings = schema.api_settings();
+    let exposed = settings.list_schemas(&definitions.exposed_schemas);
     SqlDefinitionList {
         postgres_rules: definitions.postgres_rules,
         tables: view.collections().iter().filter_map(|found| describe_table(found, show)).collect(),
         views: definitions.views.into_iter().map(|it| describe_view(it, schema, show)).collect(),
+        exposed_schemas: exposed.into_iter().map(str::to_owned).collect(),
+        max_rows: settings.rows_max,
+        file_size_limit: settings.file_bytes_max,
         enums: enums.collect(),
         sequences: sequences.collect(),
         functions: functions.map(|function| describe_function(function, schema, show)).collect(),

@@ -1,0 +1,139 @@
+//! The stored settings that limit what the API serves: PostgREST's, which belong to the role
+//! `authenticator`, and two of the database.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::cursor::{StatementCursor, exceed, refuse};
+use super::database_settings::read_setting_name;
+use super::model::DefinitionModel;
+use super::reader::DefinitionReader;
+use super::render::quote_string;
+use crate::definitions::names::is_app_schema;
+
+/// The schemas besides `public` that can be exposed at once.
+const EXPOSED_SCHEMAS_MAX: usize = 100;
+
+pub(crate) const SCHEMAS: &str = "pgrst.db_schemas";
+pub(crate) const MAX_ROWS: &str = "pgrst.db_max_rows";
+pub(crate) const AGGREGATES: &str = "pgrst.db_aggregates_enabled";
+const FILE_SIZE_LIMIT: &str = "aerodb.file_size_limit";
+pub(crate) const AUTO_ENABLE_RLS: &str = "aerodb.auto_enable_rls";
+pub(super) const ROLE_SETTINGS: [&str; 3] = [SCHEMAS, MAX_ROWS, AGGREGATES];
+/// Files apply `ALTER DATABASE` after their tables, so [`AUTO_ENABLE_RLS`] never changes those.
+pub(super) const DATABASE_SETTINGS: [&str; 2] = [FILE_SIZE_LIMIT, AUTO_ENABLE_RLS];
+
+/// The statement that sets one of these settings.
+pub(crate) fn render_api_setting(name: &str, value: &str) -> String {
+    let is_of_role = ROLE_SETTINGS.contains(&name);
+    let owner = if is_of_role { "role authenticator" } else { "database postgres" };
+    format!("alter {owner} set {name} = {}", quote_string(value))
+}
+
+/// The statements for the settings that do not have their defaults.
+pub(super) fn render_api_settings(model: &DefinitionModel) -> Vec<String> {
+    let settings = &model.api_settings;
+    let schemas = settings.list_schemas(&model.exposed_schemas);
+    let values = [
+        (SCHEMAS, (schemas != ["public"]).then(|| schemas.join(", "))),
+        (MAX_ROWS, settings.rows_max.map(|it| it.to_string())),
+        (AGGREGATES, settings.allows_aggregates.map(|it| it.to_string())),
+        (FILE_SIZE_LIMIT, settings.file_bytes_max.map(|it| it.to_string())),
+        (AUTO_ENABLE_RLS, settings.secures_new_tables.then(|| "on".to_owned())),
+    ];
+    values.into_iter().filter_map(|(name, value)| Some(render_api_setting(name, &value?))).collect()
+}
+
+impl DefinitionReader {
+    /// Reads a `SET` or `RESET`, and returns whether it names one of `names`. Otherwise the cursor
+    /// does not move. That includes `RESET ALL`, which also concerns other settings.
+    pub(super) fn read_api_setting(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        names: &[&str],
+    ) -> SqlResult<bool> {
+        if cursor.is_at("reset all") {
+            names.iter().try_for_each(|name| self.change_api_setting(name, None))?;
+            return Ok(false);
+        }
+        let start = *cursor;
+        let verb = cursor.eat_any(&["set", "reset"]);
+        let name = read_setting_name(cursor).ok().filter(|name| names.contains(&name.as_str()));
+        let (Some(verb), Some(name)) = (verb, name) else {
+            *cursor = start;
+            return Ok(false);
+        };
+        let mut value = None;
+        if verb == "set" {
+            cursor.eat_any(&["to", "="]).ok_or_else(|| cursor.reject("TO or ="))?;
+            if !cursor.eat("default") {
+                value = Some(read_value(cursor)?);
+            }
+        }
+        self.change_api_setting(&name, value.as_deref()).map_err(|error| start.locate(error))?;
+        Ok(true)
+    }
+
+    /// `None` restores the default.
+    fn change_api_setting(&mut self, name: &str, value: Option<&str>) -> SqlResult<()> {
+        let invalid = |expected: &str| {
+            SqlError::new("22023", format!("invalid value for {name}: expected {expected}"))
+        };
+        let parse_limit = |text: &str| {
+            let limit = text.trim().parse::<u64>().ok().filter(|limit| *limit > 0);
+            limit.ok_or_else(|| invalid("a positive integer"))
+        };
+        let parse_switch = |text: &str| match text.trim().to_ascii_lowercase().as_str() {
+            "true" | "on" | "1" => Ok(true),
+            "false" | "off" | "0" => Ok(false),
+            _ => Err(invalid("true or false")),
+        };
+        let settings = &mut self.model.api_settings;
+        match name {
+            MAX_ROWS => settings.rows_max = value.map(parse_limit).transpose()?,
+            FILE_SIZE_LIMIT => settings.file_bytes_max = value.map(parse_limit).transpose()?,
+            AGGREGATES => settings.allows_aggregates = value.map(parse_switch).transpose()?,
+            AUTO_ENABLE_RLS => {
+                settings.secures_new_tables = value.map_or(Ok(false), parse_switch)?
+            }
+            _ => self.expose_schemas(value.unwrap_or("public"))?,
+        }
+        Ok(())
+    }
+
+    fn expose_schemas(&mut self, list: &str) -> SqlResult<()> {
+        let mut names = Vec::new();
+        for name in list.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+            if name.contains(['.', '"', '\\']) {
+                let what = format!("exposing the schema {name}");
+                return Err(refuse(&what, "Use a name without dots, quotes or backslashes."));
+            }
+            if is_app_schema(name) {
+                names.push(name.to_owned());
+            } else {
+                self.notify("warning", format!("{name} is a system schema, and is not exposed"));
+            }
+        }
+        let first = names.first().filter(|name| *name != "public").cloned();
+        let mut exposed = BTreeSet::from_iter(names);
+        let has_public = exposed.remove("public");
+        if exposed.len() > EXPOSED_SCHEMAS_MAX {
+            return Err(exceed("exposed_schemas_max", EXPOSED_SCHEMAS_MAX));
+        }
+        self.model.exposed_schemas = exposed;
+        self.model.api_settings.hides_public = !has_public;
+        self.model.api_settings.default_schema = first;
+        Ok(())
+    }
+}
+
+fn read_value(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
+    if let Some(word) = cursor.eat_any(&["true", "false", "on"]) {
+        return Ok(word.to_owned());
+    }
+    cursor
+        .read_string()
+        .or_else(|_| cursor.read_integer().map(|number| number.to_string()))
+        .or_else(|_| cursor.read_name())
+}

@@ -16,6 +16,7 @@ use std::io::Read;
 
 pub use aerodb_ddl::{
     AdoptionPlan, BucketPlan, CollectionPlan, IdCounter, NoteKind, PlanNote, ProjectPlan,
+    is_app_schema,
 };
 pub use error::SourceError;
 pub use record::{SourceDocument, SourceFile, SourceIdentity, SourceUser};
@@ -34,6 +35,11 @@ pub trait SourceProject: Send {
     /// collections that are not migrated. `None` if the source has no such definitions.
     fn plan_sql(&mut self, _absent: &[String]) -> Option<Result<AdoptionPlan, String>> {
         None
+    }
+
+    /// The versions of the migration files that the source has applied, as far as it records them.
+    fn list_applied_migrations(&mut self) -> Result<Vec<String>, SourceError> {
+        Ok(Vec::new())
     }
 
     /// The documents of a collection of the plan.

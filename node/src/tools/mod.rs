@@ -4,8 +4,11 @@
 pub(crate) mod backup;
 pub(crate) mod bench;
 pub(crate) mod commands;
+mod env_file;
 pub(crate) mod export;
 pub(crate) mod import;
 pub(crate) mod mcp;
 pub(crate) mod migration;
+mod postgres_rules;
 mod progress_bar;
+mod supabase_config;

@@ -27,4 +27,4 @@ pub use aerodb_ddl::{
     CollectionColumn, ColumnKind, collection_columns, document_id, plan_project, read_schema,
 };
 
-pub use project::{PostgresProject, open_database, open_dump};
+pub use project::{AccessOptions, PostgresProject, open_database, open_dump};

@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::path::PathBuf;
 
-use aerodb_ddl::{AdoptionPlan, describe_custom_settings, plan_adoption};
+use aerodb_ddl::{AdoptionPlan, close_unknown_access, describe_custom_settings, plan_adoption};
 
 use crate::postgres::accounts::{AccountReader, count_users, describe_sign_in};
 use crate::postgres::connection::read_database;
@@ -40,6 +40,19 @@ const SERVICE_SCHEMAS: [&str; 12] = [
     "_analytics",
 ];
 
+/// What decides about access besides the source itself.
+#[derive(Debug, Default)]
+pub struct AccessOptions {
+    /// The schemas to expose whatever the project configures.
+    pub exposed_schemas: Vec<String>,
+    /// The schemas that the project's configuration file exposes, if it says so.
+    pub configured_schemas: Option<Vec<String>>,
+    /// The project does not grant new tables to the app's callers.
+    pub has_no_default_grants: bool,
+    /// The cluster follows PostgreSQL's rules.
+    pub has_postgres_rules: bool,
+}
+
 /// A project in PostgreSQL.
 pub struct PostgresProject {
     origin: String,
@@ -49,6 +62,8 @@ pub struct PostgresProject {
     rows: TableRows,
     /// What reading has shown before there was a plan.
     notes: Vec<PlanNote>,
+    /// Unlike a dump, a database shows all of its settings.
+    has_all_settings: bool,
     /// Made when it is first asked for.
     plan: Option<ProjectPlan>,
 }
@@ -76,7 +91,8 @@ pub fn open_dump(paths: &[PathBuf]) -> Result<PostgresProject, SourceError> {
 pub fn open_database(url: &str) -> Result<PostgresProject, SourceError> {
     let content = read_database(url)?;
     let version = content.server_version.as_deref().unwrap_or_default();
-    PostgresProject::new(format!("PostgreSQL {version}"), content)
+    let project = PostgresProject::new(format!("PostgreSQL {version}"), content)?;
+    Ok(PostgresProject { has_all_settings: true, ..project })
 }
 
 impl PostgresProject {
@@ -112,7 +128,6 @@ impl PostgresProject {
         let mut notes = content.describe_limits();
         notes.extend(content.notes);
         notes.extend(large_ids);
-        notes.extend(describe_custom_settings(&content.statements));
         for ((table_schema, name), parts) in undefined {
             let place = parts.first().map(|part| format!("{}{}", part.place, part.first));
             let place = place.unwrap_or_default();
@@ -137,14 +152,32 @@ impl PostgresProject {
             schema,
             rows: content.rows,
             notes,
+            has_all_settings: false,
             plan: None,
         })
     }
 
-    /// Treats these schemas like `public`: their policies and grants open tables to callers.
+    /// Applies `options`. If both the database and the configuration file list schemas, only those
+    /// in both lists are exposed.
     #[must_use]
-    pub fn with_exposed_schemas(mut self, schemas: Vec<String>) -> Self {
-        self.schema.exposed_schemas = schemas;
+    pub fn with_access(mut self, options: AccessOptions) -> Self {
+        let schema = &mut self.schema;
+        schema.exposed_schemas = options.exposed_schemas;
+        schema.has_no_default_grants = options.has_no_default_grants;
+        if let Some(configured) = options.configured_schemas {
+            let served = schema.served_schemas.get_or_insert_with(|| configured.clone());
+            // The others stay, so that the report names them.
+            served.retain(|name| name != "public" || configured.contains(name));
+            let shared = configured.into_iter().filter(|name| served.contains(name));
+            schema.exposed_schemas.extend(shared.filter(|_| options.has_postgres_rules));
+        }
+        if options.has_postgres_rules {
+            self.notes.extend(close_unknown_access(
+                schema,
+                &self.statements,
+                self.has_all_settings,
+            ));
+        }
         self
     }
 
@@ -194,6 +227,9 @@ impl PostgresProject {
         self.schema.user_roles = roles;
         let mut plan = plan_project(&self.schema, self.origin.clone());
         plan.notes.extend(self.notes.iter().cloned());
+        if !self.schema.fails_closed {
+            plan.notes.extend(describe_custom_settings(&self.statements));
+        }
         for collection in &mut plan.collections {
             let Some(table) = self.table_of(&collection.source) else { continue };
             let parts = self.parts(&table.schema, &table.name);
@@ -241,6 +277,12 @@ impl SourceProject for PostgresProject {
             }
         }
         Some(adoption)
+    }
+
+    fn list_applied_migrations(&mut self) -> Result<Vec<String>, SourceError> {
+        let mut rows = self.table("supabase_migrations", "schema_migrations");
+        let versions = std::iter::from_fn(|| rows.next_named(|row| Ok(row.text("version"))));
+        versions.filter_map(Result::transpose).collect()
     }
 
     fn documents(

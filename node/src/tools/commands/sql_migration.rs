@@ -1,8 +1,8 @@
 //! `aerodb migration up | status | resume | revert | mark`.
 
 mod development;
-mod exposed_schemas;
 mod files;
+mod project;
 mod session;
 mod single;
 
@@ -12,13 +12,15 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 pub(super) use self::development::DevMigrator;
-use self::exposed_schemas::expose_configured;
-use self::files::{FileState, MigrationFile, compare_files, read_directory, read_seed};
+use self::files::{FileState, MigrationFile, UNKNOWN_HISTORY, compare_files, read_seed};
+use self::project::MigrationProject;
 use self::session::MigrationSession;
 pub(crate) use self::single::CheckedMigration;
 use crate::shared::client::{ClusterClient, ConnectArgs};
 use crate::shared::exit::UserError;
 use crate::shared::output::{Align, CommandOutput, TextTable};
+use crate::tools::postgres_rules::run_sql;
+use crate::tools::supabase_config::REVOKE_DEFAULT_GRANTS;
 
 /// How long a request may take. One request checks all pending files, which can be hundreds.
 const CHECK_TIME: std::time::Duration = std::time::Duration::from_secs(600);
@@ -31,7 +33,8 @@ pub(crate) enum MigrationCommand {
         /// Also apply seed.sql, from the parent of the directory, unless it was applied before
         #[arg(long)]
         include_seed: bool,
-        /// Also apply files that are older than an applied one
+        /// Also apply files that are older than an applied one, or that the source of `aerodb move`
+        /// may have applied
         #[arg(long)]
         include_all: bool,
         /// Check the pending files without changing anything
@@ -87,17 +90,16 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
     let session = MigrationSession { client: &client, output };
     match command {
         MigrationCommand::Up { include_seed, include_all, dry_run, source } => {
-            let mut files = read_directory(&source.dir, output)?;
+            let mut project = MigrationProject::read(&session, &source.dir).await?;
             if include_seed {
-                files.push(read_seed(&source.dir.join("..").join("seed.sql"))?);
+                project.files.push(read_seed(&source.dir.join("..").join("seed.sql"))?);
             }
-            let versions = apply_pending(&session, &files, include_all, dry_run).await?;
-            // A schema opens only when the migrations have given it its policies.
-            expose_configured(&client, &source.dir, dry_run, output).await?;
+            let versions = project.apply(&session, include_all, dry_run).await?;
             report(output, if dry_run { "checked" } else { "applied" }, &versions)
         }
         MigrationCommand::Status(source) => {
-            let (files, status) = (read_directory(&source.dir, output)?, session.read().await?);
+            let files = MigrationProject::read(&session, &source.dir).await?.files;
+            let status = session.read().await?;
             let rows = compare_files(&files, &status);
             let mut table = TextTable::new(
                 ["version", "name", "state", "applied at"].map(|title| (title, Align::Left)),
@@ -132,7 +134,7 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
             report(output, "reverted", &[current.version])
         }
         MigrationCommand::Mark { through, source } => {
-            let mut files = read_directory(&source.dir, output)?;
+            let mut files = MigrationProject::read(&session, &source.dir).await?.files;
             let Some(last) = files.iter().position(|file| file.version == through) else {
                 return Err(UserError::usage(format!("no file has the version {through}")).into());
             };
@@ -174,6 +176,11 @@ async fn list_pending(
             FileState::OutOfOrder if !include_all => (
                 "is older than an applied migration",
                 "give it a later version, or use --include-all",
+            ),
+            FileState::Pending if !include_all && status.lacks_source_history() => (
+                "may have run already: the source of `aerodb move` had no migration history",
+                "run `aerodb migration mark VERSION` with the last file that the source has applied, \
+                 or use --include-all if it has applied none",
             ),
             FileState::Applied => continue,
             _ => {
@@ -228,11 +235,38 @@ async fn apply_pending(
         session.output.note(format!("took the snapshot {snapshot}"));
     }
     for file in &pending {
+        if file.ends_default_grants {
+            session.output.note(
+                "new tables now need a GRANT, as on Supabase since 30 October 2026, because \
+                 config.toml does not set api.auto_expose_new_tables",
+            );
+            run_sql(session.client, REVOKE_DEFAULT_GRANTS).await?;
+        }
         session.output.note(format!("applying {}", file.label()));
         session.apply(file).await?;
     }
     applied.extend(list_versions(&pending));
     Ok(applied)
+}
+
+/// Records the `versions` that the source of `aerodb move` has applied. If there are none, it records
+/// that they are unknown.
+pub(crate) async fn record_source_history(
+    client: &ClusterClient,
+    mut versions: Vec<String>,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
+    let session = MigrationSession { client, output };
+    if versions.is_empty() {
+        versions.push(UNKNOWN_HISTORY.to_owned());
+    }
+    let status = session.read().await?;
+    versions.retain(|version| status.applied.iter().all(|it| it.version != *version));
+    let files: Vec<_> = versions.into_iter().map(MigrationFile::of_source).collect();
+    if !files.is_empty() {
+        session.send(&json!({ "action": "mark", "files": files }), &files).await?;
+    }
+    Ok(())
 }
 
 /// Whether `script` is valid as a migration, and needs to be one.

@@ -3,32 +3,38 @@
 
 use std::path::{Path, PathBuf};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::result::{MoveResult, one_line};
-use crate::shared::client::{ApiRequest, ClusterClient};
+use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::tools::commands::function::deploy_source;
+use crate::tools::supabase_config::{FunctionConfig, SupabaseConfig};
 
 /// Where the tools of Supabase keep functions.
 const FUNCTIONS: &str = "supabase/functions";
-/// Their settings, beside the folder.
-const CONFIG: &str = "config.toml";
 
 /// A function of a project.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ProjectFunction {
     pub(super) name: String,
     folder: PathBuf,
-    /// It takes calls without a key.
-    is_public: bool,
+    /// `None` if the project has no `config.toml`.
+    config: Option<FunctionConfig>,
+}
+
+impl ProjectFunction {
+    pub(super) fn is_enabled(&self) -> bool {
+        self.config.is_none_or(|config| !config.is_disabled)
+    }
 }
 
 /// The functions in the folder that was named, or else in one beside the source.
 pub(super) fn find_functions(
     named: Option<&Path>,
     beside: &[PathBuf],
+    config: Option<&SupabaseConfig>,
 ) -> Result<Vec<ProjectFunction>, UserError> {
     let folder = match named {
         Some(folder) if !folder.is_dir() => {
@@ -48,22 +54,14 @@ pub(super) fn find_functions(
     let unreadable = |error: std::io::Error| {
         UserError::failed(format!("cannot read {}", folder.display())).why(error.to_string())
     };
-    let config = folder.join("..").join(CONFIG);
-    let config = std::fs::read_to_string(config).unwrap_or_default();
-    let config: toml::Table = config.parse().unwrap_or_default();
-    let is_public = |name: &str| {
-        let function = config.get("functions").and_then(|functions| functions.get(name));
-        let verifies = function.and_then(|function| function.get("verify_jwt")?.as_bool());
-        verifies == Some(false)
-    };
     let mut functions = Vec::new();
     for entry in std::fs::read_dir(&folder).map_err(unreadable)? {
         let entry = entry.map_err(unreadable)?;
         let name = entry.file_name().to_string_lossy().into_owned();
         // `_shared` is for the others.
         if entry.path().is_dir() && !name.starts_with(['_', '.']) && name != "node_modules" {
-            let is_public = is_public(&name);
-            functions.push(ProjectFunction { name, folder: entry.path(), is_public });
+            let config = config.map(|config| config.get_function(&name));
+            functions.push(ProjectFunction { name, folder: entry.path(), config });
         }
     }
     functions.sort_by(|one, other| one.name.cmp(&other.name));
@@ -86,10 +84,31 @@ pub(super) async fn deploy_functions(
         .as_array()
         .or_else(|| known["items"].as_array())
         .or_else(|| known["functions"].as_array());
-    let is_known =
-        |name: &str| known.into_iter().flatten().any(|function| function["name"] == name);
-    for ProjectFunction { name, folder, is_public } in functions {
-        if is_known(name) && !replaces {
+    for function @ ProjectFunction { name, folder, config } in functions {
+        let deployed = known.into_iter().flatten().find(|it| it["name"] == name.as_str());
+        if !function.is_enabled() {
+            if deployed.is_some() {
+                let why =
+                    "config.toml disables it, but it is deployed: run `aerodb function delete`";
+                result.refuse(format!("function {name}"), why);
+            } else {
+                result.remark(format!("function {name} is skipped: config.toml disables it"));
+            }
+            continue;
+        }
+        let current = deployed.map_or(&Value::Null, |it| &it["access"]);
+        let access = config.and_then(|config| config.choose_access(current));
+        // This must not depend on whether the new code can be built.
+        if access == Some("key") && (replaces || config.is_some_and(|it| it.verifies_jwt.is_some()))
+        {
+            let request = ApiRequest::patch(format!("/admin/functions/{}", segment(name)));
+            client.send(&request.json(&json!({ "access": access }))?).await?;
+            result.remark(format!("function {name} is no longer public, as config.toml requires"));
+        } else if access == Some("key") {
+            result
+                .remark(format!("function {name} is public, unlike in config.toml: use --replace"));
+        }
+        if deployed.is_some() && !replaces {
             result.remark(format!(
                 "function {name} already exists: update it with `aerodb function deploy {}`",
                 folder.display()
@@ -97,7 +116,6 @@ pub(super) async fn deploy_functions(
             continue;
         }
         output.hint(format!("deploying function {name} …"));
-        let access = is_public.then_some("public");
         match deploy_source(folder, access, client, output).await {
             Ok(name) => result.functions.push(name),
             Err(error) => {
@@ -120,11 +138,12 @@ mod tests {
             std::fs::create_dir_all(folder.join(name)).unwrap();
         }
         let config = "[functions.hook]\nverify_jwt = false\n";
-        std::fs::write(project.path().join("supabase").join(CONFIG), config).unwrap();
-        let found = find_functions(None, &[project.path().to_owned()]).unwrap();
-        let found: Vec<_> = found.iter().map(|one| (one.name.as_str(), one.is_public)).collect();
-        assert_eq!(found, [("hello", false), ("hook", true)]);
-        assert!(find_functions(None, &[folder.join("hello")]).unwrap().is_empty());
-        assert!(find_functions(Some(&folder.join("missing")), &[]).is_err());
+        let config = SupabaseConfig::parse(config, Default::default()).unwrap();
+        let found = find_functions(None, &[project.path().to_owned()], Some(&config)).unwrap();
+        let found: Vec<_> =
+            found.iter().map(|one| (one.name.as_str(), one.config.unwrap().verifies_jwt)).collect();
+        assert_eq!(found, [("hello", None), ("hook", Some(false))]);
+        assert!(find_functions(None, &[folder.join("hello")], None).unwrap().is_empty());
+        assert!(find_functions(Some(&folder.join("missing")), &[], None).is_err());
     }
 }

@@ -11,6 +11,7 @@
 mod auth_hooks;
 mod cluster;
 mod compare;
+mod config;
 mod definitions;
 mod documents;
 mod early_keys;
@@ -34,6 +35,7 @@ mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aerodb_migration::postgres::AccessOptions;
 use aerodb_migration::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 use serde_json::{Value, json};
 
@@ -42,7 +44,10 @@ use crate::shared::exit::UserError;
 use crate::shared::keys::random_key;
 use crate::shared::output::CommandOutput;
 use crate::tools::commands::function::deploy_client;
+use crate::tools::commands::sql_migration::record_source_history;
 use crate::tools::import::stop_on_signal;
+use crate::tools::postgres_rules::PostgresRules;
+use crate::tools::supabase_config::{HookConfig, SupabaseConfig};
 use cluster::{KnownCollections, PlanConflict};
 use early_keys::EarlyKeys;
 use functions::ProjectFunction;
@@ -69,23 +74,38 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
         return Err(error.remedy("remove the option").into());
     }
     let storage = command.storage.as_deref().map(ProjectStorage::parse).transpose()?;
-    let functions = match command.is_whole() || command.functions.is_some() {
-        true => functions::find_functions(command.functions.as_deref(), &source.folders())?,
-        false => Vec::new(),
-    };
-    let hooks = if command.is_whole() {
-        auth_hooks::find_hooks(command.functions.as_deref(), &source.folders(), &functions)?
+    let is_postgres =
+        matches!(source, ProjectSource::PostgresDump(_) | ProjectSource::PostgresDatabase(_));
+    let (named, beside) = (command.functions.as_deref(), source.folders());
+    let working = std::env::current_dir().ok().filter(|_| is_postgres);
+    let searched: Vec<_> = beside.iter().cloned().chain(working).collect();
+    let mut config = config::find_config(named, &searched, output)?;
+    let functions = if command.is_whole() || named.is_some() {
+        functions::find_functions(named, &beside, config.as_ref())?
     } else {
         Vec::new()
     };
+    let enabled = functions.iter().filter(|function| function.is_enabled());
+    let function_names: Vec<&str> = enabled.map(|function| function.name.as_str()).collect();
+    let hooks = config.as_ref().filter(|_| command.is_whole());
+    let hooks = hooks.map(|it| auth_hooks::list_hooks(it, &function_names)).unwrap_or_default();
+    let found = if is_postgres { read_rules(&command).await } else { Ok(PostgresRules::Off) };
+    // A report without a cluster assumes an empty one.
+    let rules = found.as_ref().map_or(PostgresRules::Pending, |rules| *rules);
     output.hint("reading the project …");
-    let is_postgres =
-        matches!(source, ProjectSource::PostgresDump(_) | ProjectSource::PostgresDatabase(_));
     let lacks_files = source.lacks_file_content() && storage.is_none();
-    let options = SourceOptions {
+    let access = AccessOptions {
         exposed_schemas: command.expose_schema.clone(),
-        confirms_emails: command.confirm_emails,
+        configured_schemas: config.as_ref().and_then(|it| it.schemas.clone()),
+        has_no_default_grants: config
+            .as_ref()
+            .is_some_and(|it| it.exposes_new_tables == Some(false)),
+        has_postgres_rules: rules != PostgresRules::Off,
     };
+    if let Some(schemas) = config.as_mut().and_then(|it| it.schemas.as_mut()) {
+        schemas.extend_from_slice(&command.expose_schema);
+    }
+    let options = SourceOptions { access, confirms_emails: command.confirm_emails };
     let reader = ProjectReader::open(source, options).await?;
     // The plan without SQL, which is the fallback if the cluster refuses the SQL definitions.
     let mut native = reader.run(|project| project.plan()).await?.map_err(unreadable)?;
@@ -105,7 +125,11 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
         }
     }
     // The report is useful without a cluster, too.
-    let ((known, conflicts), unreachable) = match look(&command, &native, sql.as_mut()).await {
+    let looked = match found {
+        Ok(_) => look(&command, &native, sql.as_mut()).await,
+        Err(error) => Err(error),
+    };
+    let ((known, conflicts), unreachable) = match looked {
         Ok(found) => (found, None),
         Err(error) if !command.yes => (Default::default(), Some(error)),
         Err(error) => return Err(error),
@@ -114,17 +138,20 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
         sql.adapt_fallback(&mut native);
         with_sql = None;
     }
+    if let Some(config) = &config {
+        let client = unreachable.is_none().then(|| command.connect.client()).transpose()?;
+        let notes = config::describe_config(config, client.as_ref(), rules, &native).await?;
+        for plan in with_sql.iter_mut().chain([&mut native]) {
+            plan.notes.extend_from_slice(&notes);
+        }
+    }
     let is_partial = !command.is_whole() || !command.without.is_empty();
     let judge = |plan: &ProjectPlan| {
         is_postgres.then(|| MoveVerdict::of_plan(plan, &conflicts, is_partial))
     };
     let plan = with_sql.as_ref().unwrap_or(&native);
-    let mut report = MoveReport {
-        plan,
-        conflicts: &conflicts,
-        functions: functions.iter().map(|function| function.name.as_str()).collect(),
-        verdict: judge(plan),
-    };
+    let mut report =
+        MoveReport { plan, conflicts: &conflicts, functions: function_names, verdict: judge(plan) };
     if !output.is_json() {
         output.line(report.text())?;
     }
@@ -161,8 +188,16 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
         waiting_bytes: 0,
         taken: TakenIds::default(),
     };
-    let mut project =
-        ProjectMove { command: &command, plan, native: &native, sql, known, transfer };
+    let mut project = ProjectMove {
+        command: &command,
+        config: config.as_ref(),
+        rules,
+        plan,
+        native: &native,
+        sql,
+        known,
+        transfer,
+    };
     let done = project.run(&functions, &hooks, storage.as_ref()).await;
     let announced = report.verdict.as_ref().map(MoveVerdict::text);
     (report.plan, report.verdict) = (project.plan, judge(project.plan));
@@ -212,6 +247,10 @@ fn complete_plan(
     }
     plan.notes.append(&mut plan.file_notes);
     Ok(())
+}
+
+async fn read_rules(command: &MoveCommand) -> anyhow::Result<PostgresRules> {
+    PostgresRules::read(&command.connect.client()?).await
 }
 
 /// What the cluster has of the plan, and the conflicts. The client retries only briefly, because
@@ -340,6 +379,9 @@ enum RelationStep {
 /// A move after its report.
 struct ProjectMove<'a> {
     command: &'a MoveCommand,
+    config: Option<&'a SupabaseConfig>,
+    /// As it was before this run.
+    rules: PostgresRules,
     plan: &'a ProjectPlan,
     /// The plan that replaces `plan` if the cluster refuses the SQL definitions.
     native: &'a ProjectPlan,
@@ -352,10 +394,13 @@ impl ProjectMove<'_> {
     async fn run(
         &mut self,
         functions: &[ProjectFunction],
-        hooks: &[auth_hooks::ProjectHook],
+        hooks: &[HookConfig],
         storage: Option<&ProjectStorage>,
     ) -> anyhow::Result<()> {
+        self.rules.enable(self.transfer.client(), self.transfer.output).await?;
+        self.restrict_auth().await?;
         create_ledger(self.transfer.client()).await?;
+        self.close_unguarded_sign_up().await?;
         let plan = self.plan;
         let missing = self.create_collections().await?;
         let is_there = |planned: &&CollectionPlan| !missing.contains(&planned.name);
@@ -376,7 +421,12 @@ impl ProjectMove<'_> {
         let (replaces, output) = (self.command.replace, self.transfer.output);
         let result = &mut self.transfer.result;
         functions::deploy_functions(functions, &deploying, replaces, output, result).await?;
+        self.restrict_api().await?;
+        self.record_history().await?;
         self.install_sql(&missing).await?;
+        // A dump restores its default grants, and a refusal loses all triggers.
+        self.restrict_api().await?;
+        self.close_unguarded_sign_up().await?;
         let plan = self.plan;
         let collections: Vec<&CollectionPlan> = plan.collections.iter().filter(is_there).collect();
         self.set_policies(&collections, &settled, &unrelated).await?;
@@ -392,6 +442,31 @@ impl ProjectMove<'_> {
         let ProjectTransfer { clients, result, .. } = &mut self.transfer;
         auth_hooks::set_hooks(hooks, &clients[0], self.command.replace, result).await?;
         self.count(&collections).await
+    }
+
+    /// Keeps `aerodb migration up` from running the files that the source has applied.
+    async fn record_history(&mut self) -> anyhow::Result<()> {
+        let has_rules = self.rules != PostgresRules::Off;
+        // A cluster that refuses the definitions may not support migrations either.
+        let is_due = self.sql.as_ref().map_or(has_rules, |sql| {
+            !matches!(sql.state, SqlState::Refused(_)) || (has_rules && !sql.is_outdated())
+        });
+        if !is_due {
+            return Ok(());
+        }
+        let listed = self.transfer.reader.run(|project| project.list_applied_migrations()).await?;
+        // An unreadable history is an unknown one.
+        let versions = listed.unwrap_or_default();
+        if versions.is_empty() {
+            self.transfer.result.remark(
+                "the source has no migration history: run `aerodb migration mark` before `aerodb \
+                 migration up`",
+            );
+            if !has_rules {
+                return Ok(());
+            }
+        }
+        record_source_history(self.transfer.client(), versions, self.transfer.output).await
     }
 
     /// Turns the collections into SQL tables. If the cluster refuses that, the rest of the move

@@ -40,7 +40,7 @@ pub(crate) struct MoveCommand {
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(super) without: Vec<String>,
     /// Expose these PostgreSQL schemas in addition to `public`, with their grants and policies. By
-    /// default, users cannot access tables in other schemas
+    /// default, users can access only the schemas that config.toml lists
     #[arg(long, value_name = "SCHEMA", value_delimiter = ',')]
     pub(super) expose_schema: Vec<String>,
     /// Treat the email addresses of PocketBase users as verified if they could sign in without

@@ -31,8 +31,7 @@ pub(super) enum ProjectSource {
 
 /// The options that affect how a source is read.
 pub(super) struct SourceOptions {
-    /// `--expose-schema`.
-    pub(super) exposed_schemas: Vec<String>,
+    pub(super) access: postgres::AccessOptions,
     /// `--confirm-emails`.
     pub(super) confirms_emails: bool,
 }
@@ -75,13 +74,11 @@ impl ProjectSource {
         &self,
         options: SourceOptions,
     ) -> Result<Box<dyn SourceProject>, SourceError> {
-        let SourceOptions { exposed_schemas, confirms_emails } = options;
+        let SourceOptions { access, confirms_emails } = options;
         Ok(match self {
-            Self::PostgresDump(files) => {
-                Box::new(postgres::open_dump(files)?.with_exposed_schemas(exposed_schemas))
-            }
+            Self::PostgresDump(files) => Box::new(postgres::open_dump(files)?.with_access(access)),
             Self::PostgresDatabase(address) => {
-                Box::new(postgres::open_database(address)?.with_exposed_schemas(exposed_schemas))
+                Box::new(postgres::open_database(address)?.with_access(access))
             }
             Self::PocketBase(folder) => {
                 Box::new(pocketbase::open(folder)?.with_confirmed_emails(confirms_emails))

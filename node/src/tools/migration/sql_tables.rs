@@ -119,12 +119,18 @@ impl SqlMigration {
         Ok(())
     }
 
+    /// Whether the cluster keeps the definitions of an earlier run, which differ from these.
+    pub(super) fn is_outdated(&self) -> bool {
+        matches!(self.state, SqlState::Refused(_))
+            && self.adoption.collections.iter().any(|it| self.tables.contains(it))
+    }
+
     /// Adapts the plan without SQL to a cluster that refuses the definitions. If an earlier
     /// migration has installed tables, they and the files keep their policies.
     pub(super) fn adapt_fallback(&self, plan: &mut ProjectPlan) {
         let SqlState::Refused(reason) = &self.state else { return };
         plan.notes.insert(0, describe_refusal(reason));
-        let was_installed = self.adoption.collections.iter().any(|it| self.tables.contains(it));
+        let was_installed = self.is_outdated();
         for collection in &mut plan.collections {
             let is_files = collection.name == "_objects";
             if self.tables.contains(&collection.name) || (was_installed && is_files) {

@@ -327,7 +327,8 @@ const API_SETTINGS: &str = "
     SELECT 'setting ' || split_part(setting, '=', 1), format('ALTER ROLE authenticator SET %s = %L',
         split_part(setting, '=', 1), split_part(setting, '=', 2))
     FROM pg_db_role_setting s CROSS JOIN unnest(s.setconfig) setting
-    WHERE split_part(setting, '=', 1) IN ('pgrst.db_schemas', 'pgrst.db_pre_request')
+    WHERE split_part(setting, '=', 1) IN ('pgrst.db_schemas', 'pgrst.db_pre_request',
+            'pgrst.db_max_rows', 'pgrst.db_aggregates_enabled')
         AND s.setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
     ORDER BY s.setdatabase, 2";
 

@@ -4,16 +4,17 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::Context;
 use clap::Args;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
+use super::config::apply_config;
 use super::path;
 use super::source::{FunctionArtifact, SourceFile};
 use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs};
 use crate::shared::exit::UserError;
 use crate::shared::output::{CommandOutput, cell};
+use crate::tools::env_file::EnvFile;
 
 /// How long deploying may take: all nodes compile a new component, on machines that have other
 /// work.
@@ -44,7 +45,7 @@ pub(crate) struct DeployCommand {
 }
 
 /// How a function is called. Absent settings stay unchanged.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Args)]
 pub(super) struct FunctionSettingsArgs {
     /// Function name [default: the file or directory name]
     #[arg(long)]
@@ -55,7 +56,7 @@ pub(super) struct FunctionSettingsArgs {
     /// Set an environment variable (repeatable)
     #[arg(long, value_name = "NAME=VALUE")]
     env: Vec<String>,
-    /// File of environment variables, one NAME=VALUE per line. Use this for secrets
+    /// A .env file of environment variables. Use this for secrets
     #[arg(long, value_name = "FILE")]
     env_file: Option<PathBuf>,
     /// Let consecutive invocations share an instance and its global variables. Faster, but callers
@@ -98,7 +99,23 @@ pub(super) async fn deploy(
     client: &ClusterClient,
     output: CommandOutput,
 ) -> anyhow::Result<(String, Value)> {
-    let (name, change) = (settings.name(file), settings.change()?);
+    let (name, mut change) = (settings.name(file), settings.change(output)?);
+    let configured = apply_config(file, &name, client, output).await?;
+    if let Some(access) = configured.filter(|_| settings.access.is_none()) {
+        output.note(format!("config.toml: verify_jwt: setting the access of {name} to {access}"));
+        change.insert("access".to_owned(), access.into());
+    }
+    upload(name, built, change, client, output).await
+}
+
+/// Stores a new version together with a `change` of the function's settings.
+pub(super) async fn upload(
+    name: String,
+    built: FunctionArtifact,
+    change: Map<String, Value>,
+    client: &ClusterClient,
+    output: CommandOutput,
+) -> anyhow::Result<(String, Value)> {
     // Before the new version, so that a mistake in them leaves everything as it is.
     let is_changed = change.is_empty() || is_changed(client, &name, &change).await?;
     let call =
@@ -143,17 +160,12 @@ async fn is_changed(
 }
 
 impl FunctionSettingsArgs {
-    /// Settings that only say who may call.
-    pub(super) fn for_callers(access: Option<&str>) -> Self {
-        Self { access: access.map(str::to_owned), ..Self::default() }
-    }
-
     /// The name that the function is to have.
     pub(super) fn name(&self, file: &SourceFile) -> String {
         self.name.clone().unwrap_or_else(|| file.name.clone())
     }
 
-    fn change(&self) -> anyhow::Result<Map<String, Value>> {
+    fn change(&self, output: CommandOutput) -> anyhow::Result<Map<String, Value>> {
         let mut change = Map::new();
         if let Some(access) = &self.access {
             let is_word = ["public", "key", "user"].contains(&access.as_str());
@@ -161,7 +173,7 @@ impl FunctionSettingsArgs {
             change
                 .insert("access".to_owned(), if is_word { json!(access) } else { json!(roles()) });
         }
-        let env = self.variables()?;
+        let env = self.variables(output)?;
         if !env.is_empty() {
             change.insert("env".to_owned(), env.into());
         }
@@ -187,16 +199,20 @@ impl FunctionSettingsArgs {
         Ok(change)
     }
 
-    fn variables(&self) -> anyhow::Result<Map<String, Value>> {
-        let file = match &self.env_file {
-            Some(path) => std::fs::read_to_string(path)
-                .with_context(|| format!("cannot read {}", path.display()))?,
-            None => String::new(),
-        };
-        let lines =
-            file.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    fn variables(&self, output: CommandOutput) -> anyhow::Result<Map<String, Value>> {
+        let file = self.env_file.as_deref().map(EnvFile::read).transpose()?.unwrap_or_default();
+        for warning in &file.warnings {
+            output.note(format!("warning: {warning}; single quotes make a value literal"));
+        }
         let mut env = Map::new();
-        for pair in lines.chain(self.env.iter().map(String::as_str)) {
+        for (name, value) in file.variables {
+            if name.starts_with("SUPABASE_") {
+                output.note(format!("warning: skipping {name}: the prefix SUPABASE_ is reserved"));
+            } else {
+                env.insert(name, value.into());
+            }
+        }
+        for pair in &self.env {
             let Some((name, value)) = pair.split_once('=') else {
                 // Not with the line itself, which may be a secret.
                 return Err(
@@ -209,7 +225,7 @@ impl FunctionSettingsArgs {
     }
 }
 
-/// A value as shells and `.env` files write it.
+/// A value as shells write it.
 fn unquoted(value: &str) -> &str {
     let value = value.trim();
     let inner = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
@@ -221,6 +237,7 @@ mod tests {
     use clap::{Args, FromArgMatches};
 
     use super::*;
+    use crate::shared::output::OutputFormat;
 
     #[test]
     fn function_flags_become_settings() {
@@ -229,7 +246,7 @@ mod tests {
             let given = [&["deploy", "a.js"], flags].concat();
             let command =
                 DeployCommand::from_arg_matches(&command.clone().get_matches_from(given)).unwrap();
-            Value::Object(command.settings.change().unwrap())
+            Value::Object(command.settings.change(CommandOutput::new(OutputFormat::Json)).unwrap())
         };
         assert_eq!(check(&[]), json!({}));
         assert_eq!(

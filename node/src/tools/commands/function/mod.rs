@@ -1,6 +1,7 @@
 //! `aerodb function new | deploy | dev | list | invoke | logs | rollback | delete`.
 
 mod compile;
+mod config;
 mod deploy;
 mod dev;
 mod invoke;
@@ -102,8 +103,8 @@ pub(crate) async fn deploy_source(
 ) -> anyhow::Result<String> {
     let file = source::SourceFile::find(source)?;
     let built = file.build().await?;
-    let settings = deploy::FunctionSettingsArgs::for_callers(access);
-    Ok(deploy::deploy(&file, built, &settings, client, output).await?.0)
+    let change = access.map(|access| ("access".to_owned(), access.into())).into_iter().collect();
+    Ok(deploy::upload(file.name, built, change, client, output).await?.0)
 }
 
 fn path(name: &str) -> String {

@@ -16,6 +16,8 @@ use crate::shared::output::CommandOutput;
 use crate::tools::commands::items;
 use crate::tools::commands::sql_migration::DevMigrator;
 use crate::tools::commands::types::generate_typescript;
+use crate::tools::postgres_rules::PostgresRules;
+use crate::tools::supabase_config::{ConfigChanges, SupabaseConfig};
 
 const API_KEYS: &str = "/admin/api-keys";
 /// The name of the publishable key that is created for the app.
@@ -52,11 +54,17 @@ async fn apply(
     output: CommandOutput,
 ) -> anyhow::Result<()> {
     let directory = &project.directory;
-    if ProjectFolder::open(directory)?.has_migrations {
+    let has_migrations = ProjectFolder::open(directory)?.has_migrations;
+    let rules = PostgresRules::read(client).await?;
+    let config = SupabaseConfig::read_for(rules, directory, output)?;
+    if has_migrations {
         migrator.apply_migrations(&directory.join(MIGRATIONS)).await?;
     }
     let choice = PushChoiceArgs::for_development(project.deletes);
     push_directory(client, directory, &choice, project.is_confirmed, output).await?;
+    if let Some(config) = &config {
+        restrict_pushed(config, (client, rules), has_migrations, output).await?;
+    }
     let types = directory.join(TYPES_FILE);
     if write_if_changed(&types, generate_typescript(client, output).await?.as_bytes())? {
         output.hint(format!("wrote {}", types.display()));
@@ -66,6 +74,34 @@ async fn apply(
         migrator.apply_seed(&seed).await?;
     }
     Ok(())
+}
+
+/// A push replaces the auth settings, the buckets and, without migrations, the SQL settings.
+async fn restrict_pushed(
+    config: &SupabaseConfig,
+    (client, rules): (&ClusterClient, PostgresRules),
+    has_migrations: bool,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
+    let mut changes = ConfigChanges::new(config, client, rules);
+    changes.restrict_auth().await?;
+    changes.add_sql_hooks().await?;
+    changes.restrict_buckets(Vec::new()).await?;
+    if has_migrations {
+        // They were printed with the migrations.
+        changes.take_warnings();
+    } else {
+        config.print_unapplied(output);
+        changes.restrict_api().await?;
+        if config.exposes_new_tables == Some(false) {
+            let reason = "the key does not affect sql/; use ALTER DEFAULT PRIVILEGES there";
+            changes.warn("api.auto_expose_new_tables", reason);
+        }
+    }
+    if config.has_functions() {
+        changes.warn("functions", "the keys are not applied; use functions/NAME.json");
+    }
+    changes.apply(false, output).await
 }
 
 /// A new cluster raises its feature level shortly after it starts, and refuses SQL until then.

@@ -23,6 +23,7 @@ use crate::shared::dev_project::PROJECT_MARKER as MARKER;
 use crate::shared::exit::UserError;
 use crate::tools::commands::function::source::{SourceFile, is_bundle, needs_bundling};
 use crate::tools::commands::sql::has_statements;
+use crate::tools::supabase_config::CONFIG_FILE;
 
 /// Files as the API has them: `KIND/NAME` and the value.
 pub(super) type SetupFiles = BTreeMap<String, Value>;
@@ -48,10 +49,23 @@ pub(super) const MIGRATIONS: &str = "migrations";
 pub(super) const SEED_FILE: &str = "seed.sql";
 pub(super) const TYPES_FILE: &str = "database.types.ts";
 /// The entries that `aerodb dev` and `aerodb migration` use, and a push does not.
-const DEVELOPMENT_FILES: [&str; 4] = [MIGRATIONS, SEED_FILE, TYPES_FILE, "config.toml"];
+const DEVELOPMENT_FILES: [&str; 4] = [MIGRATIONS, SEED_FILE, TYPES_FILE, CONFIG_FILE];
 /// The field with which a file names its JSON Schema. It is not sent to the cluster.
 const SCHEMA_LINK: &str = "$schema";
 pub(super) const FORMAT: u64 = 1;
+/// The field of the marker that `aerodb init` sets.
+pub(super) const POSTGRES_RULES: &str = "postgres_rules";
+
+/// Whether an empty cluster that is filled from `directory` gets `aerodb.postgres_rules`.
+pub(crate) fn wants_postgres_rules(directory: &Path) -> bool {
+    directory.join(CONFIG_FILE).exists() || has_rules_marker(directory)
+}
+
+fn has_rules_marker(directory: &Path) -> bool {
+    let path = directory.join(MARKER);
+    let marker = fs::read(&path).ok().and_then(|bytes| parsed(&path, &bytes).ok());
+    marker.is_some_and(|marker| marker[POSTGRES_RULES] == true)
+}
 
 /// The folder of a project.
 pub(super) struct ProjectFolder {
@@ -317,7 +331,10 @@ impl ProjectFolder {
         preserved: &[String],
     ) -> Result<PulledFiles, UserError> {
         let mut taken: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-        let marker = serde_json::json!({ "format": FORMAT });
+        let mut marker = serde_json::json!({ "format": FORMAT });
+        if has_rules_marker(&self.path) {
+            marker[POSTGRES_RULES] = true.into();
+        }
         let mut files: BTreeMap<PathBuf, Bytes> =
             [(self.path.join(MARKER), pretty(&marker))].into();
         for (file, value) in setup {

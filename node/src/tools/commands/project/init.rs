@@ -8,7 +8,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::editor::{configure_editor, write_schemas};
-use super::folder::{FORMAT, SEED_FILE, pretty, unwritable, write_if_changed};
+use super::folder::{FORMAT, POSTGRES_RULES, SEED_FILE, pretty, unwritable, write_if_changed};
 use super::read::unreadable;
 use crate::shared::dev_project::PROJECT_MARKER;
 use crate::shared::exit::UserError;
@@ -60,7 +60,8 @@ pub(crate) fn init(command: &InitCommand, output: CommandOutput) -> anyhow::Resu
     ] {
         write_if_changed(&directory.join(file), content.as_bytes())?;
     }
-    write_if_changed(&directory.join(PROJECT_MARKER), &pretty(&json!({ "format": FORMAT })))?;
+    let marker = json!({ "format": FORMAT, POSTGRES_RULES: true });
+    write_if_changed(&directory.join(PROJECT_MARKER), &pretty(&marker))?;
     write_schemas(directory)?;
     configure_editor(directory, output)?;
     Ok(output.result(&json!({ "directory": name }), || {

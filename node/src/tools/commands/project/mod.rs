@@ -22,6 +22,7 @@ use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs};
 use crate::shared::output::CommandOutput;
 pub(crate) use dev::watch as watch_project;
 use folder::SetupFiles;
+pub(crate) use folder::wants_postgres_rules;
 pub(crate) use init::{InitCommand, init as init_project};
 
 const PROJECT: &str = "/admin/project";

@@ -10,11 +10,13 @@ use serde_json::{Value, json};
 use super::dev::adapt_auth_settings;
 use super::folder::{FunctionSource, MIGRATIONS, ProjectFolder, SQL, SetupFiles, is_sql_file};
 use super::shown::{SetupDifferences, SetupWarning};
-use super::{PROJECT, ProjectArgs, TIME, read_setup, text};
+use super::{PROJECT, ProjectArgs, TIME, read_setup, text, wants_postgres_rules};
 use crate::shared::client::{self, ApiRequest, ClusterClient, segment};
 use crate::shared::exit::{Exit, UserError};
 use crate::shared::keys::random_key;
 use crate::shared::output::CommandOutput;
+use crate::tools::postgres_rules::PostgresRules;
+use crate::tools::supabase_config::CONFIG_FILE;
 
 /// How the names of variables with secrets begin.
 const SECRET: &str = "AERODB_SECRET_";
@@ -270,6 +272,14 @@ pub(super) async fn push_directory(
             "a push does not apply migrations; use `aerodb migration up --dir {}`",
             directory.join(MIGRATIONS).display()
         ));
+    }
+    if directory.join(CONFIG_FILE).exists() && !choice.is_development {
+        output.note(format!(
+            "warning: a push does not apply {CONFIG_FILE}; `aerodb migration up` does"
+        ));
+    }
+    if wants_postgres_rules(directory) {
+        PostgresRules::read(client).await?.enable(client, output).await?;
     }
     let planned = local.send(client, choice, true, Exit::Failed).await?;
     local.print_warnings(&planned, output);

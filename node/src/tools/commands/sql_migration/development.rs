@@ -5,8 +5,8 @@ use std::path::Path;
 
 use serde_json::json;
 
-use super::exposed_schemas::expose_configured;
-use super::files::{FileState, MigrationFile, SEED_PREFIX, read_directory, read_seed};
+use super::files::{FileState, MigrationFile, SEED_PREFIX, read_seed};
+use super::project::MigrationProject;
 use super::session::MigrationSession;
 use super::{apply_pending, list_pending};
 use crate::shared::client::ClusterClient;
@@ -34,10 +34,11 @@ impl<'a> DevMigrator<'a> {
 
     /// Applies the pending files of `directory`.
     pub(crate) async fn apply_migrations(&self, directory: &Path) -> anyhow::Result<()> {
-        let MigrationSession { client, output } = self.session;
-        let mut files = read_directory(directory, output)?;
+        let output = self.session.output;
+        let mut project = MigrationProject::read(&self.session, directory).await?;
         // A file that was just created would be recorded as applied before it has been written.
-        files.retain(|file| has_statements(&file.sql));
+        project.files.retain(|file| has_statements(&file.sql));
+        let files = &project.files;
         let status = self.session.read().await?;
         let is_changed = |file: &&MigrationFile| status.find_state(file) == FileState::Changed;
         if let Some(file) = files.iter().find(is_changed) {
@@ -55,7 +56,7 @@ impl<'a> DevMigrator<'a> {
         if let Some(file) = files.iter().find(is_unfinished) {
             self.session.complete(&file.version).await?;
         }
-        let pending = list_pending(&self.session, &files, false).await?;
+        let pending = list_pending(&self.session, files, false).await?;
         if !pending.is_empty() {
             let check = json!({ "action": "check", "files": pending });
             let dangers = self.session.send(&check, &pending).await?.dangers;
@@ -68,9 +69,8 @@ impl<'a> DevMigrator<'a> {
                     .remedy("enter y or pass --yes")
                     .into());
             }
-            apply_pending(&self.session, &files, false, false).await?;
         }
-        expose_configured(client, directory, false, output).await
+        project.apply(&self.session, false, false).await.map(drop)
     }
 
     /// Runs the first seed of a cluster. Later ones can duplicate or overwrite rows, so they need

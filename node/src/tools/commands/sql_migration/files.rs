@@ -13,6 +13,12 @@ use crate::tools::commands::sql::read_script;
 
 /// The start of a seed's version.
 pub(super) const SEED_PREFIX: &str = "seed-";
+/// The version which records that the source of `aerodb move` had no migration history.
+pub(super) const UNKNOWN_HISTORY: &str = "source-history-unknown";
+/// Stands for any content of a file that the source of `aerodb move` has applied.
+const SOURCE_CONTENT: &str = "-- applied in the source of aerodb move";
+/// The Supabase CLI skips a first file `VERSION_init.sql` from before this day.
+const FIRST_APPLIED_INIT: &str = "20211209";
 /// The hexadecimal digits of a checksum that identify a seed.
 const SEED_DIGITS: usize = 12;
 /// What can follow the version in a file name.
@@ -23,7 +29,7 @@ const DATE_DIGITS: usize = 8;
 const TIMESTAMP_DIGITS: usize = 14;
 
 /// A file, as the server takes it.
-#[derive(Clone, Serialize)]
+#[derive(Clone, Default, Serialize)]
 pub(super) struct MigrationFile {
     pub(super) version: String,
     name: String,
@@ -31,6 +37,9 @@ pub(super) struct MigrationFile {
     /// The name of the file in the directory.
     #[serde(skip)]
     file_name: String,
+    /// The default grants are revoked before it runs.
+    #[serde(skip)]
+    pub(super) ends_default_grants: bool,
 }
 
 /// The response of `/admin/sql/migrations`.
@@ -124,17 +133,35 @@ impl MigrationFile {
             "invalid name {name:?}: expected letters, digits, underscores and hyphens"
         );
         let file_name = format!("{version}_{name}.sql");
-        Ok(Self { version, name, sql: sql.replace("\r\n", "\n"), file_name })
+        Ok(Self { version, name, sql: sql.replace("\r\n", "\n"), file_name, ..Self::default() })
     }
 
     pub(super) fn of_script(script: &str) -> Self {
         let version = format!("script-{:08x}", rand::random::<u32>());
         Self {
             version,
-            name: String::new(),
             sql: script.to_owned(),
             file_name: "the script".to_owned(),
+            ..Self::default()
         }
+    }
+
+    pub(super) fn of_source(version: String) -> Self {
+        Self { version, sql: SOURCE_CONTENT.to_owned(), ..Self::default() }
+    }
+
+    /// Whether its version starts with `day`, written as `YYYYMMDD`, or with a later one.
+    pub(super) fn is_dated_from(&self, day: &str) -> bool {
+        parse_version(&self.version) >= parse_version(&format!("{day}000000"))
+    }
+
+    /// Whether the Supabase CLI runs it.
+    fn is_run_by_supabase(&self, is_first: bool) -> bool {
+        let is_old_init = is_first
+            && self.name == "init"
+            && self.version.len() == TIMESTAMP_DIGITS
+            && !self.is_dated_from(FIRST_APPLIED_INIT);
+        self.file_name == format!("{}_{}.sql", self.version, self.name) && !is_old_init
     }
 
     pub(super) fn label(&self) -> String {
@@ -143,6 +170,12 @@ impl MigrationFile {
 }
 
 impl MigrationStatus {
+    /// Whether `aerodb move` filled the cluster, and it is still unknown which files that covers.
+    pub(super) fn lacks_source_history(&self) -> bool {
+        self.applied.iter().any(|it| it.version == UNKNOWN_HISTORY)
+            && self.applied.iter().all(|it| parse_version(&it.version).is_none())
+    }
+
     pub(super) fn find_state(&self, file: &MigrationFile) -> FileState {
         let applied = self.applied.iter().find(|it| it.version == file.version);
         let current = self.current.as_ref().filter(|it| it.version == file.version);
@@ -150,6 +183,7 @@ impl MigrationStatus {
         let latest = self.applied.iter().filter_map(|it| parse_version(&it.version)).max();
         match known.or(current.map(|it| (&it.checksum, FileState::Unfinished))) {
             Some((checksum, state)) if *checksum == compute_checksum(&file.sql) => state,
+            Some((checksum, state)) if *checksum == compute_checksum(SOURCE_CONTENT) => state,
             Some(_) => FileState::Changed,
             None if parse_version(&file.version).is_some_and(|own| Some(own) < latest) => {
                 FileState::OutOfOrder
@@ -173,9 +207,11 @@ fn compute_checksum(text: &str) -> String {
     Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
 }
 
-/// The files of `directory`, in the order of their versions.
+/// The files of `directory`, in the order of their versions. `is_supabase` leaves out those that
+/// the Supabase CLI skips.
 pub(super) fn read_directory(
     directory: &Path,
+    is_supabase: bool,
     output: CommandOutput,
 ) -> Result<Vec<MigrationFile>, UserError> {
     let unreadable = |error: std::io::Error| {
@@ -199,9 +235,26 @@ pub(super) fn read_directory(
         }
         let (version, name) = (version.to_owned(), name.to_owned());
         let file_name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        files.push(MigrationFile { version, name, sql: read_script(&path)?, file_name });
+        files.push(MigrationFile {
+            version,
+            name,
+            sql: read_script(&path)?,
+            file_name,
+            ..Default::default()
+        });
     }
     files.sort_by_cached_key(|file| (parse_version(&file.version), file.file_name.clone()));
+    let mut is_first = true;
+    files.retain(|file| {
+        let is_kept = !is_supabase || file.is_run_by_supabase(std::mem::take(&mut is_first));
+        if !is_kept {
+            output.note(format!(
+                "skipping {}, as the Supabase CLI does: rename it to apply it",
+                file.label()
+            ));
+        }
+        is_kept
+    });
     // Files can share a version, such as a date. Their names tell the later ones apart.
     let mut versions = BTreeSet::new();
     for file in files.iter_mut().filter(|file| !versions.insert(file.version.clone())) {
@@ -214,7 +267,13 @@ pub(super) fn read_directory(
 pub(super) fn read_seed(path: &Path) -> Result<MigrationFile, UserError> {
     let sql = read_script(path)?;
     let version = format!("{SEED_PREFIX}{}", &compute_checksum(&sql)[..SEED_DIGITS]);
-    Ok(MigrationFile { version, name: "seed".to_owned(), sql, file_name: "seed.sql".to_owned() })
+    Ok(MigrationFile {
+        version,
+        name: "seed".to_owned(),
+        sql,
+        file_name: "seed.sql".to_owned(),
+        ..Default::default()
+    })
 }
 
 /// The state of each file, and of each applied version that has no file.

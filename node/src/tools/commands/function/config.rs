@@ -1,0 +1,58 @@
+//! Applies `config.toml` to a function that is deployed from the `functions` directory next to it.
+
+use serde_json::Value;
+
+use super::path;
+use super::source::SourceFile;
+use crate::shared::client::{ClusterClient, Error};
+use crate::shared::exit::UserError;
+use crate::shared::output::CommandOutput;
+use crate::tools::postgres_rules::{PostgresRules, read_json};
+use crate::tools::supabase_config::{CONFIG_FILE, ConfigChanges, NEEDS_RULES, SupabaseConfig};
+
+/// Refuses a disabled function, and returns the access that `verify_jwt` gives the function `name`
+/// if that is a change.
+pub(super) async fn apply_config(
+    file: &SourceFile,
+    name: &str,
+    client: &ClusterClient,
+    output: CommandOutput,
+) -> anyhow::Result<Option<&'static str>> {
+    let source = std::fs::canonicalize(&file.path)?;
+    let located = source.ancestors().find_map(|own| {
+        let root = own.parent().filter(|it| it.ends_with("functions"))?.parent()?;
+        root.join(CONFIG_FILE).exists().then_some((root, own.file_stem()?.to_string_lossy()))
+    });
+    let Some((root, listed)) = located else { return Ok(None) };
+    let rules = PostgresRules::read(client).await?;
+    let Some(config) = SupabaseConfig::read_for(rules, root, output)? else { return Ok(None) };
+    let function = config.get_function(&listed);
+    if function.is_disabled {
+        let error = UserError::usage(format!("{CONFIG_FILE} disables the function {listed}"));
+        return Err(error
+            .remedy(format!("remove `enabled = false` from [functions.{listed}]"))
+            .into());
+    }
+    let mut changes = ConfigChanges::new(&config, client, rules);
+    if rules == PostgresRules::Pending {
+        rules.enable(client, output).await?;
+        changes.restrict_auth().await?;
+        changes.restrict_api().await?;
+    }
+    let prefix = format!("functions.{}.", listed.to_lowercase());
+    for (key, reason) in config.unapplied.significant.iter().filter(|it| it.0.starts_with(&prefix))
+    {
+        changes.warn(key, *reason);
+    }
+    let current = match read_json(client, &path(name)).await {
+        Err(Error::Problem(problem)) if problem.status == 404 => Value::Null,
+        result => result?,
+    };
+    let mut access = function.choose_access(&current["access"]);
+    if rules == PostgresRules::Off && function.verifies_jwt != Some(true) && access.take().is_some()
+    {
+        changes.warn(&format!("{prefix}verify_jwt"), NEEDS_RULES);
+    }
+    changes.apply(false, output).await?;
+    Ok(access)
+}

@@ -1,0 +1,105 @@
+//! A directory of migrations together with the project around it.
+
+use std::path::Path;
+
+use super::files::{MigrationFile, read_directory};
+use super::session::MigrationSession;
+use super::{apply_pending, list_pending};
+use crate::tools::commands::project::wants_postgres_rules;
+use crate::tools::postgres_rules::PostgresRules;
+use crate::tools::supabase_config::{CONFIG_FILE, ConfigChanges, SupabaseConfig};
+
+/// From this day on, no Supabase project grants new tables to the app's callers by default.
+const LAST_DEFAULT_GRANTS: &str = "20261030";
+
+pub(super) struct MigrationProject<'a> {
+    directory: &'a Path,
+    pub(super) files: Vec<MigrationFile>,
+    rules: PostgresRules,
+}
+
+impl<'a> MigrationProject<'a> {
+    pub(super) async fn read(
+        session: &MigrationSession<'_>,
+        directory: &'a Path,
+    ) -> anyhow::Result<Self> {
+        let root = directory.join("..");
+        let rules = if wants_postgres_rules(&root) {
+            PostgresRules::read(session.client).await?
+        } else {
+            PostgresRules::Off
+        };
+        let is_supabase = rules != PostgresRules::Off && root.join(CONFIG_FILE).exists();
+        Ok(Self {
+            directory,
+            files: read_directory(directory, is_supabase, session.output)?,
+            rules,
+        })
+    }
+
+    /// Applies the pending files and `config.toml`, and returns the versions. Restrictions come
+    /// first, and a schema opens only when the files have given it its policies.
+    pub(super) async fn apply(
+        mut self,
+        session: &MigrationSession<'_>,
+        include_all: bool,
+        is_dry_run: bool,
+    ) -> anyhow::Result<Vec<String>> {
+        let MigrationSession { client, output } = *session;
+        let config = SupabaseConfig::read_for(self.rules, &self.directory.join(".."), output)?;
+        list_pending(session, &self.files, include_all).await?;
+        if !is_dry_run {
+            self.rules.enable(client, output).await?;
+        }
+        let Some(mut config) = config else {
+            return apply_pending(session, &self.files, include_all, is_dry_run).await;
+        };
+        config.print_unapplied(output);
+        if self.rules != PostgresRules::Off {
+            self.reconcile(&mut config);
+        }
+        // Definitions cannot change while a file is unfinished.
+        let mut versions = Vec::new();
+        if let Some(current) = session.read().await?.current.filter(|_| !is_dry_run)
+            && self.files.iter().any(|file| file.version == current.version)
+        {
+            session.complete(&current.version).await?;
+            versions.push(current.version);
+        }
+        let mut before = ConfigChanges::new(&config, client, self.rules);
+        before.restrict_auth().await?;
+        before.restrict_api().await?;
+        before.apply(is_dry_run, output).await?;
+        versions.extend(apply_pending(session, &self.files, include_all, is_dry_run).await?);
+        let mut after = ConfigChanges::new(&config, client, self.rules);
+        after.restrict_buckets(Vec::new()).await?;
+        after.add_sql_hooks().await?;
+        after.open_api().await?;
+        after.apply(is_dry_run, output).await?;
+        Ok(versions)
+    }
+
+    /// Resolves the keys whose effect depends on the files. As in PostgREST, a setting that SQL
+    /// stores takes precedence over the configuration.
+    fn reconcile(&mut self, config: &mut SupabaseConfig) {
+        let listed = config.schemas.take().unwrap_or_else(|| vec!["public".to_owned()]);
+        config.schemas = (listed.is_empty() || !self.sets("pgrst.db_schemas")).then_some(listed);
+        if self.sets("pgrst.db_max_rows") {
+            config.max_rows = None;
+        }
+        let first = self.files.iter_mut().find(|file| file.is_dated_from(LAST_DEFAULT_GRANTS));
+        if let Some(file) = first.filter(|_| config.exposes_new_tables.is_none()) {
+            file.ends_default_grants = true;
+        }
+    }
+
+    /// Whether the last `SET` or `RESET` of `setting` in the files is a `SET`.
+    fn sets(&self, setting: &str) -> bool {
+        let lines = self.files.iter().flat_map(|file| file.sql.lines());
+        let code = lines.map(|line| line.split("--").next().unwrap_or_default());
+        let words = code.flat_map(|line| line.split([' ', '\t', '"', '=', ';']));
+        let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+        let last = words.windows(2).rfind(|pair| pair[1].eq_ignore_ascii_case(setting));
+        last.is_some_and(|pair| pair[0].eq_ignore_ascii_case("set"))
+    }
+}

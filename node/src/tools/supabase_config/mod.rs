@@ -1,0 +1,204 @@
+//! The only reader of the Supabase CLI's `config.toml`.
+//!
+//! `values` parses the file, `keys` classifies its keys, and `changes` compares the applied ones
+//! with a cluster. All values are validated before a command writes anything.
+
+mod auth;
+mod changes;
+mod keys;
+#[cfg(test)]
+mod tests;
+mod values;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use aerodb_migration::is_app_schema;
+
+use crate::shared::exit::UserError;
+use crate::shared::output::CommandOutput;
+use crate::tools::commands::sql::read_script;
+use crate::tools::env_file::EnvFile;
+use crate::tools::postgres_rules::PostgresRules;
+pub(crate) use changes::{AUTH_SETTINGS, ConfigChanges, NEEDS_RULES, REVOKE_DEFAULT_GRANTS};
+use values::ConfigValues;
+pub(crate) use values::find_variable_name;
+
+pub(crate) const CONFIG_FILE: &str = "config.toml";
+
+/// The keys that commands apply. `None` means that the file omits one.
+pub(crate) struct SupabaseConfig {
+    /// The exposed schemas without Supabase's own. It is empty if the API is disabled.
+    pub(crate) schemas: Option<Vec<String>>,
+    pub(crate) max_rows: Option<u64>,
+    pub(crate) exposes_new_tables: Option<bool>,
+    file_bytes_max: Option<u64>,
+    auth: Vec<auth::AuthRule>,
+    /// The enabled auth hooks.
+    pub(crate) hooks: Vec<HookConfig>,
+    /// By lowercase name.
+    functions: BTreeMap<String, FunctionConfig>,
+    buckets: Vec<BucketConfig>,
+    pub(crate) unapplied: keys::UnappliedKeys,
+}
+
+#[derive(Clone)]
+pub(crate) struct HookConfig {
+    pub(crate) name: String,
+    pub(crate) uri: String,
+    /// A secret, or `env(NAME)` if that variable is not set.
+    pub(crate) secrets: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FunctionConfig {
+    pub(crate) is_disabled: bool,
+    pub(crate) verifies_jwt: Option<bool>,
+}
+
+struct BucketConfig {
+    /// In lowercase.
+    name: String,
+    is_private: bool,
+    file_bytes_max: Option<u64>,
+    mime_types: Vec<String>,
+}
+
+impl FunctionConfig {
+    /// The access for a function that has `current`, which is null for a new one. Access that is
+    /// limited to users or roles stays.
+    pub(crate) fn choose_access(self, current: &serde_json::Value) -> Option<&'static str> {
+        if self.verifies_jwt == Some(false) {
+            (current.is_null() || current == "key").then_some("public")
+        } else {
+            (current == "public").then_some("key")
+        }
+    }
+}
+
+impl SupabaseConfig {
+    /// Reads the file in `directory`, if there is one.
+    pub(crate) fn read(directory: &Path, output: CommandOutput) -> Result<Option<Self>, UserError> {
+        let path = directory.join(CONFIG_FILE);
+        if path.symlink_metadata().is_err() {
+            return Ok(None);
+        }
+        let config = Self::parse(&read_script(&path)?, read_variables(directory, output));
+        config
+            .map(Some)
+            .map_err(|why| UserError::usage(format!("cannot read {}", path.display())).why(why))
+    }
+
+    /// As [`Self::read`], but an invalid file is only a warning for a cluster that does not follow it.
+    pub(crate) fn read_for(
+        rules: PostgresRules,
+        directory: &Path,
+        output: CommandOutput,
+    ) -> Result<Option<Self>, UserError> {
+        match Self::read(directory, output) {
+            Err(error) if rules == PostgresRules::Off => {
+                output.note(format!("warning: {error}"));
+                Ok(None)
+            }
+            result => result,
+        }
+    }
+
+    pub(crate) fn parse(text: &str, variables: BTreeMap<String, String>) -> Result<Self, String> {
+        let values = ConfigValues::parse(text, variables)?;
+        let mut schemas = values.read_list("api.schemas")?;
+        if values.read_bool("api.enabled")? == Some(false) {
+            schemas = Some(Vec::new());
+        }
+        Ok(Self {
+            schemas: schemas.map(|all| all.into_iter().filter(|it| is_app_schema(it)).collect()),
+            max_rows: values.read_integer("api.max_rows")?.filter(|rows| *rows > 0),
+            exposes_new_tables: values.read_bool("api.auto_expose_new_tables")?,
+            file_bytes_max: values.read_bytes("storage.file_size_limit")?.filter(|it| *it > 0),
+            auth: auth::read_rules(&values)?,
+            hooks: read_hooks(&values),
+            functions: read_functions(&values)?,
+            buckets: read_buckets(&values)?,
+            unapplied: keys::list_unapplied(&values),
+        })
+    }
+
+    pub(crate) fn get_function(&self, name: &str) -> FunctionConfig {
+        self.functions.get(&name.to_lowercase()).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn has_functions(&self) -> bool {
+        !self.functions.is_empty()
+    }
+
+    /// Prints the keys that no command applies.
+    pub(crate) fn print_unapplied(&self, output: CommandOutput) {
+        for (key, reason) in &self.unapplied.significant {
+            output.note(format!("warning: {CONFIG_FILE}: {key}: {reason}"));
+        }
+        if !self.unapplied.minor.is_empty() {
+            let keys = self.unapplied.minor.join(", ");
+            output.hint(format!("{CONFIG_FILE}: the cluster's own settings replace {keys}"));
+        }
+    }
+}
+
+fn read_hooks(values: &ConfigValues) -> Vec<HookConfig> {
+    let hooks = values.list_tables("auth.hook").into_iter().filter_map(|name| {
+        let key = |last: &str| format!("auth.hook.{name}.{last}");
+        let get = |last: &str| values.get(&key(last)).map(str::to_owned);
+        // A hook can restrict who signs in, so an unreadable switch counts as enabled.
+        let is_enabled = values.read_bool(&key("enabled")).unwrap_or(Some(true))?;
+        is_enabled.then(|| HookConfig {
+            name: name.to_owned(),
+            uri: get("uri").unwrap_or_default(),
+            secrets: get("secrets"),
+        })
+    });
+    hooks.collect()
+}
+
+fn read_functions(values: &ConfigValues) -> Result<BTreeMap<String, FunctionConfig>, String> {
+    let functions = values.list_tables("functions").into_iter().map(|name| {
+        let read = |last: &str| values.read_bool(&format!("functions.{name}.{last}"));
+        let is_disabled = read("enabled")? == Some(false);
+        Ok((name.to_owned(), FunctionConfig { is_disabled, verifies_jwt: read("verify_jwt")? }))
+    });
+    functions.collect()
+}
+
+fn read_buckets(values: &ConfigValues) -> Result<Vec<BucketConfig>, String> {
+    let buckets = values.list_tables("storage.buckets").into_iter().map(|name| {
+        let key = |last: &str| format!("storage.buckets.{name}.{last}");
+        Ok(BucketConfig {
+            name: name.to_owned(),
+            is_private: values.read_bool(&key("public"))? == Some(false),
+            file_bytes_max: values.read_bytes(&key("file_size_limit"))?.filter(|it| *it > 0),
+            mime_types: values.read_list(&key("allowed_mime_types"))?.unwrap_or_default(),
+        })
+    });
+    buckets.collect()
+}
+
+/// The environment, followed by the `.env` files of `directory` and of its parent. The first
+/// definition of a variable counts.
+fn read_variables(directory: &Path, output: CommandOutput) -> BTreeMap<String, String> {
+    let mut variables: BTreeMap<String, String> = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect();
+    let stage = variables.get("SUPABASE_ENV").filter(|it| !it.is_empty());
+    let stage = stage.map_or("development", String::as_str);
+    let mut names = vec![format!(".env.{stage}.local")];
+    names.extend((stage != "test").then(|| ".env.local".to_owned()));
+    names.extend([format!(".env.{stage}"), ".env".to_owned()]);
+    for parent in [directory.to_owned(), directory.join("..")] {
+        for path in names.iter().map(|name| parent.join(name)).filter(|path| path.is_file()) {
+            // The file may belong to another tool. A key that needs one of its variables fails.
+            match EnvFile::read(&path) {
+                Ok(file) => variables = file.variables.into_iter().chain(variables).collect(),
+                Err(error) => output.note(format!("warning: {error}")),
+            }
+        }
+    }
+    variables
+}

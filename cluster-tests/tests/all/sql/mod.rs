@@ -14,6 +14,7 @@ mod policy_routes;
 mod predicates;
 mod privileges;
 mod seats;
+mod supabase_projects;
 mod views;
 
 use std::time::Duration;

@@ -1,0 +1,228 @@
+//! The commands that fill a cluster from a Supabase project keep closed what the project closes.
+
+use cluster_tests::{Cluster, Options};
+
+use super::*;
+use crate::backups::aerodb;
+
+const CONFIG: &str = "supabase/config.toml";
+const UNCHANGED: &str = "the app runs unchanged";
+const MOVE: &str = "move dump.sql --yes";
+const UP: &str = "migration up";
+const DUMP: &str = "
+SELECT pg_catalog.set_config('search_path', '', false);
+CREATE TABLE public.books (id integer PRIMARY KEY, stock integer);
+ALTER TABLE public.books ENABLE ROW LEVEL SECURITY;
+CREATE POLICY everyone ON public.books USING (true);
+INSERT INTO public.books (id, stock) VALUES (1, 5), (2, 5);
+";
+const GRANT: &str = "GRANT ALL ON TABLE public.books TO anon;\n";
+
+/// A repository and an empty node.
+struct ProjectFixture {
+    cluster: Cluster,
+    root: tempfile::TempDir,
+    service: TestClient,
+    anonymous: TestClient,
+}
+
+impl ProjectFixture {
+    async fn start(files: &[(&str, &str)]) -> Result<Self> {
+        let cluster = Cluster::start(1, Options::unproxied()).await?;
+        cluster.define_sql("select 1").await?;
+        let (service, anonymous) = (cluster.client(1), cluster.client(1).with_token(None));
+        let project = Self { cluster, root: tempfile::tempdir()?, service, anonymous };
+        files.iter().try_for_each(|(path, content)| project.write(path, content))?;
+        Ok(project)
+    }
+
+    async fn with_dump(statements: &str) -> Result<Self> {
+        Self::start(&[("dump.sql", &format!("{DUMP}{GRANT}{statements}"))]).await
+    }
+
+    fn write(&self, path: &str, content: &str) -> Result<()> {
+        let path = self.root.path().join(path);
+        std::fs::create_dir_all(path.parent().context("no parent")?)?;
+        Ok(std::fs::write(path, content)?)
+    }
+
+    async fn run(&self, line: &str, exit_code: i32) -> Result<String> {
+        let args: Vec<&str> = line.split(' ').collect();
+        let output = aerodb(&self.cluster, &args).current_dir(self.root.path()).output().await?;
+        let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+        ensure!(output.status.code() == Some(exit_code), "{line}: {text}");
+        Ok(text)
+    }
+
+    /// The number of rows that an anonymous caller gets.
+    async fn count(&self, path: &str) -> Result<usize> {
+        let body = self.anonymous.get(path).await?.body;
+        Ok(body.as_array().or(body["items"].as_array()).map_or(0, Vec::len))
+    }
+
+    async fn read_definitions(&self) -> Result<Value> {
+        Ok(self.service.get("/admin/sql/definitions").await?.ok()?.body)
+    }
+
+    async fn can_sign_up(&self) -> bool {
+        TestAccount::sign_up(&self.service, "ann").await.is_ok()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_applies_or_reports_each_restriction() -> Result<()> {
+    let project = ProjectFixture::with_dump("").await?;
+    let config =
+        "auth.enable_signup = 'env(IS_OPEN)'\napi.max_rows = 1\nstorage.file_size_limit = 9";
+    project.write(CONFIG, config)?;
+    assert!(project.run(MOVE, 2).await?.contains("IS_OPEN"));
+    project.write(".env", "export IS_OPEN=false # by invitation")?;
+    assert!(project.run(MOVE, 0).await?.contains(UNCHANGED));
+    assert!(!project.can_sign_up().await);
+    assert_eq!(project.count("/rest/v1/books").await?, 1);
+    project.service.post("/storage/v1/bucket", &json!({ "name": "covers" })).await?.ok()?;
+    project.service.post("/storage/v1/object/covers/a", &json!("small")).await?.ok()?;
+    let large =
+        project.service.post("/storage/v1/object/covers/b", &json!("far too large")).await?;
+    assert_eq!(large.body["statusCode"], "413");
+
+    project.write(CONFIG, "auth.captcha.enabled = true\napi.enabled = false")?;
+    let output = project.run(MOVE, 0).await?;
+    assert!(output.contains("auth.captcha.enabled") && !output.contains(UNCHANGED), "{output}");
+    assert_eq!(project.count("/api/books").await?, 0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn migrations_follow_the_config() -> Result<()> {
+    let create =
+        |name| format!("create table {name} (id int primary key); insert into {name} values (1)");
+    let project = ProjectFixture::start(&[
+        (CONFIG, "api.schemas = ['public', 'shop']\nauth.email.enable_confirmations = true"),
+        ("supabase/migrations/20250101000000_a.sql", &create("early")),
+        ("supabase/migrations/20250102000000-undo.sql", "delete from early"),
+        ("supabase/migrations/20261030000000_b.sql", &create("late")),
+    ])
+    .await?;
+    project.run("migration up --dry-run", 0).await?;
+    assert_ne!(project.read_definitions().await?["postgres_rules"], true);
+    project.run(UP, 0).await?;
+    assert_eq!((project.count("/api/early").await?, project.count("/api/late").await?), (1, 0));
+    assert!(!project.can_sign_up().await);
+    for (config, schemas) in [
+        ("", json!(["public"])),
+        ("api.schemas = ['shop']", json!(["shop"])),
+        ("api.schemas = ['public']", json!([])),
+    ] {
+        project.write(CONFIG, config)?;
+        project.run(UP, 0).await?;
+        assert_eq!(project.read_definitions().await?["exposed_schemas"], schemas);
+    }
+    assert_eq!(project.count("/api/early").await?, 0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_an_empty_cluster_gets_the_rules() -> Result<()> {
+    let used = ProjectFixture::with_dump("").await?;
+    TestAccount::sign_up(&used.service, "ben").await?;
+    used.write(CONFIG, "auth.enable_signup = false")?;
+    let output = used.run(MOVE, 0).await?;
+    assert!(output.contains("auth.enable_signup") && !output.contains(UNCHANGED), "{output}");
+    assert_eq!(used.read_definitions().await?["postgres_rules"], false);
+
+    let new = ProjectFixture::start(&[]).await?;
+    for command in ["init", "project pull", "project push", "project push --delete --yes"] {
+        new.run(command, 0).await?;
+    }
+    assert_eq!(new.read_definitions().await?["postgres_rules"], true);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_that_the_source_applied_do_not_run_again() -> Result<()> {
+    let history = "COPY supabase_migrations.schema_migrations (version) FROM stdin;\n1\n\\.\n";
+    for history in [history, ""] {
+        let project = ProjectFixture::with_dump(history).await?;
+        project.run(MOVE, 0).await?;
+        project.write("supabase/migrations/1_old.sql", "delete from books")?;
+        project.write("supabase/migrations/2_new.sql", "insert into books values (3, 0)")?;
+        if history.is_empty() {
+            project.run(UP, 1).await?;
+            project.run("migration mark 1", 0).await?;
+        }
+        project.run(UP, 0).await?;
+        assert_eq!(project.count("/rest/v1/books").await?, 3);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deployments_follow_the_config_and_the_env_file() -> Result<()> {
+    const DEPLOY: &str = "function deploy supabase/functions/echo --env-file secrets.env";
+    const ECHO: &str = "/functions/v1/echo";
+    let project = ProjectFixture::with_dump("").await?;
+    let code = "Deno.serve(() => Response.json([Deno.env.get('WORD')]))";
+    project.write("supabase/functions/echo/index.js", code)?;
+    project.write("secrets.env", "export WORD=a#b$c # comment\nSUPABASE_URL=local")?;
+    project.write(CONFIG, "functions.echo.enabled = false")?;
+    project.run(MOVE, 0).await?;
+    assert_eq!(project.service.get("/admin/functions").await?.body["items"], json!([]));
+    project.run(DEPLOY, 2).await?;
+    for command in [DEPLOY, MOVE] {
+        project.write(CONFIG, "functions.echo.verify_jwt = false")?;
+        project.run(DEPLOY, 0).await?;
+        assert_eq!(project.anonymous.get(ECHO).await?.body, json!(["a#b$c"]));
+        project.write(CONFIG, "functions.echo.verify_jwt = true")?;
+        project.run(command, 0).await?;
+        assert_eq!(project.count(ECHO).await?, 0);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_closes_the_writes_that_lost_parts_guard() -> Result<()> {
+    let mut open = Vec::new();
+    for guard in [
+        "CREATE FUNCTION public.fits(integer) RETURNS boolean LANGUAGE c AS 'fits';
+         ALTER TABLE public.books ADD CONSTRAINT fits CHECK (public.fits(stock));",
+        "CREATE RULE count AS ON INSERT TO public.books DO SELECT 1 / new.stock;",
+        "CREATE POLICY thaw ON public.books AS RESTRICTIVE FOR INSERT
+           WITH CHECK (current_setting('app.frozen', true) IS NULL);",
+        "CREATE FUNCTION public.gate() RETURNS void LANGUAGE plpgsql AS $$ begin
+           if current_setting('request.method') = 'POST' then raise 'no'; end if; end $$;",
+        // A dump without grants.
+        "",
+    ] {
+        let grant = if guard.is_empty() { "" } else { GRANT };
+        let project =
+            ProjectFixture::start(&[("dump.sql", &format!("{DUMP}{grant}{guard}"))]).await?;
+        let output = project.run(MOVE, 0).await?;
+        let write =
+            project.anonymous.post("/rest/v1/books", &json!({ "id": 3, "stock": 0 })).await?;
+        if write.ok().is_ok() || output.contains(UNCHANGED) {
+            open.push(guard);
+        }
+    }
+    ensure!(open.is_empty(), "{open:#?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_protects_later_users_and_tables() -> Result<()> {
+    let project = ProjectFixture::with_dump(
+        "CREATE FUNCTION public.screen() RETURNS trigger LANGUAGE c AS 'screen';
+         CREATE TRIGGER screen BEFORE INSERT ON auth.users FOR EACH ROW
+           EXECUTE FUNCTION public.screen();
+         CREATE FUNCTION public.secure() RETURNS event_trigger LANGUAGE plpgsql AS $$ begin
+           execute format('alter table %s enable row level security',
+             (select object_identity from pg_event_trigger_ddl_commands())); end $$;",
+    )
+    .await?;
+    project.run(MOVE, 0).await?;
+    let later = "create table loans (id int primary key); grant select on loans to anon";
+    project.cluster.define_sql(later).await?;
+    project.service.post("/rest/v1/loans", &json!({ "id": 1 })).await?.ok()?;
+    assert_eq!((project.can_sign_up().await, project.count("/rest/v1/loans").await?), (false, 0));
+    Ok(())
+}

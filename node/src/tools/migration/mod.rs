@@ -674,9 +674,14 @@ impl ProjectMove<'_> {
             let ProjectTransfer { clients, result, .. } = &mut self.transfer;
             let former = settled.get(&planned.name).copied().unwrap_or_default();
             let refused = result.refused_count;
-            match former.policies {
-                true => definitions::remark_policies(&clients[0], planned, result).await?,
-                false => definitions::set_policies(&clients[0], planned, result).await?,
+            // With PostgreSQL's rules, the server can derive fewer policies than the plan has.
+            let installed = self.sql.as_ref().filter(|sql| sql.state == SqlState::Installed);
+            if installed.is_none_or(|sql| !sql.adoption.policy_owners.contains(&planned.name)) {
+                if former.policies {
+                    definitions::remark_policies(&clients[0], planned, result).await?;
+                } else {
+                    definitions::set_policies(&clients[0], planned, result).await?;
+                }
             }
             let policies = result.refused_count == refused;
             let all = former.all || (policies && !unrelated.contains(&planned.name));

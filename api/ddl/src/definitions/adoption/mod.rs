@@ -61,6 +61,8 @@ pub struct AdoptionPlan {
     pub script: String,
     /// The collections that the script defines as tables.
     pub collections: Vec<String>,
+    /// The collections whose policies the script defines, which can include `_objects`.
+    pub policy_owners: BTreeSet<String>,
     /// The other collections, and whether their IDs are integers.
     pub native_collections: BTreeMap<String, bool>,
     /// Statements to append to `script` when it is installed. They make each sequence start after
@@ -392,6 +394,10 @@ impl<'s> PartSelection<'s> {
         unenforced::describe_unenforced(source, &mut plan.notes);
         unenforced::describe_auth_hooks(self.schema, &mut plan.notes);
         let adopted = self.list_adopted();
+        let objects = (("storage".to_owned(), "objects".to_owned()), "_objects".to_owned());
+        let owners = adopted.iter().map(|(table, name)| (key_of(table), name.clone()));
+        let owners =
+            owners.chain([objects]).filter(|(key, _)| self.has(&(key.clone(), ACCESS.to_owned())));
         let generated = adopted.iter().map(|(table, name)| {
             let columns = table.columns.iter().filter(|column| column.generated);
             (name.clone(), columns.map(|column| column.name.clone()).collect::<Vec<_>>())
@@ -401,6 +407,7 @@ impl<'s> PartSelection<'s> {
             script: script + &self.render_memberships(source),
             collections: adopted.iter().map(|(_, name)| name.clone()).collect(),
             native_collections: self.list_native(),
+            policy_owners: owners.map(|(_, name)| name).collect(),
             sequence_starts,
             sequence_updates,
             generated_columns: generated.filter(|(_, columns)| !columns.is_empty()).collect(),

@@ -78,7 +78,7 @@ impl<'t> NameCursor<'t> {
             if !self.0.starts_with("--") {
                 return;
             }
-            self.0 = self.0.split_once('\n').map_or("", |(_, rest)| rest);
+            self.0 = self.0.split_once(['\n', '\r']).map_or("", |(_, rest)| rest);
         }
     }
 

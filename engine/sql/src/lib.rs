@@ -36,6 +36,7 @@ pub use run::dynamic::BlockQuery;
 pub use run::write::phases::{HostWrite, RequestRegexes, RowVerdict};
 pub use session::{QueryResult, SqlSession, contain_panics, is_panic_contained};
 pub use syntax::definitions::{DefinitionName, SqlStatement, is_tuning_setting};
+pub use syntax::dialect::MeteredDialect;
 pub use syntax::tokens::{check_nesting, split_script};
 pub use syntax::tree::SortDirection;
 pub use table::{

@@ -1,11 +1,11 @@
 //! Views, functions, triggers and extensions: what AeroDB has in their place.
 
+use aerodb_sql::MeteredDialect;
 use serde_json::Value;
 use sqlparser::ast::{
     CreateFunction, CreateTrigger, FunctionReturnType, ObjectName, Statement, TriggerEvent,
     TriggerPeriod,
 };
-use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 
 use super::names::{free_name, is_app_schema};
@@ -44,7 +44,7 @@ pub(super) fn others(facts: &DatabaseFacts<'_>) -> (Vec<PlanNote>, Vec<(String, 
     let (mut notes, mut queries): (Vec<PlanNote>, Vec<(String, Value)>) = (Vec::new(), Vec::new());
     for source in schema.others.iter().filter(|source| !is_noted(source)) {
         let text = without_comments(&source.text);
-        let statement = match Parser::parse_sql(&PostgreSqlDialect {}, text) {
+        let statement = match Parser::parse_sql(&MeteredDialect::default(), text) {
             Ok(mut statements) if statements.len() == 1 => Some(statements.remove(0)),
             _ => None,
         };

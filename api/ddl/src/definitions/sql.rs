@@ -1,5 +1,6 @@
 //! Names, types and expressions as `sqlparser` reads them.
 
+use aerodb_sql::MeteredDialect;
 use sqlparser::ast::{ArrayElemTypeDef, DataType, Expr, Ident, ObjectName, Value};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
@@ -163,8 +164,8 @@ pub(crate) fn parse_expression(text: &str) -> Result<Expr, String> {
     if text.len() > EXPRESSION_BYTES_MAX {
         return Err(format!("the expression exceeds {EXPRESSION_BYTES_MAX} bytes"));
     }
-    let mut parser =
-        Parser::new(&PostgreSqlDialect {}).try_with_sql(text).map_err(|error| error.to_string())?;
+    let dialect = MeteredDialect::default();
+    let mut parser = Parser::new(&dialect).try_with_sql(text).map_err(|error| error.to_string())?;
     let expression = parser.parse_expr().map_err(|error| error.to_string())?;
     match parser.peek_token().token {
         Token::EOF => Ok(expression),

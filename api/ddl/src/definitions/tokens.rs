@@ -45,7 +45,7 @@ pub(crate) fn tokenize(sql: &str) -> Vec<SqlToken> {
         let mut push = |kind, text: String| found = Some((kind, text));
         let is_word = |one: char| one.is_alphanumeric() || matches!(one, '_' | '%' | '$');
         rest = if rest.starts_with("--") {
-            rest.split_once('\n').map_or("", |(_, after)| after)
+            rest.split_once(['\n', '\r']).map_or("", |(_, after)| after)
         } else if let Some(comment) = rest.strip_prefix("/*") {
             skip_block_comment(comment)
         } else if let Some((content, after)) = split_dollar_quoted(rest) {

@@ -323,7 +323,11 @@ impl QueryBinder<'_> {
 
     /// Binds the name and arguments of a call. Also tells whether it returns a set.
     pub(super) fn resolve_call(&mut self, call: &CallSyntax) -> SqlResult<(BoundExpr, bool)> {
-        let mut arguments = self.bind_all(&call.arguments)?;
+        let mut arguments = if call.is_row_constructor() {
+            self.bind_row_fields(&call.arguments)?
+        } else {
+            self.bind_all(&call.arguments)?
+        };
         let QualifiedName { schema, name } = &call.name;
         if name == "overlaps" && arguments.len() == 4 {
             // A period can be given by its length.

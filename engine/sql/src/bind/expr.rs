@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{QueryBinder, describe_columns, optimize::optimize, read_member};
 use crate::limits::with_stack;
 use crate::plan::*;
+use crate::syntax::rewrite::ALL_FIELDS;
 use crate::syntax::tree::{QuerySyntax, SubqueryKind, SyntaxExpr};
 use crate::value::types::{CastContext, TypeCategory};
 use crate::{RowType, SqlResult, SqlType, SqlValue, UNDECLARED_FIELDS};
@@ -190,6 +191,22 @@ impl QueryBinder<'_> {
         exprs.into_iter().map(|expr| self.bind_expr(expr)).collect()
     }
 
+    /// Binds the fields of a row constructor, in which `row.*` stands for all fields of `row`.
+    pub(super) fn bind_row_fields(&mut self, exprs: &[SyntaxExpr]) -> SqlResult<Vec<BoundExpr>> {
+        let mut fields = Vec::new();
+        for expr in exprs {
+            match expr {
+                SyntaxExpr::Field(row, name) if name == ALL_FIELDS => {
+                    for (_, field) in self.spread_row(row)? {
+                        fields.push(self.note_use(field)?);
+                    }
+                }
+                _ => fields.push(self.bind_expr(expr)?),
+            }
+        }
+        Ok(fields)
+    }
+
     pub(super) fn bind_condition(
         &mut self,
         expr: Option<&SyntaxExpr>,
@@ -256,7 +273,7 @@ impl QueryBinder<'_> {
                 let result = element.element().unwrap_or(&element).to_array();
                 Ok(BoundExpr::new(ExprKind::Array, items, result))
             }
-            SyntaxExpr::Row(fields) => build_row(self.bind_all(fields)?),
+            SyntaxExpr::Row(fields) => build_row(self.bind_row_fields(fields)?),
             SyntaxExpr::Field(row, name) => read_field(self.bind_expr(row)?, name),
             SyntaxExpr::Quantified { left, operator, is_all, right } => {
                 self.bind_quantified(left, operator, *is_all, right)
@@ -437,11 +454,16 @@ impl QueryBinder<'_> {
             "between" => {
                 let (subject, low, high) =
                     (operands.remove(0), operands.remove(0), operands.remove(0));
+                // Chosen first, because sharing hides that the subject is a row constructor.
+                let [at_least, at_most] = [">=", "<="].map(|it| choose_comparison(it, &subject));
                 share(subject, |it| {
-                    Ok(combine(
-                        ExprKind::And,
-                        vec![compare(">=", it.clone(), low)?, compare("<=", it, high)?],
-                    ))
+                    let mut tests = vec![compare(">=", it.clone(), low)?, compare("<=", it, high)?];
+                    for (test, comparison) in
+                        tests.iter_mut().zip(at_least.into_iter().chain(at_most))
+                    {
+                        test.kind = ExprKind::Compare(comparison);
+                    }
+                    Ok(combine(ExprKind::And, tests))
                 })
             }
             _ if ValueComparison::from_symbol(symbol).is_some() => {

@@ -374,7 +374,7 @@ impl QueryBinder<'_> {
         Ok(outputs)
     }
 
-    fn spread_row(&mut self, row: &SyntaxExpr) -> SqlResult<NamedExprs> {
+    pub(super) fn spread_row(&mut self, row: &SyntaxExpr) -> SqlResult<NamedExprs> {
         let mut relations = self.scopes.iter().rev().flat_map(|scope| &scope.relations);
         if let SyntaxExpr::Name(path, _) = row
             && let Some(relation) = relations.find(|it| Some(&it.name) == path.last())

@@ -70,8 +70,14 @@ fn match_like(
 /// Unicode classes, which are hundreds of times larger. Also estimates the code points in bracket
 /// expressions, each of which a compilation that ignores case visits.
 fn translate_pattern(pattern: &str, is_ascii: bool) -> SqlResult<(String, usize)> {
-    let mut code_points = 0;
-    let (mut output, mut characters, mut class_start) = (String::new(), pattern.chars(), None);
+    let options = pattern.strip_prefix("(?").and_then(|rest| rest.split_once(')'));
+    let (options, pattern) = options
+        .filter(|(options, _)| options.chars().all(|option| "imn".contains(option)))
+        .unwrap_or(("", pattern));
+    let is_multiline = options.contains(['m', 'n']);
+    let mut output = String::from(if is_multiline { "(?m-s)" } else { "" });
+    output.extend(options.contains('i').then_some("(?i)"));
+    let (mut code_points, mut characters, mut class_start) = (0, pattern.chars(), None);
     while let Some(character) = characters.next() {
         let rest = characters.as_str();
         code_points += match (class_start.map(|_| character), rest.chars().next()) {
@@ -93,6 +99,12 @@ fn translate_pattern(pattern: &str, is_ascii: bool) -> SqlResult<(String, usize)
                 Some('W') if is_ascii => output += "[^0-9A-Za-z_]",
                 Some('d') => output += "[0-9]",
                 Some('D') => output += "[^0-9]",
+                // PostgreSQL reads any number of digits.
+                Some('x') if rest[1..].starts_with(|it: char| it.is_ascii_hexdigit()) => {
+                    let after = rest[1..].trim_start_matches(|it: char| it.is_ascii_hexdigit());
+                    output.extend([r"\x{", &rest[1..rest.len() - after.len()], "}"]);
+                    characters = after.chars();
+                }
                 Some('1'..='9') => {
                     refuse!("a back reference in a pattern", "Compare the groups of regexp_match.")
                 }
@@ -106,9 +118,24 @@ fn translate_pattern(pattern: &str, is_ascii: bool) -> SqlResult<(String, usize)
                 refuse!("lookahead or lookbehind", "Test several patterns.")
             }
             ('{', None) if !rest.starts_with(|it: char| it.is_ascii_digit()) => output += r"\{",
+            ('[', None) if rest.starts_with("[:<:]]") || rest.starts_with("[:>:]]") => {
+                output += if rest.starts_with("[:<") { r"\b{start}" } else { r"\b{end}" };
+                characters = rest["[:<:]]".len()..].chars();
+            }
             ('[', None) => {
                 output.push('[');
-                class_start = Some(output.len() + usize::from(rest.starts_with('^')));
+                if let Some(members) = rest.strip_prefix('^') {
+                    output += if is_multiline { r"^\n" } else { "^" };
+                    characters = members.chars();
+                }
+                class_start = Some(output.len());
+            }
+            ('[', Some(_)) if rest.starts_with(['.', '=']) => {
+                refuse!("a collating element or equivalence class", "List the characters.")
+            }
+            // In `regex-syntax`, `--` subtracts one class from another.
+            ('-', Some(start)) if output.len() == start || output.ends_with('-') => {
+                output += r"\x2d"
             }
             ('[', Some(_))
                 if rest.starts_with(':')
@@ -169,12 +196,10 @@ fn find_matches(
     if let Some(flag) = flags.chars().find(|flag| !"gimn".contains(*flag)) {
         refuse!(format!("the regular expression flag \"{flag}\""), "Use g, i or n.");
     }
-    let (case, lines) = (
-        if flags.contains('i') { "i" } else { "" },
-        if flags.contains(['m', 'n']) { "m" } else { "s" },
-    );
-    let (translated, code_points) = translate_pattern(pattern, text.is_ascii())?;
-    let source = format!("(?{case}{lines}){translated}");
+    let case = if flags.contains('i') { "i" } else { "" };
+    let lines = if flags.contains(['m', 'n']) { "(?n)" } else { "" };
+    let (translated, code_points) = translate_pattern(&[lines, pattern].concat(), text.is_ascii())?;
+    let source = format!("(?{case}s){translated}");
     context.meter().spend(16 + pattern.len())?;
     // Compiling is charged once per session, whether or not the catalog has the result.
     let (regex, mut cache) = match context.session.regexes.remove(&source) {

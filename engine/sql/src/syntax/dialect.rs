@@ -1,5 +1,5 @@
-//! `sqlparser`'s PostgreSQL dialect, with a bound on backtracking and PostgreSQL's precedence for
-//! the operators where the two differ.
+//! `sqlparser`'s PostgreSQL dialect, with a bound on backtracking and corrections for the syntax
+//! that it would read differently than PostgreSQL.
 
 use std::any::TypeId;
 use std::cell::Cell;
@@ -10,10 +10,33 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
+use super::tokens::is_token;
+
+/// Uses of `ISNULL` in one statement.
+const ISNULL_OPERATORS_MAX: usize = 100;
+
+/// The dialect for every parser of expressions. By default, it does not bound backtracking.
 #[derive(Debug)]
-pub(super) struct MeteredDialect {
+pub struct MeteredDialect {
     /// How many more expressions the parser may start.
     pub(super) attempts_left: Cell<usize>,
+    /// The `ISNULL` operators so far.
+    null_tests: Cell<usize>,
+}
+
+impl Default for MeteredDialect {
+    fn default() -> Self {
+        Self { attempts_left: Cell::new(usize::MAX), null_tests: Cell::new(0) }
+    }
+}
+
+/// Whether `U&"name"` is next, which `sqlparser` would read as `u & "name"`.
+fn is_at_unicode_name(parser: &Parser) -> bool {
+    let [prefix, ampersand, name] = [0, 1, 2].map(|at| parser.peek_nth_token_ref(at));
+    is_token(&prefix.token, "u")
+        && ampersand.token == Token::Ampersand
+        && matches!(&name.token, Token::Word(word) if word.quote_style.is_some())
+        && (prefix.span.end, ampersand.span.end) == (ampersand.span.start, name.span.start)
 }
 
 /// Forwards the methods that `PostgreSqlDialect` overrides.
@@ -31,18 +54,55 @@ impl Dialect for MeteredDialect {
             return Some(Err(ParserError::RecursionLimitExceeded));
         };
         self.attempts_left.set(left);
-        let (op, precedence) = match parser.peek_token_ref().token {
+        if is_at_unicode_name(parser) {
+            let message = "U& names are not supported: write the characters themselves";
+            return Some(Err(ParserError::ParserError(message.to_owned())));
+        }
+        let (op, precedence) = match &parser.peek_token_ref().token {
+            // `sqlparser` would apply an operator after `NOT EXISTS (...)` to the negation.
+            not if is_token(not, "not")
+                && is_token(&parser.peek_nth_token_ref(1).token, "exists") =>
+            {
+                (UnaryOperator::Not, Precedence::UnaryNot)
+            }
             Token::Minus => (UnaryOperator::Minus, Precedence::AtTz),
             Token::Tilde => (UnaryOperator::BitwiseNot, Precedence::PgOther),
             _ => return None,
         };
         parser.advance_token();
         let operand = parser.parse_subexpr(self.prec_value(precedence));
-        Some(operand.map(|operand| Expr::UnaryOp { op, expr: Box::new(operand) }))
+        Some(operand.map(|mut operand| {
+            if let (UnaryOperator::Not, Expr::Exists { negated, .. }) = (&op, &mut operand) {
+                *negated = true;
+                return operand;
+            }
+            Expr::UnaryOp { op, expr: Box::new(operand) }
+        }))
+    }
+
+    fn parse_infix(
+        &self,
+        parser: &mut Parser,
+        operand: &Expr,
+        _: u8,
+    ) -> Option<Result<Expr, ParserError>> {
+        if !is_token(&parser.peek_token_ref().token, "isnull") {
+            return None;
+        }
+        parser.advance_token();
+        // The operand must be copied, so a chain would take quadratic time.
+        self.null_tests.set(self.null_tests.get() + 1);
+        if self.null_tests.get() > ISNULL_OPERATORS_MAX {
+            let message = format!("more than {ISNULL_OPERATORS_MAX} uses of ISNULL: write IS NULL");
+            return Some(Err(ParserError::ParserError(message)));
+        }
+        Some(Ok(Expr::IsNull(Box::new(operand.clone()))))
     }
 
     fn get_next_precedence(&self, parser: &Parser) -> Option<Result<u8, ParserError>> {
-        match parser.peek_token_ref().token {
+        match &parser.peek_token_ref().token {
+            word if is_token(word, "isnull") => Some(Ok(self.prec_value(Precedence::Is))),
+            word if is_token(word, "operator") => Some(Ok(self.prec_value(Precedence::PgOther))),
             Token::Tilde
             | Token::TildeAsterisk
             | Token::ExclamationMarkTilde

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use sqlparser::ast::{self, Expr, Spanned};
 
-use super::rewrite::{ALL_PATTERNS, VARIADIC_ARGUMENT};
+use super::rewrite::{ALL_FIELDS, ALL_PATTERNS, VARIADIC_ARGUMENT};
 use super::tokens::{TokenCursor, locate, tokenize, with_parser_stack};
 use super::tree::*;
 use crate::limits::{COLUMNS_MAX, PLAN_NODES_MAX, check_syntax_depth, too_complex, with_stack};
@@ -37,6 +37,11 @@ pub(super) fn refuse_clauses(clauses: &[(bool, &str)], alternative: &str) -> Sql
 
 fn make_literal(text: &str) -> SyntaxExpr {
     SyntaxExpr::Constant(SqlValue::text(text), SqlType::Unknown)
+}
+
+/// `row.*` in a row constructor.
+fn spread_fields(row: SyntaxExpr) -> SyntaxExpr {
+    SyntaxExpr::Field(Box::new(row), ALL_FIELDS.to_owned())
 }
 
 fn make_integer(number: i64) -> SyntaxExpr {
@@ -287,6 +292,12 @@ impl<'a> TreeLowering<'a> {
     fn lower_access(&mut self, root: &Expr, chain: &[ast::AccessExpr]) -> SqlResult<SyntaxExpr> {
         use ast::{AccessExpr::*, Subscript::*};
         let Some((last, before)) = chain.split_last() else { return self.lower_expr(root) };
+        // Adjacent subscripts address different dimensions.
+        if let [.., Subscript(Slice { .. }), Subscript(_)]
+        | [.., Subscript(_), Subscript(Slice { .. })] = chain
+        {
+            refuse!("a slice of several dimensions", "Convert the array with to_jsonb.");
+        }
         let base = self.descend(|this| this.lower_access(root, before))?;
         Ok(match (last, base) {
             (Dot(Expr::Identifier(field)), SyntaxExpr::Name(mut path, at))
@@ -458,7 +469,15 @@ impl<'a> TreeLowering<'a> {
                 }
             }
             Expr::TypedString(ast::TypedString { data_type, value, uses_odbc_syntax: false }) => {
-                SyntaxExpr::Cast(Box::new(self.lower_value(value)?), lower_type(data_type)?)
+                let target = match (lower_type(data_type)?, data_type) {
+                    // Unlike a cast, a literal has no default length.
+                    (
+                        TypeSyntax::BuiltIn(padded),
+                        ast::DataType::Char(None) | ast::DataType::Character(None),
+                    ) => TypeSyntax::BuiltIn(padded.base()),
+                    (target, _) => target,
+                };
+                SyntaxExpr::Cast(Box::new(self.lower_value(value)?), target)
             }
             Expr::Interval(ast::Interval {
                 value,
@@ -545,7 +564,14 @@ impl<'a> TreeLowering<'a> {
                 self.negate_if(*negated, test)
             }
             Expr::Subquery(query) => self.lower_subquery(SubqueryKind::Scalar, query)?,
-            Expr::Tuple(fields) => SyntaxExpr::Row(self.lower_all(fields, Self::lower_expr)?),
+            Expr::Tuple(fields) => SyntaxExpr::Row(self.lower_all(fields, |this, field| {
+                let value = this.lower_expr(field)?;
+                Ok(if matches!(field, Expr::QualifiedWildcard(..)) {
+                    spread_fields(value)
+                } else {
+                    value
+                })
+            })?),
             Expr::Array(ast::Array { elem, named: _ }) => {
                 SyntaxExpr::Array(self.lower_all(elem, Self::lower_expr)?)
             }
@@ -597,7 +623,12 @@ impl<'a> TreeLowering<'a> {
             match value {
                 Argument::Expr(expr) => call.arguments.push(self.lower_expr(expr)?),
                 Argument::QualifiedWildcard(path) => {
-                    call.arguments.push(SyntaxExpr::Name(self.lower_path(path)?, self.position))
+                    let row = SyntaxExpr::Name(self.lower_path(path)?, self.position);
+                    call.arguments.push(if call.is_row_constructor() {
+                        spread_fields(row)
+                    } else {
+                        row
+                    });
                 }
                 Argument::Wildcard if arguments.len() == 1 => call.is_star = true,
                 Argument::Wildcard | Argument::WildcardWithOptions(_) => {
@@ -611,6 +642,9 @@ impl<'a> TreeLowering<'a> {
             && let Some(SyntaxExpr::Array(items)) =
                 call.arguments.pop_if(|last| matches!(last, SyntaxExpr::Array(_)))
         {
+            if items.iter().any(|item| matches!(item, SyntaxExpr::Array(_))) {
+                refuse!("VARIADIC with a multidimensional array", "List the arguments.");
+            }
             call.argument_names.clear();
             call.arguments.extend(items);
         }

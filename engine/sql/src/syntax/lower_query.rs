@@ -226,6 +226,14 @@ impl TreeLowering<'_> {
             refuse!("GROUP BY ALL", "List the expressions.");
         };
         refuse_foreign!(modifiers);
+        // Parentheses in `GROUP BY` make a list of keys, not a row. Without any key there is one
+        // group, as with `HAVING` alone.
+        let keys = group.iter().flat_map(|key| match key {
+            ast::Expr::Tuple(keys) => &keys[..],
+            key => std::slice::from_ref(key),
+        });
+        let one_group = (!group.is_empty() && keys.clone().next().is_none())
+            .then_some(SyntaxExpr::Constant(SqlValue::Bool(true), SqlType::Bool));
         Ok(SelectSyntax {
             distinct: match distinct {
                 None | Some(ast::Distinct::All) => None,
@@ -235,8 +243,8 @@ impl TreeLowering<'_> {
             items: self.lower_all(projection, Self::lower_item)?,
             from: self.lower_from(from)?,
             filter: self.lower_optional(selection.as_ref())?,
-            group: self.lower_all(group, Self::lower_expr)?,
-            having: self.lower_optional(having.as_ref())?,
+            group: self.lower_all(keys, Self::lower_expr)?,
+            having: self.lower_optional(having.as_ref())?.or(one_group),
         })
     }
 

@@ -3,7 +3,7 @@
 
 pub(crate) mod conditions;
 pub(crate) mod definitions;
-mod dialect;
+pub(crate) mod dialect;
 mod firing;
 mod lower_expr;
 mod lower_query;

@@ -10,7 +10,7 @@ pub(crate) const VARIADIC_ARGUMENT: &str = "variadic argument";
 /// The function that marks the operand of `LIKE ALL`.
 pub(super) const ALL_PATTERNS: &str = "all patterns";
 /// The field that stands for the `*` of `(row).*`.
-pub(super) const ALL_FIELDS: &str = "all fields";
+pub(crate) const ALL_FIELDS: &str = "all fields";
 const LOCK_STRENGTHS: [&str; 4] = ["for update", "for share", "for no key update", "for key share"];
 
 /// The source of `tokens`, without comments.

@@ -1,7 +1,5 @@
 //! Tokens, a cursor over them, and the guarded entry to `sqlparser`.
 
-use std::cell::Cell;
-
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -178,8 +176,8 @@ pub(crate) fn parse_query(
             word.keyword = Keyword::NoKeyword;
         }
     }
-    let dialect =
-        MeteredDialect { attempts_left: Cell::new(tokens.len() * PARSE_ATTEMPTS_PER_TOKEN_MAX) };
+    let dialect = MeteredDialect::default();
+    dialect.attempts_left.set(tokens.len() * PARSE_ATTEMPTS_PER_TOKEN_MAX);
     with_parser_stack(|| {
         let mut parser = Parser::new(&dialect)
             .with_recursion_limit(SYNTAX_DEPTH_MAX)

@@ -93,6 +93,12 @@ pub(crate) struct CallSyntax {
     pub(crate) position: SourcePosition,
 }
 
+impl CallSyntax {
+    pub(crate) fn is_row_constructor(&self) -> bool {
+        self.name.schema.is_none() && self.name.name == "row"
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct WindowSyntax {
     pub(crate) partition: Vec<SyntaxExpr>,

@@ -1,11 +1,11 @@
 //! Functions of the database that policies call, such as `is_member(team_id)`.
 
+use aerodb_sql::MeteredDialect;
 use sqlparser::ast::{
     AlterFunctionAction, AlterFunctionOperation, CreateFunction, CreateFunctionBody, DataType,
     Expr, FunctionDesc, FunctionReturnType, FunctionSecurity, LimitClause, ObjectName,
     OperateFunctionArg, Query, Statement, Value as Literal,
 };
-use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 
 use crate::DatabaseSchema;
@@ -52,7 +52,7 @@ pub(in crate::definitions) fn database_functions(schema: &DatabaseSchema) -> Vec
         if !words.any(|word| word.eq_ignore_ascii_case("function")) {
             continue;
         }
-        match Parser::parse_sql(&PostgreSqlDialect {}, text) {
+        match Parser::parse_sql(&MeteredDialect::default(), text) {
             Ok(statements) => {
                 for statement in statements {
                     change_functions(&mut functions, statement, TokenCursor(&tokenize(text)));
@@ -164,7 +164,8 @@ fn types_of(arguments: &[OperateFunctionArg]) -> Vec<String> {
 pub(in crate::definitions) fn written_name(text: &str) -> Option<(String, String)> {
     let at = text.to_ascii_lowercase().find("function")? + "function".len();
     let name = text[at..].split('(').next()?;
-    let mut parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(name).ok()?;
+    let dialect = MeteredDialect::default();
+    let mut parser = Parser::new(&dialect).try_with_sql(name).ok()?;
     parser.parse_object_name(false).ok().map(|name| table_name(&name))
 }
 
@@ -271,7 +272,7 @@ fn strip_word<'t>(text: &'t str, word: &str) -> Option<&'t str> {
 
 /// A text that is one query and nothing else.
 fn parse_query(text: &str) -> Option<Query> {
-    let mut statements = Parser::parse_sql(&PostgreSqlDialect {}, text).ok()?;
+    let mut statements = Parser::parse_sql(&MeteredDialect::default(), text).ok()?;
     match (statements.pop(), statements.pop()) {
         (Some(Statement::Query(query)), None) => Some(*query),
         _ => None,

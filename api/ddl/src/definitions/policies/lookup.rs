@@ -18,7 +18,7 @@ use super::scope::{NamedRow, Refusal, RuleScope};
 use crate::definitions::columns::ColumnKind;
 use crate::definitions::names::field_of;
 use crate::definitions::routines::{may_execute, may_use_schema};
-use crate::definitions::sql::{bare, name_of, parts_of, table_name};
+use crate::definitions::sql::{bare, name_of, parts_of, table_name, uncast};
 use crate::definitions::statements::USE_DUMP;
 use crate::{PolicyStatement, TableSchema};
 
@@ -171,7 +171,7 @@ impl<'s> RuleScope<'s> {
         let takes_first = takes_first(query, select).ok_or_else(|| {
             refused("a policy cannot determine which of several rows the subquery selects")
         })?;
-        if link.is_none() && select.projection.iter().any(is_call) {
+        if link.is_none() && select.projection.iter().any(can_contain_call) {
             return Err(refused(
                 "the subquery selects a function call, which can return a result even when no \
                  row matches",
@@ -436,7 +436,7 @@ impl TableLookup {
 }
 
 /// Whether a query takes only the first of its rows. `None`: it takes others, or none.
-fn takes_first(query: &Query, select: &Select) -> Option<bool> {
+pub(super) fn takes_first(query: &Query, select: &Select) -> Option<bool> {
     if matches!(select.distinct, Some(Distinct::On(_))) {
         return None;
     }
@@ -452,13 +452,13 @@ fn takes_first(query: &Query, select: &Select) -> Option<bool> {
     }
 }
 
-/// Whether a selected value is that of a function, such as `count(*)`.
-fn is_call(item: &SelectItem) -> bool {
-    matches!(
-        item,
-        SelectItem::UnnamedExpr(Expr::Function(_))
-            | SelectItem::ExprWithAlias { expr: Expr::Function(_), .. }
-    )
+/// Whether a selected value can contain an aggregate, as `count(*) > 0` does.
+fn can_contain_call(item: &SelectItem) -> bool {
+    let (SelectItem::UnnamedExpr(value) | SelectItem::ExprWithAlias { expr: value, .. }) = item
+    else {
+        return false;
+    };
+    !matches!(uncast(value), Expr::Value(_) | Expr::Identifier(_) | Expr::CompoundIdentifier(_))
 }
 
 /// Whether a row that satisfies `asked` satisfies `rule`, as far as that can be seen.
@@ -507,7 +507,7 @@ fn own_field(conditions: &Formula) -> Option<String> {
 }
 
 /// A query that only selects.
-fn plain_select(query: &Query) -> Option<&Select> {
+pub(super) fn plain_select(query: &Query) -> Option<&Select> {
     let SetExpr::Select(select) = &*query.body else { return None };
     let is_grouped = select.having.is_some() || select.qualify.is_some() || !is_ungrouped(select);
     (query.with.is_none() && query.fetch.is_none() && !is_grouped).then_some(select)

@@ -3,9 +3,10 @@
 use serde_json::{Value, json};
 use sqlparser::ast::{
     Array, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Query, SelectItem,
-    SetExpr, UnaryOperator, Value as Literal,
+    UnaryOperator, Value as Literal,
 };
 
+use super::lookup::{plain_select, takes_first};
 use super::scope::{CallerClass, Refusal, RuleScope};
 use crate::definitions::columns::{ColumnKind, labels};
 use crate::definitions::names::base_type;
@@ -210,10 +211,15 @@ impl RuleScope<'_> {
                 };
                 Some(PolicyOperand::List(items.map(item).collect()))
             }
-            // A time of day or a date can change when it becomes another type.
-            PolicyOperand::Constant(text) => (!target.contains("time")
-                && !target.starts_with("character("))
-            .then_some(PolicyOperand::Constant(text)),
+            PolicyOperand::Constant(text) => {
+                // These casts can round, truncate or pad.
+                let can_change = target.contains("time")
+                    || target.contains('(')
+                    || target == "character"
+                    || matches!(target, "smallint" | "integer" | "bigint")
+                        && text.parse::<i64>().is_err();
+                (!can_change).then_some(PolicyOperand::Constant(text))
+            }
             other => Some(other),
         }
     }
@@ -286,8 +292,9 @@ pub(in crate::definitions) fn boolean(text: &str) -> Option<bool> {
 
 /// The value of a query that reads no table, such as `(select auth.uid())`.
 pub(super) fn only_value(query: &Query) -> Option<&Expr> {
-    let SetExpr::Select(select) = &*query.body else { return None };
-    if !select.from.is_empty() || select.selection.is_some() || query.with.is_some() {
+    let select = plain_select(query)?;
+    if !select.from.is_empty() || select.selection.is_some() || takes_first(query, select).is_none()
+    {
         return None;
     }
     match &select.projection[..] {

@@ -13,8 +13,8 @@ mod skipped;
 mod unread;
 mod views;
 
+use aerodb_sql::MeteredDialect;
 use sqlparser::ast::{ObjectName, ObjectType, Statement};
-use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::{Parser, ParserError};
 
 pub(super) use skipped::USE_DUMP;
@@ -92,7 +92,7 @@ impl SchemaReader {
     }
 
     fn apply_sql(&mut self, text: &str, source: &SqlStatement) -> Result<(), ParserError> {
-        for statement in Parser::parse_sql(&PostgreSqlDialect {}, text)? {
+        for statement in Parser::parse_sql(&MeteredDialect::default(), text)? {
             self.apply(statement, source);
         }
         Ok(())
@@ -230,7 +230,7 @@ pub(super) fn without_comments(text: &str) -> &str {
     let mut text = text.trim();
     loop {
         let rest = if text.starts_with("--") {
-            text.split_once('\n').map_or("", |(_, rest)| rest)
+            text.split_once(['\n', '\r']).map_or("", |(_, rest)| rest)
         } else if text.starts_with("/*") {
             text.split_once("*/").map_or("", |(_, rest)| rest)
         } else {

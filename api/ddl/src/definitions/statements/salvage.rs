@@ -1,7 +1,7 @@
 //! Tables of which a part cannot be read: the others come, and each lost part has a note.
 
+use aerodb_sql::MeteredDialect;
 use sqlparser::ast::{CreateTable, Statement};
-use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 
 /// The parts of a table's definition that can be read, and the texts of the others. `None`: that is
@@ -11,7 +11,7 @@ pub(super) fn salvaged(text: &str) -> Option<(CreateTable, Vec<&str>)> {
     let read = |items: &[&str], tail: &str| {
         // An item can end with a comment.
         let text = format!("{head}({}\n){tail}", items.join("\n,"));
-        match Parser::parse_sql(&PostgreSqlDialect {}, &text).ok()?.pop()? {
+        match Parser::parse_sql(&MeteredDialect::default(), &text).ok()?.pop()? {
             Statement::CreateTable(table) => Some(table),
             _ => None,
         }
@@ -40,7 +40,7 @@ fn parts(text: &str) -> Option<(&str, Vec<&str>, &str)> {
                 rest.find(|(_, other)| *other == one)?;
             }
             '-' if text[at..].starts_with("--") => {
-                rest.find(|(_, other)| *other == '\n')?;
+                rest.find(|(_, other)| matches!(other, '\n' | '\r'))?;
             }
             '(' | '[' => depth += 1,
             ')' | ']' => {

@@ -13,6 +13,8 @@ mod catalog;
 pub mod fuzzing;
 mod host;
 mod limits;
+mod memory_pool;
+mod nfa_search;
 mod plan;
 mod run;
 mod session;
@@ -30,7 +32,9 @@ pub use host::{
     ScanRequest, ScanSearch, SearchKind, SqlCaller, SqlHost, StoredRow, TableField,
 };
 pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse, NewJob};
-pub use limits::{SqlLimits, SqlMeter};
+pub use limits::{ConversionCharge, SqlLimits, SqlMeter, limit_conversion};
+pub use memory_pool::{MemoryLease, with_memory_pool};
+pub use nfa_search::{MatchDetail, NfaSearch};
 pub use run::condition::RowCondition;
 pub use run::dynamic::BlockQuery;
 pub use run::write::phases::{HostWrite, RequestRegexes, RowVerdict};

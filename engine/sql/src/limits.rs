@@ -1,7 +1,7 @@
 //! Limits, and the meter that enforces them. Work is counted, never timed, so a call meets the
 //! same limit on every machine.
 
-use crate::{SqlError, SqlResult, SqlValue};
+use crate::{MemoryLease, SqlError, SqlResult, SqlValue};
 
 /// The size of one script.
 pub(crate) const SCRIPT_BYTES_MAX: usize = 4 << 20;
@@ -62,6 +62,22 @@ pub(crate) fn with_stack<T>(run: impl FnOnce() -> T) -> T {
     stacker::maybe_grow(STACK_RESERVE_BYTES, STACK_SEGMENT_BYTES, run)
 }
 
+/// Receives the size in bytes of each part that a conversion builds, and fails to stop it. A few
+/// bytes of input can become a whole row, a padded string or a number with a thousand digits.
+pub type ConversionCharge<'a> = &'a mut dyn FnMut(usize) -> SqlResult<()>;
+
+/// Limits a conversion outside any call to the memory of a query.
+pub fn limit_conversion() -> impl FnMut(usize) -> SqlResult<()> {
+    let (mut total, bytes_max) = (0, SqlLimits::READING.memory_bytes_max);
+    move |bytes| {
+        total += bytes;
+        if total > bytes_max {
+            return Err(SqlError::limit("53200", "memory_bytes_max", bytes_max));
+        }
+        Ok(())
+    }
+}
+
 /// The limits of one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SqlLimits {
@@ -109,6 +125,7 @@ pub struct SqlMeter {
     /// Memory that is released when the running function returns.
     pub(crate) function_bytes: usize,
     session_bytes: usize,
+    lease: MemoryLease,
 }
 
 impl SqlMeter {
@@ -121,12 +138,18 @@ impl SqlMeter {
             statement_bytes: 0,
             function_bytes: 0,
             session_bytes: 0,
+            lease: MemoryLease::default(),
         }
     }
 
     /// The steps counted so far, including those of failed statements.
     pub fn steps(&self) -> u64 {
         self.steps
+    }
+
+    /// The most memory that was counted at one time.
+    pub fn peak_bytes(&self) -> usize {
+        self.lease.bytes()
     }
 
     /// The rows that the host has examined so far.
@@ -193,7 +216,24 @@ impl SqlMeter {
         if held.saturating_add(bytes) > self.limits.memory_bytes_max {
             return Err(SqlError::limit("53200", "memory_bytes_max", self.limits.memory_bytes_max));
         }
-        Ok(())
+        self.lease.cover(held + bytes)
+    }
+
+    /// Runs a conversion, which costs `steps_min` or the size of what it builds, whichever is more.
+    pub fn convert<T, E: From<SqlError>>(
+        &mut self,
+        steps_min: usize,
+        run: impl FnOnce(ConversionCharge<'_>) -> Result<T, E>,
+    ) -> Result<T, E> {
+        self.spend(steps_min)?;
+        let (mut total, mut paid_steps) = (0_usize, steps_min);
+        run(&mut |bytes| {
+            total += bytes;
+            let steps = (total / BYTES_PER_STEP).saturating_sub(paid_steps);
+            paid_steps += steps;
+            self.spend(steps)?;
+            self.check_memory(total)
+        })
     }
 
     /// Fails unless `bytes` more can be allocated, and charges for filling them.

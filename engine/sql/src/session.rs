@@ -47,7 +47,7 @@ pub struct SqlSession<'a> {
     /// What `set_config` has set.
     pub(crate) settings: crate::builtins::SessionSettings,
     /// The regular expressions that this session has been charged for compiling.
-    pub(crate) regexes: BTreeMap<String, crate::builtins::ActiveRegex>,
+    pub(crate) regexes: BTreeMap<String, crate::NfaSearch>,
     /// Counts the vector searches that ended before their last row.
     pub(crate) truncated_searches: u64,
     /// The running function whose `search_path` applies to the functions that set none.
@@ -114,8 +114,8 @@ impl<'a> SqlSession<'a> {
     }
 
     /// The work done so far.
-    pub fn meter(&self) -> &SqlMeter {
-        &self.meter
+    pub fn meter(&mut self) -> &mut SqlMeter {
+        &mut self.meter
     }
 
     /// Runs a query, a write or a `DO` block. `parameters` are `$1`, `$2` and so on.
@@ -152,23 +152,25 @@ impl<'a> SqlSession<'a> {
         })
     }
 
-    /// Calls a function of the catalog with the members of the object `arguments`, as `rpc()`
-    /// does. A set is returned as an array.
-    pub fn call(
-        &mut self,
-        function: &Arc<SqlFunction>,
-        arguments: &JsonValue,
-    ) -> SqlResult<SqlValue> {
+    /// Calls a function of the catalog with the members of the JSON object `arguments`, as
+    /// `rpc()` does. A set is returned as an array.
+    pub fn call(&mut self, function: &Arc<SqlFunction>, arguments: &str) -> SqlResult<SqlValue> {
         self.is_in_rpc = true;
         self.enter(|session| {
             if !session.catalog.owns_function(function) || function.syntax.options.is_trigger {
                 bail!("42883", "function {} cannot be called", function.syntax.name);
             }
-            session.meter.spend(arguments.measure().0 / crate::limits::BYTES_PER_STEP)?;
-            let read = |(name, input, _): (&str, &SqlType, bool)| {
-                arguments.get(name).map(|it| SqlValue::from_json(it, input)).transpose()
-            };
-            let inputs = function.inputs().map(read).collect::<SqlResult<_>>()?;
+            session.authorize_call(function)?;
+            let inputs = session.meter.convert(0, |charge| {
+                let arguments = JsonValue::parse_within(arguments, charge)?;
+                let read = |(name, input, _): (&str, &SqlType, bool)| {
+                    arguments
+                        .get(name)
+                        .map(|it| SqlValue::from_json_within(it, input, charge))
+                        .transpose()
+                };
+                function.inputs().map(read).collect::<SqlResult<Vec<_>>>()
+            })?;
             session.call_function(function, inputs)
         })
     }

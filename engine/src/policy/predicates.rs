@@ -195,8 +195,10 @@ impl<'a> PredicateRun<'a> {
         if let Some(holds) = predicate.results.lock().get(&key) {
             return Ok(*holds);
         }
-        let row = predicate.table.read_row(&key).map_err(|error| fail_policy(&error))?;
         let holds = self.with_session(&predicate.scope, |session| {
+            let row = session
+                .meter()
+                .convert(0, |charge| predicate.table.read_row_within(&key, charge))?;
             session.test_condition(&predicate.condition, row.values)
         })?;
         let mut results = predicate.results.lock();

@@ -128,7 +128,7 @@ impl RequestExecution<'_> {
             return Err(SqlError::new("54000", message).with_kind(ErrorKind::Limit));
         }
         let (function, arguments) = self.schema.find_function(call)?;
-        let value = self.session.call(function, &arguments)?;
+        let value = self.session.call(function, arguments)?;
         let row_count = match &value {
             SqlValue::Array(rows) if function.returns_set() => rows.len() as u64,
             _ => 1,

@@ -3,13 +3,16 @@
 use std::fmt::Write;
 
 use aerodb_sql::{
-    ErrorKind, JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow, TableField,
+    ConversionCharge, ErrorKind, JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow,
+    TableField,
 };
 use sha2::{Digest, Sha256};
 
 use super::service_views;
 use super::tables::{ID_FIELD, MappedTable, TableKind};
-use super::values::{StoredForm, from_sql_json, read_value, to_sql_json, write_value};
+use super::values::{
+    StoredForm, from_sql_json, read_value_within, to_sql_json, to_sql_json_within, write_value,
+};
 use crate::json::{self, Value};
 use crate::prepare::{ID_BYTES_MAX, check_id};
 
@@ -38,11 +41,22 @@ impl MappedTable {
     /// # Errors
     /// When a field does not have its column's type.
     pub fn read_row(&self, body: &[u8]) -> SqlResult<StoredRow> {
+        self.read_row_within(body, &mut |_| Ok(()))
+    }
+
+    /// Like [`Self::read_row`], within the budget of `charge`.
+    pub(crate) fn read_row_within(
+        &self,
+        body: &[u8],
+        charge: ConversionCharge<'_>,
+    ) -> SqlResult<StoredRow> {
         let document = parse_document(body)?;
         let id = document.get(ID_FIELD).and_then(Value::as_str);
-        let mut values = self.read_values(id, &document).map_err(|mut error| {
+        let mut values = self.read_values_within(id, &document, charge).map_err(|mut error| {
             // The cause quotes the value, and policies may hide the row from the caller.
-            "a stored value does not have its column's type".clone_into(&mut error.message);
+            if error.kind != ErrorKind::Limit {
+                "a stored value does not have its column's type".clone_into(&mut error.message);
+            }
             error
         })?;
         self.restore_json_nulls(&mut values, &document, &[]);
@@ -74,6 +88,16 @@ impl MappedTable {
     /// # Errors
     /// When a field does not have its column's type.
     pub fn read_values(&self, id: Option<&str>, fields: &Value) -> SqlResult<Vec<SqlValue>> {
+        self.read_values_within(id, fields, &mut |_| Ok(()))
+    }
+
+    /// Like [`Self::read_values`], within the budget of `charge`.
+    pub(crate) fn read_values_within(
+        &self,
+        id: Option<&str>,
+        fields: &Value,
+        charge: ConversionCharge<'_>,
+    ) -> SqlResult<Vec<SqlValue>> {
         let definition = &self.table.definition;
         let mut values = Vec::with_capacity(definition.columns.len() + 2);
         for (at, storage) in self.layout.columns.iter().enumerate() {
@@ -82,14 +106,20 @@ impl MappedTable {
             } else if storage.field == ID_FIELD {
                 id.map_or(Ok(SqlValue::Null), |id| self.read_column(at, &Value::from(id)))
             } else {
-                self.read_column(at, fields.get(&storage.field).unwrap_or(&Value::Null))
+                self.read_column_within(
+                    at,
+                    fields.get(&storage.field).unwrap_or(&Value::Null),
+                    charge,
+                )
             };
             values.push(value?);
         }
         if definition.is_schemaless {
             let rest = list_members(fields).iter().filter(|(name, _)| self.is_undeclared(name));
-            let rest = rest.map(|(name, value)| (name.as_str().into(), to_sql_json(value)));
-            values.push(SqlValue::Json(JsonValue::object(rest.collect())));
+            let rest = rest.map(|(name, value)| {
+                Ok((name.as_str().into(), to_sql_json_within(value, charge)?))
+            });
+            values.push(SqlValue::Json(JsonValue::object(rest.collect::<SqlResult<_>>()?)));
         }
         Ok(values)
     }
@@ -99,9 +129,18 @@ impl MappedTable {
     }
 
     fn read_column(&self, at: usize, stored: &Value) -> SqlResult<SqlValue> {
+        self.read_column_within(at, stored, &mut |_| Ok(()))
+    }
+
+    fn read_column_within(
+        &self,
+        at: usize,
+        stored: &Value,
+        charge: ConversionCharge<'_>,
+    ) -> SqlResult<SqlValue> {
         let (definition, form) = (&self.table.definition, self.layout.columns[at].form);
         let column = &definition.columns[at];
-        read_value(stored, &column.column_type, form).map_err(|mut error| {
+        read_value_within(stored, &column.column_type, form, charge).map_err(|mut error| {
             error.detail =
                 Some(format!("In column \"{}\" of \"{}\".", column.name, definition.name));
             error

@@ -119,8 +119,8 @@ pub(crate) fn decode_row(
     body: &[u8],
     meter: &mut SqlMeter,
 ) -> SqlResult<StoredRow> {
-    meter.spend(table.layout.columns.len() + body.len() / DECODED_BYTES_PER_STEP)?;
-    table.read_row(body)
+    let steps_min = table.layout.columns.len() + body.len() / DECODED_BYTES_PER_STEP;
+    meter.convert(steps_min, |charge| table.read_row_within(body, charge))
 }
 
 /// The next rows of `request` among the documents that `access` admits.
@@ -363,11 +363,12 @@ impl PageReader<'_> {
             return Ok(());
         }
         if matches!(self.table.kind, TableKind::AuthUsers | TableKind::AuthIdentities) {
-            self.meter
-                .spend(self.table.layout.columns.len() + body.len() / DECODED_BYTES_PER_STEP)?;
+            let steps_min = self.table.layout.columns.len() + body.len() / DECODED_BYTES_PER_STEP;
             let rows = super::user_rows::read_user_rows(self.table, body)?;
-            self.row_bytes +=
-                rows.iter().map(|it| SqlValue::count_bytes(&it.values)).sum::<usize>();
+            let bytes = rows.iter().map(|it| SqlValue::count_bytes(&it.values)).sum::<usize>();
+            // The auth service limits the size of a user, so it can be charged for afterwards.
+            self.meter.convert(steps_min, |charge| charge(bytes))?;
+            self.row_bytes += bytes;
             self.meter.check_memory(self.row_bytes)?;
             self.rows.extend(rows);
             return Ok(());

@@ -470,21 +470,19 @@ impl SqlSchema {
         self.catalog.has_function(schema, name) || self.find_broken_function(schema, name).is_some()
     }
 
-    /// The overload that `call` selects, and its arguments.
+    /// The overload that `call` selects, and its arguments, whose values are not parsed yet.
     ///
     /// # Errors
     /// `42883` if no overload matches, and `42725` if several do.
-    pub fn find_function(&self, call: &SqlCall) -> SqlResult<(&Arc<SqlFunction>, JsonValue)> {
+    pub fn find_function<'c>(&self, call: &'c SqlCall) -> SqlResult<(&Arc<SqlFunction>, &'c str)> {
         let schema = if call.schema.is_empty() { "public" } else { &call.schema };
         let arguments = match std::str::from_utf8(&call.arguments) {
-            Ok("") => JsonValue::object(Vec::new()),
-            Ok(text) => JsonValue::parse(text)?,
-            Err(_) => JsonValue::Null,
+            Ok("") => "{}",
+            Ok(text) => text,
+            Err(_) => return Err(SqlError::new("22023", "the arguments must be a JSON object")),
         };
-        if !matches!(arguments, JsonValue::Object(_)) {
-            return Err(SqlError::new("22023", "the arguments must be a JSON object"));
-        }
-        let names: Vec<&str> = arguments.members().iter().map(|(name, _)| &**name).collect();
+        let names = JsonValue::list_member_names(arguments)?;
+        let names: Vec<&str> = names.iter().map(|name| &**name).collect();
         let function = self.catalog.find_rpc(schema, &call.name, &names).map_err(|error| {
             let Some(broken) = self.find_broken_function(schema, &call.name) else { return error };
             let DefinitionProblem { object, error } = &broken.problem;

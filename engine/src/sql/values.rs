@@ -1,7 +1,9 @@
 //! Conversion between the value of one column and the JSON that stores it. The stored forms are
 //! those that `aerodb move` writes.
 
-use aerodb_sql::{ExactDecimal, JsonValue, SqlError, SqlResult, SqlType, SqlValue};
+use aerodb_sql::{
+    ConversionCharge, ExactDecimal, JsonValue, SqlError, SqlResult, SqlType, SqlValue,
+};
 
 use crate::json::Value;
 
@@ -9,6 +11,9 @@ use crate::json::Value;
 const ID_DIGITS: usize = 16;
 /// The largest integer that fits in them.
 pub(super) const INTEGER_ID_MAX: i64 = 9_999_999_999_999_999;
+/// The size for accounting of any converted JSON value, and the additional size of an integer.
+const JSON_VALUE_BYTES: usize = 16;
+const JSON_INTEGER_BYTES: usize = 32;
 
 /// How a column's values are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +48,27 @@ pub(super) fn to_sql_json(value: &Value) -> JsonValue {
                 .collect(),
         ),
     }
+}
+
+/// [`to_sql_json`], which is charged for first.
+pub(super) fn to_sql_json_within(
+    value: &Value,
+    charge: ConversionCharge<'_>,
+) -> SqlResult<JsonValue> {
+    fn estimate_bytes(value: &Value) -> usize {
+        JSON_VALUE_BYTES
+            + match value {
+                Value::Null | Value::Bool(_) => 0,
+                Value::Int(_) | Value::UInt(_) => JSON_INTEGER_BYTES,
+                Value::Float(float) => ExactDecimal::estimate_weight(*float),
+                Value::String(text) => text.len(),
+                Value::Array(items) => items.iter().map(estimate_bytes).sum(),
+                Value::Object(members) => {
+                    members.iter().map(|(name, value)| name.len() + estimate_bytes(value)).sum()
+                }
+            }
+    }
+    charge(estimate_bytes(value)).map(|()| to_sql_json(value))
 }
 
 /// The interpreter's JSON as a document stores it. Fractions are rounded to 64-bit floats.
@@ -119,19 +145,37 @@ pub(super) fn read_value(
     column_type: &SqlType,
     form: StoredForm,
 ) -> SqlResult<SqlValue> {
+    read_value_within(stored, column_type, form, &mut |_| Ok(()))
+}
+
+/// Like [`read_value`], within the budget of `charge`.
+pub(super) fn read_value_within(
+    stored: &Value,
+    column_type: &SqlType,
+    form: StoredForm,
+    charge: ConversionCharge<'_>,
+) -> SqlResult<SqlValue> {
     match (stored, column_type) {
         (Value::Null, _) => Ok(SqlValue::Null),
         (_, SqlType::Dynamic) if form == StoredForm::IntegerId => {
-            Ok(SqlValue::Json(to_sql_json(&parse_integer_ids(stored))))
+            to_sql_json_within(&parse_integer_ids(stored), charge).map(SqlValue::Json)
         }
         (_, SqlType::Json | SqlType::Jsonb | SqlType::Dynamic) => {
-            Ok(SqlValue::Json(to_sql_json(stored)))
+            to_sql_json_within(stored, charge).map(SqlValue::Json)
         }
-        (Value::String(text), _) => SqlValue::parse(text, column_type),
+        (Value::String(text), _) => SqlValue::parse_within(text, column_type, charge),
         (Value::Int(int), SqlType::Int8) => Ok(SqlValue::Int(*int)),
         (Value::Int(int), SqlType::Int4) if i32::try_from(*int).is_ok() => Ok(SqlValue::Int(*int)),
         (Value::Bool(value), SqlType::Bool) => Ok(SqlValue::Bool(*value)),
-        _ => SqlValue::from_json(&to_sql_json(stored), column_type),
+        (Value::Float(float), SqlType::Float8) if *float != 0.0 => Ok(SqlValue::Float(*float)),
+        (Value::Array(items), SqlType::Array(element))
+            if !items.iter().any(|item| matches!(item, Value::Array(_))) =>
+        {
+            charge(items.len() * size_of::<SqlValue>())?;
+            let items = items.iter().map(|item| read_value_within(item, element, form, charge));
+            items.collect::<SqlResult<_>>().map(SqlValue::array)
+        }
+        _ => SqlValue::from_json_within(&to_sql_json_within(stored, charge)?, column_type, charge),
     }
 }
 
@@ -153,6 +197,12 @@ fn write_plain(value: &SqlValue, column_type: &SqlType) -> SqlResult<Value> {
     Ok(match (value, column_type) {
         (SqlValue::Null, _) => Value::Null,
         (SqlValue::Int(int), _) => Value::Int(*int),
+        // These are not stored as integers, and as decimals they can have hundreds of digits.
+        (SqlValue::Float(float), _)
+            if float.is_finite() && (float.fract() != 0.0 || float.abs() >= 1e20) =>
+        {
+            Value::Float(*float)
+        }
         (SqlValue::Text(text), _) => Value::from(&**text),
         (SqlValue::Vector(_), _) => Value::String(value.to_string()),
         (SqlValue::TimestampTz(_), _) => match value.to_json()? {

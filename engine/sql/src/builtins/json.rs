@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, Bool, Int, Json, Null, Text};
 use crate::limits::BYTES_PER_STEP;
-use crate::{JsonValue, SqlResult, SqlType};
+use crate::{ConversionCharge, JsonValue, SqlResult, SqlType};
 
 /// The position of an element, counted from the end if `index` is negative.
 fn resolve_index(items: &[JsonValue], index: i64) -> Option<usize> {
@@ -41,6 +41,16 @@ fn as_json(found: Option<&JsonValue>) -> SqlResult<SqlValue> {
 
 fn as_text(found: Option<&JsonValue>) -> SqlResult<SqlValue> {
     Ok(found.and_then(JsonValue::to_text).map_or(Null, Text))
+}
+
+/// Like [`as_text`], for an accessor, which has not been charged for its argument.
+fn extract_text(
+    context: &mut CallContext<'_, '_>,
+    found: Option<&JsonValue>,
+) -> SqlResult<SqlValue> {
+    let formatted = found.filter(|json| !matches!(json, JsonValue::String(_)));
+    context.meter().reserve(formatted.map_or(0, |json| json.measure().0))?;
+    as_text(found)
 }
 
 fn list_elements(json: &JsonValue) -> &[JsonValue] {
@@ -210,15 +220,16 @@ fn strip_nulls(json: &JsonValue) -> JsonValue {
     }
 }
 
-fn build_array(_: &mut CallContext<'_, '_>, values: &[SqlValue]) -> SqlResult<SqlValue> {
-    Ok(Json(JsonValue::array(values.iter().map(SqlValue::to_json).collect::<SqlResult<_>>()?)))
+fn build_array(context: &mut CallContext<'_, '_>, values: &[SqlValue]) -> SqlResult<SqlValue> {
+    let items = values.iter().map(|value| context.convert_to_json(value));
+    Ok(Json(JsonValue::array(items.collect::<SqlResult<_>>()?)))
 }
 
-fn build_object(_: &mut CallContext<'_, '_>, pairs: &[SqlValue]) -> SqlResult<SqlValue> {
-    let build = |pair: &[SqlValue]| match (pair[0].to_json()?, pair.get(1)) {
+fn build_object(context: &mut CallContext<'_, '_>, pairs: &[SqlValue]) -> SqlResult<SqlValue> {
+    let build = |pair: &[SqlValue]| match (context.convert_to_json(&pair[0])?, pair.get(1)) {
         (_, None) => bail!("22023", "argument list must have even number of elements"),
         (key, Some(value)) => match key.to_text().filter(|_| key.is_scalar()) {
-            Some(key) => Ok((key, value.to_json()?)),
+            Some(key) => Ok((key, context.convert_to_json(value)?)),
             None => bail!("22023", "a key must be a scalar and not null"),
         },
     };
@@ -237,12 +248,17 @@ fn list_entries(
 }
 
 /// The row that `json` describes. Fields that it lacks come from `base`.
-fn read_record(result: &SqlType, base: &SqlValue, json: &JsonValue) -> SqlResult<SqlValue> {
+fn read_record(
+    result: &SqlType,
+    base: &SqlValue,
+    json: &JsonValue,
+    charge: ConversionCharge<'_>,
+) -> SqlResult<SqlValue> {
     let SqlType::Row(row_type) = result else {
         bail!("0A000", "the function needs a row type or a column definition list")
     };
     require_object(json)?;
-    let mut values = row_type.read_document(json)?;
+    let mut values = row_type.read_document(json, charge)?;
     for ((value, (name, _)), fallback) in values.iter_mut().zip(&row_type.fields).zip(base.items())
     {
         if json.get(name).is_none() && name != crate::UNDECLARED_FIELDS {
@@ -250,6 +266,15 @@ fn read_record(result: &SqlType, base: &SqlValue, json: &JsonValue) -> SqlResult
         }
     }
     Ok(SqlValue::row(row_type, values))
+}
+
+fn populate_record(
+    context: &mut CallContext<'_, '_>,
+    base: &SqlValue,
+    json: &SqlValue,
+) -> SqlResult<SqlValue> {
+    let result = context.result;
+    context.meter().convert(0, |charge| read_record(result, base, json.json(), charge))
 }
 
 fn read_records(
@@ -261,7 +286,11 @@ fn read_records(
     if json.is_null() {
         Ok(Null)
     } else {
-        context.collect(require_array(json)?.iter().map(|item| read_record(result, base, item)))
+        context.meter().convert(0, |charge| {
+            let rows =
+                require_array(json)?.iter().map(|item| read_record(result, base, item, charge));
+            rows.collect::<SqlResult<_>>().map(SqlValue::array)
+        })
     }
 }
 
@@ -318,7 +347,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add_accessor(
         "->>",
         "jsonb, text -> text; jsonb, int4 -> text; json, text -> text; json, int4 -> text",
-        |_, a| as_text(find_child(a[0].json(), &a[1], false)),
+        |c, a| extract_text(c, find_child(a[0].json(), &a[1], false)),
     );
     r.add_accessor("[]", "jsonb, text -> jsonb; jsonb, int4 -> jsonb", |_, a| {
         as_json(follow_path(&a[0], &a[1..]))
@@ -326,14 +355,14 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add_accessor("#>", "jsonb, text[] -> jsonb; json, text[] -> json", |_, a| {
         as_json(follow_path(&a[0], a[1].items()))
     });
-    r.add_accessor("#>>", "jsonb, text[] -> text; json, text[] -> text", |_, a| {
-        as_text(follow_path(&a[0], a[1].items()))
+    r.add_accessor("#>>", "jsonb, text[] -> text; json, text[] -> text", |c, a| {
+        extract_text(c, follow_path(&a[0], a[1].items()))
     });
     r.add_accessor("json*_extract_path", "jsonb, text... -> jsonb", |_, a| {
         as_json(follow_path(&a[0], &a[1..]))
     });
-    r.add_accessor("json*_extract_path_text", "jsonb, text... -> text", |_, a| {
-        as_text(follow_path(&a[0], &a[1..]))
+    r.add_accessor("json*_extract_path_text", "jsonb, text... -> text", |c, a| {
+        extract_text(c, follow_path(&a[0], &a[1..]))
     });
     r.add_accessor("json*_typeof", "jsonb -> text", |_, a| {
         Ok(SqlValue::text(a[0].json().kind().1))
@@ -380,9 +409,9 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         edit(&a[0], a[1].items(), PathEdit::Insert { value: a[2].json(), is_after: a[3].is_true() })
     });
     r.add("json*_strip_nulls", "jsonb -> jsonb", |_, a| Ok(Json(strip_nulls(a[0].json()))));
-    r.add("to_json*", "any -> jsonb", |_, a| a[0].to_json().map(Json));
-    r.add("row_to_json", "record -> json", |_, a| a[0].to_json().map(Json));
-    r.add("array_to_json", "T[] -> json", |_, a| a[0].to_json().map(Json));
+    r.add("to_json*", "any -> jsonb", |c, a| c.convert_to_json(&a[0]).map(Json));
+    r.add("row_to_json", "record -> json", |c, a| c.convert_to_json(&a[0]).map(Json));
+    r.add("array_to_json", "T[] -> json", |c, a| c.convert_to_json(&a[0]).map(Json));
     r.add_lenient("json*_build_array", "any... -> jsonb", build_array);
     r.add_lenient("json*_build_object", "any... -> jsonb", build_object);
     r.add_collector("json*_agg", "any -> jsonb", build_array);
@@ -398,10 +427,10 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
     r.add("json*_each", "jsonb -> setof entry jsonb", |c, a| list_entries(c, &a[0], as_json));
     r.add("json*_each_text", "jsonb -> setof entry text", |c, a| list_entries(c, &a[0], as_text));
-    r.add("json*_to_record", "jsonb -> record", |c, a| read_record(c.result, &Null, a[0].json()));
+    r.add("json*_to_record", "jsonb -> record", |c, a| populate_record(c, &Null, &a[0]));
     r.add("json*_to_recordset", "jsonb -> setof record", |c, a| read_records(c, &Null, &a[0]));
     r.add_lenient("json*_populate_record", "T, jsonb -> T", |c, a| {
-        if a[1].is_null() { Ok(a[0].clone()) } else { read_record(c.result, &a[0], a[1].json()) }
+        if a[1].is_null() { Ok(a[0].clone()) } else { populate_record(c, &a[0], &a[1]) }
     });
     r.add_lenient("json*_populate_recordset", "T, jsonb -> setof T", |c, a| {
         read_records(c, &a[0], &a[1])

@@ -32,7 +32,7 @@ use std::sync::LazyLock;
 
 pub use crypto::HIDDEN_PASSWORD_HASH;
 pub(crate) use math::add_values;
-pub(crate) use patterns::{ActiveRegex, RegexCache};
+pub(crate) use patterns::RegexCache;
 pub(crate) use settings::SessionSettings;
 pub(crate) use text_search::{read_text_query, text_query_type};
 
@@ -55,6 +55,11 @@ impl CallContext<'_, '_> {
     /// The text form of `value`, charged for.
     fn format(&mut self, value: &SqlValue) -> SqlResult<String> {
         crate::value::cast::charge_formatting(value, self.meter()).map(|()| value.to_string())
+    }
+
+    /// `value` as JSON, charged for.
+    fn convert_to_json(&mut self, value: &SqlValue) -> SqlResult<crate::JsonValue> {
+        crate::value::cast::convert_to_json(value, self.meter())
     }
 
     /// An array of `items`, each of which is charged for before the next is made.
@@ -330,6 +335,11 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
     modules.iter().for_each(|register| register(&mut registry));
     registry
 });
+
+/// Every overload, with its name.
+pub(crate) fn list_overloads() -> impl Iterator<Item = (&'static str, &'static BuiltInFunction)> {
+    REGISTRY.0.iter().flat_map(|(name, all)| all.iter().map(move |it| (name.as_str(), it)))
+}
 
 pub(crate) fn find_overloads(name: &str) -> &'static [BuiltInFunction] {
     REGISTRY.0.get(name).map_or(&[], Vec::as_slice)

@@ -1,11 +1,10 @@
-//! `LIKE` and regular expressions. A search never backtracks, so its cost is known in advance.
+//! `LIKE` and regular expressions. A search is charged as it advances, and can be interrupted.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
-use regex_automata::Input;
-use regex_automata::nfa::thompson::{self, pikevm};
+use regex_automata::nfa::thompson::{self, NFA};
 use regex_automata::util::syntax;
 
 use super::strings::change_case;
@@ -14,20 +13,17 @@ use crate::SqlValue::{self, *};
 use crate::limits::{
     CACHED_REGEX_BYTES_MAX, CACHED_REGEXES_MAX, PATTERN_BYTES_MAX, REGEX_BYTES_MAX,
 };
-use crate::{SqlError, SqlResult};
+use crate::nfa_search::MatchGroups;
+use crate::{MatchDetail, NfaSearch, SqlError, SqlResult};
 
 /// About how many letters Unicode has.
 const LETTER_CODE_POINTS: usize = 150_000;
+/// The states of an automaton that a search visits in one step.
+const VISITS_PER_STEP: usize = 8;
 
 /// The compiled regular expressions of a catalog.
 #[derive(Debug, Default)]
-pub(crate) struct RegexCache(Mutex<BTreeMap<String, pikevm::PikeVM>>);
-
-/// A regular expression with the memory for its searches.
-pub(crate) type ActiveRegex = (pikevm::PikeVM, pikevm::Cache);
-
-/// The whole match, then each group.
-type MatchGroups = Vec<Option<Range<usize>>>;
+pub(crate) struct RegexCache(Mutex<BTreeMap<String, NFA>>);
 
 fn match_like(
     context: &mut CallContext<'_, '_>,
@@ -40,6 +36,7 @@ fn match_like(
     let mut resume = None;
     loop {
         context.meter().spend(1)?;
+        context.session.poll_interrupt()?;
         let is_match = match pattern.next() {
             Some('%') => {
                 resume = Some((text.clone(), pattern.clone()));
@@ -160,20 +157,24 @@ fn translate_pattern(pattern: &str, is_ascii: bool) -> SqlResult<(String, usize)
     Ok((output, code_points))
 }
 
-fn compile(context: &mut CallContext<'_, '_>, source: &str) -> SqlResult<pikevm::PikeVM> {
+fn compile(context: &mut CallContext<'_, '_>, source: &str) -> SqlResult<NFA> {
     let shared = &context.session.catalog.regexes.0;
     if let Some(regex) = shared.lock().unwrap_or_else(PoisonError::into_inner).get(source) {
         return Ok(regex.clone());
     }
-    let mut builder = pikevm::PikeVM::builder();
+    let mut builder = NFA::compiler();
     builder
         .syntax(syntax::Config::new().nest_limit(32))
-        .thompson(thompson::Config::new().nfa_size_limit(Some(REGEX_BYTES_MAX)));
+        .configure(thompson::Config::new().nfa_size_limit(Some(REGEX_BYTES_MAX)));
     let regex = builder.build(source).map_err(|error| match error.size_limit() {
-        Some(_) => SqlError::limit("54000", "regex_bytes_max", REGEX_BYTES_MAX),
+        Some(_) => {
+            // The work counts towards the caller's share, and the call fails either way.
+            let _ = context.session.meter.reserve(REGEX_BYTES_MAX);
+            SqlError::limit("54000", "regex_bytes_max", REGEX_BYTES_MAX)
+        }
         None => error!("2201B", "invalid regular expression"),
     })?;
-    if regex.get_nfa().memory_usage() > CACHED_REGEX_BYTES_MAX {
+    if regex.memory_usage() > CACHED_REGEX_BYTES_MAX {
         return Ok(regex);
     }
     let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
@@ -190,6 +191,16 @@ fn find_matches(
     pattern: &str,
     flags: &str,
 ) -> SqlResult<Vec<MatchGroups>> {
+    search_text(context, text, pattern, flags, MatchDetail::Groups)
+}
+
+fn search_text(
+    context: &mut CallContext<'_, '_>,
+    text: &str,
+    pattern: &str,
+    flags: &str,
+    detail: MatchDetail,
+) -> SqlResult<Vec<MatchGroups>> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(SqlError::limit("54000", "pattern_bytes_max", PATTERN_BYTES_MAX));
     }
@@ -202,49 +213,41 @@ fn find_matches(
     let source = format!("(?{case}s){translated}");
     context.meter().spend(16 + pattern.len())?;
     // Compiling is charged once per session, whether or not the catalog has the result.
-    let (regex, mut cache) = match context.session.regexes.remove(&source) {
+    let mut search = match context.session.regexes.remove(&source) {
         Some(active) => active,
         None => {
             let sets_flags = pattern.split("(?").skip(1).any(|group| !group.starts_with(':'));
             let folded = if flags.contains('i') || sets_flags { code_points } else { 0 };
             context.meter().spend(256 + 32 * source.len() + folded / 4)?;
-            let regex = compile(context, &source)?;
-            let nfa = regex.get_nfa();
+            let nfa = compile(context, &source)?;
             let bytes = nfa.memory_usage() + 16 * nfa.states().len() * nfa.group_info().slot_len();
             context.meter().hold_for_session(bytes)?;
-            let cache = regex.create_cache();
-            (regex, cache)
+            NfaSearch::new(nfa)
         }
     };
-    // Few of the states of a large character class are active at once.
-    let width = regex
-        .get_nfa()
-        .states()
-        .len()
-        .min(source.len() * if source.contains('{') { 64 } else { 1 });
-    let steps_per_byte = 1 + width * regex.get_nfa().group_info().slot_len().div_ceil(8) / 8;
-    let (mut matches, mut captures, mut start) = (Vec::new(), regex.create_captures(), 0);
+    let (mut matches, mut start, is_global) = (Vec::new(), 0, flags.contains('g'));
     while start <= text.len() {
-        let remaining = text.len() - start;
-        // Later searches usually stop early, but each can read to the end.
-        context
-            .meter()
-            .spend(8 + remaining * steps_per_byte / if matches.is_empty() { 1 } else { 8 })?;
-        regex.search(&mut cache, &Input::new(text).range(start..), &mut captures);
-        let Some(found) = captures.get_match() else { break };
-        context.meter().reserve(captures.group_len() * 32)?;
-        matches.push(captures.iter().map(|group| group.map(|span| span.range())).collect());
-        start = found.end()
+        context.meter().spend(8)?;
+        let mut charge = |visits: usize| {
+            context.meter().spend(1 + visits / VISITS_PER_STEP)?;
+            context.session.poll_interrupt()
+        };
+        let Some(groups) = search.find(text, start, detail, &mut charge)? else { break };
+        let (found, bytes) = (groups[0].clone().unwrap_or_default(), 32 * (1 + groups.len()));
+        matches.push(groups);
+        context.meter().reserve(bytes)?;
+        context.meter().check_memory(bytes * matches.len())?;
+        start = found.end
             + if found.is_empty() {
-                text[found.end()..].chars().next().map_or(1, char::len_utf8)
+                text[found.end..].chars().next().map_or(1, char::len_utf8)
             } else {
                 0
             };
-        if !flags.contains('g') {
+        if !is_global {
             break;
         }
     }
-    context.session.regexes.insert(source, (regex, cache));
+    context.session.regexes.insert(source, search);
     Ok(matches)
 }
 
@@ -253,7 +256,8 @@ fn is_match(
     arguments: &[SqlValue],
     flags: &str,
 ) -> SqlResult<bool> {
-    Ok(!find_matches(context, arguments[0].str(), arguments[1].str(), flags)?.is_empty())
+    let (text, pattern) = (arguments[0].str(), arguments[1].str());
+    Ok(!search_text(context, text, pattern, flags, MatchDetail::Existence)?.is_empty())
 }
 
 /// For each match, an array of its groups, or of the whole match if there are none.

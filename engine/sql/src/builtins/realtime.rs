@@ -36,7 +36,10 @@ fn send_change(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<S
         bail!("P0001", "realtime.broadcast_changes needs an INSERT, UPDATE or DELETE of a row");
     }
     let names = ["operation", "table", "schema", "record", "old_record"];
-    let members = names.into_iter().zip(&a[2..]).map(|(name, it)| Ok((name.into(), it.to_json()?)));
+    let members = names
+        .into_iter()
+        .zip(&a[2..])
+        .map(|(name, it)| Ok((name.into(), context.convert_to_json(it)?)));
     let payload = Json(JsonValue::object(members.collect::<SqlResult<_>>()?));
     send_message(context, &[payload, a[1].clone(), a[0].clone(), Bool(true)])
 }

@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use super::QueryFrame;
 use crate::builtins::{BuiltInFunction, CallContext, FunctionBody, TypePattern};
+use crate::catalog::SearchPath;
 use crate::limits::{BYTES_PER_STEP, with_stack};
 use crate::plan::*;
 use crate::syntax::tree::SubqueryKind;
@@ -123,15 +124,15 @@ impl SqlSession<'_> {
             ExprKind::BuiltIn(function) => match operands {
                 [a] => {
                     let arguments = [self.eval(frame, a)?];
-                    self.call_built_in(frame, function, &arguments, &expr.result)?
+                    self.call_built_in(frame.path, function, &arguments, &expr.result)?
                 }
                 [a, b] => {
                     let arguments = [self.eval(frame, a)?, self.eval(frame, b)?];
-                    self.call_built_in(frame, function, &arguments, &expr.result)?
+                    self.call_built_in(frame.path, function, &arguments, &expr.result)?
                 }
                 _ => {
                     let arguments = self.eval_all(frame, operands)?;
-                    self.call_built_in(frame, function, &arguments, &expr.result)?
+                    self.call_built_in(frame.path, function, &arguments, &expr.result)?
                 }
             },
             ExprKind::Call(function, positions) => {
@@ -219,7 +220,7 @@ impl SqlSession<'_> {
             ElementTest::BuiltIn(function) => {
                 let call = |item: &SqlValue| {
                     self.call_built_in(
-                        frame,
+                        frame.path,
                         function,
                         &[subject.clone(), item.clone()],
                         &SqlType::Bool,
@@ -230,9 +231,9 @@ impl SqlSession<'_> {
         }
     }
 
-    fn call_built_in(
+    pub(crate) fn call_built_in(
         &mut self,
-        frame: &QueryFrame<'_>,
+        path: SearchPath<'_>,
         function: &BuiltInFunction,
         arguments: &[SqlValue],
         result: &SqlType,
@@ -255,8 +256,9 @@ impl SqlSession<'_> {
             0
         };
         self.meter.spend(function.steps + bytes / (BYTES_PER_STEP / 2))?;
+        self.poll_interrupt()?;
         match (
-            body(&mut CallContext { session: self, result, path: frame.path }, arguments)?,
+            body(&mut CallContext { session: self, result, path }, arguments)?,
             function.integer_result(),
         ) {
             (SqlValue::Int(number), Some(declared)) => {

@@ -52,12 +52,8 @@ impl SqlSession<'_> {
         (!is_default).then(|| syntax.clone())
     }
 
-    /// Calls `function`. An input that is `None` takes its default.
-    pub(crate) fn call_function(
-        &mut self,
-        function: &SqlFunction,
-        inputs: Vec<Option<SqlValue>>,
-    ) -> SqlResult<SqlValue> {
+    /// Fails unless the current role may call `function`.
+    pub(crate) fn authorize_call(&self, function: &SqlFunction) -> SqlResult<()> {
         let (syntax, (schema, _)) = (&function.syntax, function.name());
         if let Some(grantees) = self.catalog.schema_grantees.get(schema)
             && !self.is_in_stored_expression
@@ -71,6 +67,17 @@ impl SqlSession<'_> {
         if syntax.options.is_definer && !self.is_definer {
             self.host.authorize_definer()?;
         }
+        Ok(())
+    }
+
+    /// Calls `function`. An input that is `None` takes its default.
+    pub(crate) fn call_function(
+        &mut self,
+        function: &SqlFunction,
+        inputs: Vec<Option<SqlValue>>,
+    ) -> SqlResult<SqlValue> {
+        self.authorize_call(function)?;
+        let syntax = &function.syntax;
         let owner = self.find_path_owner(function);
         let path = owner.as_ref().and_then(|owner| owner.options.search_path.as_deref());
         let cache =

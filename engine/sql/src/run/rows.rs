@@ -263,7 +263,7 @@ impl<'a> SqlSession<'a> {
             rows_wanted,
             cursor: None,
         };
-        let mut rows = Vec::new();
+        let (mut rows, page_lease) = (Vec::new(), crate::MemoryLease::default());
         loop {
             self.meter.spend(16)?;
             // Only the scan runs as the owner. A view's functions run as the caller.
@@ -271,6 +271,8 @@ impl<'a> SqlSession<'a> {
             let page = self.host.scan(&request, &mut self.meter);
             self.set_definer(was_definer);
             let mut page = page?;
+            page_lease
+                .cover(page.rows.iter().map(|row| SqlValue::count_bytes(&row.values)).sum())?;
             if let Some(left) = &mut candidates_left {
                 *left = left.saturating_sub(page.rows.len());
                 if *left == 0 && page.next.take().is_some() {

@@ -1,8 +1,10 @@
 //! A database in memory, for tests and fuzzing. It is also the reference for [`crate::SqlHost`].
 
+mod built_ins;
 mod host;
 mod schema;
 
+pub use built_ins::{BuiltInOverload, cast_value};
 pub use host::{MemoryHost, RowPolicy};
 
 use crate::{
@@ -58,10 +60,10 @@ impl MemoryDatabase {
 
     /// Calls a function of the schema `public` with a JSON object, and returns JSON.
     pub fn call(&mut self, name: &str, arguments: &str) -> SqlResult<String> {
-        let arguments = JsonValue::parse(arguments)?;
-        let names: Vec<_> = arguments.members().iter().map(|(name, _)| &**name).collect();
+        let names = JsonValue::list_member_names(arguments)?;
+        let names: Vec<_> = names.iter().map(|name| &**name).collect();
         let function = self.catalog.find_rpc("public", name, &names)?.clone();
-        Ok(self.with_session(|session| session.call(&function, &arguments))?.to_json()?.to_string())
+        Ok(self.with_session(|session| session.call(&function, arguments))?.to_json()?.to_string())
     }
 
     /// Runs one transaction.

@@ -46,6 +46,23 @@ pub(crate) fn charge_formatting(value: &SqlValue, meter: &mut SqlMeter) -> SqlRe
     meter.reserve(bytes.saturating_mul(2_usize.saturating_pow(count_levels(value))))
 }
 
+/// [`SqlValue::to_json`]. It first charges for floats that become decimals with many digits.
+pub(crate) fn convert_to_json(value: &SqlValue, meter: &mut SqlMeter) -> SqlResult<JsonValue> {
+    fn estimate_growth(value: &SqlValue) -> usize {
+        match value {
+            SqlValue::Float(number) => {
+                ExactDecimal::estimate_weight(*number) - ExactDecimal::estimate_weight(1.0)
+            }
+            SqlValue::Array(items) | SqlValue::Row(_, items) => {
+                items.iter().map(estimate_growth).sum()
+            }
+            _ => 0,
+        }
+    }
+    meter.reserve(estimate_growth(value))?;
+    value.to_json()
+}
+
 impl SqlValue {
     /// Converts a value of type `source` to `target`, and charges for it. Pairs without a
     /// conversion of their own go through text, as assignments in PL/pgSQL do.
@@ -67,11 +84,11 @@ impl SqlValue {
             (Null, _) | (_, To::Void) => Null,
             (Json(json), _) if *source == To::Dynamic => {
                 charge_formatting(&self, meter)?;
-                Self::from_json(json, target)?
+                meter.convert(0, |charge| Self::from_json_within(json, target, charge))?
             }
             (_, To::Dynamic) => {
                 charge_formatting(&self, meter)?;
-                Self::from_json(&self.to_json()?, target)?
+                Self::from_json(&convert_to_json(&self, meter)?, target)?
             }
             _ if self.is_infinite() => Self::parse(&self.to_string(), target)?,
             (Text(_), To::Text) | (Json(_), To::Json | To::Jsonb) | (Row(..), To::Record) => self,
@@ -163,7 +180,14 @@ impl SqlValue {
                 let from = source.element().unwrap_or(&To::Unknown);
                 let (from, to) =
                     if self.is_multidimensional() { (source, target) } else { (from, &**element) };
-                let items = items.iter().map(|item| item.clone().cast(from, to, meter));
+                let mut grown_bytes = 0;
+                let items = items.iter().map(|item| {
+                    let converted = item.clone().cast(from, to, meter)?;
+                    let growth = converted.measure().0.saturating_sub(item.measure().0);
+                    grown_bytes += growth;
+                    meter.check_memory(grown_bytes)?;
+                    meter.spend(growth / BYTES_PER_STEP).map(|()| converted)
+                });
                 Self::array(items.collect::<SqlResult<_>>()?)
             }
             (Row(from, values), To::Row(to)) => {
@@ -183,14 +207,15 @@ impl SqlValue {
                 let is_nested =
                     matches!(target, To::Json | To::Jsonb | To::Array(_) | To::Vector(_));
                 // One byte of text can become a whole element.
-                meter.reserve(text.len() * if is_nested { 32 } else { 1 })?;
-                meter.spend(8)?;
-                let value = Self::parse(text, target)?;
-                if matches!(value, Structured(_)) { meter.admit(value)? } else { value }
+                let bytes = text.len() * if is_nested { 32 } else { 1 };
+                meter.check_memory(bytes)?;
+                meter.convert(8 + bytes / BYTES_PER_STEP, |charge| {
+                    Self::parse_within(text, target, charge)
+                })?
             }
             _ => {
                 charge_formatting(&self, meter)?;
-                Self::parse(&self.to_string(), target)?
+                meter.convert(0, |charge| Self::parse_within(&self.to_string(), target, charge))?
             }
         })
     }

@@ -46,6 +46,10 @@ fn divide_rounding(dividend: &BigInt, divisor: &BigInt, mode: RoundingMode) -> B
     quotient + i32::from(grows) * if is_negative { -1 } else { 1 }
 }
 
+fn weigh_words(words: usize) -> usize {
+    48 + 32 * words + 2 * words * words
+}
+
 fn overflow() -> SqlError {
     error!("22003", "value overflows numeric format ({NUMERIC_DIGITS_MAX} digits)")
 }
@@ -112,8 +116,13 @@ impl ExactDecimal {
 
     /// The size for accounting. It grows quadratically, like the cost of arithmetic.
     pub(crate) fn weight(&self) -> usize {
-        let words = (self.units.bits() as usize / 64).max(self.scale as usize / 19) + 1;
-        48 + 32 * words + 2 * words * words
+        weigh_words((self.units.bits() as usize / 64).max(self.scale as usize / 19) + 1)
+    }
+
+    /// About the size for accounting that `number` has as a decimal.
+    pub fn estimate_weight(number: f64) -> usize {
+        let exponent = (number.abs().to_bits() >> 52).abs_diff(1_023) as usize;
+        weigh_words(if number == 0.0 { 1 } else { exponent / 64 + 1 })
     }
 
     pub(crate) fn scale(&self) -> i64 {

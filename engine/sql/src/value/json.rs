@@ -4,9 +4,9 @@ use std::cmp::Ordering;
 use std::fmt::{self, Write};
 use std::sync::Arc;
 
-use super::SharedList;
+use super::{ITEM_BYTES, SharedList};
 use crate::limits::check_value_depth;
-use crate::{ExactDecimal, SqlError, SqlResult};
+use crate::{ConversionCharge, ExactDecimal, SqlError, SqlResult, limit_conversion};
 
 /// A JSON value. `Display` writes it as PostgreSQL writes `jsonb`.
 #[derive(Clone, Debug)]
@@ -48,9 +48,20 @@ impl JsonValue {
 
     /// Parses JSON text.
     pub fn parse(text: &str) -> SqlResult<Self> {
-        let mut reader = JsonReader { rest: text };
-        let value = reader.read_value(0)?;
-        if reader.skip_space().is_empty() { Ok(value) } else { Err(invalid_json()) }
+        Self::parse_within(text, &mut limit_conversion())
+    }
+
+    pub(crate) fn parse_within(text: &str, charge: ConversionCharge<'_>) -> SqlResult<Self> {
+        JsonReader { rest: text, charge, skips_members: false }.read_all()
+    }
+
+    /// The member names of a JSON object. Its values are neither built nor validated.
+    pub fn list_member_names(text: &str) -> SqlResult<Vec<Arc<str>>> {
+        let mut reader = JsonReader { rest: text, charge: &mut |_| Ok(()), skips_members: true };
+        if !reader.skip_space().starts_with('{') {
+            bail!("22023", "expected a JSON object");
+        }
+        Ok(reader.read_all()?.members().iter().map(|(name, _)| name.clone()).collect())
     }
 
     /// The member `key` of an object.
@@ -174,9 +185,37 @@ fn invalid_json() -> SqlError {
 
 struct JsonReader<'a> {
     rest: &'a str,
+    charge: ConversionCharge<'a>,
+    /// Whether the value of each member is read as `null`.
+    skips_members: bool,
 }
 
 impl JsonReader<'_> {
+    fn read_all(&mut self) -> SqlResult<JsonValue> {
+        let value = self.read_value(0)?;
+        if self.skip_space().is_empty() { Ok(value) } else { Err(invalid_json()) }
+    }
+
+    /// Advances to the comma or brace that ends a member.
+    fn skip_member(&mut self) -> SqlResult<()> {
+        let (mut depth, mut is_quoted, mut bytes) = (0_usize, false, self.rest.bytes().enumerate());
+        while let Some((at, byte)) = bytes.next() {
+            match byte {
+                b'\\' => _ = bytes.next(),
+                b'"' => is_quoted = !is_quoted,
+                _ if is_quoted => {}
+                b',' | b']' | b'}' if depth == 0 => {
+                    self.rest = &self.rest[at..];
+                    return Ok(());
+                }
+                b'[' | b'{' => depth += 1,
+                b']' | b'}' => depth -= 1,
+                _ => {}
+            }
+        }
+        Err(invalid_json())
+    }
+
     fn skip_space(&mut self) -> &str {
         self.rest = self.rest.trim_start_matches([' ', '\t', '\n', '\r']);
         self.rest
@@ -203,12 +242,13 @@ impl JsonReader<'_> {
             }
             items.push(read(self)?);
         }
+        items.shrink_to_fit();
         Ok(items)
     }
 
     fn read_value(&mut self, depth: usize) -> SqlResult<JsonValue> {
         check_value_depth(depth)?;
-        Ok(if self.eat("\"") {
+        let value = if self.eat("\"") {
             JsonValue::String(self.read_string()?)
         } else if self.eat("[") {
             JsonValue::array(self.read_list("]", |reader| reader.read_value(depth + 1))?)
@@ -217,6 +257,10 @@ impl JsonReader<'_> {
                 reader.expect("\"")?;
                 let key = reader.read_string()?;
                 reader.expect(":")?;
+                (reader.charge)(ITEM_BYTES + key.len())?;
+                if reader.skips_members {
+                    return reader.skip_member().map(|()| (key, JsonValue::Null));
+                }
                 Ok((key, reader.read_value(depth + 1)?))
             })?)
         } else if self.eat("null") {
@@ -227,7 +271,9 @@ impl JsonReader<'_> {
             JsonValue::Bool(false)
         } else {
             self.read_number()?
-        })
+        };
+        (self.charge)(ITEM_BYTES + if value.is_scalar() { value.measure().0 } else { ITEM_BYTES })?;
+        Ok(value)
     }
 
     fn read_number(&mut self) -> SqlResult<JsonValue> {

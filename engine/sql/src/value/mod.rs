@@ -18,6 +18,9 @@ use std::sync::Arc;
 
 use crate::{EnumType, ExactDecimal, JsonValue, RowType, StructuredValue, TimeInterval};
 
+/// The size for accounting of a list, and of each of its items without their content.
+const ITEM_BYTES: usize = 16;
+
 /// A value. Clones are cheap. In its order, nulls are equal and last, and text sorts by code point.
 /// `ORDER BY` uses [`Self::collate`].
 #[derive(Clone, Debug, Default)]
@@ -73,8 +76,8 @@ pub struct SharedList<T>(Arc<(Vec<T>, (usize, usize))>);
 
 impl<T> SharedList<T> {
     fn measured(items: Vec<T>, measure: impl Fn(&T) -> (usize, usize)) -> Self {
-        let size = items.iter().map(measure).fold((16, 1), |(bytes, depth), item| {
-            (item.0.saturating_add(bytes).saturating_add(16), depth.max(item.1 + 1))
+        let size = items.iter().map(measure).fold((ITEM_BYTES, 1), |(bytes, depth), item| {
+            (item.0.saturating_add(bytes).saturating_add(ITEM_BYTES), depth.max(item.1 + 1))
         });
         Self(Arc::new((items, size)))
     }

@@ -1,7 +1,10 @@
 //! Conversion between SQL values and JSON: documents, RPC arguments and results, and `to_jsonb`.
 
 use super::time::format_timestamp;
-use crate::{ExactDecimal, JsonValue, RowType, SqlResult, SqlType, SqlValue, UNDECLARED_FIELDS};
+use crate::{
+    ConversionCharge, ExactDecimal, JsonValue, RowType, SqlResult, SqlType, SqlValue,
+    UNDECLARED_FIELDS, limit_conversion,
+};
 
 /// Significant digits that survive storage as a 64-bit float.
 const STORED_DIGITS_MAX: usize = 15;
@@ -62,44 +65,70 @@ impl SqlValue {
 
     /// Reads a stored field or an RPC argument as a value of `target`. JSON `null` is `NULL`.
     pub fn from_json(json: &JsonValue, target: &SqlType) -> SqlResult<Self> {
+        Self::from_json_within(json, target, &mut limit_conversion())
+    }
+
+    /// Like [`Self::from_json`], within the budget of `charge`.
+    pub fn from_json_within(
+        json: &JsonValue,
+        target: &SqlType,
+        charge: ConversionCharge<'_>,
+    ) -> SqlResult<Self> {
         Ok(match (json, target) {
             (JsonValue::Null, _) => Self::Null,
             (_, SqlType::Json | SqlType::Jsonb | SqlType::Dynamic) => Self::Json(json.clone()),
             (JsonValue::String(text), SqlType::Text) => Self::Text(text.clone()),
-            (JsonValue::String(text), _) => Self::parse(text, target)?,
+            (JsonValue::String(text), _) => Self::parse_within(text, target, charge)?,
             (JsonValue::Number(number), _) if target.is_integer() && number.is_integer() => {
                 super::cast::check_integer(number.to_integer(), target)?
             }
             (JsonValue::Array(items), SqlType::Array(element)) => {
+                charge(items.len() * size_of::<Self>())?;
                 // An element of these types can itself be a JSON array.
                 let is_flat = matches!(
                     **element,
                     SqlType::Json | SqlType::Jsonb | SqlType::Dynamic | SqlType::Vector(_)
                 );
                 let read = |item: &JsonValue| match item {
-                    JsonValue::Array(_) if !is_flat => Self::from_json(item, target),
-                    _ => Self::from_json(item, element),
+                    JsonValue::Array(_) if !is_flat => Self::from_json_within(item, target, charge),
+                    _ => Self::from_json_within(item, element, charge),
                 };
                 Self::build_rectangular(items.iter().map(read).collect::<SqlResult<_>>()?)?
             }
-            (JsonValue::Object(_), SqlType::Row(row)) => Self::row(row, row.read_document(json)?),
-            _ => Self::parse(&json.to_string(), target)?,
+            (JsonValue::Object(_), SqlType::Row(row)) => {
+                Self::row(row, row.read_document(json, charge)?)
+            }
+            (JsonValue::Number(number), SqlType::Numeric(None)) => Self::Numeric(number.clone()),
+            _ => Self::parse_within(&json.to_string(), target, charge)?,
         })
     }
 }
 
 impl RowType {
     /// The row that a document represents. Absent fields are `NULL`.
-    pub fn read_document(&self, document: &JsonValue) -> SqlResult<Vec<SqlValue>> {
-        let read = |(name, field_type): &(String, SqlType)| {
+    pub fn read_document(
+        &self,
+        document: &JsonValue,
+        charge: ConversionCharge<'_>,
+    ) -> SqlResult<Vec<SqlValue>> {
+        charge(self.fields.len() * size_of::<SqlValue>() + self.name_bytes)?;
+        let mut read = |(name, field_type): &(String, SqlType)| {
             if name == UNDECLARED_FIELDS {
                 let is_undeclared = |key: &str| key == name || self.find(key).is_none();
                 let rest = document.members().iter().filter(|(key, _)| is_undeclared(key));
                 return Ok(SqlValue::Json(JsonValue::object(rest.cloned().collect())));
             }
-            SqlValue::from_json(document.get(name).unwrap_or(&JsonValue::Null), field_type)
+            SqlValue::from_json_within(
+                document.get(name).unwrap_or(&JsonValue::Null),
+                field_type,
+                charge,
+            )
         };
-        self.fields.iter().map(read).collect()
+        let mut values = Vec::with_capacity(self.fields.len());
+        for field in &self.fields {
+            values.push(read(field)?);
+        }
+        Ok(values)
     }
 
     /// The document that stores a row.

@@ -5,7 +5,10 @@ use std::fmt::{self, Write};
 use super::cast::check_integer;
 use super::dimensions::DIMENSIONS_MAX;
 use super::time::{self, DAY, DateTimeInput};
-use crate::{ExactDecimal, JsonValue, SqlResult, SqlType, SqlValue, TimeInterval};
+use crate::{
+    ConversionCharge, ExactDecimal, JsonValue, SqlResult, SqlType, SqlValue, TimeInterval,
+    limit_conversion,
+};
 
 /// Dimensions of a vector, as in pgvector.
 const VECTOR_DIMENSIONS_MAX: usize = 16_000;
@@ -120,7 +123,12 @@ fn measure_subarray(text: &str) -> Option<usize> {
 }
 
 /// Reads an array literal that is nested in `depth` others.
-fn parse_array(text: &str, element: &SqlType, depth: usize) -> SqlResult<SqlValue> {
+fn parse_array(
+    text: &str,
+    element: &SqlType,
+    depth: usize,
+    charge: ConversionCharge<'_>,
+) -> SqlResult<SqlValue> {
     if depth >= DIMENSIONS_MAX {
         bail!("54000", "an array can have at most {DIMENSIONS_MAX} dimensions");
     }
@@ -129,13 +137,16 @@ fn parse_array(text: &str, element: &SqlType, depth: usize) -> SqlResult<SqlValu
     let mut rest = inner.ok_or_else(malformed)?.trim_ascii();
     let mut items = Vec::new();
     while !rest.is_empty() {
+        charge(size_of::<SqlValue>())?;
         if rest.starts_with('{') {
             let (subarray, after) = rest.split_at(measure_subarray(rest).ok_or_else(malformed)?);
-            items.push(parse_array(subarray, element, depth + 1)?);
+            items.push(parse_array(subarray, element, depth + 1, charge)?);
             rest = after.trim_ascii();
         } else {
             let (item, after) = split_element(rest).ok_or_else(malformed)?;
-            items.push(item.map_or(Ok(SqlValue::Null), |it| SqlValue::parse(&it, element))?);
+            items.push(
+                item.map_or(Ok(SqlValue::Null), |it| SqlValue::parse_within(&it, element, charge))?,
+            );
             rest = after.trim_ascii();
         }
         if !rest.is_empty() {
@@ -179,13 +190,22 @@ pub(crate) fn build_vector(parts: Vec<f32>, dimensions: Option<u32>) -> SqlResul
 impl SqlValue {
     /// Reads the text form of a value of `target`.
     pub fn parse(text: &str, target: &SqlType) -> SqlResult<Self> {
+        Self::parse_within(text, target, &mut limit_conversion())
+    }
+
+    /// Like [`Self::parse`], within the budget of `charge`.
+    pub fn parse_within(
+        text: &str,
+        target: &SqlType,
+        charge: ConversionCharge<'_>,
+    ) -> SqlResult<Self> {
         let invalid = || error!("22P02", "invalid input syntax for type {target}: \"{text}\"");
         let too_large = || error!("22003", "value \"{text}\" is out of range for type {target}");
         let trimmed = text.trim_ascii();
         if let Some(infinite) = time::parse_infinity(trimmed, target) {
             return Ok(infinite);
         }
-        Ok(match target {
+        let value = match target {
             SqlType::Unknown | SqlType::Text => Self::text(text),
             SqlType::Citext => Self::Citext(text.into()),
             SqlType::Dynamic => Self::Json(JsonValue::String(text.into())),
@@ -271,7 +291,9 @@ impl SqlValue {
                 time::round_timestamp(Self::parse(text, &target.base())?, *digits)?
             }
             SqlType::Interval => Self::Interval(TimeInterval::parse(text)?),
-            SqlType::Json | SqlType::Jsonb => Self::Json(JsonValue::parse(text)?),
+            SqlType::Json | SqlType::Jsonb => {
+                return JsonValue::parse_within(text, charge).map(Self::Json);
+            }
             SqlType::Vector(dimensions) => {
                 let inner = trimmed.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
                 let parts = inner.ok_or_else(invalid)?.split(',');
@@ -280,13 +302,15 @@ impl SqlValue {
             }
             SqlType::Structured(kind) => kind.parse(text)?,
             SqlType::Enum(enum_type) => match enum_type.labels.iter().position(|it| it == text) {
-                Some(index) => Self::Enum(enum_type.clone(), index),
+                // Each label that was compared counts as a byte.
+                Some(index) => charge(index).map(|()| Self::Enum(enum_type.clone(), index))?,
                 None => bail!("22P02", "invalid input value for enum {target}: \"{text}\""),
             },
-            SqlType::Array(element) => parse_array(text, element, 0)?,
+            SqlType::Array(element) => return parse_array(text, element, 0, charge),
             SqlType::Row(_) | SqlType::Record => {
                 refuse!("a row written as a string", "Use ROW(...).")
             }
-        })
+        };
+        charge(value.measure().0).map(|()| value)
     }
 }

@@ -237,7 +237,7 @@ fn rows_round_trip_through_documents() {
     let row_type = &db.catalog.table("public", "t").unwrap().row_type;
     let store = |text: &str| {
         let stored = row_type
-            .read_document(&JsonValue::parse(text).unwrap())
+            .read_document(&JsonValue::parse(text).unwrap(), &mut |_| Ok(()))
             .and_then(|row| row_type.write_document(&row));
         stored.map_or_else(|error| error.code.clone(), |document| document.to_string())
     };

@@ -152,8 +152,10 @@ impl OverlayHost<'_, '_> {
             }
         }
         let Some(id) = holder else { return Ok(None) };
-        let row = self.fetch_row(table, &id)?;
-        meter.count_read(row.as_ref().map_or(0, |row| SqlValue::count_bytes(&row.values)))?;
+        let row = meter.convert(table.table.definition.columns.len(), |charge| {
+            self.fetch_row(table, &id, charge)
+        })?;
+        meter.count_read(0)?;
         Ok(row)
     }
 
@@ -257,7 +259,7 @@ impl OverlayHost<'_, '_> {
             let changed = Value::Object(vec![(member.to_owned(), value)]);
             assignments = Some(table.read_assignments(None, &changed)?);
         }
-        let row = table.read_row(&document.body)?;
+        let row = meter.convert(0, |charge| table.read_row_within(&document.body, charge))?;
         Ok(Some(CascadeAction { table: table.table.clone(), row, assignments }))
     }
 

@@ -286,10 +286,10 @@ impl<'h> OverlayHost<'h, '_> {
             self.statement.keys.actions.pop_front()
         {
             // An earlier action or a trigger may have changed the row.
-            let Some(row) = self.fetch_row(&table, &id)?.filter(|row| key.matches(row)) else {
-                continue;
-            };
-            meter.count_read(SqlValue::count_bytes(&row.values))?;
+            let steps_min = table.table.definition.columns.len();
+            let row = meter.convert(steps_min, |charge| self.fetch_row(&table, &id, charge))?;
+            let Some(row) = row.filter(|row| key.matches(row)) else { continue };
+            meter.count_read(0)?;
             let fields = key.0.iter().map(|(at, _)| TableField::Column(*at));
             let assignments = values.map(|values| fields.zip(values).collect());
             self.statement.writes.is_cascading = true;

@@ -278,7 +278,8 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     fn read_row(&mut self, table: &SqlTable, key: &str) -> SqlResult<Option<StoredRow>> {
         let table = self.schema.mapped(table)?;
-        self.attempt(|host| host.fetch_row(table, key))
+        // The call has already been charged for reading or writing this row.
+        self.attempt(|host| host.fetch_row(table, key, &mut |_| Ok(())))
     }
 
     fn prepare_insert(

@@ -4,7 +4,9 @@
 use std::rc::Rc;
 
 use aerodb_proto::{AuditScope, NewDocument, Refusal};
-use aerodb_sql::{RowOperation, ScanPage, ScanRequest, SqlError, SqlMeter, SqlValue, StoredRow};
+use aerodb_sql::{
+    ConversionCharge, RowOperation, ScanPage, ScanRequest, SqlError, SqlMeter, SqlValue, StoredRow,
+};
 use bytes::Bytes;
 
 use super::constraints::{RowChange, violate_unique};
@@ -173,6 +175,7 @@ impl OverlayHost<'_, '_> {
         &self,
         table: &MappedTable,
         key: &str,
+        charge: ConversionCharge<'_>,
     ) -> Result<Option<StoredRow>, HostError> {
         let document = match table.kind {
             TableKind::Collection => self.writer.overlay.document(table.id(), key)?,
@@ -182,7 +185,7 @@ impl OverlayHost<'_, '_> {
             }
             _ => self.find_system_document(&table.collection, key)?,
         };
-        Ok(document.map(|document| table.read_row(&document.body)).transpose()?)
+        Ok(document.map(|document| table.read_row_within(&document.body, charge)).transpose()?)
     }
 
     /// Fails unless the running code may read and update the row `key`.

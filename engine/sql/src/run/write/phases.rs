@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{PendingWrite, RowChange};
-use crate::builtins::ActiveRegex;
 use crate::{
-    ColumnSource, ErrorKind, RowOperation, SqlError, SqlResult, SqlSession, SqlTable, SqlValue,
-    StoredRow, TableField,
+    ColumnSource, ErrorKind, NfaSearch, RowOperation, SqlError, SqlResult, SqlSession, SqlTable,
+    SqlValue, StoredRow, TableField,
 };
 
 /// A change of one row that does not come from SQL.
@@ -38,7 +37,7 @@ pub enum RowVerdict {
 /// The regular expressions that the sessions of one request have compiled, so that it is charged
 /// once for each.
 #[derive(Default)]
-pub struct RequestRegexes(BTreeMap<String, ActiveRegex>);
+pub struct RequestRegexes(BTreeMap<String, NfaSearch>);
 
 impl<'w> PendingWrite<'w> {
     fn from_host(

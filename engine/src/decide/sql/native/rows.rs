@@ -3,8 +3,8 @@
 
 use aerodb_proto::NewDocument;
 use aerodb_sql::{
-    ColumnSource, HostWrite, RowVerdict, SqlError, SqlResult, SqlType, SqlValue, StoredRow,
-    TableField, contain_panics,
+    ColumnSource, ConversionCharge, HostWrite, RowVerdict, SqlError, SqlResult, SqlType, SqlValue,
+    StoredRow, TableField, contain_panics, limit_conversion,
 };
 
 use super::super::foreign_keys::KeyChange;
@@ -171,7 +171,22 @@ impl OverlayWriter<'_> {
         }
         let Some(existing) = existing else { return Ok(None) };
         self.meter.spend(estimate_parse_steps(&existing.body))?;
-        contain_panics(|| table.read_row(&existing.body)).map(Some).map_err(refuse_sql)
+        self.convert_row(|charge| table.read_row_within(&existing.body, charge)).map(Some)
+    }
+
+    /// Runs the conversion of a document to a row as part of the command's work.
+    fn convert_row<T>(
+        &self,
+        convert: impl FnOnce(ConversionCharge<'_>) -> SqlResult<T>,
+    ) -> Result<T, DecideError> {
+        /// The bytes of SQL values that are built in one step.
+        const BUILT_BYTES_PER_STEP: usize = 2;
+        let mut charge = |bytes: usize| {
+            let spent = self.meter.spend(bytes / BUILT_BYTES_PER_STEP);
+            spent.map_err(|_| SqlError::new("54000", "the write exceeds its work limit"))
+        };
+        let row = contain_panics(|| convert(&mut charge));
+        self.meter.unless_exceeded(row)?.map_err(refuse_sql)
     }
 
     /// The change that a request makes to a row of a collection, before any SQL has run.
@@ -191,7 +206,13 @@ impl OverlayWriter<'_> {
         let has_id = !origin.is_id_generated() || is_counted || definition.is_schemaless;
         // Only an update of the primary key through `/rest/v1` has the ID among its fields.
         let id = fields.get("id").and_then(Value::as_str).unwrap_or(id);
-        let mut new = table.read_values(has_id.then_some(id), fields).map_err(refuse_sql)?;
+        // A row that no query could read is not stored.
+        let mut limit = limit_conversion();
+        let mut new = self.convert_row(|charge| {
+            table.read_values_within(has_id.then_some(id), fields, &mut |bytes| {
+                limit(bytes).and_then(|()| charge(bytes))
+            })
+        })?;
         let mut assigned = match origin {
             // Without columns, there are no defaults for the named fields to override.
             WriteOrigin::Insert(_) if definition.is_schemaless => Ok(Vec::new()),
@@ -226,7 +247,7 @@ impl OverlayWriter<'_> {
         old: Option<StoredRow>,
         existing: Option<&DocumentRecord>,
     ) -> Result<(HostWrite, NewDocument), DecideError> {
-        let new = table.read_row(body).map_err(refuse_sql)?.values;
+        let new = self.convert_row(|charge| table.read_row_within(body, charge))?.values;
         let assigned = match old.as_ref().zip(existing) {
             Some((old, existing)) => {
                 list_changes(table, &old.values, &read_with_old_times(table, sent, existing)?)

@@ -1,0 +1,139 @@
+//! Searches with a compiled regular expression, and reports the work at each position.
+//!
+//! The PikeVM of `regex-automata` runs the same algorithm, but cannot be metered or interrupted.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use regex_automata::nfa::thompson::{NFA, State};
+use regex_automata::util::primitives::StateID;
+
+use crate::SqlResult;
+
+/// The whole match, then each group.
+pub(crate) type MatchGroups = Vec<Option<Range<usize>>>;
+
+/// The states that can be visited in the time that it takes to copy a few group offsets.
+const COPY_VISITS: usize = 4;
+
+/// How much a caller needs to know about a match.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MatchDetail {
+    /// Only whether there is one. The search stops at the first that it sees.
+    Existence,
+    /// The leftmost match and its groups. Earlier alternatives take precedence.
+    Groups,
+}
+
+/// One path through the automaton.
+#[derive(Clone)]
+struct NfaPath {
+    state: StateID,
+    start: usize,
+    /// The start and end of each group, once the path has entered one.
+    offsets: Option<Arc<[Option<usize>]>>,
+}
+
+/// An automaton with the memory for its searches.
+pub struct NfaSearch {
+    nfa: NFA,
+    /// The last round in which each state was visited. A round handles one position.
+    visited_in: Vec<u64>,
+    round: u64,
+}
+
+impl NfaSearch {
+    /// Takes time in proportion to the number of states.
+    pub fn new(nfa: NFA) -> Self {
+        Self { visited_in: vec![0; nfa.states().len()], nfa, round: 0 }
+    }
+
+    /// The range of the first match from the offset `from` on, followed by those of its groups.
+    /// `charge` receives the states that were visited at each position, and fails to stop.
+    pub fn find(
+        &mut self,
+        text: &str,
+        from: usize,
+        detail: MatchDetail,
+        charge: &mut dyn FnMut(usize) -> SqlResult<()>,
+    ) -> SqlResult<Option<MatchGroups>> {
+        let (nfa, bytes, slot_count) =
+            (&self.nfa, text.as_bytes(), self.nfa.group_info().slot_len());
+        // Paths are in the order of precedence in `next`, and in the reverse order in `stack`.
+        let (mut stack, mut next, mut found) = (Vec::new(), Vec::new(), None);
+        for at in from..=bytes.len() {
+            let can_start = found.is_none() && (at == 0 || !nfa.is_always_start_anchored());
+            if !can_start && next.is_empty() {
+                break;
+            }
+            if can_start && text.is_char_boundary(at) {
+                stack.push(NfaPath { state: nfa.start_anchored(), start: at, offsets: None });
+            }
+            while let Some(path) = next.pop() {
+                stack.push(path);
+            }
+            self.round += 1;
+            let (byte, mut visits) = (bytes.get(at).copied(), 0);
+            while let Some(mut path) = stack.pop() {
+                // Follows the path until it consumes the byte or ends.
+                let target = loop {
+                    let visited_in = &mut self.visited_in[path.state.as_usize()];
+                    if std::mem::replace(visited_in, self.round) == self.round {
+                        break None;
+                    }
+                    visits += 1;
+                    path.state = match nfa.state(path.state) {
+                        State::ByteRange { trans } => {
+                            break byte.filter(|it| trans.matches_byte(*it)).map(|_| trans.next);
+                        }
+                        State::Sparse(ranges) => break byte.and_then(|it| ranges.matches_byte(it)),
+                        State::Dense(table) => break byte.and_then(|it| table.matches_byte(it)),
+                        State::Look { look, next }
+                            if nfa.look_matcher().matches(*look, bytes, at) =>
+                        {
+                            *next
+                        }
+                        State::Look { .. } | State::Fail => break None,
+                        State::BinaryUnion { alt1, alt2 } => {
+                            stack.push(NfaPath { state: *alt2, ..path.clone() });
+                            *alt1
+                        }
+                        State::Union { alternates } => {
+                            visits += alternates.len();
+                            let fork = |state: &StateID| NfaPath { state: *state, ..path.clone() };
+                            stack.extend(alternates.iter().rev().map(fork));
+                            break None;
+                        }
+                        State::Capture { next, group_index, slot, .. } => {
+                            if detail == MatchDetail::Groups && group_index.as_usize() > 0 {
+                                visits += COPY_VISITS + slot_count / 4;
+                                let offsets = path
+                                    .offsets
+                                    .get_or_insert_with(|| vec![None; slot_count].into());
+                                Arc::make_mut(offsets)[slot.as_usize()] = Some(at);
+                            }
+                            *next
+                        }
+                        State::Match { .. } => {
+                            found = Some((path.start..at, path.offsets.take()));
+                            stack.clear();
+                            if detail == MatchDetail::Existence {
+                                next.clear();
+                            }
+                            break None;
+                        }
+                    };
+                };
+                if let Some(state) = target {
+                    next.push(NfaPath { state, ..path });
+                }
+            }
+            charge(visits)?;
+        }
+        Ok(found.map(|(whole, offsets)| {
+            let read = |slot: usize| offsets.as_ref()?[slot];
+            let groups = (2..slot_count).step_by(2).map(|slot| Some(read(slot)?..read(slot + 1)?));
+            std::iter::once(Some(whole)).chain(groups).collect()
+        }))
+    }
+}

@@ -176,7 +176,7 @@ impl PageWalker {
         let audited = AuditedReader::of(&self.caller, &collection);
         let page = self
             .state
-            .blocking_with_permit(turn, self.timeout, move |expired| {
+            .blocking_with_permit(Some(&self.caller), turn, self.timeout, move |expired| {
                 let mut page = view.list(&collection, &query, expired)?;
                 mask_page(&fields, &query, &mut page);
                 Ok(page)

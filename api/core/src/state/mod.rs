@@ -7,6 +7,7 @@ mod keys;
 mod node_info;
 mod node_settings;
 mod options;
+mod query_memory;
 mod query_permits;
 mod query_threads;
 mod services;
@@ -52,6 +53,7 @@ pub(crate) use keys::VerifiedToken;
 pub use node_info::NodeInfo;
 pub use node_settings::{LiveLimits, NodeSetting, NodeSettings, SettingSource};
 pub use options::ApiOptions;
+use query_memory::QueryMemory;
 pub use query_permits::QueryPermit;
 use query_permits::QueryPermits;
 use query_threads::QueryThreads;
@@ -350,7 +352,7 @@ impl ApiState {
                 "too many queries are running on this node",
             ));
         };
-        self.blocking_with_permit(turn?, time, work).await
+        self.blocking_with_permit(caller, turn?, time, work).await
     }
 
     /// Waits for a query permit without a timeout, because a stream waits as long as its client
@@ -369,6 +371,7 @@ impl ApiState {
     /// Like [`Self::blocking_for`], for a caller that already has a query permit.
     pub(crate) async fn blocking_with_permit<T: Send + 'static>(
         &self,
+        caller: Option<&Caller>,
         turn: QueryPermit,
         time: Duration,
         work: impl FnOnce(&(dyn Fn() -> bool + Sync)) -> Result<T, QueryError> + Send + 'static,
@@ -376,17 +379,26 @@ impl ApiState {
         let deadline = Instant::now() + time;
         let abandoned = CancellationToken::new();
         let _abandon = abandoned.clone().drop_guard();
+        let node_itself = || budget::BudgetCaller::Service(Arc::default());
+        let caller = caller.map_or_else(node_itself, Caller::budget_caller);
+        let memory = QueryMemory {
+            reservation: self.front().budgets().queries.open(caller),
+            deadline,
+            abandoned: abandoned.clone(),
+            runtime: tokio::runtime::Handle::current(),
+        };
         let done = self.0.query_threads.spawn(panics::of_caller(move || {
             let _turn = turn;
-            work(&|| {
+            let is_expired = || {
                 let now = Instant::now();
                 query_threads::give_way(now);
                 abandoned.is_cancelled() || now >= deadline
-            })
+            };
+            memory.run(|| work(&is_expired))
         }));
         let done = done.map_err(Problem::internal)?.await.map_err(Problem::internal)?;
         let panicked = |text| Problem::internal(format!("a query panicked: {text}"));
-        Ok(done.map_err(|panic| panicked(panics::text(&*panic)))??)
+        Ok(done.map_err(|panic| panicked(panics::text(&*panic)))???)
     }
 
     /// Runs a large read on low-priority threads that yield to short requests.

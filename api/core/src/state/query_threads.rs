@@ -93,6 +93,16 @@ pub(super) fn give_way(now: Instant) {
     TURNS.set(QueryTurns { began: Some(Instant::now()), ..turns });
 }
 
+/// Runs `wait` without this thread's slot, which the queries that it waits for may need.
+pub(super) fn wait_without_slot<T>(wait: impl FnOnce() -> T) -> T {
+    let had_slot = SLOT.with_borrow_mut(|slot| slot.as_mut()?.held.take()).is_some();
+    let result = wait();
+    if had_slot {
+        SLOT.with_borrow_mut(|slot| slot.as_mut().map(LongQuerySlot::renew));
+    }
+    result
+}
+
 /// The nice value of the calling thread, which new threads inherit.
 fn niceness() -> i32 {
     rustix::process::getpriority_process(None).unwrap_or(0)

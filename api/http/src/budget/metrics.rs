@@ -10,9 +10,9 @@ pub(super) struct BudgetMetrics {
 }
 
 impl BudgetMetrics {
-    /// Registers the metrics, and returns those of bodies, responses, downloads and sockets.
-    pub(super) fn register(registry: &Registry) -> Result<[Self; 4], prometheus::Error> {
-        let help = "Memory reserved for request bodies, unread responses, downloads or WebSocket backlogs, in bytes.";
+    /// Registers the metrics, and returns those of each budget.
+    pub(super) fn register(registry: &Registry) -> Result<[Self; 5], prometheus::Error> {
+        let help = "Memory reserved for request bodies, unread responses, downloads, WebSocket backlogs or queries, in bytes.";
         let reserved = IntGaugeVec::new(Opts::new("aerodb_http_budget_bytes", help), &["budget"])?;
         let help = "Transfers rejected because a memory budget or a caller's share was full.";
         let refused =
@@ -23,7 +23,7 @@ impl BudgetMetrics {
         registry.register(Box::new(reserved.clone()))?;
         registry.register(Box::new(refused.clone()))?;
         registry.register(Box::new(cut.clone()))?;
-        Ok(["bodies", "responses", "downloads", "sockets"].map(|budget| Self {
+        Ok(["bodies", "responses", "downloads", "sockets", "queries"].map(|budget| Self {
             reserved: reserved.with_label_values(&[budget]),
             refused: refused.with_label_values(&[budget]),
             cut: cut.with_label_values(&[budget]),

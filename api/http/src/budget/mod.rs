@@ -1,4 +1,4 @@
-//! Memory budgets for request bodies and for responses that clients have not read yet.
+//! Memory budgets for request bodies, running queries, and responses that clients have not read yet.
 //!
 //! The service around all routes opens a [`RequestAccount`] for each request and passes each
 //! response through [`RequestAccount::meter_response`], so no route can miss the budgets. By
@@ -53,6 +53,8 @@ pub const SMALL_RESPONSE_BYTES: usize = 64 << 10;
 const DOWNLOAD_BYTES_PER_SLOT: usize = 64 << 20;
 const BUILD_SLOTS_MIN: usize = 4;
 const BUILD_SLOTS_MAX: usize = 32;
+/// The working memory of all queries, as they count it. They can allocate about twice as much.
+const QUERIES_BYTES_MAX: usize = 192 << 20;
 
 tokio::task_local! {
     /// The account of the request that this task serves.
@@ -70,6 +72,8 @@ pub struct MemoryBudgets {
     pub downloads: Arc<MemoryBudget>,
     /// Messages and changes that wait for WebSocket clients. As large as `responses`.
     pub sockets: Arc<BacklogBudget>,
+    /// The working memory of running queries.
+    pub queries: Arc<MemoryBudget>,
     build_slots: BuildSlots,
     handler_times: HandlerTimes,
     turns: Arc<CallerTurns>,
@@ -83,7 +87,7 @@ impl MemoryBudgets {
         response_bytes_max: usize,
         download_bytes_max: usize,
     ) -> Result<Self, prometheus::Error> {
-        let [bodies, responses, downloads, sockets] = BudgetMetrics::register(registry)?;
+        let [bodies, responses, downloads, sockets, queries] = BudgetMetrics::register(registry)?;
         aerodb_engine::work::install_runner(expensive_work::run_for_request);
         let slots = download_bytes_max / DOWNLOAD_BYTES_PER_SLOT;
         Ok(Self {
@@ -91,6 +95,7 @@ impl MemoryBudgets {
             responses: MemoryBudget::new("unread responses", response_bytes_max, 0, responses),
             downloads: MemoryBudget::new("downloads", download_bytes_max, 0, downloads),
             sockets: BacklogBudget::new(response_bytes_max, sockets),
+            queries: MemoryBudget::new("queries", QUERIES_BYTES_MAX, 0, queries),
             build_slots: BuildSlots::new(slots.clamp(BUILD_SLOTS_MIN, BUILD_SLOTS_MAX)),
             handler_times: HandlerTimes::default(),
             turns: Arc::default(),

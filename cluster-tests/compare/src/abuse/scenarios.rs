@@ -46,6 +46,14 @@ pub(super) enum Abuse {
     SqlReads,
     /// Inserts whose trigger is slow, but stays within the limits
     SqlTrigger,
+    /// 450 kB of empty objects that each become a row of 100 columns, with and without `EXECUTE`
+    SqlArguments,
+    /// A SQL function that writes, and reads a row with 140,000 large floats
+    SqlRowConversion,
+    /// A regex on a view, with thousands of active states for each byte
+    SqlRegex,
+    /// Small calls that each need most of the memory of one query
+    SqlMemory,
 }
 
 /// One abuse against one route.
@@ -195,6 +203,19 @@ impl Abuse {
                 at("api", "POST /api/costly_rows", "{}".to_owned()),
                 at("rest", "POST /rest/v1/costly_rows", "{}".to_owned()),
             ],
+            Self::SqlArguments => {
+                let body = json!({ "items": vec![json!({}); 150_000] }).to_string();
+                vec![
+                    at("rest", "POST /rest/v1/rpc/count_privately", body.clone()),
+                    at("rest", "POST /rest/v1/rpc/count_forms", body),
+                ]
+            }
+            Self::SqlRowConversion => vec![call("POST /rest/v1/rpc/trace_curves")],
+            Self::SqlRegex => {
+                let line = "GET /rest/v1/essay_list?body=match.(?:%5Ba-z%5D%7B1,200%7D)%7B1,40%7D0";
+                vec![at("rest", line, String::new())]
+            }
+            Self::SqlMemory => vec![call("POST /rest/v1/rpc/count_series")],
             Self::FileMetadata => {
                 let metadata = STANDARD.encode(json!({ "note": "x".repeat(40_000) }).to_string());
                 let upload = |line| {

@@ -7,8 +7,17 @@ use serde_json::json;
 use super::scenarios::Abuse;
 
 /// The abuses that need these definitions.
-pub(super) const SQL_ABUSES: [Abuse; 5] =
-    [Abuse::SqlLoop, Abuse::SqlRecursion, Abuse::SqlCrossJoin, Abuse::SqlReads, Abuse::SqlTrigger];
+pub(super) const SQL_ABUSES: [Abuse; 9] = [
+    Abuse::SqlLoop,
+    Abuse::SqlRecursion,
+    Abuse::SqlCrossJoin,
+    Abuse::SqlReads,
+    Abuse::SqlTrigger,
+    Abuse::SqlArguments,
+    Abuse::SqlRowConversion,
+    Abuse::SqlRegex,
+    Abuse::SqlMemory,
+];
 
 const SCHEMA: &str = "
     create table numbers (id uuid primary key default gen_random_uuid(), n int);
@@ -32,14 +41,34 @@ const SCHEMA: &str = "
       return new;
     end $$;
     create trigger sum_up before insert on costly_rows for each row execute function sum_up();
+    create function count_forms(items forms[]) returns int language sql return cardinality(items);
+    create function count_privately(items forms[]) returns int language sql return 0;
+    revoke execute on function count_privately from public, anon, authenticated;
+    create table curves (id int primary key, points float8[]);
+    create function trace_curves() returns void language sql
+    as 'insert into traces (n) select id from curves';
+    create table essays (id int primary key, body text);
+    create view essay_list as select * from essays;
+    create function count_series() returns bigint language sql
+    as 'select count(*) from generate_series(1, 1900000)';
     insert into numbers (n) select g from generate_series(1, 1000) g;";
 
 /// Defines the functions, and checks that each reaches the limit that its scenario is about.
 pub(super) async fn define_functions(cluster: &Cluster) -> Result<()> {
-    cluster.define_sql(SCHEMA).await?;
+    let columns: Vec<_> = (0..100).map(|n| format!("field{n} text")).collect();
+    cluster.define_sql(&format!("create table forms ({}); {SCHEMA}", columns.join(", "))).await?;
     let (client, body) = (cluster.client(1), json!({}));
+    client
+        .post("/rest/v1/curves", &json!({ "id": 1, "points": vec![1e308; 140_000] }))
+        .await?
+        .ok()?;
+    client
+        .post("/rest/v1/essays", &json!({ "id": 1, "body": "word".repeat(25_000) }))
+        .await?
+        .ok()?;
     for (path, sqlstate) in [
         ("costly_rows", None),
+        ("rpc/count_series", None),
         ("rpc/write_loop", Some("54000")),
         ("rpc/write_recursion", Some("54001")),
         ("rpc/write_cross_join", Some("54000")),

@@ -35,6 +35,29 @@ async fn sql_runs_within_limits_and_on_the_right_node() {
     cluster.check_alive().unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_queries_share_a_memory_budget() {
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
+    let script = "create function hold_memory() returns int language plpgsql as $$
+        declare held text[];
+        begin
+          held := array(select repeat('x', 100000) from generate_series(1, 200));
+          for i in 1..300000 loop end loop;
+          return cardinality(held);
+        end $$";
+    cluster.define_sql(script).await.unwrap();
+    let (client, before) = (cluster.client(1), cluster.node(1).peak_bytes().unwrap());
+    // Together, these calls hold 640 MB.
+    let arguments = json!({});
+    let calls = (0..32).map(|_| client.call_rpc("hold_memory", &arguments));
+    for response in futures::future::try_join_all(calls).await.unwrap() {
+        assert!(response.body == 200 || response.status == 503, "{response}");
+    }
+    let added_mib = cluster.node(1).peak_bytes().unwrap().saturating_sub(before) >> 20;
+    assert!(added_mib < 400, "the queries took {added_mib} MiB");
+    expect_result(&client, "hold_memory", arguments, json!(200)).await.unwrap();
+}
+
 async fn check_reading_functions(leader: &TestClient, follower: &TestClient) -> Result<()> {
     for count in 1..=20 {
         leader.call_rpc("add_mark", &json!({ "name": "fresh" })).await?.ok()?;

@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use aerodb_proto::Collection;
+use aerodb_sql::MemoryLease;
 use parking_lot::Mutex;
 
 use super::run::{MemberReads, QueryRun};
@@ -36,6 +37,11 @@ pub(in crate::view) struct MemoryBudget<B> {
     pub(in crate::view) problem: &'static str,
 }
 
+/// Takes `bytes` from the memory that the node's queries share.
+fn cover_memory(lease: &MemoryLease, bytes: usize) -> Result<(), QueryError> {
+    lease.cover(bytes).map_err(|error| QueryError::TooExpensive(error.message.clone()))
+}
+
 /// Reasons why a part ended early.
 enum PartError {
     Error(QueryError),
@@ -57,13 +63,14 @@ impl QueryRun<'_> {
     ) -> Result<Vec<T>, QueryError> {
         let MemoryBudget { bytes, bytes_max, problem } = memory;
         let alone = || {
-            let mut state = new();
+            let (mut state, lease) = (new(), MemoryLease::default());
             self.each(access, None, MemberReads::Always, |met, value| {
                 visit(&mut state, met, value)?;
-                match bytes(&state) + met.ids_bytes > bytes_max {
-                    true => Err(QueryError::TooExpensive(problem.into())),
-                    false => Ok(true),
+                let held = bytes(&state) + met.ids_bytes;
+                if held > bytes_max {
+                    return Err(QueryError::TooExpensive(problem.into()));
                 }
+                cover_memory(&lease, held).map(|()| true)
             })?;
             Ok(vec![state])
         };
@@ -80,11 +87,13 @@ impl QueryRun<'_> {
         let one = |part: &PlannedAccess| -> Option<T> {
             let members = self.members.clone();
             let run = QueryRun { expired: &over, start: None, members, actual: &actual, ..*self };
-            let mut state = new();
+            let (mut state, lease) = (new(), MemoryLease::default());
             let mut crowded = false;
             let done = run.each(part, None, MemberReads::Always, |met, value| {
                 visit(&mut state, met, value)?;
                 crowded = bytes(&state) > bytes_max / parts.len();
+                // Only the query's own thread has a pool, so its part stands for all of them.
+                cover_memory(&lease, bytes(&state) * parts.len())?;
                 Ok(!crowded)
             });
             match done {

@@ -1,0 +1,46 @@
+//! Reserves the working memory of a query from the node's budget as the query grows.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Instant;
+
+use aerodb_api_http::budget::Reservation;
+use aerodb_api_http::error::{Code, Problem};
+use aerodb_engine::sql::interpreter::with_memory_pool;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+
+use super::query_threads::wait_without_slot;
+
+/// The memory of one query, and what ends its wait for more.
+pub(super) struct QueryMemory {
+    pub(super) reservation: Reservation,
+    pub(super) deadline: Instant,
+    pub(super) abandoned: CancellationToken,
+    /// Provides timers to the query's thread.
+    pub(super) runtime: Handle,
+}
+
+impl QueryMemory {
+    /// Runs `query` on this thread, which blocks while memory is short. If the query did not get
+    /// its memory, that error replaces its result.
+    pub(super) fn run<T>(self, query: impl FnOnce() -> T) -> Result<T, Problem> {
+        let refusal = Rc::new(Cell::new(None));
+        let recorded = refusal.clone();
+        let reserve = move |bytes| {
+            let grown = wait_without_slot(|| self.runtime.block_on(self.grow(bytes)));
+            grown.map_err(|problem| recorded.set(Some(problem))).is_ok()
+        };
+        let result = with_memory_pool(reserve, query);
+        refusal.take().map_or(Ok(result), Err)
+    }
+
+    async fn grow(&self, bytes: usize) -> Result<(), Problem> {
+        let growth = tokio::time::timeout_at(self.deadline.into(), self.reservation.grow(bytes));
+        let Some(Ok(grown)) = self.abandoned.run_until_cancelled(growth).await else {
+            let detail = "the query timed out while it waited for memory: retry later";
+            return Err(Problem::new(Code::Overloaded, detail));
+        };
+        grown
+    }
+}

@@ -13,6 +13,8 @@ mod catalog;
 pub mod fuzzing;
 mod host;
 mod limits;
+mod memory_pool;
+mod nfa_search;
 mod plan;
 mod run;
 mod session;
@@ -30,13 +32,16 @@ pub use host::{
     ScanRequest, ScanSearch, SearchKind, SqlCaller, SqlHost, StoredRow, TableField,
 };
 pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse, NewJob};
-pub use limits::{SqlLimits, SqlMeter};
+pub use limits::{ConversionCharge, SqlLimits, SqlMeter, limit_conversion};
+pub use memory_pool::{MemoryLease, with_memory_pool};
+pub use nfa_search::{MatchDetail, NfaSearch};
 pub use run::condition::RowCondition;
 pub use run::dynamic::BlockQuery;
 pub use run::scalar::ScalarExpression;
 pub use run::write::phases::{HostWrite, RequestRegexes, RowVerdict};
 pub use session::{QueryResult, SqlSession, contain_panics, is_panic_contained};
 pub use syntax::definitions::{DefinitionName, SqlStatement, is_tuning_setting};
+pub use syntax::dialect::MeteredDialect;
 pub use syntax::tokens::{check_nesting, split_script};
 pub use syntax::tree::SortDirection;
 pub use table::{

@@ -394,6 +394,8 @@ pub(crate) struct ModifyPlan {
 #[derive(Debug)]
 pub(crate) struct ConflictPlan {
     pub(crate) indexes: Vec<usize>,
+    /// What both rows must meet for a conflict in a partial index to count.
+    pub(crate) predicate: Vec<BoundExpr>,
     pub(crate) excluded_base: usize,
     /// `None` is `DO NOTHING`.
     pub(crate) assignments: Option<FieldAssignments>,

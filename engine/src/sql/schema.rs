@@ -117,6 +117,7 @@ impl SqlSchema {
         self.api_settings = definitions.api_settings.clone().unwrap_or_default();
         self.stored = SqlDefinitions {
             enums: definitions.enums.clone(),
+            statement_timeouts_ms: definitions.statement_timeouts_ms.clone(),
             domains: definitions.domains.clone(),
             composite_types: definitions.composite_types.clone(),
             sequences: definitions.sequences.clone(),

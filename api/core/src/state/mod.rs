@@ -11,6 +11,7 @@ mod query_memory;
 mod query_permits;
 mod query_threads;
 mod services;
+mod statement_timeout;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -376,7 +377,8 @@ impl ApiState {
         time: Duration,
         work: impl FnOnce(&(dyn Fn() -> bool + Sync)) -> Result<T, QueryError> + Send + 'static,
     ) -> Result<T, Problem> {
-        let deadline = Instant::now() + time;
+        let role_time = caller.and_then(|caller| self.find_statement_timeout(caller));
+        let deadline = Instant::now() + time.min(role_time.unwrap_or(time));
         let abandoned = CancellationToken::new();
         let _abandon = abandoned.clone().drop_guard();
         let node_itself = || budget::BudgetCaller::Service(Arc::default());

@@ -44,6 +44,7 @@ mod table_renames;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 mod translate;
 mod triggers;
 mod type_changes;

@@ -47,6 +47,8 @@ pub(super) struct DefinitionModel {
     /// Pairs of a schema and a role with `USAGE` on it.
     pub(super) schema_usage: BTreeSet<(String, String)>,
     pub(super) default_privileges: BTreeSet<DefaultPrivilege>,
+    /// The `statement_timeout` of roles. It is stored only with `postgres_rules`.
+    pub(super) statement_timeouts_ms: BTreeMap<String, u64>,
     pub(super) enums: BTreeMap<ObjectKey, Vec<String>>,
     pub(super) domains: BTreeMap<ObjectKey, ModelDomain>,
     /// The names and types of their fields.

@@ -73,6 +73,7 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
     SqlDefinitions {
         schemas,
         enums: enums.collect(),
+        statement_timeouts_ms: super::timeouts::list_timeouts(model),
         domains: describe_domains(model),
         composite_types: describe_composite_types(model),
         sequences: sequences.collect(),

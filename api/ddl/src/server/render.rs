@@ -309,6 +309,7 @@ pub(super) fn render_definitions(model: &DefinitionModel) -> String {
         let labels = labels.iter().map(|label| quote_string(label)).collect::<Vec<_>>().join(", ");
         statements.push(format!("create type {} as enum ({labels})", quote_key(key)));
     }
+    statements.extend(super::timeouts::render_timeouts(model));
     for (key, fields) in &model.composite_types {
         let render =
             |(name, it): &(String, ColumnType)| format!("{} {}", quote_name(name), render_type(it));

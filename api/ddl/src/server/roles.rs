@@ -46,6 +46,7 @@ impl DefinitionReader {
             return Ok(());
         }
         if cursor.is_at("set") || cursor.is_at("reset") {
+            self.read_timeout(*cursor, &name)?;
             return read_stored_setting(cursor);
         }
         if API_ROLES.contains(&name.as_str()) {
@@ -118,6 +119,7 @@ impl DefinitionReader {
                 let error = SqlError::new("42704", format!("role \"{name}\" does not exist"));
                 self.fail_unless(is_optional, error)?;
             }
+            self.model.statement_timeouts_ms.remove(&name);
         }
         Ok(())
     }

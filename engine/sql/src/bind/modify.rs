@@ -226,7 +226,7 @@ impl QueryBinder<'_> {
                 fields.is_empty()
                     || fields.iter().all(|it| index.fields.contains(it))
                         && index.fields.iter().all(|it| fields.contains(it))
-                        && (conflict.has_predicate || !index.is_partial)
+                        && (conflict.predicate.is_some() || !index.is_partial)
             }
         });
         let indexes: Vec<_> = matching.map(|(at, _)| at).collect();
@@ -239,10 +239,19 @@ impl QueryBinder<'_> {
         let (excluded, mut scope) = (self.allocate_table(table, "excluded")?, target.clone());
         let mut bound = ConflictPlan {
             indexes,
+            predicate: Vec::new(),
             excluded_base: excluded.base,
             assignments: None,
             conditions: Vec::new(),
         };
+        // The conditions of indexes are unknown here, so the rows decide between several of them.
+        let partial = bound.indexes.iter().filter(|at| table.definition.indexes[**at].is_partial);
+        if self.catalog.has_postgres_rules && partial.count() > 1 {
+            self.scopes.push(target.clone());
+            bound.predicate =
+                self.bind_condition(conflict.predicate.as_ref(), "argument of WHERE")?;
+            self.scopes.pop();
+        }
         if let Some(update) = &conflict.update {
             scope.columns.extend(excluded.list_columns());
             scope.relations.push(excluded);

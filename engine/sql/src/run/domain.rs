@@ -1,4 +1,4 @@
-//! Domains in the signatures of functions. A call checks its arguments against their domains.
+//! Domains in the signatures of functions. A call checks its arguments and results against them.
 //!
 //! A domain is kept as a table with the one column `value`, which has its type and constraints.
 
@@ -7,8 +7,8 @@ use std::sync::Arc;
 use crate::catalog::{SearchPath, list_keys};
 use crate::syntax::tree::TypeSyntax;
 use crate::{
-    ColumnDefinition, ColumnSource, SqlCatalog, SqlResult, SqlSession, SqlTable, SqlType, SqlValue,
-    TableDefinition,
+    ColumnDefinition, ColumnSource, SqlCatalog, SqlFunction, SqlResult, SqlSession, SqlTable,
+    SqlType, SqlValue, TableDefinition,
 };
 
 impl SqlCatalog {
@@ -62,6 +62,33 @@ impl SqlCatalog {
 }
 
 impl SqlSession<'_> {
+    /// Fails if a domain does not allow `result`. This applies only under PostgreSQL's rules.
+    pub(super) fn check_result_domains(
+        &mut self,
+        function: &SqlFunction,
+        result: &SqlValue,
+    ) -> SqlResult<()> {
+        if !self.catalog.has_postgres_rules || self.catalog.domains.is_empty() {
+            return Ok(());
+        }
+        let syntax = &function.syntax;
+        let outputs = function.outputs.iter().map(|slot| &syntax.parameters[*slot].declared);
+        let columns = outputs.chain(syntax.returns.iter().filter(|_| function.outputs.is_empty()));
+        let rows =
+            if function.returns_set() { result.items() } else { std::slice::from_ref(result) };
+        for (at, declared) in columns.enumerate() {
+            if self.catalog.find_domain(declared, None).is_none() {
+                continue;
+            }
+            for row in rows {
+                let value =
+                    if function.outputs.len() > 1 { row.items().get(at) } else { Some(row) };
+                value.map_or(Ok(()), |value| self.check_domain(declared, value))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Fails if `declared` is a domain that does not allow `value`.
     pub(super) fn check_domain(
         &mut self,

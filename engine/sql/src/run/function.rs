@@ -216,18 +216,24 @@ impl SqlSession<'_> {
         self.is_in_stored_expression = was_stored;
         self.set_definer(was_definer);
         self.meter.function_bytes = held;
-        match flow? {
-            _ if options.returns_set => Ok(SqlValue::array(run.results)),
-            _ if options.is_sql => Ok(run.results.pop().unwrap_or_default()),
-            ControlFlow::Return(Some(value)) => Ok(value),
+        // A SQL function that finds no row returns null, whatever its domain.
+        let has_no_row = options.is_sql && run.results.is_empty();
+        let result = match flow? {
+            _ if options.returns_set => SqlValue::array(run.results),
+            _ if options.is_sql => run.results.pop().unwrap_or_default(),
+            ControlFlow::Return(Some(value)) => value,
             _ if !function.outputs.is_empty() || function.result == SqlType::Void => {
-                Ok(run.read_outputs())
+                run.read_outputs()
             }
             _ => bail!(
                 "2F005",
                 "control reached end of function {} without RETURN",
                 function.syntax.name
             ),
+        };
+        if !has_no_row {
+            self.check_result_domains(function, &result)?;
         }
+        Ok(result)
     }
 }

@@ -454,11 +454,22 @@ impl<'a> SqlSession<'a> {
             return Ok(None);
         }
         let (table, proposed) = (&modify.table, write.new.as_deref().unwrap_or_default());
-        let mut found = conflict
-            .indexes
-            .iter()
-            .map(|index| self.host.find_conflict(table, *index, proposed, &mut self.meter));
-        let existing = found.find_map(Result::transpose).transpose()?;
+        let mut existing = None;
+        for &index in &conflict.indexes {
+            let found = self.host.find_conflict(table, index, proposed, &mut self.meter)?;
+            let Some(row) = found else { continue };
+            let mut is_target = true;
+            if table.definition.indexes[index].is_partial {
+                for values in [proposed, &row.values[..]] {
+                    frame.restore(modify.base.., values.iter().cloned());
+                    is_target &= self.test_all(frame, &conflict.predicate)?;
+                }
+            }
+            if is_target {
+                existing = Some(row);
+                break;
+            }
+        }
         let mut read_at = self.write_count;
         let stored = match (existing, &conflict.assignments) {
             (None, _) => Some(self.store_write(write, &mut read_at, &mut frame.events)?),

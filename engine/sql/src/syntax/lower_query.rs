@@ -519,11 +519,11 @@ impl TreeLowering<'_> {
         let ast::OnInsert::OnConflict(ast::OnConflict { conflict_target, action }) = on else {
             refuse!("ON DUPLICATE KEY", "Use ON CONFLICT.");
         };
-        let mut has_predicate = false;
+        let mut predicate = None;
         let (columns, constraint) = match conflict_target {
             None => (Vec::new(), None),
-            Some(ast::ConflictTarget::Columns { columns, predicate }) => {
-                has_predicate = predicate.is_some();
+            Some(ast::ConflictTarget::Columns { columns, predicate: condition }) => {
+                predicate = condition.as_ref().map(|it| self.lower_expr(it)).transpose()?;
                 (self.lower_all(columns, Self::lower_ident)?, None)
             }
             Some(ast::ConflictTarget::OnConstraint(name)) => {
@@ -539,7 +539,7 @@ impl TreeLowering<'_> {
                 Some(self.lower_change(assignments, selection.as_ref())?)
             }
         };
-        Ok(ConflictSyntax { columns, constraint, has_predicate, update })
+        Ok(ConflictSyntax { columns, constraint, predicate, update })
     }
 
     fn lower_insert(&mut self, insert: &ast::Insert) -> SqlResult<ModifySyntax> {

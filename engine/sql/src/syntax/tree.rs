@@ -257,8 +257,8 @@ pub(crate) struct ChangeSyntax {
 pub(crate) struct ConflictSyntax {
     pub(crate) columns: Vec<String>,
     pub(crate) constraint: Option<String>,
-    /// Whether the target has a `WHERE` clause, which a partial index needs.
-    pub(crate) has_predicate: bool,
+    /// The `WHERE` clause of the target, which a partial index needs.
+    pub(crate) predicate: Option<SyntaxExpr>,
     /// `None` is `DO NOTHING`.
     pub(crate) update: Option<ChangeSyntax>,
 }

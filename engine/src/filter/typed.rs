@@ -175,6 +175,7 @@ impl TypedComparison {
 fn estimate_steps(value: &Value) -> usize {
     4 + match value {
         Value::String(text) => text.len() / 4,
+        Value::Float(float) => aerodb_sql::ExactDecimal::estimate_weight(*float) / 16,
         Value::Array(items) => items.iter().map(estimate_steps).sum(),
         Value::Object(members) => {
             members.iter().map(|(name, value)| name.len() / 4 + estimate_steps(value)).sum()

@@ -21,7 +21,6 @@ pub(crate) const AGGREGATES: &str = "pgrst.db_aggregates_enabled";
 const FILE_SIZE_LIMIT: &str = "aerodb.file_size_limit";
 pub(crate) const AUTO_ENABLE_RLS: &str = "aerodb.auto_enable_rls";
 pub(super) const ROLE_SETTINGS: [&str; 3] = [SCHEMAS, MAX_ROWS, AGGREGATES];
-/// Files apply `ALTER DATABASE` after their tables, so [`AUTO_ENABLE_RLS`] never changes those.
 pub(super) const DATABASE_SETTINGS: [&str; 2] = [FILE_SIZE_LIMIT, AUTO_ENABLE_RLS];
 
 /// The statement that sets one of these settings.

@@ -82,6 +82,8 @@ fn is_schema_wide(statement: &ScriptStatement<'_>) -> bool {
 fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
     let (verb, object) = statement.command.split_once(' ').unwrap_or((&statement.command, ""));
     match (verb, object) {
+        // Files state the row-level security of each table, which this setting must not change.
+        (_, "DATABASE") if statement.text.to_ascii_lowercase().contains("auto_enable_rls") => 10,
         (_, "DATABASE" | "SCHEMA" | "EXTENSION" | "ROLE") => 0,
         (_, "DEFAULT PRIVILEGES") => 1,
         (_, "TYPE") | ("DO", _) => 2,

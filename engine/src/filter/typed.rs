@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use aerodb_sql::{
     EnumType, JsonValue, ScalarExpression, SqlCatalog, SqlError, SqlLimits, SqlResult, SqlType,
-    SqlValue, StructuredType, translate_regex,
+    SqlValue, StructuredType, limit_conversion, translate_regex,
 };
 
 use super::FilterRegex;
@@ -19,7 +19,9 @@ use crate::work::Metering;
 
 /// The steps of filter evaluation that one SQL step costs.
 const STEPS_PER_SQL_STEP: usize = 32;
-/// The SQL steps of the first attempt, in addition to those for the size of the operands.
+/// The steps for each byte of the SQL value that a field becomes.
+const STEPS_PER_BUILT_BYTE: usize = 2;
+/// The SQL steps of the first attempt.
 const SQL_STEPS_MIN: usize = 64;
 
 /// A bound comparison.
@@ -161,26 +163,20 @@ impl TypedComparison {
         Value::Object(members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
     }
 
-    /// The field as a SQL value, unless it has another type.
-    fn read(&self, stored: &Value) -> Option<SqlValue> {
+    /// The field as a SQL value, unless it has another type or `meter` stops the conversion.
+    fn read(&self, stored: &Value, meter: impl Metering) -> Option<SqlValue> {
         if self.has_json_null && stored.is_null() {
             return Some(SqlValue::Json(JsonValue::Null));
         }
-        let value = read_plain_value(stored, &self.column_type).ok()?;
+        let mut limit = limit_conversion();
+        let mut charge = |bytes: usize| {
+            if !meter.allows(bytes * STEPS_PER_BUILT_BYTE) {
+                return Err(SqlError::new("54000", "the filter exceeds its work limit"));
+            }
+            limit(bytes).inspect_err(|_| meter.halt())
+        };
+        let value = read_plain_value(stored, &self.column_type, &mut charge).ok()?;
         Some(if ignores_dimensions(&self.comparison) { value.flatten() } else { value })
-    }
-}
-
-/// The SQL steps for converting `value`.
-fn estimate_steps(value: &Value) -> usize {
-    4 + match value {
-        Value::String(text) => text.len() / 4,
-        Value::Float(float) => aerodb_sql::ExactDecimal::estimate_weight(*float) / 16,
-        Value::Array(items) => items.iter().map(estimate_steps).sum(),
-        Value::Object(members) => {
-            members.iter().map(|(name, value)| name.len() / 4 + estimate_steps(value)).sum()
-        }
-        _ => 0,
     }
 }
 
@@ -188,10 +184,10 @@ impl TypedTest {
     /// Whether the field passes. Halts `meter` if the interpreter fails.
     pub(super) fn holds(&self, stored: &Value, meter: impl Metering) -> bool {
         let bound = &*self.bound;
-        let mut steps = SQL_STEPS_MIN + estimate_steps(stored) + bound.comparison.literal.len();
+        let Some(input) = bound.read(stored, meter) else { return false };
+        let mut steps = SQL_STEPS_MIN;
         // The interpreter cannot consult `meter`, so each attempt is paid for in advance.
         while meter.allows(steps * STEPS_PER_SQL_STEP) {
-            let Some(input) = bound.read(stored) else { return false };
             match (bound.expression.evaluate(&input, steps as u64), &self.regex) {
                 (Ok(SqlValue::Bool(result)), _) => return result != bound.is_negated,
                 (Ok(SqlValue::Text(text)), Some(regex)) => {

@@ -180,8 +180,12 @@ pub(super) fn read_value_within(
 }
 
 /// Reads a stored value of a declared type, for which the stored form makes no difference.
-pub(crate) fn read_plain_value(stored: &Value, column_type: &SqlType) -> SqlResult<SqlValue> {
-    read_value(stored, column_type, StoredForm::Plain)
+pub(crate) fn read_plain_value(
+    stored: &Value,
+    column_type: &SqlType,
+    charge: ConversionCharge<'_>,
+) -> SqlResult<SqlValue> {
+    read_value_within(stored, column_type, StoredForm::Plain, charge)
 }
 
 /// The JSON that stores `value`.

@@ -32,8 +32,8 @@ use std::sync::LazyLock;
 
 pub use crypto::HIDDEN_PASSWORD_HASH;
 pub(crate) use math::add_values;
-pub use patterns::translate_regex;
 pub(crate) use patterns::RegexCache;
+pub use patterns::translate_regex;
 pub(crate) use settings::SessionSettings;
 pub(crate) use text_search::{read_text_query, text_query_type};
 

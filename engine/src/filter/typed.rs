@@ -184,6 +184,12 @@ impl TypedTest {
     /// Whether the field passes. Halts `meter` if the interpreter fails.
     pub(super) fn holds(&self, stored: &Value, meter: impl Metering) -> bool {
         let bound = &*self.bound;
+        let ColumnComparison { steps, operator, literal, .. } = &bound.comparison;
+        // A null test needs no conversion, which is expensive for a vector or a large document.
+        if steps.is_empty() && operator == "is" && literal.ends_with("null") {
+            let is_null = stored.is_null() && !bound.has_json_null;
+            return (is_null == (literal == "null")) != bound.is_negated;
+        }
         let Some(input) = bound.read(stored, meter) else { return false };
         let mut steps = SQL_STEPS_MIN;
         // The interpreter cannot consult `meter`, so each attempt is paid for in advance.

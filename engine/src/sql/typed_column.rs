@@ -160,7 +160,7 @@ impl<'t> TypedColumn<'t> {
             Uuid | Date | Time | Timestamp => true,
             TimestampTz => self.field == ID_FIELD || self.collection.is_some_and(is_date_time),
             // `Filter::with_column_types` gives all fields but the ID their SQL order.
-            Text | Enum(_) => self.field != ID_FIELD,
+            Text | Enum(_) => self.field != ID_FIELD && self.collection.is_some(),
             Bool | Int2 | Int4 | Int8 | Numeric(_) | Float4 | Float8 => {
                 self.form != StoredForm::TextId
             }
@@ -171,6 +171,10 @@ impl<'t> TypedColumn<'t> {
     /// The stored value that equals `value`, if there is exactly one.
     fn encode(&self, value: &SqlValue) -> Option<Value> {
         let stored = match value {
+            SqlValue::Int(_) | SqlValue::Text(_) | SqlValue::Uuid(_) => {
+                write_value(value, self.column_type, self.form).ok()?
+            }
+            // A function's result spells some of the other types differently from a table.
             _ if self.form == StoredForm::Computed => return None,
             // Equal values of these types can have different stored forms.
             SqlValue::Null | SqlValue::Citext(_) | SqlValue::Interval(_) => return None,

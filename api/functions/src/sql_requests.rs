@@ -1,6 +1,6 @@
 //! HTTP requests that SQL has queued with `net.http_post` or a database webhook. They are sent
-//! after their transaction has committed. As with pg_net, a receiver gets each at most once, so
-//! only an attempt that has sent nothing is retried.
+//! after their transaction has committed. Under PostgreSQL's rules, a receiver gets each at most
+//! once, as with pg_net. Otherwise it gets each at least once.
 //!
 //! URLs, headers and bodies often contain secrets, and receivers repeat them. Errors therefore name
 //! only the host and the status.
@@ -105,19 +105,26 @@ fn percent_encode(text: &str) -> String {
 /// Sends the request of a job.
 pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOutcome> {
     async move {
-        if job.was_interrupted() {
+        let is_sent_once = state.catalog().has_postgres_rules();
+        if is_sent_once && job.was_interrupted() {
             let error = "the attempt was interrupted, and the request may have been sent";
             return JobOutcome::Hopeless(error.to_owned());
         }
         match FunctionHost::of(&state).serving() {
-            Ok(serving) => send_with(&serving.outgoing, &job.id, job.data).await,
+            Ok(serving) => send_with(&serving.outgoing, &job.id, job.data, is_sent_once).await,
             Err(problem) => JobOutcome::Failed(problem.detail().to_owned()),
         }
     }
     .boxed()
 }
 
-async fn send_with(outgoing: &OutgoingClient, id: &str, data: Value) -> JobOutcome {
+async fn send_with(
+    outgoing: &OutgoingClient,
+    id: &str,
+    data: Value,
+    is_sent_once: bool,
+) -> JobOutcome {
+    let fail_after_sending = if is_sent_once { JobOutcome::Hopeless } else { JobOutcome::Failed };
     let Ok(queued) = serde_json::from_value::<QueuedRequest>(data) else {
         return JobOutcome::Hopeless("the parameters and headers must be JSON objects".to_owned());
     };
@@ -126,23 +133,25 @@ async fn send_with(outgoing: &OutgoingClient, id: &str, data: Value) -> JobOutco
         Err(error) => return JobOutcome::Hopeless(error.to_owned()),
     };
     match timeout(Duration::from_millis(queued.timeout_ms), outgoing.send(request)).await {
-        Ok(Ok(response)) => judge_status(response.status()),
-        Ok(Err(
-            error @ (OutgoingError::Url | OutgoingError::Private(_) | OutgoingError::Http(_)),
-        )) => JobOutcome::Hopeless(error.to_string()),
+        Ok(Ok(response)) => judge_status(response.status(), fail_after_sending),
+        Ok(Err(error @ (OutgoingError::Url | OutgoingError::Private(_)))) => {
+            JobOutcome::Hopeless(error.to_string())
+        }
+        Ok(Err(error @ OutgoingError::Http(_))) => fail_after_sending(error.to_string()),
         Ok(Err(error)) => JobOutcome::Failed(error.to_string()),
-        Err(_) => JobOutcome::Hopeless(format!(
+        Err(_) => fail_after_sending(format!(
             "the receiver did not respond within {} ms",
             queued.timeout_ms
         )),
     }
 }
 
-fn judge_status(status: StatusCode) -> JobOutcome {
+fn judge_status(status: StatusCode, fail_temporarily: fn(String) -> JobOutcome) -> JobOutcome {
     let error = format!("the receiver returned {status}");
     match status.as_u16() {
         200..300 => JobOutcome::Done,
         300..400 => JobOutcome::Hopeless(format!("{error}; redirects are not followed")),
+        408 | 425 | 429 | 500.. => fail_temporarily(error),
         _ => JobOutcome::Hopeless(error),
     }
 }
@@ -181,7 +190,7 @@ async fn read_failures(state: &ApiState, caller: &Caller) -> Result<Vec<OutboxJo
 }
 
 /// Lists up to 1,000 failed requests of `net.http_post` and database webhooks, without their paths,
-/// headers and bodies. Only connection failures are retried. The newest 1,000 are kept for a week.
+/// headers and bodies. After any retries, the newest 1,000 are kept for a week.
 #[utoipa::path(
     get, path = "/admin/sql/failures", tag = "admin", operation_id = "listFailedSqlRequests",
     responses((status = 200, body = FailedSqlRequests), ProblemResponses)
@@ -272,7 +281,7 @@ mod tests {
     async fn private_addresses_and_redirects_fail_permanently_without_secrets() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/sesame", listener.local_addr().unwrap());
-        let refused = send_with(&OutgoingClient::new(&[]), "1", queue(&url)).await;
+        let refused = send_with(&OutgoingClient::new(&[]), "1", queue(&url), false).await;
         assert!(matches!(&refused, JobOutcome::Hopeless(why) if why.contains("private_networks")));
         assert!(listener.accept().now_or_never().is_none());
 
@@ -286,7 +295,10 @@ mod tests {
         });
         let opened = OutgoingClient::new(&["127.0.0.0/8".parse().unwrap()]);
         let error = "the receiver returned 307 Temporary Redirect; redirects are not followed";
-        assert_eq!(send_with(&opened, "1", queue(&url)).await, JobOutcome::Hopeless(error.into()));
+        assert_eq!(
+            send_with(&opened, "1", queue(&url), false).await,
+            JobOutcome::Hopeless(error.into())
+        );
         receiver.abort();
     }
 }

@@ -57,7 +57,7 @@ async fn wait_for_failures(api: &TestApi, count: usize) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sql_requests_follow_the_commit_and_are_sent_once() {
+async fn sql_requests_follow_the_commit_and_are_retried() {
     let (api, listener) = start_with_receiver(&["127.0.0.0/8"]).await;
     let failed = api.ask("POST", "/rest/v1/rpc/notify", None, r#"{"n":-1}"#).await;
     assert_eq!(failed.json()["code"], "P0001", "{failed:?}");
@@ -71,9 +71,6 @@ async fn sql_requests_follow_the_commit_and_are_sent_once() {
     assert_eq!(failures[0]["error"], "the receiver returned 503 Service Unavailable");
     assert!(!failures.to_string().contains("sesame"), "{failures}");
 
-    assert_eq!(failures[0]["next_at"], Value::Null);
-    let resend = format!("{FAILURES}/{}/resend", failures[0]["id"].as_str().unwrap());
-    assert_eq!(api.ask("POST", &resend, Some(KEY), "").await.status, 202);
     assert_eq!(receive(&listener, "200 OK").await, first);
     wait_for_failures(&api, 0).await;
 
@@ -84,9 +81,10 @@ async fn sql_requests_follow_the_commit_and_are_sent_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sql_requests_are_not_repeated_after_a_timeout_or_an_expired_lease() {
+async fn sql_requests_are_not_repeated_under_postgres_rules() {
     let (api, listener) = start_with_receiver(&["127.0.0.0/8"]).await;
     let url = format!("http://{}/", listener.local_addr().unwrap());
+    api.run_sql("alter database postgres set aerodb.postgres_rules = on").await;
     api.run_sql(&format!("select net.http_get('{url}', timeout_milliseconds := 50)")).await;
     let leased = json!({
         "kind": "sql_http", "created_ms": api.state.now_ms(), "due_ms": 1, "attempts": 1,

@@ -38,7 +38,7 @@ export function FailedRequests() {
     <Stack gap="sm" maw={1100}>
       <Group justify="space-between" gap="xs">
         <Text size="sm" c="dimmed">
-          Connection failures are retried for two days. Failed requests are retained for a week.
+          Retries stop after two days. Failed requests are retained for a week.
         </Text>
         {canWrite && (
           <Button size="xs" variant="default" onClick={discard}>

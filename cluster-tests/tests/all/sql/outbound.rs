@@ -102,6 +102,8 @@ async fn sql_sends_requests_after_the_commit_and_under_the_network_guard() {
 
     let mut received = received.lock().unwrap().clone();
     received.sort();
+    // Delivery is at least once.
+    received.dedup();
     let expected = ["last", "later", "recovered", "redirected"].map(|id| (id.to_owned(), true));
     assert_eq!(received, expected);
     assert_eq!(forbidden_connections.load(Ordering::Relaxed), 0, "the guard let a request pass");

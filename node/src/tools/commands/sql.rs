@@ -12,7 +12,7 @@ use serde_json::json;
 use serde_json::value::RawValue;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-pub(super) use self::input::read_script;
+pub(crate) use self::input::read_script;
 pub(super) use self::render::render_error;
 use self::render::{ScriptResponse, render_result};
 use self::statement_end::{InputState, scan_input};

@@ -2,12 +2,14 @@
 
 use std::path::Path;
 
+use anyhow::Context;
+
 use super::files::{MigrationFile, read_directory};
 use super::session::MigrationSession;
 use super::{apply_pending, list_pending};
 use crate::tools::commands::project::wants_postgres_rules;
-use crate::tools::postgres_rules::PostgresRules;
-use crate::tools::supabase_config::{CONFIG_FILE, ConfigChanges, SupabaseConfig};
+use crate::tools::postgres_rules::{PostgresRules, read_json};
+use crate::tools::supabase_config::{AUTH_SETTINGS, CONFIG_FILE, ConfigChanges, SupabaseConfig};
 
 /// From this day on, no Supabase project grants new tables to the app's callers by default.
 const LAST_DEFAULT_GRANTS: &str = "20261030";
@@ -48,6 +50,10 @@ impl<'a> MigrationProject<'a> {
         let MigrationSession { client, output } = *session;
         let config = SupabaseConfig::read_for(self.rules, &self.directory.join(".."), output)?;
         list_pending(session, &self.files, include_all).await?;
+        if config.is_some() && self.rules != PostgresRules::Off {
+            // A caller who lacks this permission must fail before anything changes.
+            read_json(client, AUTH_SETTINGS).await.context("cannot apply config.toml")?;
+        }
         if !is_dry_run {
             self.rules.enable(client, output).await?;
         }

@@ -38,9 +38,13 @@ impl SqlValue {
         match (self, other) {
             (Self::Text(a), Self::Text(b)) => collate_text(a, b),
             (Self::Citext(a), Self::Citext(b)) => {
-                let fold =
-                    |text: &str| text.chars().flat_map(char::to_lowercase).collect::<String>();
-                collate_text(&fold(a), &fold(b))
+                let fold = |text: &str| {
+                    text.chars()
+                        .flat_map(char::to_lowercase)
+                        .take(COLLATED_BYTES_MAX)
+                        .collect::<String>()
+                };
+                collate_text(&fold(a), &fold(b)).then_with(|| self.cmp(other))
             }
             (Self::Array(a), Self::Array(b)) | (Self::Row(_, a), Self::Row(_, b)) => {
                 Self::collate_lists(a, b)

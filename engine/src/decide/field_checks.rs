@@ -30,9 +30,13 @@ impl From<FieldDenied> for DecideError {
     }
 }
 
-/// Whether `result` has documents of a collection with field policies.
+/// Whether `result` has documents of a collection with field policies or dropped columns.
 pub(super) fn may_hide_fields(catalog: &Catalog, result: &outcome::Result) -> bool {
-    let has_policies = |id| catalog.by_id(id).is_some_and(|found| has_field_policies(found));
+    let has_policies = |id| {
+        catalog
+            .by_id(id)
+            .is_some_and(|found| has_field_policies(found) || !found.dropped_fields.is_empty())
+    };
     match result {
         outcome::Result::Documents(documents) => has_policies(documents.collection_id),
         outcome::Result::Transacted(transacted) => {

@@ -125,13 +125,17 @@ fn change_table(
     }
     let bytes = change.table.as_ref().map_or(0, Message::encoded_len);
     check_size(&format!("the SQL definitions of {name:?}"), bytes, TABLE_BYTES_MAX)?;
-    if collection.sql_table.as_deref() == change.table.as_ref() {
-        return Ok(None);
-    }
     let sql_table = change.table.clone().map(Box::new);
     let mut changed = Collection { sql_table, ..Collection::clone(&collection) };
     if overlay.feature_level() >= proto::FEATURE_LEVEL_9 && has_history(overlay, &collection)? {
         track_dropped_fields(&collection, &mut changed, revision);
+        // Such a change can drop a column and add it again, which the names do not show.
+        if change.requires_empty {
+            changed.client_history_start = revision;
+        }
+    }
+    if changed == *collection {
+        return Ok(None);
     }
     store_record(overlay, changed).map(Some)
 }

@@ -43,7 +43,13 @@ pub(crate) fn find_readable(
     caller: &Caller,
     collection: &Collection,
 ) -> Result<FieldAccess, Problem> {
-    find_field_access(view, caller, collection, AccessOperation::Select)
+    let fields = find_field_access(view, caller, collection, AccessOperation::Select)?;
+    if collection.dropped_fields.is_empty() || !caller.is_bound_by_policies() {
+        return Ok(fields);
+    }
+    // A restore can bring the values of a dropped column back into the current rows.
+    let current = view.collection_by_id(collection.id);
+    Ok(fields.limit_to_columns(current.as_deref().unwrap_or(collection)))
 }
 
 /// The error for a request that uses a field without permission.

@@ -90,6 +90,23 @@ async function droppedColumnsStayHidden() {
   assert.deepEqual(await showing("confidential"), [])
 }
 
+async function droppedValuesDoNotReturn() {
+  await sql(`
+    create table cards (id text primary key, pin text, code text);
+    insert into cards values ('a', 'old pin', 'old code')`)
+  await admin("POST", "/admin/snapshots", { name: "cards" })
+  migrate("alter table cards drop column pin")
+  await admin("POST", "/admin/snapshots/cards/restore", { collections: ["cards"] })
+  await until("the restore", async () => (await admin("GET", "/api/cards/a")).pin)
+  const operations = [{ op: "get", collection: "cards", id: "a" }]
+  for (const call of [["/api/cards"], ["/rest/v1/cards"], ["/transactions", { body: { operations } }]]) {
+    assert.deepEqual((await request(...call)).text.match(/old \w+/g), ["old code"], call[0])
+  }
+  await sql("delete from cards")
+  await sql("alter table cards drop column code, add column code text")
+  assert.doesNotMatch((await request("/api/cards/a/_history")).text, /old code/)
+}
+
 async function revokedRoleHasNoAccess() {
   const app = connect()
   await sql(`
@@ -265,6 +282,7 @@ run(async () => {
   const failed = []
   for (const check of [
     droppedColumnsStayHidden,
+    droppedValuesDoNotReturn,
     revokedRoleHasNoAccess,
     // The setting is on from here.
     settingSurvivesResetsAndPushes,

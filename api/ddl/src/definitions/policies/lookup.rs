@@ -458,7 +458,7 @@ fn can_contain_call(item: &SelectItem) -> bool {
     else {
         return false;
     };
-    !matches!(uncast(value), Expr::Value(_) | Expr::Identifier(_) | Expr::CompoundIdentifier(_))
+    matches!(value, Expr::Function(_)) || uncast(value).to_string().contains('(')
 }
 
 /// Whether a row that satisfies `asked` satisfies `rule`, as far as that can be seen.

@@ -214,13 +214,7 @@ impl RuleScope<'_> {
                 Some(PolicyOperand::List(items.map(item).collect()))
             }
             PolicyOperand::Constant(text) => {
-                // These casts can round, truncate or pad.
-                let can_change = target.contains("time")
-                    || target.contains('(')
-                    || target == "character"
-                    || matches!(target, "smallint" | "integer" | "bigint")
-                        && text.parse::<i64>().is_err();
-                (!can_change).then_some(PolicyOperand::Constant(text))
+                is_kept_by_cast(&text, target).then_some(PolicyOperand::Constant(text))
             }
             other => Some(other),
         }
@@ -272,6 +266,24 @@ impl RuleScope<'_> {
             true => format!("${text}"),
             false => text.to_owned(),
         }
+    }
+}
+
+/// Whether a cast to `target` is known not to round, truncate or pad the constant `text`.
+fn is_kept_by_cast(text: &str, target: &str) -> bool {
+    let (name, modifiers) = target.trim_end_matches(')').split_once('(').unwrap_or((target, ""));
+    let fits = |count: usize, limit: &str| limit.parse::<usize>().is_ok_and(|limit| count <= limit);
+    match name {
+        "smallint" | "integer" | "bigint" => text.parse::<i64>().is_ok(),
+        "character" => modifiers.is_empty() && text.chars().count() == 1,
+        _ if modifiers.is_empty() => !name.contains("time"),
+        "character varying" => fits(text.chars().count(), modifiers),
+        "numeric" => {
+            let decimals = text.split_once('.').map_or(0, |it| it.1.len());
+            !text.contains(['e', 'E'])
+                && fits(decimals, modifiers.split_once(',').map_or("0", |it| it.1))
+        }
+        _ => false,
     }
 }
 

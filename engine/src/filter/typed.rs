@@ -72,7 +72,9 @@ impl TypedComparison {
             _ => column_type.base(),
         };
         let bind = |source: String| ScalarExpression::bind(&source, &column_type);
-        let mut expression = bind(comparison.render("$1", &column_type)?)?;
+        // `and` requires a boolean, which `<<` on integers does not return.
+        let mut expression =
+            bind(format!("({}) and true", comparison.render("$1", &column_type)?))?;
         if matches!(column_type, SqlType::Array(_)) && ignores_dimensions(&comparison) {
             // The interpreter refuses a multidimensional literal only when it is used.
             expression.evaluate(&SqlValue::array(Vec::new()), SqlLimits::READING.steps_max)?;

@@ -178,7 +178,11 @@ impl<'t> TypedColumn<'t> {
             _ if self.form == StoredForm::Computed => return None,
             // Equal values of these types can have different stored forms.
             SqlValue::Null | SqlValue::Citext(_) | SqlValue::Interval(_) => return None,
-            SqlValue::Numeric(_) if self.form != StoredForm::Plain => return None,
+            SqlValue::Numeric(_) | SqlValue::Real(_) | SqlValue::Float(_)
+                if self.form != StoredForm::Plain =>
+            {
+                return None;
+            }
             SqlValue::Structured(_) => match self.column_type {
                 SqlType::Structured(
                     StructuredType::Char(Some(_))

@@ -214,7 +214,10 @@ async fn filters_select_the_rows_that_postgresql_selects() -> Result<()> {
                 ((&*filter.name, &*filter.value), format!("indexed_{}", column.name));
             let mut seen = vec![("update", update_ids(&client, total, pair).await?)];
             for relation in ["plain", &indexed, "viewed", "rpc/listed"] {
-                seen.push((relation, read_ids(&client, relation, pair).await?));
+                // In a function's result, JSON `null` cannot be told from `NULL`.
+                if relation != "rpc/listed" || !column.sql_type.starts_with("jsonb not null") {
+                    seen.push((relation, read_ids(&client, relation, pair).await?));
+                }
             }
             let may_fail = expected.is_string() || filter.may_be_refused;
             seen.retain(|(_, found)| *found != expected && !(may_fail && found.is_string()));

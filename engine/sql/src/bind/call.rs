@@ -276,6 +276,12 @@ impl QueryBinder<'_> {
         symbol: &str,
         mut operands: Vec<BoundExpr>,
     ) -> SqlResult<BoundExpr> {
+        if matches!(symbol.trim_start_matches('!').trim_end_matches('*'), "~" | "~~")
+            && matches!(operands[0].result, SqlType::Structured(crate::StructuredType::Char(_)))
+        {
+            // Patterns see the padding that a cast to `text` removes.
+            operands[0] = self.call_built_in("bpcharout", vec![operands[0].clone()])?;
+        }
         let types = list_types(&operands);
         let ignores_case = matches!(&types[..], [SqlType::Citext, _]);
         let symbol = match symbol {

@@ -25,7 +25,7 @@ fn find_child<'j>(
             Some(&items[resolve_index(items, index.parse::<i32>().ok()?.into())?])
         }
         (_, Text(key)) => json.get(key),
-        // PostgreSQL stores a scalar as an array of one element, and `->` shows it.
+        // PostgreSQL stores a `jsonb` scalar as an array of one element, and `->` shows it.
         (_, Int(0 | -1)) if json.is_scalar() && !reads_numbers => Some(json),
         _ => None,
     }
@@ -341,14 +341,18 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     });
     r.add_accessor(
         "->",
-        "jsonb, text -> jsonb; jsonb, int4 -> jsonb; json, text -> json; json, int4 -> json",
+        "jsonb, text -> jsonb; jsonb, int4 -> jsonb; json, text -> json",
         |_, a| as_json(find_child(a[0].json(), &a[1], false)),
     );
     r.add_accessor(
         "->>",
-        "jsonb, text -> text; jsonb, int4 -> text; json, text -> text; json, int4 -> text",
+        "jsonb, text -> text; jsonb, int4 -> text; json, text -> text",
         |c, a| extract_text(c, find_child(a[0].json(), &a[1], false)),
     );
+    r.add_accessor("->", "json, int4 -> json", |_, a| as_json(follow_path(&a[0], &a[1..])));
+    r.add_accessor("->>", "json, int4 -> text", |c, a| {
+        extract_text(c, follow_path(&a[0], &a[1..]))
+    });
     r.add_accessor("[]", "jsonb, text -> jsonb; jsonb, int4 -> jsonb", |_, a| {
         as_json(follow_path(&a[0], &a[1..]))
     });

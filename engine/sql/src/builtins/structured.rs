@@ -141,6 +141,7 @@ fn list_parts(value: &SqlValue) -> &[SqlValue] {
 pub(super) fn register(r: &mut FunctionRegistry) {
     register_ranges(r);
     register_addresses(r);
+    r.add("bpcharout", "bpchar -> text", |_, a| Ok(SqlValue::text(a[0].to_string())));
     r.add("point", "float8, float8 -> point", |c, a| {
         c.meter().spend(16).map(|()| build_point(a[0].float(), a[1].float()))
     });

@@ -46,6 +46,11 @@ impl SqlValue {
                 };
                 collate_text(&fold(a), &fold(b)).then_with(|| self.cmp(other))
             }
+            (Self::Array(_), Self::Array(_))
+                if self.is_multidimensional() || other.is_multidimensional() =>
+            {
+                self.collate_arrays(other)
+            }
             (Self::Array(a), Self::Array(b)) | (Self::Row(_, a), Self::Row(_, b)) => {
                 Self::collate_lists(a, b)
             }

@@ -1,6 +1,8 @@
 //! Arrays with more than one dimension. They are stored as arrays of arrays, and have the same
 //! type as an array with one dimension.
 
+use std::cmp::Ordering;
+
 use crate::{SqlResult, SqlValue};
 
 /// The dimensions of an array, as in PostgreSQL.
@@ -42,6 +44,13 @@ impl SqlValue {
             self = Self::array(self.items().iter().flat_map(Self::items).cloned().collect());
         }
         self
+    }
+
+    /// Orders arrays of any dimensions by their elements, and then by their shape.
+    pub(super) fn collate_arrays(&self, other: &Self) -> Ordering {
+        let (a, b) = (self.list_dimensions(), other.list_dimensions());
+        Self::collate_lists(self.clone().flatten().items(), other.clone().flatten().items())
+            .then((a.len(), a).cmp(&(b.len(), b)))
     }
 
     /// Refuses a value that an operation on the elements of an array would misread.

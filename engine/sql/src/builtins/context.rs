@@ -28,6 +28,9 @@ fn find_sequence(
     name: &SqlValue,
 ) -> SqlResult<String> {
     context.meter().spend(32 + name.str().len())?;
+    /// Each byte of the name can become a token of this size.
+    const TOKEN_BYTES: usize = 96;
+    context.meter().check_memory(name.str().len() * TOKEN_BYTES)?;
     let catalog = context.session.catalog;
     let key = (catalog.find_sequence(name.str(), context.path)?, function.to_owned());
     if catalog.sequence_grantees.get(&key).is_some_and(|it| !context.session.is_granted(it)) {

@@ -23,6 +23,9 @@ const DEFAULT_WEIGHT: f32 = WEIGHTS[3].2;
 const RANK_SCALE: f32 = std::f32::consts::PI * std::f32::consts::PI / 6.0;
 /// The bytes that are tokenized and stemmed in one step.
 const ANALYZED_BYTES_PER_STEP: usize = 2;
+/// The memory that the words of a document, and of a query, take for each of its bytes.
+const DOCUMENT_EXPANSION: usize = 24;
+const QUERY_EXPANSION: usize = 100;
 
 static QUERY_FIELDS: LazyLock<Arc<RowType>> = LazyLock::new(|| {
     let fields = ["language", "syntax", "query"].map(|name| (name.to_owned(), SqlType::Text));
@@ -66,6 +69,7 @@ fn build_query(
 ) -> SqlResult<SqlValue> {
     let (language, text) = split_arguments(arguments);
     context.meter().spend(text.len() / ANALYZED_BYTES_PER_STEP)?;
+    context.meter().check_memory(text.len() * QUERY_EXPANSION)?;
     let search = TextSearch::new(text, syntax, load_analysis(language)?);
     let search = search.map_err(|cause| match cause {
         SearchError::TooManyWords => error!("54000", "{cause}"),
@@ -82,6 +86,8 @@ fn prepare_match(
     query: &SqlValue,
 ) -> SqlResult<Option<TextSearch>> {
     context.meter().spend((text.str().len() + query.measure().0) / ANALYZED_BYTES_PER_STEP)?;
+    let bytes = text.str().len() * DOCUMENT_EXPANSION + query.measure().0 * QUERY_EXPANSION;
+    context.meter().check_memory(bytes)?;
     Ok(read_text_query(query))
 }
 

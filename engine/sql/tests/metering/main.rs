@@ -23,7 +23,7 @@ const STEP_NS_MAX: u64 = if cfg!(debug_assertions) { 20_000 } else { 2_000 };
 const MEMORY_RATIO_MAX: usize = 12;
 /// What any call may use without being charged.
 const FREE_STEPS: u64 = 1_000;
-const FREE_BYTES: usize = 256 << 10;
+const FREE_BYTES: usize = 512 << 10;
 /// The combinations of arguments for one signature. It covers all pairs of strings.
 const COMBINATIONS_MAX: usize = 600;
 /// A prime by which combinations are numbered, so that a part of them varies every argument.

@@ -54,7 +54,7 @@ const DOWNLOAD_BYTES_PER_SLOT: usize = 64 << 20;
 const BUILD_SLOTS_MIN: usize = 4;
 const BUILD_SLOTS_MAX: usize = 32;
 /// The working memory of all queries, as they count it. They can allocate about twice as much.
-const QUERIES_BYTES_MAX: usize = 192 << 20;
+const QUERIES_BYTES_MAX: usize = 128 << 20;
 
 tokio::task_local! {
     /// The account of the request that this task serves.

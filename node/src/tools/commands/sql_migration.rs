@@ -249,8 +249,8 @@ async fn apply_pending(
     Ok(applied)
 }
 
-/// Records the `versions` that the source of `aerodb move` has applied. If there are none, it records
-/// that they are unknown.
+/// Records the `versions` that the source of `aerodb move` has applied. If there are none, it
+/// records that they are unknown.
 pub(crate) async fn record_source_history(
     client: &ClusterClient,
     mut versions: Vec<String>,

@@ -1,5 +1,5 @@
-//! Maps `[auth]` to the cluster's auth settings. The file usually describes local development, so it
-//! only ever makes them stricter.
+//! Maps `[auth]` to the cluster's auth settings. The file usually describes local development, so
+//! it only ever makes them stricter.
 
 use serde_json::{Value, json};
 

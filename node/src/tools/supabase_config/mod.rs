@@ -89,7 +89,7 @@ impl SupabaseConfig {
             .map_err(|why| UserError::usage(format!("cannot read {}", path.display())).why(why))
     }
 
-    /// As [`Self::read`], but an invalid file is only a warning for a cluster that does not follow it.
+    /// As [`Self::read`], but an invalid file is only a warning if the setting is off.
     pub(crate) fn read_for(
         rules: PostgresRules,
         directory: &Path,

@@ -251,7 +251,9 @@ impl AuthService {
                 return Err(unknown().into());
             }
             // The stored expiry time may predate the current settings.
-            if compute_expiry_ms(&settings, session.started_ms, session.refreshed_ms) <= now_ms {
+            if settings.session_idle_seconds.or(settings.session_max_seconds).is_some()
+                && compute_expiry_ms(&settings, session.started_ms, session.refreshed_ms) <= now_ms
+            {
                 let message = "Invalid Refresh Token: Session Expired";
                 return Err(AuthError::new(400, "session_expired", message).into());
             }

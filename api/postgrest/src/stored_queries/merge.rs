@@ -231,7 +231,9 @@ mod tests {
             assert_eq!(merged.items, expected.items, "{asked}");
             let shown = |query: &UrlQuery| {
                 let RowSelection { conditions, order, limit, .. } = query.rows.clone();
-                (conditions, order, limit)
+                let filters =
+                    conditions.iter().map(|it| it.filter(&Default::default(), false).unwrap());
+                (filters.collect::<Vec<_>>(), order, limit)
             };
             assert_eq!(shown(&merged), shown(&expected), "{asked}");
         }

@@ -242,7 +242,7 @@ impl SqlCatalog {
         self.role_grantees.insert(role.to_owned(), grantees.iter().cloned().collect());
     }
 
-    /// Sets `aerodb.postgres_rules`, under which a user's role has no privileges unless it was added.
+    /// Sets `aerodb.postgres_rules`, under which a role has no privileges unless it was added.
     pub fn set_postgres_rules(&mut self, is_on: bool) {
         self.has_postgres_rules = is_on;
     }

@@ -38,8 +38,8 @@ pub struct ChangeFilter {
 }
 
 /// Subscribes to all `interests` as one ordered stream, starting after revision `since` or, without
-/// it, now. `continued` are the collections that the caller was subscribed to at `since`. `woken` is
-/// notified when events may be available.
+/// it, now. `continued` are the collections that the caller was subscribed to at `since`. `woken`
+/// is notified when events may be available.
 ///
 /// # Errors
 /// If the caller cannot read one of the collections, or a condition is invalid for it.

@@ -1,4 +1,4 @@
-//! Memory budgets for request bodies, running queries, and responses that clients have not read yet.
+//! Memory budgets for request bodies, running queries, and responses that clients have not read.
 //!
 //! The service around all routes opens a [`RequestAccount`] for each request and passes each
 //! response through [`RequestAccount::meter_response`], so no route can miss the budgets. By

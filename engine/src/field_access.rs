@@ -26,6 +26,8 @@ pub const ALL_FIELDS: &str = "*";
 pub const POLICY_FIELDS_MAX: usize = 1_600;
 /// How the message of a [`FieldDenied`] begins.
 pub const DENIAL_PREFIX: &str = "permission denied for field";
+/// The system fields that say when a document was written.
+const STAMP_FIELDS: [&str; 3] = ["_revision", "_created_at", "_updated_at"];
 /// The characters of a field name that an error quotes.
 const QUOTED_CHARS_MAX: usize = 64;
 
@@ -47,6 +49,8 @@ struct FieldList {
     collection: String,
     operation: AccessOperation,
     names: BTreeSet<String>,
+    /// The [`STAMP_FIELDS`] are not readable. Only then can `names` be [`ALL_FIELDS`].
+    hides_stamps: bool,
 }
 
 /// Whether `collection` has an enabled field policy.
@@ -96,7 +100,12 @@ impl FieldAccess {
         if names.contains(ALL_FIELDS) {
             return Self::default();
         }
-        Self(Some(Arc::new(FieldList { collection: collection.name.clone(), operation, names })))
+        Self(Some(Arc::new(FieldList {
+            collection: collection.name.clone(),
+            operation,
+            names,
+            hides_stamps: false,
+        })))
     }
 
     /// This read access without the fields that are not columns, if `collection` is a SQL table.
@@ -109,7 +118,23 @@ impl FieldAccess {
         }
         let fields = columns.iter().map(name_field).filter(|name| self.allows(name));
         let (names, collection) = (fields.cloned().collect(), collection.name.clone());
-        Self(Some(Arc::new(FieldList { collection, operation: AccessOperation::Select, names })))
+        let hides_stamps = self.0.as_ref().is_some_and(|list| list.hides_stamps);
+        let operation = AccessOperation::Select;
+        Self(Some(Arc::new(FieldList { collection, operation, names, hides_stamps })))
+    }
+
+    /// This read access without the revision and the timestamps, which PostgreSQL's rows lack.
+    #[must_use]
+    pub fn hide_stamps(self, collection: &Collection) -> Self {
+        let names =
+            self.names().cloned().unwrap_or_else(|| BTreeSet::from([ALL_FIELDS.to_owned()]));
+        let (collection, operation) = (collection.name.clone(), AccessOperation::Select);
+        Self(Some(Arc::new(FieldList { collection, operation, names, hides_stamps: true })))
+    }
+
+    /// Whether every field is allowed, except perhaps the revision and the timestamps.
+    pub fn has_all_content(&self) -> bool {
+        self.names().is_none_or(|names| names.contains(ALL_FIELDS))
     }
 
     /// Whether no field is excluded.
@@ -122,11 +147,15 @@ impl FieldAccess {
         self.0.as_ref().map(|list| &list.names)
     }
 
-    /// Whether the top-level field `name` is allowed. The ID and the system fields are always
-    /// readable.
+    /// Whether the top-level field `name` is allowed. The ID and the system fields need not
+    /// be listed to be readable.
     pub fn allows(&self, name: &str) -> bool {
         self.0.as_ref().is_none_or(|list| {
+            if list.hides_stamps && STAMP_FIELDS.contains(&name) {
+                return false;
+            }
             list.names.contains(name)
+                || list.names.contains(ALL_FIELDS)
                 || (list.operation == AccessOperation::Select
                     && (name == "id" || SYSTEM_FIELDS.contains(&name)))
         })

@@ -50,7 +50,12 @@ fn check_selected(
     items: &[SelectItem],
 ) -> Result<(), Problem> {
     let readable = find_granted_fields(state, caller, collection, AccessOperation::Select)?;
-    if readable.is_all() {
+    let names_system_field = |item: &SelectItem| match item {
+        SelectItem::Column(column) => column.path.starts_with('_'),
+        SelectItem::Aggregate(it) => it.path.as_deref().is_some_and(|path| path.starts_with('_')),
+        SelectItem::Everything | SelectItem::Embedded(_) => false,
+    };
+    if readable.has_all_content() && !items.iter().any(names_system_field) {
         return Ok(());
     }
     let catalog = state.catalog();

@@ -186,6 +186,8 @@ impl<'a> RowReader<'a> {
         let order = asked.rows.order.as_deref();
         let embedded_order = order.map(postgrest_query::embedded_order).transpose();
         let embedded_order = embedded_order.map_err(|error| error.within("order"))?.flatten();
+        // The selection was checked above, and the reader checks any other order.
+        let documents = if embedded_order.is_none() { documents.keep_stamps() } else { documents };
         // No index has such an order: all rows that match are found, and sorted here.
         let (order, first, found_max) = match embedded_order {
             Some(_) => (None, 0, SORTED_ROWS_MAX + 1),

@@ -30,12 +30,14 @@ impl From<FieldDenied> for DecideError {
     }
 }
 
-/// Whether `result` has documents of a collection with field policies or dropped columns.
+/// Whether `result` has documents of a collection with fields that clients may not read.
 pub(super) fn may_hide_fields(catalog: &Catalog, result: &outcome::Result) -> bool {
     let has_policies = |id| {
-        catalog
-            .by_id(id)
-            .is_some_and(|found| has_field_policies(found) || !found.dropped_fields.is_empty())
+        catalog.by_id(id).is_some_and(|found| {
+            has_field_policies(found)
+                || !found.dropped_fields.is_empty()
+                || catalog.find_client_rules(found).is_some()
+        })
     };
     match result {
         outcome::Result::Documents(documents) => has_policies(documents.collection_id),
@@ -167,6 +169,12 @@ impl OverlayWriter<'_> {
     ) -> Result<(), DecideError> {
         let readable = self.find_field_access(to, AccessOperation::Select);
         match self.overlay.catalog().by_id(to.id) {
+            Some(table)
+                if self.guard(to).is_some()
+                    && self.overlay.catalog().find_client_rules(table).is_some() =>
+            {
+                Ok(readable.hide_stamps(table).check_filter(table, filter)?)
+            }
             Some(collection) => Ok(readable.check_filter(collection, filter)?),
             None => Ok(()),
         }

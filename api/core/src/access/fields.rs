@@ -31,10 +31,14 @@ pub(super) fn find_field_access(
     // A stream keeps the record with which it began. A dropped collection has no other.
     let current = view.collection_by_id(collection.id);
     let collection = current.as_deref().unwrap_or(collection);
-    if !has_field_policies(collection) {
-        return Ok(FieldAccess::default());
+    let mut fields = FieldAccess::default();
+    if has_field_policies(collection) {
+        fields = FieldAccess::of(collection, &caller.who(view)?, operation);
     }
-    Ok(FieldAccess::of(collection, &caller.who(view)?, operation))
+    if operation == AccessOperation::Select && view.find_client_rules(collection).is_some() {
+        fields = fields.hide_stamps(collection);
+    }
+    Ok(fields)
 }
 
 /// The fields of `collection` that `caller` can read.

@@ -163,6 +163,8 @@ pub struct DocumentReader<'a> {
     reading: CollectionView,
     /// The fields that the caller can read.
     fields: FieldAccess,
+    /// See [`Self::keep_stamps`].
+    keeps_stamps: bool,
     /// The requested historical revision.
     as_of: Option<u64>,
     /// Set if reads of this collection are audited.
@@ -190,7 +192,15 @@ impl<'a> DocumentReader<'a> {
         let fields = find_readable(&reading.view, caller, &reading.collection)?;
         let audited = AuditedReader::of(caller, &reading.collection);
         let caller = (!caller.is_service()).then(|| caller.clone());
-        Ok(Self { state, caller, reading, fields, as_of: freshness.as_of, audited })
+        Ok(Self {
+            state,
+            caller,
+            reading,
+            fields,
+            keeps_stamps: false,
+            as_of: freshness.as_of,
+            audited,
+        })
     }
 
     /// Opens `collection` as a table, which appears empty if no policy grants the caller access.
@@ -235,6 +245,14 @@ impl<'a> DocumentReader<'a> {
     pub fn beyond_policies(mut self) -> Self {
         (self.reading.access, self.reading.is_bound) = (DocumentAccess::Open, false);
         (self.fields, self.audited) = (FieldAccess::default(), None);
+        self
+    }
+
+    /// Lets pages keep a hidden revision and hidden timestamps, which saves copying each document.
+    /// The handler must show only fields that it has checked with [`find_granted_fields`].
+    #[must_use]
+    pub fn keep_stamps(mut self) -> Self {
+        self.keeps_stamps = true;
         self
     }
 
@@ -410,7 +428,9 @@ impl<'a> DocumentReader<'a> {
         if page.items.iter().map(|item| item.len()).sum::<usize>() > ISOLATED_PAGE_BYTES_MIN {
             isolate_handler().await;
         }
-        fields::mask_page(&fields, query, &mut page);
+        if !self.keeps_stamps || !fields.has_all_content() {
+            fields::mask_page(&fields, query, &mut page);
+        }
         Ok(page)
     }
 

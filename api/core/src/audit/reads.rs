@@ -68,6 +68,9 @@ impl AuditedReader {
             for document in documents {
                 reads.documents += 1;
                 let id = BodyHeader::of(document).map(|header| header.id);
+                // A document whose system fields are hidden has no header.
+                let id =
+                    id.or_else(|| aerodb_engine::json::member_as_text(document, 0, "id").flatten());
                 let id = id.and_then(|id| serde_json::from_slice::<String>(id).ok());
                 if let Some(id) = id.filter(|id| !reads.ids.contains(id))
                     && reads.ids.len() < DOCUMENT_IDS_MAX

@@ -157,6 +157,36 @@ async function oldRowsNeedAnOptIn() {
   assert.deepEqual(await showing("regretted"), [])
 }
 
+async function systemFieldsAreHidden() {
+  await sql(`
+    create table polls (id text primary key);
+    create table ballots (id text primary key, poll text default 'p' references polls);
+    insert into polls values ('p'); insert into ballots values ('a')`)
+  const operations = [{ op: "get", collection: "ballots", id: "a" }]
+  for (const call of [
+    ["/api/ballots"],
+    ["/api/ballots/a"],
+    ["/api/ballots", { accept: "application/x-ndjson" }],
+    ["/api/ballots", { body: { id: "b" } }],
+    ["/transactions", { body: { operations } }],
+    ["/rest/v1/polls?select=*,ballots(*)"],
+  ]) {
+    const { text } = await request(...call)
+    assert.match(text, /"poll":"p"/, call[0])
+    assert.doesNotMatch(text, /"_revision"|_created_at|_updated_at/, call[0])
+  }
+  const paths = [
+    "/api/ballots?order=_created_at",
+    "/rest/v1/ballots?select=_updated_at",
+    "/rest/v1/ballots?order=_created_at",
+    "/rest/v1/ballots?_revision=gt.0",
+    "/rest/v1/polls?select=ballots(_created_at)",
+  ]
+  for (const path of paths) assert.match((await request(path)).text, /permission denied/, path)
+  await sql("alter table ballots set (aerodb.client_history = on)")
+  for (const path of paths) assert.equal((await request(path)).status, 200, path)
+}
+
 async function readsSucceedDuringWrites() {
   await sql(`
     create table carts (id int primary key);
@@ -287,6 +317,7 @@ run(async () => {
     // The setting is on from here.
     settingSurvivesResetsAndPushes,
     oldRowsNeedAnOptIn,
+    systemFieldsAreHidden,
     readsSucceedDuringWrites,
     realtimeFollowsThePublication,
     realtimeSeesRevocationsAtOnce,

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use aerodb_proto::{Collection, SqlClientRules};
 
+use crate::catalog::Catalog;
 use crate::order::list_sql_columns;
 use crate::view::cursor::{self, CursorPosition, PagePosition};
 use crate::view::list::fingerprint;
@@ -16,17 +17,24 @@ impl ListQuery {
     }
 }
 
-impl StateView {
+impl Catalog {
     /// The rules of a table of which clients can read only the current rows and the published
     /// changes. `None` if they can read the history of `collection`.
     pub fn find_client_rules(&self, collection: &Collection) -> Option<Cow<'_, SqlClientRules>> {
-        let definitions = self.catalog.sql_definitions().filter(|it| it.postgres_rules)?;
+        let definitions = self.sql_definitions().filter(|it| it.postgres_rules)?;
         if list_sql_columns(collection).is_empty() {
             return None;
         }
         let own = definitions.client_rules.iter().find(|it| it.collection == collection.name);
         let own = own.filter(|_| collection.dropped().is_none());
         Some(own.map(Cow::Borrowed).unwrap_or_default()).filter(|rules| !rules.has_history)
+    }
+}
+
+impl StateView {
+    /// See [`Catalog::find_client_rules`].
+    pub fn find_client_rules(&self, collection: &Collection) -> Option<Cow<'_, SqlClientRules>> {
+        self.catalog.find_client_rules(collection)
     }
 
     /// A cursor with the position of that of `query`, at the current revision. `None` if the cursor

@@ -160,8 +160,8 @@ pub fn check_privilege(
         && let Some(table) = catalog.get(collection).filter(|it| !list_sql_columns(it).is_empty())
         && !catalog.policies(table.id).is_some_and(|policies| policies.can_open(who, operation))
     {
-        let message = format!("permission denied: role \"{role}\" does not exist");
-        return Err(with_hint(SqlError::new("42501", message), "Create it, and grant it access."));
+        let message = format!("permission denied to set role \"{role}\"");
+        return Err(with_hint(SqlError::new("42501", message), "Grant the role to authenticator."));
     }
     match find_closed_access(catalog, collection, who, operation) {
         Some(closed) if !closed.sqlstate.is_empty() => {

@@ -312,6 +312,7 @@ impl DefinitionReader {
         types.iter().try_for_each(|key| self.drop_type(key, false, true))?;
         self.model.schema_usage.retain(|(schema, _)| schema != name);
         self.model.default_privileges.retain(|(schema, ..)| schema != name);
+        self.model.sequence_defaults.retain(|(schema, ..)| schema != name);
         Ok(())
     }
 }

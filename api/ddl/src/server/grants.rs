@@ -97,6 +97,15 @@ impl PrivilegeChange {
         operations.map(|operation| ("service_role".to_owned(), operation)).collect()
     }
 
+    fn list_sequence_grants(&self) -> Vec<(String, &'static str)> {
+        let mut entries = Vec::new();
+        for role in self.roles.iter().filter(|role| *role != "service_role") {
+            let privileges = SEQUENCE_PRIVILEGES.into_iter().filter(|it| self.includes(it));
+            entries.extend(privileges.map(|privilege| (role.clone(), privilege)));
+        }
+        entries
+    }
+
     /// Changes the privileges on the columns of `table`.
     fn apply_to_columns(&self, table: &mut ModelTable) -> SqlResult<()> {
         if !self.is_granted {
@@ -149,6 +158,21 @@ impl DefinitionReader {
         }
         let mut schemas = cursor.tokens.after_each("schema").flat_map(|list| list.names());
         if !is_granted && schemas.any(|name| name == "extensions" || name == "net") {
+            // Supabase grants `USAGE` to each role, and PostgreSQL grants `EXECUTE` to `public`.
+            let roles: Vec<String> =
+                cursor.tokens.after_each("from").flat_map(|it| it.names()).collect();
+            let names = |role: &str| roles.iter().any(|it| it == role);
+            let names_clients = names("anon") || names("authenticated");
+            let closes = if cursor.is_at("schema") {
+                change.includes("usage") && names_clients
+            } else {
+                (cursor.is_at("all functions") || cursor.is_at("all routines"))
+                    && (names_clients || names("public"))
+            };
+            if closes && self.model.postgres_rules {
+                let alternative = "Revoke EXECUTE on your own functions that call them.";
+                return Err(refuse("revoking access to the functions of extensions", alternative));
+            }
             let message = "REVOKE is not enforced for the functions of extensions; revoke EXECUTE \
                            on the functions that call them";
             self.notify("warning", message.to_owned());
@@ -239,19 +263,14 @@ impl DefinitionReader {
         change: &PrivilegeChange,
         is_named: impl Fn(&ObjectKey) -> bool,
     ) -> SqlResult<()> {
-        let mut entries = Vec::new();
-        for role in change.roles.iter().filter(|role| *role != "service_role") {
-            let privileges = SEQUENCE_PRIVILEGES.into_iter().filter(|it| change.includes(it));
-            entries.extend(privileges.map(|privilege| (role.clone(), privilege)));
-        }
+        let entries = change.list_sequence_grants();
         let mut changed = 0;
         for (_, sequence) in self.model.sequences.iter_mut().filter(|(key, _)| is_named(key)) {
             sequence.change_grants(|grants| change.apply(grants, entries.iter().cloned()));
             changed += entries.len();
         }
-        if changed > 0 && !change.is_granted && !self.model.postgres_rules {
-            let message = "REVOKE on sequences is not enforced without aerodb.postgres_rules";
-            self.notify("warning", message.to_owned());
+        if changed > 0 {
+            self.warn_of_unenforced(change);
         }
         self.spend(changed / 8)
     }
@@ -301,9 +320,8 @@ impl DefinitionReader {
     }
 
     fn warn_of_unenforced(&mut self, change: &PrivilegeChange) {
-        if !change.is_granted && !change.roles.is_empty() {
-            let message = "default privileges on sequences and types are not enforced; revoke \
-                           on each sequence";
+        if !change.is_granted && !change.roles.is_empty() && !self.model.postgres_rules {
+            let message = "REVOKE on sequences is not enforced without aerodb.postgres_rules";
             self.notify("warning", message.to_owned());
         }
     }
@@ -379,14 +397,19 @@ impl DefinitionReader {
             "functions" | "routines" if change.includes("execute") => {
                 change.roles.iter().map(|role| (role.clone(), "execute")).collect()
             }
-            _ => {
+            "sequences" => {
                 self.warn_of_unenforced(&change);
-                Vec::new()
+                change.list_sequence_grants()
             }
+            _ => Vec::new(),
         };
         self.spend(schemas.len() * grants.len())?;
         for schema in schemas.iter().filter(|schema| applies && is_app_schema(schema)) {
             let entries = grants.iter().map(|(role, it)| (schema.clone(), role.clone(), *it));
+            if kind == "sequences" {
+                change.apply(&mut self.model.sequence_defaults, entries);
+                continue;
+            }
             change.apply(&mut self.model.default_privileges, entries);
             if kind == "tables" {
                 let grants = change.list_service_grants(schema).into_iter();

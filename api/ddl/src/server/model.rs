@@ -39,7 +39,11 @@ pub(super) struct DefinitionModel {
     pub(super) memberships: BTreeSet<(String, String)>,
     /// The roles with `NOINHERIT`.
     pub(super) non_inheriting_roles: BTreeSet<String>,
-    /// The roles that were revoked from `authenticator`.
+    /// The custom roles that were granted to `authenticator`.
+    pub(super) assumable_roles: BTreeSet<String>,
+    /// The privileges that new sequences get under PostgreSQL's rules.
+    pub(super) sequence_defaults: BTreeSet<DefaultPrivilege>,
+    /// Which of `anon` and `authenticated` were revoked from `authenticator`.
     pub(super) revoked_roles: BTreeSet<String>,
     /// Pairs of a custom role and an operation on `storage.objects`.
     pub(super) file_grants: BTreeSet<(String, &'static str)>,
@@ -198,6 +202,8 @@ impl DefinitionModel {
         }
         let usage = ["public", "anon", "authenticated"].map(|role| ("public".into(), role.into()));
         model.schema_usage.extend(usage);
+        let grants = super::sequence_grants::list_default_grants().into_iter();
+        model.sequence_defaults.extend(grants.map(|(role, it)| ("public".to_owned(), role, it)));
         model
     }
 

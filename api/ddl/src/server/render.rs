@@ -123,7 +123,7 @@ pub(super) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &Mod
     let (mut statements, mut ownerships) = (Vec::new(), Vec::new());
     for (sequence_key, sequence) in &model.sequences {
         let Some((_, column)) = sequence.owner.as_ref().filter(|it| it.0 == *key) else { continue };
-        ownerships.extend(sequence.render_grants(sequence_key));
+        ownerships.extend(sequence.render_grants(model, sequence_key));
         let is_identity = table.find_column(column).is_some_and(|column| {
             matches!(&column.source, ValueSource::Identity { sequence, .. }
                 if sequence == sequence_key)
@@ -326,7 +326,7 @@ pub(super) fn render_definitions(model: &DefinitionModel) -> String {
     }
     for (key, sequence) in model.sequences.iter().filter(|(_, it)| it.owner.is_none()) {
         statements.push(format!("create sequence {}{}", quote_key(key), render_steps(sequence)));
-        statements.extend(sequence.render_grants(key));
+        statements.extend(sequence.render_grants(model, key));
     }
     statements.extend(model.file_policies.iter().map(|it| render_policy(it, "storage.objects")));
     for (key, policies) in &model.service_policies {
@@ -352,12 +352,16 @@ fn render_privileges(model: &DefinitionModel) -> Vec<String> {
             statements.push(format!("{verb} usage on schema {schema} {preposition} {role}"));
         }
         let defaults = first.default_privileges.difference(&second.default_privileges);
-        for (schema, role, privilege) in defaults {
+        let defaults =
+            defaults.map(|it| (it, if it.2 == "execute" { "functions" } else { "tables" }));
+        let sequences = first.sequence_defaults.difference(&second.sequence_defaults);
+        for ((schema, role, privilege), kind) in
+            defaults.chain(sequences.map(|it| (it, "sequences")))
+        {
             let scope = match schema.as_str() {
                 "" => String::new(),
                 schema => format!(" in schema {}", quote_name(schema)),
             };
-            let kind = if *privilege == "execute" { "functions" } else { "tables" };
             statements.push(format!(
                 "alter default privileges{scope} {verb} {privilege} on {kind} {preposition} {role}"
             ));

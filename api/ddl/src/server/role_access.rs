@@ -13,19 +13,9 @@ use crate::definitions::is_policy_role;
 use crate::{DatabaseSchema, ProjectPlan, ROW_OPERATIONS, TableGrant};
 
 impl DefinitionModel {
-    /// `anon`, `authenticated` and the custom roles. A dump names roles without creating them.
+    /// `anon`, `authenticated`, and the custom roles of which `authenticator` is a member.
     fn list_client_roles(&self) -> BTreeSet<&str> {
-        let mut named: BTreeSet<&String> = self.roles.iter().collect();
-        named.extend(self.memberships.iter().chain(&self.schema_usage).map(|(_, role)| role));
-        named.extend(self.file_grants.iter().map(|(role, _)| role));
-        named.extend(self.functions.iter().flat_map(|function| &function.grantees));
-        named.extend(self.views.values().flat_map(|view| &view.grantees));
-        for table in self.tables.values() {
-            let holders = table.grants.iter().chain(table.column_grants.list_holders());
-            named.extend(holders.map(|(role, _)| role));
-            named.extend(table.policies.iter().flat_map(|policy| &policy.roles));
-        }
-        let named = named.into_iter().map(String::as_str);
+        let named = self.assumable_roles.iter().flat_map(|role| self.list_grantees(role));
         let custom = named.filter(|role| !is_built_in(role) && *role != ADMIN);
         custom.chain([ANON, AUTHENTICATED]).collect()
     }
@@ -42,14 +32,8 @@ impl DefinitionModel {
         grantees
     }
 
-    /// The roles as which no request can run.
-    fn list_revoked_roles(&self) -> BTreeSet<String> {
-        let revoked = self.revoked_roles.iter();
-        revoked.filter(|role| self.postgres_rules || is_built_in(role)).cloned().collect()
-    }
-
     pub(super) fn describe_roles(&self) -> Vec<SqlRole> {
-        let revoked = self.list_revoked_roles().into_iter();
+        let revoked = self.revoked_roles.iter().cloned();
         let mut roles: Vec<_> =
             revoked.map(|name| SqlRole { name, grantees: Vec::new() }).collect();
         if self.postgres_rules {
@@ -67,7 +51,7 @@ impl DefinitionModel {
 
 /// Gives each role in `schema` the grants and policies that it inherits.
 pub(super) fn resolve_roles(model: &DefinitionModel, schema: &mut DatabaseSchema) {
-    schema.revoked_roles = model.list_revoked_roles();
+    schema.revoked_roles.clone_from(&model.revoked_roles);
     schema.has_postgres_rules = model.postgres_rules;
     if !model.postgres_rules {
         return;

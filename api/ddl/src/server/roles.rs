@@ -113,7 +113,7 @@ impl DefinitionReader {
             }
             self.model.memberships.retain(|(role, member)| *role != name && *member != name);
             self.model.non_inheriting_roles.remove(&name);
-            self.model.revoked_roles.remove(&name);
+            self.model.assumable_roles.remove(&name);
             self.model.file_grants.retain(|(role, _)| *role != name);
             if !self.model.roles.remove(&name) {
                 let error = SqlError::new("42704", format!("role \"{name}\" does not exist"));
@@ -147,8 +147,15 @@ impl DefinitionReader {
         let has_rules = self.model.postgres_rules;
         if member == "authenticator" && is_granted {
             self.model.revoked_roles.remove(role);
+            if is_for_clients && !is_default {
+                self.model.assumable_roles.insert(role.to_owned());
+            }
+            if self.model.assumable_roles.len() > CREATED_ROLES_MAX {
+                return Err(exceed("created_roles_max", CREATED_ROLES_MAX));
+            }
         } else if member == "authenticator" {
-            self.model.revoked_roles.extend(is_for_clients.then(|| role.to_owned()));
+            self.model.assumable_roles.remove(role);
+            self.model.revoked_roles.extend(is_default.then(|| role.to_owned()));
             if is_default || (is_for_clients && has_rules) {
                 self.warn_of_native_collections();
             } else {
@@ -187,6 +194,9 @@ pub(super) fn render_role_access(model: &DefinitionModel) -> Vec<String> {
     }
     for (role, member) in &model.memberships {
         statements.push(format!("grant {} to {}", quote_name(role), quote_name(member)));
+    }
+    for role in &model.assumable_roles {
+        statements.push(format!("grant {} to authenticator", quote_name(role)));
     }
     for role in &model.revoked_roles {
         statements.push(format!("revoke {} from authenticator", quote_name(role)));

@@ -17,7 +17,7 @@ const FUNCTIONS: [(&str, &[&str]); 3] =
 
 type SequenceGrants = BTreeSet<(String, &'static str)>;
 
-fn list_default_grants() -> SequenceGrants {
+pub(super) fn list_default_grants() -> SequenceGrants {
     let roles = ["anon", "authenticated"].into_iter();
     roles.flat_map(|role| SEQUENCE_PRIVILEGES.map(|it| (role.to_owned(), it))).collect()
 }
@@ -29,11 +29,19 @@ impl ModelSequence {
         self.grants = Some(grants).filter(|grants| *grants != list_default_grants());
     }
 
-    pub(super) fn render_grants(&self, key: &ObjectKey) -> Vec<String> {
-        let Some(grants) = &self.grants else { return Vec::new() };
+    fn list_grants(&self) -> SequenceGrants {
+        self.grants.clone().unwrap_or_else(list_default_grants)
+    }
+
+    /// A project file is applied after the default privileges, and must not depend on them.
+    pub(super) fn render_grants(&self, model: &DefinitionModel, key: &ObjectKey) -> Vec<String> {
+        let grants = self.list_grants();
+        if self.grants.is_none() && model.list_sequence_defaults(&key.0) == grants {
+            return Vec::new();
+        }
         let name = quote_key(key);
         let mut statements =
-            vec![format!("revoke all on sequence {name} from anon, authenticated")];
+            vec![format!("revoke all on sequence {name} from public, anon, authenticated")];
         statements.extend(grants.iter().map(|(role, privilege)| {
             format!("grant {privilege} on sequence {name} to {}", quote_name(role))
         }));
@@ -42,10 +50,19 @@ impl ModelSequence {
 }
 
 impl DefinitionModel {
+    /// The roles and privileges that a new sequence in `schema` gets.
+    pub(super) fn list_sequence_defaults(&self, schema: &str) -> SequenceGrants {
+        if !self.postgres_rules {
+            return list_default_grants();
+        }
+        let own = self.sequence_defaults.iter().filter(|it| it.0.is_empty() || it.0 == schema);
+        own.map(|(_, role, privilege)| (role.clone(), *privilege)).collect()
+    }
+
     pub(super) fn describe_sequence_usage(&self) -> Vec<SqlSequenceUsage> {
         let mut records = Vec::new();
         for (key, sequence) in self.sequences.iter().filter(|_| self.postgres_rules) {
-            let Some(grants) = &sequence.grants else { continue };
+            let grants = sequence.list_grants();
             let owner = sequence.owner.as_ref();
             let owner = owner.and_then(|(table, name)| self.tables.get(table)?.find_column(name));
             let is_identity =
@@ -72,7 +89,7 @@ impl DefinitionModel {
     pub(super) fn can_use_id_counter(&self, table: &ObjectKey, grantees: &BTreeSet<&str>) -> bool {
         let id = self.tables.get(table).and_then(|table| self.find_integer_id(table));
         let Some(ValueSource::Sequence(key)) = id.map(|id| &id.source) else { return true };
-        let Some(grants) = self.sequences.get(key).and_then(|it| it.grants.as_ref()) else {
+        let Some(grants) = self.sequences.get(key).map(ModelSequence::list_grants) else {
             return true;
         };
         grants.iter().any(|(role, it)| grantees.contains(role.as_str()) && NEXT_VALUE.contains(it))

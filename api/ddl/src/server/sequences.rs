@@ -77,13 +77,21 @@ impl DefinitionReader {
         (table.0.clone(), self.choose_relation_name(table, column, "seq"))
     }
 
-    fn add_sequence(&mut self, key: ObjectKey, sequence: ModelSequence) -> SqlResult<ObjectKey> {
+    fn add_sequence(
+        &mut self,
+        key: ObjectKey,
+        mut sequence: ModelSequence,
+    ) -> SqlResult<ObjectKey> {
         self.require_own_schema(&key.0)?;
         if self.model.has_relation(&key) {
             return Err(report_duplicate_relation(&key));
         }
         if self.model.sequences.len() >= SEQUENCES_MAX {
             return Err(exceed("sequences_max", SEQUENCES_MAX));
+        }
+        if !self.is_loading() {
+            let defaults = self.model.list_sequence_defaults(&key.0);
+            sequence.change_grants(|grants| *grants = defaults);
         }
         self.model.sequences.insert(key.clone(), sequence);
         self.is_stale = true;

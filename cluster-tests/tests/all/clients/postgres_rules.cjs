@@ -263,7 +263,8 @@ async function customRolesHaveOnlyTheirOwnAccess() {
   await admin("POST", "/storage/v1/bucket", { name: "scans" })
   await sql(`
     create role paused; create role clerk; create role aloof noinherit; create role auditor;
-    grant authenticated to clerk, aloof;
+    create role ungranted; grant authenticated to clerk, aloof, ungranted;
+    grant paused, clerk, aloof, auditor to authenticator;
     create table ledger (id int primary key, amount int);
     alter table ledger enable row level security;
     create policy staff on ledger to authenticated using (true);
@@ -279,7 +280,7 @@ async function customRolesHaveOnlyTheirOwnAccess() {
     alter publication supabase_realtime add table ledger;
     insert into ledger values (1, 10), (2, 20)`)
   const apps = {}
-  for (const role of ["authenticated", "clerk", "paused", "aloof", "undefined"]) {
+  for (const role of ["authenticated", "clerk", "paused", "aloof", "ungranted", "undefined"]) {
     const [app, isMember] = [await signIn(role), ["authenticated", "clerk"].includes(role)]
     apps[role] = app
     for (const call of [

@@ -30,7 +30,7 @@ fn quote_name(name: &str) -> String {
 }
 
 impl PartSelection<'_> {
-    /// The memberships in `authenticated`, and the roles that were revoked from `authenticator`.
+    /// The memberships in `authenticated`, and those of `authenticator`.
     pub(super) fn render_memberships(&self, source: &[SqlStatement]) -> String {
         let members = self.schema.memberships.iter().map(|(_, member)| member.as_str());
         let mut members: BTreeSet<&str> = members.filter(|role| is_policy_role(role)).collect();
@@ -61,7 +61,30 @@ impl PartSelection<'_> {
             members.iter().map(|it| format!("grant authenticated to {};\n", quote_name(it)));
         let revoked =
             revoked.iter().map(|it| format!("revoke {} from authenticator;\n", quote_name(it)));
-        grants.chain(revoked).collect()
+        let mut assumable = inherited_roles(self.schema, "authenticator");
+        // A dump has no memberships, so the roles that users have stand for them.
+        if self.schema.memberships.is_empty() {
+            assumable.extend(self.schema.user_roles.iter().map(String::as_str));
+        }
+        let assumable = assumable.into_iter().filter(|role| is_policy_role(role));
+        let assumable = assumable.map(|it| format!("grant {} to authenticator;\n", quote_name(it)));
+        grants.chain(assumable).chain(revoked).collect()
+    }
+
+    /// Rebuilt definitions lack the source's privileges on sequences, without which inserts fail.
+    pub(super) fn render_sequence_grants(&self) -> String {
+        let mut schemas = BTreeSet::new();
+        for (table, _) in self.list_adopted() {
+            if !self.schema.sequences.is_empty() || table.columns.iter().any(|it| it.counts_up) {
+                schemas.insert(quote_name(&table.schema));
+            }
+        }
+        let mut script = String::new();
+        for schema in schemas {
+            script +=
+                &format!("grant all on all sequences in schema {schema} to anon, authenticated;\n");
+        }
+        script
     }
 
     /// The publication of realtime and the replica identities, for rebuilt definitions.

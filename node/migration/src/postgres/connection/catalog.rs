@@ -212,14 +212,17 @@ const DEFINITIONS: [(&str, [&str; 3]); 24] = [
         ["c.oid", "n.nspname", "pg_class"],
     ),
     (
-        "SELECT 'table ' || c.relname, format('GRANT %s ON TABLE %I.%I TO %s',
-            string_agg(a.privilege_type, ', ' ORDER BY a.privilege_type), n.nspname, c.relname,
+        "SELECT 'table ' || c.relname, format('GRANT %s ON %s %I.%I TO %s',
+            string_agg(a.privilege_type, ', ' ORDER BY a.privilege_type),
+            CASE c.relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, n.nspname, c.relname,
             CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END)
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
          CROSS JOIN aclexplode(c.relacl) a
-         WHERE c.relkind IN ('r', 'p', 'v') AND NOT c.relispartition AND a.grantee <> c.relowner
-            AND a.privilege_type IN ('SELECT', 'INSERT', 'UPDATE', 'DELETE') AND OWN
-         GROUP BY n.nspname, c.relname, a.grantee ORDER BY n.nspname, c.relname, a.grantee",
+         WHERE c.relkind IN ('r', 'p', 'v', 'S') AND NOT c.relispartition
+            AND a.grantee <> c.relowner
+            AND a.privilege_type IN ('SELECT', 'INSERT', 'UPDATE', 'DELETE', 'USAGE') AND OWN
+         GROUP BY n.nspname, c.relname, c.relkind, a.grantee
+         ORDER BY n.nspname, c.relname, a.grantee",
         ["c.oid", "n.nspname", "pg_class"],
     ),
     (
@@ -283,10 +286,11 @@ const DEFAULT_PRIVILEGES: &str = "
     CROSS JOIN LATERAL (SELECT 0, ' REVOKE ALL ON FUNCTIONS FROM PUBLIC'
         WHERE n.oid IS NULL AND d.defaclobjtype = 'f'
         UNION ALL SELECT 1, format('%s GRANT %s ON %s TO %s', ' IN SCHEMA ' || quote_ident(n.nspname),
-            a.privilege_type, CASE d.defaclobjtype WHEN 'r' THEN 'TABLES' ELSE 'FUNCTIONS' END,
+            a.privilege_type,
+            CASE d.defaclobjtype WHEN 'r' THEN 'TABLES' WHEN 'S' THEN 'SEQUENCES' ELSE 'FUNCTIONS' END,
             CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE quote_ident(pg_get_userbyid(a.grantee)) END)
         FROM aclexplode(d.defaclacl) a WHERE a.grantee <> d.defaclrole) s (step, statement)
-    WHERE d.defaclobjtype IN ('r', 'f') AND pg_get_userbyid(d.defaclrole) = 'postgres'
+    WHERE d.defaclobjtype IN ('r', 'f', 'S') AND pg_get_userbyid(d.defaclrole) = 'postgres'
     ORDER BY s.step, 2";
 
 /// Role memberships, the members of `authenticated` that do not inherit, and a revoked `anon`.

@@ -1602,7 +1602,7 @@ export interface paths {
         };
         /**
          * Lists up to 1,000 failed requests of `net.http_post` and database webhooks, without their paths,
-         *     headers and bodies. Only connection failures are retried. The newest 1,000 are kept for a week.
+         *     headers and bodies. After any retries, the newest 1,000 are kept for a week.
          */
         get: operations["listFailedSqlRequests"];
         put?: never;
@@ -6765,8 +6765,8 @@ export interface components {
              */
             other_client_ids: string[];
             /**
-             * @description Whether an unverified email address is refused while confirmations are on. `PATCH` enables
-             *     it for a new provider. If it is absent, it follows `aerodb.postgres_rules`.
+             * @description Whether an unverified email address is refused while confirmations are on. Defaults to
+             *     `aerodb.postgres_rules`.
              * @default null
              */
             require_verified_email: boolean | null;
@@ -7990,13 +7990,6 @@ export interface components {
              * @default null
              */
             jwks_url: string | null;
-            /**
-             * @description Whether a token without a `role` claim is anonymous, and one with an unlisted role is
-             *     rejected. Otherwise, both are `authenticated`. `PATCH` enables it for a new issuer. If it is
-             *     absent, it follows `aerodb.postgres_rules`.
-             * @default null
-             */
-            require_role: boolean | null;
             /**
              * @description The roles that the `role` claim can assign, besides `authenticated`.
              * @default []

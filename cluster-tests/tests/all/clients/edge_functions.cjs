@@ -110,6 +110,13 @@ async function main() {
   const url = await listen()
   const [token, { failed, names }] = await Promise.all([prepare(), deployAll(url)])
   assert.deepEqual(failed, {}, "not all functions can be deployed")
+  // Importing a private RSA key and signing can exceed the default limit on a slow CPU.
+  const raised = await fetch(`${nodes[0]}/admin/functions/push-message`, {
+    method: "PATCH",
+    headers: { authorization: `Bearer ${SERVICE_KEY}`, "content-type": "application/json" },
+    body: JSON.stringify({ limits: { cpu_ms_max: 30_000 } }),
+  })
+  assert.ok(raised.ok, await raised.text())
   const all = cases(url, { key: PUBLISHABLE_KEY, token })
   assert.deepEqual(names.filter((name) => !all.some(([one]) => one === name)), [], "functions that nobody calls")
   const wrong = await each(all, ([name]) => name, async ([name, given, expected]) => compare(await call(name, given), expected))

@@ -51,8 +51,8 @@ const KEYS: &[(&str, KeyClass, &str)] = &[
     ("auth.rate_limit", Reported, "token_verifications=30 email_sent=2 sms_sent=30 web3=30"),
     ("auth.sessions", Applied, "timebox inactivity_timeout"),
     ("auth.sms", Applied, "max_frequency"),
-    ("auth.sms", Deployment, "template test_otp.*"),
-    ("auth.sms", Reported, "enable_signup=false enable_confirmations=false"),
+    ("auth.sms", Deployment, "enable_signup template test_otp.*"),
+    ("auth.sms", Reported, "enable_confirmations=false"),
     ("auth.sms.*", Reported, "enabled=false account_sid message_service_sid auth_token"),
     ("auth.sms.*", Reported, "originator access_key sender api_key from api_secret"),
     ("auth.third_party.*", Reported, "enabled=false project_id tenant tenant_region domain"),
@@ -81,6 +81,7 @@ const KEYS: &[(&str, KeyClass, &str)] = &[
     ("functions.*", Applied, "enabled verify_jwt"),
     ("functions.*", Reported, "import_map entrypoint static_files="),
     ("inbucket", Irrelevant, "enabled port smtp_port pop3_port admin_email sender_name"),
+    ("local_smtp", Irrelevant, "enabled port smtp_port pop3_port admin_email sender_name"),
     ("realtime", Irrelevant, "ip_version max_header_length"),
     ("realtime", Reported, "enabled=true"),
     ("remotes.*", Irrelevant, "project_id db.seed.**"),
@@ -92,7 +93,7 @@ const KEYS: &[(&str, KeyClass, &str)] = &[
     ("storage.analytics", Reported, "enabled=false max_namespaces max_tables max_catalogs"),
     ("storage.buckets.*", Applied, "public file_size_limit allowed_mime_types"),
     ("storage.buckets.*", Deployment, "objects_path"),
-    ("storage.vector", Reported, "enabled=false max_buckets max_indexes"),
+    ("storage.vector", Deployment, "enabled=false max_buckets max_indexes"),
     ("studio", Irrelevant, "enabled port api_url openai_api_key"),
 ];
 
@@ -133,6 +134,17 @@ fn is_conventional_path(key: &str, value: &str) -> bool {
     )
 }
 
+/// Whether `key` closes enrollment in a feature that the project uses. AeroDB leaves it open.
+fn closes_used_feature(values: &ConfigValues, key: &str) -> bool {
+    let feature = match key {
+        "auth.sms.enable_signup" => "auth.hook.send_sms.enabled",
+        "auth.mfa.totp.enroll_enabled" => "auth.mfa.totp.verify_enabled",
+        _ => return false,
+    };
+    values.read_bool(key) != Ok(Some(true))
+        && values.read_bool(feature).unwrap_or(Some(true)) == Some(true)
+}
+
 pub(super) fn list_unapplied(values: &ConfigValues) -> UnappliedKeys {
     let mut unapplied = UnappliedKeys::default();
     for key in values.list_keys() {
@@ -150,10 +162,7 @@ pub(super) fn list_unapplied(values: &ConfigValues) -> UnappliedKeys {
         if matches!(class, Applied | Irrelevant) || is_inert || is_conventional_path(key, value) {
             continue;
         }
-        // In AeroDB, this hook enables phone sign-ups.
-        let is_overruled = key == "auth.sms.enable_signup"
-            && values.read_bool("auth.hook.send_sms.enabled") == Ok(Some(true));
-        if class == Deployment || (Some(value) == default && !is_overruled) {
+        if (class == Deployment || Some(value) == default) && !closes_used_feature(values, key) {
             unapplied.minor.push(key.to_owned());
         } else {
             unapplied.significant.push((key.to_owned(), "the key is not applied"));

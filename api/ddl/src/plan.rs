@@ -26,6 +26,9 @@ pub struct ProjectPlan {
     /// The triggers that restrict sign-ups and are not migrated, so that sign-up must be disabled.
     #[serde(skip)]
     pub lost_sign_up_guards: Vec<String>,
+    /// The triggers that restrict changes to existing accounts and are not migrated.
+    #[serde(skip)]
+    pub lost_account_guards: Vec<String>,
     /// How many users can sign in, if that is known.
     pub users: Option<u64>,
     /// What differs or cannot come, beside what the collections say themselves.

@@ -102,6 +102,7 @@ pub fn plan_project(schema: &DatabaseSchema, origin: String) -> ProjectPlan {
     }
     if schema.fails_closed {
         plan.lost_sign_up_guards = super::policies::list_sign_up_guards(&facts);
+        plan.lost_account_guards = super::policies::list_account_guards(&facts);
     }
     plan.notes.extend(role_notes);
     plan.notes.extend(schema.lacks_grants.then(|| absent_grants(&facts)));

@@ -226,3 +226,35 @@ async fn a_move_protects_later_users_and_tables() -> Result<()> {
     assert_eq!((project.can_sign_up().await, project.count("/rest/v1/loans").await?), (false, 0));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_stops_before_it_loses_an_account_guard() -> Result<()> {
+    let define = |body: &str| {
+        format!(
+            "CREATE FUNCTION public.screen() RETURNS trigger LANGUAGE {body};
+             CREATE TRIGGER screen BEFORE UPDATE ON auth.users FOR EACH ROW
+               EXECUTE FUNCTION public.screen();"
+        )
+    };
+    let lost = ProjectFixture::with_dump(&define("c AS 'screen'")).await?;
+    assert!(lost.run(MOVE, 1).await?.contains("--allow-lost-trigger screen"));
+    assert_ne!(lost.read_definitions().await?["postgres_rules"], true);
+    assert!(
+        !lost.run("move dump.sql --yes --allow-lost-trigger screen", 0).await?.contains(UNCHANGED)
+    );
+    assert_eq!(lost.count("/rest/v1/books").await?, 2);
+
+    let kept = ProjectFixture::with_dump(&define("plpgsql AS $$ begin raise 'no'; end $$")).await?;
+    assert!(kept.run(MOVE, 0).await?.contains(UNCHANGED));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_reports_what_it_assumes() -> Result<()> {
+    let sql = "create table loans (id serial primary key);
+               revoke all on sequence loans_id_seq from anon;";
+    let output = ProjectFixture::start(&[("dump.sql", sql)]).await?.run(MOVE, 0).await?;
+    assert!(output.contains("privileges on sequences") && !output.contains(UNCHANGED), "{output}");
+    assert!(output.contains("project settings"), "{output}");
+    Ok(())
+}

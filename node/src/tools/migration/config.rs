@@ -40,6 +40,14 @@ fn describe_key(key: &str, reason: &str) -> PlanNote {
     PlanNote::new(NoteKind::Missing, format!("{CONFIG_FILE}, {key}"), reason)
 }
 
+/// The note about what neither the source nor the file can show.
+pub(super) fn describe_unknown_settings() -> PlanNote {
+    let text = "those made only in Supabase's dashboard, including hooks, are not migrated. If the \
+                source lists no role memberships, each user can use the role that they have";
+    PlanNote::new(NoteKind::Unverified, "project settings", text)
+        .advise("put the settings in config.toml, and add `pg_dumpall --roles-only` to a dump")
+}
+
 /// The notes about the keys that will not be applied. `client` is absent without a cluster.
 pub(super) async fn describe_config(
     config: &SupabaseConfig,

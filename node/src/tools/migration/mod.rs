@@ -8,6 +8,7 @@
 //! Every record has its id from the source, so a move can be repeated at any time. What a document
 //! was when it was moved is told by its revision (`ledger`).
 
+mod account_guards;
 mod auth_hooks;
 mod cluster;
 mod compare;
@@ -48,6 +49,7 @@ use crate::tools::commands::sql_migration::record_source_history;
 use crate::tools::import::stop_on_signal;
 use crate::tools::postgres_rules::PostgresRules;
 use crate::tools::supabase_config::{HookConfig, SupabaseConfig};
+use account_guards::check_account_guards;
 use cluster::{KnownCollections, PlanConflict};
 use early_keys::EarlyKeys;
 use functions::ProjectFunction;
@@ -145,6 +147,11 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
             plan.notes.extend_from_slice(&notes);
         }
     }
+    if rules != PostgresRules::Off {
+        for plan in with_sql.iter_mut().chain([&mut native]) {
+            plan.notes.push(config::describe_unknown_settings());
+        }
+    }
     let is_partial = !command.is_whole() || !command.without.is_empty();
     let judge = |plan: &ProjectPlan| {
         is_postgres.then(|| MoveVerdict::of_plan(plan, &conflicts, is_partial))
@@ -158,10 +165,14 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     if let Some(error) = &unreachable {
         output.hint(format!("\nCould not check the cluster for existing data: {error:#}"));
     }
+    let guarded = check_account_guards(&command, plan, sql.as_ref());
     let blocks = conflicts.iter().any(|conflict| conflict.blocks);
     let may_ask = !command.report && !blocks && !output.is_json() && unreachable.is_none();
     let goes_on = command.yes || (may_ask && output.confirm("\nMigrate the project?")?);
     if !goes_on {
+        if let Err(error) = &guarded {
+            output.note(format!("warning: {error}"));
+        }
         let next = (!blocks).then(next_command);
         if output.is_json() {
             output.json(&json!({ "report": report, "next": next, "result": null }))?;
@@ -177,6 +188,7 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     if blocks {
         return Err(blocked(&conflicts).into());
     }
+    guarded?;
     let transfer = ProjectTransfer {
         reader,
         clients: command.connect.patient_clients()?,
@@ -427,6 +439,7 @@ impl ProjectMove<'_> {
         // A dump restores its default grants, and a refusal loses all triggers.
         self.restrict_api().await?;
         self.close_unguarded_sign_up().await?;
+        check_account_guards(self.command, self.plan, self.sql.as_ref())?;
         let plan = self.plan;
         let collections: Vec<&CollectionPlan> = plan.collections.iter().filter(is_there).collect();
         self.set_policies(&collections, &settled, &unrelated).await?;

@@ -39,6 +39,9 @@ pub(crate) struct MoveCommand {
     /// Migrate everything except these collections
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(super) without: Vec<String>,
+    /// Proceed although these triggers, which restrict account changes, cannot be migrated
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    pub(super) allow_lost_trigger: Vec<String>,
     /// Expose these PostgreSQL schemas in addition to `public`, with their grants and policies. By
     /// default, users can access only the schemas that config.toml lists
     #[arg(long, value_name = "SCHEMA", value_delimiter = ',')]

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use super::{ObjectKey, PartSelection, key_of};
-use crate::SqlStatement;
 use crate::definitions::policies::is_policy_role;
 use crate::definitions::routines::inherited_roles;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::server::publications::{PUBLICATION, PUBLISHED_OPERATIONS};
+use crate::{NoteKind, PlanNote, SqlStatement};
 
 /// Calls `read` for each statement that contains `word`, including those inside `DO` blocks.
 fn read_statements(source: &[SqlStatement], word: &str, mut read: impl FnMut(TokenCursor<'_>)) {
@@ -71,16 +71,37 @@ impl PartSelection<'_> {
         grants.chain(assumable).chain(revoked).collect()
     }
 
-    /// Rebuilt definitions lack the source's privileges on sequences, without which inserts fail.
-    pub(super) fn render_sequence_grants(&self) -> String {
+    /// The quoted names of the schemas whose tables can use sequences.
+    fn list_sequence_schemas(&self) -> BTreeSet<String> {
         let mut schemas = BTreeSet::new();
         for (table, _) in self.list_adopted() {
             if !self.schema.sequences.is_empty() || table.columns.iter().any(|it| it.counts_up) {
                 schemas.insert(quote_name(&table.schema));
             }
         }
+        schemas
+    }
+
+    /// Reports the grants on sequences, unless the source has them by default.
+    pub(super) fn describe_sequence_grants(&self, source: &[SqlStatement]) -> Option<PlanNote> {
+        let schemas = self.list_sequence_schemas();
+        let mut can_differ = self.schema.has_all_grants
+            || self.schema.lacks_grants
+            || self.schema.has_no_default_grants
+            || schemas.iter().any(|it| it != "\"public\"");
+        read_statements(source, "revoke", |statement| {
+            can_differ |= statement.contains("on sequence") || statement.contains("sequences");
+        });
+        let text = "anon and authenticated can use all sequences, whatever the source grants";
+        let note = PlanNote::new(NoteKind::Differs, "privileges on sequences", text);
+        (self.schema.fails_closed && can_differ && !schemas.is_empty())
+            .then(|| note.advise("revoke those that the source does not grant"))
+    }
+
+    /// Rebuilt definitions lack the source's privileges on sequences, without which inserts fail.
+    pub(super) fn render_sequence_grants(&self) -> String {
         let mut script = String::new();
-        for schema in schemas {
+        for schema in self.list_sequence_schemas() {
             script +=
                 &format!("grant all on all sequences in schema {schema} to anon, authenticated;\n");
         }

@@ -355,6 +355,7 @@ impl<'s> PartSelection<'s> {
         script += &settings::render_closed_defaults(self.schema, source);
         script += &self.render_publication(source) + &self.render_sequence_grants();
         let mut plan = self.revise_plan(base, wanted, &defined);
+        plan.notes.extend(self.describe_sequence_grants(source));
         for ((schema, table), operations) in self.list_closed_writes(&rights) {
             let text = format!(
                 "a guard is not migrated, so every {} fails, even with the service key",
@@ -378,10 +379,12 @@ impl<'s> PartSelection<'s> {
         source: &[SqlStatement],
     ) -> AdoptionPlan {
         script.extend(settings::render_settings(self.schema).into_iter().map(|it| it + ";\n"));
-        plan.lost_sign_up_guards.retain(|name| {
-            let mut triggers = self.schema.service_triggers.iter();
-            triggers.any(|(table, it)| it.name == *name && !self.has(&name_trigger(table, it)))
-        });
+        for guards in [&mut plan.lost_sign_up_guards, &mut plan.lost_account_guards] {
+            guards.retain(|name| {
+                let mut triggers = self.schema.service_triggers.iter();
+                triggers.any(|(table, it)| it.name == *name && !self.has(&name_trigger(table, it)))
+            });
+        }
         for name in defined.definitions.iter().flat_map(|it| &it.exposed_schemas) {
             let text = "it is exposed: `/rest/v1` serves it under its grants and policies, and \
                         other routes name its tables `schema_table`";

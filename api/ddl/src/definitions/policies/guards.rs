@@ -127,6 +127,19 @@ pub(in crate::definitions) fn list_sign_up_guards(facts: &DatabaseFacts<'_>) -> 
     triggers.map(|(_, trigger)| trigger.name.clone()).collect()
 }
 
+/// The names of the triggers that can reject or alter a change to an account or its sessions.
+pub(in crate::definitions) fn list_account_guards(facts: &DatabaseFacts<'_>) -> Vec<String> {
+    let triggers = facts.schema.service_triggers.iter().filter(|((schema, table), trigger)| {
+        schema == "auth"
+            && !trigger.is_disabled
+            && trigger.operations.iter().any(|&operation| {
+                (table != "users" || operation != "insert")
+                    && guard_effect(facts, &TableSchema::default(), trigger, operation).is_some()
+            })
+    });
+    triggers.map(|(_, trigger)| trigger.name.clone()).collect()
+}
+
 /// The check constraints that are not migrated. Unless the migration fails closed, only those count
 /// that depend on the caller.
 pub(super) fn guard_checks(

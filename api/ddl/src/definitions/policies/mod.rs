@@ -37,7 +37,7 @@ pub(super) use column_grants::add_field_policies;
 pub(super) use decide::chain;
 pub(super) use functions::{database_functions, query_function, written_name};
 pub(super) use grants::{absent_grants, open_table};
-pub(super) use guards::{list_sign_up_guards, policy_columns};
+pub(super) use guards::{list_account_guards, list_sign_up_guards, policy_columns};
 pub(super) use lookup::only_table;
 pub(super) use operands::{arguments, boolean};
 pub(super) use restrictions::{list_guarded_operations, restricted_access};

@@ -39,11 +39,11 @@ async function signIn(role, name = role) {
   return app
 }
 
-async function subscribe(app, table, payload) {
+async function subscribe(app, table, payload, filter) {
   const [events, messages, channel] = [[], [], app.channel(`changes-${table}`)]
   if (payload) channel.updateJoinPayload(payload)
   channel
-    .on("postgres_changes", { event: "*", schema: "public", table }, (event) => events.push(event))
+    .on("postgres_changes", { event: "*", schema: "public", table, filter }, (event) => events.push(event))
     .on("system", {}, (message) => messages.push(message))
     .subscribe()
   await until("the subscription", () => messages.length)
@@ -105,6 +105,14 @@ async function droppedValuesDoNotReturn() {
   await sql("delete from cards")
   await sql("alter table cards drop column code, add column code text")
   assert.doesNotMatch((await request("/api/cards/a/_history")).text, /old code/)
+}
+
+async function realtimeFiltersHaveTypes() {
+  await sql("create table timers (id int primary key, span interval)")
+  const { events } = await subscribe(connect(), "timers", undefined, "span=gt.1 day")
+  await sql("insert into timers values (1, '20 hours'); insert into timers values (2, '2 days')")
+  await until("the long timer", () => events.some((event) => event.new.id === 2))
+  assert.equal(events.length, 1)
 }
 
 async function revokedRoleHasNoAccess() {
@@ -314,6 +322,7 @@ run(async () => {
   for (const check of [
     droppedColumnsStayHidden,
     droppedValuesDoNotReturn,
+    realtimeFiltersHaveTypes,
     revokedRoleHasNoAccess,
     // The setting is on from here.
     settingSurvivesResetsAndPushes,

@@ -353,7 +353,8 @@ impl<'s> PartSelection<'s> {
         let mut script: String =
             statements.iter().flat_map(|it| [it.text.as_str(), "\n;\n"]).collect();
         script += &settings::render_closed_defaults(self.schema, source);
-        script += &self.render_publication(source) + &self.render_sequence_grants();
+        script += &self.render_publication(source);
+        script += &self.render_sequence_grants();
         let mut plan = self.revise_plan(base, wanted, &defined);
         plan.notes.extend(self.describe_sequence_grants(source));
         for ((schema, table), operations) in self.list_closed_writes(&rights) {

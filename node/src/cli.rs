@@ -299,7 +299,12 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
 }
 
 fn on_all_cores(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
-    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(work)
+    // A handler with a large body moves its worker to another thread, and the allocator keeps
+    // several MiB for each thread until it exits. Idle threads take jobs in turn, so with the
+    // default of 10 seconds even light traffic keeps them all alive.
+    const THREAD_IDLE_MAX: std::time::Duration = std::time::Duration::from_millis(50);
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.thread_keep_alive(THREAD_IDLE_MAX).enable_all().build()?.block_on(work)
 }
 
 fn on_one_core(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {

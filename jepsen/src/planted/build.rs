@@ -79,7 +79,8 @@ impl PlantedBuild {
         // The whole workspace: other selections give dependencies other features, and RocksDB is
         // compiled once more.
         let status = Command::new("cargo")
-            .args(["build", "--release", "--locked", "--workspace", "--bins", "--target-dir"])
+            .args(["build", "--release", "--locked", "--workspace"])
+            .args(["--bin", "aerodb", "--bin", "simulation", "--target-dir"])
             .arg(&self.folder)
             .env("RUSTC_WORKSPACE_WRAPPER", root.join("jepsen/planted-rustc"))
             .current_dir(root)

@@ -14,7 +14,7 @@ use super::function_rows::FunctionRowQuery;
 use super::grouped_rows::array;
 use super::transaction_rows::{types_of_ids, with_stored_ids};
 use super::written_rows::id_and_revision;
-use aerodb_api_core::access::{CallerWriter, DocumentReader, new_id};
+use aerodb_api_core::access::{CallerWriter, DocumentReader, check_revision_tests, new_id};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::{body, idempotency};
 use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
@@ -47,6 +47,15 @@ pub(super) async fn call(
     let stored = with_stored_ids(&state, &body.bytes);
     let transaction = prepare::transaction(&stored, &mut new_id, state.limits())
         .map_err(aerodb_api_http::error::Problem::from)?;
+    for proto::Operation { collection, preconditions, .. } in &transaction.operations {
+        check_revision_tests(
+            &state,
+            &caller,
+            collection,
+            preconditions,
+            transaction.read_revision,
+        )?;
+    }
     let asked: Vec<(bool, String)> = transaction
         .operations
         .iter()

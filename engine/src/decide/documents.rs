@@ -543,11 +543,11 @@ fn precondition_failed(
         (Some(Condition::IfMatches(_)), _, Some(_)) => {
             format!("document {id:?} does not match the filter")
         }
-        (_, Some(revision), _) => {
+        (Some(Condition::IfRevision(_) | Condition::IfAnyRevision(_)), Some(revision), _) => {
             format!("document {id:?} is at revision {revision}: read it again, then retry")
         }
-        (_, None, Some(_)) => format!("document {id:?} already exists"),
-        (_, None, None) => format!("document {id:?} does not exist"),
+        (_, _, Some(_)) => format!("document {id:?} already exists"),
+        (_, _, None) => format!("document {id:?} does not exist"),
     };
     Refusal { document_id: id.to_owned(), ..refusal("precondition_failed", detail) }
 }

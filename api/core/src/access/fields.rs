@@ -99,12 +99,22 @@ pub(crate) async fn mask_outcome(state: &ApiState, caller: &Caller, outcome: &mu
             None => (!may_hide_fields).then(FieldAccess::default),
         }
     };
+    let hides_revisions = |id| {
+        view.as_ref().is_none_or(|view| {
+            let collection = view.collection_by_id(id);
+            collection.is_some_and(|it| super::revisions::hides_revisions(view, caller, &it))
+        })
+    };
     let mut last: Option<(u32, Option<FieldAccess>)> = None;
     for (id, document) in outcome.documents_mut() {
         last.take_if(|(known, _)| *known != id);
         match &last.get_or_insert_with(|| (id, find(id))).1 {
             Some(fields) => fields.mask(&mut document.body),
             None => document.body.clear(),
+        }
+        // A row that the write left unchanged has an earlier revision.
+        if may_hide_fields && document.revision != revision && hides_revisions(id) {
+            document.revision = revision;
         }
     }
 }

@@ -23,6 +23,7 @@ mod page_size;
 mod pages;
 mod patch;
 mod privileges;
+mod revisions;
 mod system;
 mod write;
 
@@ -67,6 +68,7 @@ pub(crate) use old_rows::{check_history, check_revision, find_readable_in_histor
 pub use page_size::PageSize;
 pub use pages::{ListTotals, PageWalker};
 pub use privileges::{WriteScope, authorize_table_write, find_granted_fields};
+pub use revisions::{check_revision_tests, refuse_revision_test};
 pub use system::{SystemDocuments, TypedCollection, write_and_respond};
 pub use write::{CallerWriter, WriteResult, new_id};
 

@@ -157,7 +157,9 @@ fn check_preconditions(conditions: &[Precondition], revision: Option<u64>) -> Re
     if conditions.iter().all(holds) {
         return Ok(());
     }
+    let must_be_absent = conditions.iter().any(|it| it.kind == Some(Kind::IfAbsent(true)));
     let detail = match revision {
+        Some(_) if must_be_absent => "the document already exists".to_owned(),
         Some(revision) => {
             format!("the document is at revision {revision}: read it again, then retry")
         }

@@ -80,6 +80,11 @@ impl ReadConditions {
         Ok(Self { if_match, if_none_match: parse_tags(headers, header::IF_NONE_MATCH)? })
     }
 
+    /// Whether `If-Match` lists entity tags.
+    pub fn requires_tag(&self) -> bool {
+        matches!(self.if_match, Some(EntityTags::List(_)))
+    }
+
     /// Evaluates the conditions for an existing document at `revision`.
     pub fn evaluate(&self, revision: u64) -> PreconditionResult {
         let lists = |tags: &EntityTags, weak_counts: bool| match tags {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode, Uri};
 
 use super::spelling;
-use aerodb_api_core::access::DocumentReader;
+use aerodb_api_core::access::{DocumentReader, refuse_revision_test};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::as_of;
 use aerodb_api_core::request::described::FreshnessParams;
@@ -68,6 +68,13 @@ pub(crate) async fn answer(
     let Some(stored) = documents.get(&path.id).await? else {
         return Err(Problem::document_not_found(&path.collection, &path.id).at(documents.at()));
     };
+    if documents.hides_revisions(caller) {
+        if conditions.requires_tag() {
+            return Err(refuse_revision_test(&path.collection).at(documents.at()));
+        }
+        let body = selected(&stored, select.as_ref())?;
+        return Ok(documents.at().add_to(response::json(StatusCode::OK, body)));
+    }
     let answer = match conditions.evaluate(stored.revision) {
         PreconditionResult::Send => {
             let body = selected(&stored, select.as_ref())?;

@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::write::{revision_only, writer};
-use aerodb_api_core::access::new_id;
+use aerodb_api_core::access::{check_revision_tests, new_id};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body;
 use aerodb_api_core::request::described::IdempotencyParam;
@@ -132,6 +132,15 @@ pub(super) async fn transact(
     let migrating = is_migrating.then(|| state.limits().with_any_nested_names());
     let limits = migrating.as_ref().unwrap_or(state.limits());
     let transaction = prepare::transaction(&body.bytes, &mut new_id, limits)?;
+    for proto::Operation { collection, preconditions, .. } in &transaction.operations {
+        check_revision_tests(
+            &state,
+            &caller,
+            collection,
+            preconditions,
+            transaction.read_revision,
+        )?;
+    }
     let asked: Vec<_> = transaction.operations.iter().map(OperationTarget::of).collect();
     let transacted = writer(&state, &caller, &parts, &body)?.transact(transaction).await;
     let (revision, operations) = transacted.map_err(|problem| problem.under_path("/operations"))?;

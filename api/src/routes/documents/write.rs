@@ -13,7 +13,9 @@ use http::{HeaderValue, StatusCode, header};
 
 use super::file_options::FileOptions;
 use super::{import, insert_stream};
-use aerodb_api_core::access::{CallerWriter, WriteResult, check_open, new_id};
+use aerodb_api_core::access::{
+    CallerWriter, WriteResult, check_open, check_revision_tests, new_id,
+};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::{self, BufferedBody};
 use aerodb_api_core::request::described::IdempotencyParam;
@@ -157,7 +159,7 @@ pub(super) async fn put(
     .await?;
     let body = one(&state, &parts, body).await?;
     let document = prepare::put(&path.id, &body.bytes, state.limits())?;
-    let preconditions = precondition::for_write(&parts.headers)?;
+    let preconditions = parse_conditions(&state, &caller, &path, &parts)?;
     let written = writer(&state, &caller, &parts, &body)?
         .put(path.collection, document, preconditions)
         .await?;
@@ -211,14 +213,14 @@ pub(super) async fn patch(
     let written = match form {
         BodyFormat::JsonPatch => {
             let patch = prepare::body(&body.bytes, state.limits())?;
-            let conditions = precondition::for_write(&parts.headers)?;
+            let conditions = parse_conditions(&state, &caller, &path, &parts)?;
             writer(&state, &caller, &parts, &body)?
                 .json_patch(collection, id, patch, conditions, upsert)
                 .await?
         }
         BodyFormat::Json | BodyFormat::NdJson => {
             let patch = prepare::patch(id, &body.bytes, state.limits()).map_err(no_patch)?;
-            let preconditions = precondition::for_write(&parts.headers)?;
+            let preconditions = parse_conditions(&state, &caller, &path, &parts)?;
             writer(&state, &caller, &parts, &body)?
                 .patch(collection, id, patch, preconditions, upsert)
                 .await?
@@ -261,12 +263,23 @@ pub(super) async fn delete(
     check_open(&state, &caller, &path.collection, &[AccessOperation::Delete]).await?;
     state.acquire_write()?;
     let body = body::read_default_body(&state, &parts, body).await?;
-    let preconditions = precondition::for_write(&parts.headers)?;
+    let preconditions = parse_conditions(&state, &caller, &path, &parts)?;
     let writer = writer(&state, &caller, &parts, &body)?;
     let revision = writer.delete(&path.collection, &path.id, preconditions).await?;
     let mut answer = Response::new(Body::empty());
     *answer.status_mut() = StatusCode::NO_CONTENT;
     Ok(ReadRevision::revision(revision).add_to(answer))
+}
+
+fn parse_conditions(
+    state: &ApiState,
+    caller: &Caller,
+    path: &DocumentPath,
+    parts: &Parts,
+) -> Result<Vec<proto::Precondition>, Problem> {
+    let conditions = precondition::for_write(&parts.headers)?;
+    check_revision_tests(state, caller, &path.collection, &conditions, 0)?;
+    Ok(conditions)
 }
 
 /// The body of a request that writes one document.

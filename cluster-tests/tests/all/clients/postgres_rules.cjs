@@ -183,6 +183,12 @@ async function systemFieldsAreHidden() {
     assert.match(text, /"poll":"p"/, call[0])
     assert.doesNotMatch(text, /"_revision"|_created_at|_updated_at/, call[0])
   }
+  const headers = { apikey: project.key, "content-type": "application/json" }
+  const send = async (options) =>
+    (await fetch(`${project.url}/api/ballots/a`, { headers, ...options })).headers
+  assert.equal((await send()).get("etag"), null)
+  const unchanged = await send({ method: "PATCH", body: "{}" })
+  assert.equal(unchanged.get("etag"), `"${unchanged.get("aerodb-revision")}"`)
   const paths = [
     "/api/ballots?order=_created_at",
     "/rest/v1/ballots?select=_updated_at",

@@ -3,7 +3,7 @@
 //! A session that has shown one has `aal2`. Its secret is among the user's secrets; the user's
 //! document says that it is there.
 
-use aerodb_engine::credential::{SESSIONS, USERS};
+use aerodb_engine::credential::{ADMIN, SESSIONS, USERS};
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::{StateView, levels};
 use aerodb_proto as proto;
@@ -131,6 +131,11 @@ impl AuthService {
             }
             let (mut account, session) = self.signed_in(&view)?;
             check_level(&account, &find_session(&view, &session)?.ok_or_else(unknown)?)?;
+            if has_code && account.role != ADMIN && AuthSettings::of(&view)?.disable_totp_enrollment
+            {
+                let message = "MFA enroll is disabled for TOTP";
+                return Err(AuthError::new(422, "mfa_totp_enroll_not_enabled", message).into());
+            }
             let is_taken =
                 |factor: &Value| is_verified(factor) && factor["friendly_name"] == name.as_str();
             if !name.is_empty() && account.factors.iter().any(is_taken) {

@@ -80,7 +80,7 @@ fn with_error(redirect: &str, is_pkce: bool, code: &str, message: &str) -> Strin
 }
 
 /// Enforces the provider's `require_verified_email`. Apps read the address from the user's metadata
-/// and identities, and assume that whoever has a session owns it.
+/// and identities, and assume that a user with a session owns it.
 fn check_email_verified(
     view: &StateView,
     name: &str,

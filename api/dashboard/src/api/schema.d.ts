@@ -4323,6 +4323,11 @@ export interface components {
              * @default false
              */
             disable_manual_linking: boolean;
+            /**
+             * @description Prevents users other than admins from enrolling a TOTP factor.
+             * @default false
+             */
+            disable_totp_enrollment: boolean;
             /** @default {} */
             hooks: components["schemas"]["AuthHooks"];
             /**

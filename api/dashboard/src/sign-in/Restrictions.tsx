@@ -27,6 +27,11 @@ const SWITCHES = [
     label: 'Disable manual identity linking',
     description: 'Users cannot link or unlink identities themselves.',
   },
+  {
+    name: 'disable_totp_enrollment',
+    label: 'Disable TOTP enrollment',
+    description: 'Existing factors still work, and admins can still enroll.',
+  },
 ] as const;
 
 interface Props {

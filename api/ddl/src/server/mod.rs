@@ -37,7 +37,7 @@ mod row_constraints;
 mod rules;
 mod script;
 mod search_indexes;
-mod sequence_grants;
+pub(crate) mod sequence_grants;
 mod sequences;
 mod table_copies;
 mod table_renames;

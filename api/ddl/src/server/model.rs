@@ -47,7 +47,7 @@ pub(super) struct DefinitionModel {
     pub(super) revoked_roles: BTreeSet<String>,
     /// Pairs of a custom role and an operation on `storage.objects`.
     pub(super) file_grants: BTreeSet<(String, &'static str)>,
-    pub(super) publication: super::publications::Publication,
+    pub(super) publication: super::publications::RealtimePublication,
     /// Pairs of a schema and a role with `USAGE` on it.
     pub(super) schema_usage: BTreeSet<(String, String)>,
     pub(super) default_privileges: BTreeSet<DefaultPrivilege>,

@@ -16,14 +16,14 @@ pub(crate) const PUBLISHED_OPERATIONS: [&str; 3] = ["insert", "update", "delete"
 
 /// The publication, without the single tables that it names.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Publication {
+pub(super) struct RealtimePublication {
     has_all_tables: bool,
     schemas: BTreeSet<String>,
     /// The operations that its option `publish` omits.
     withheld: Vec<&'static str>,
 }
 
-impl Publication {
+impl RealtimePublication {
     fn list_operations(&self) -> Vec<String> {
         let published = PUBLISHED_OPERATIONS.into_iter().filter(|it| !self.withheld.contains(it));
         published.map(str::to_owned).collect()

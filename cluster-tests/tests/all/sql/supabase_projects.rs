@@ -250,11 +250,65 @@ async fn a_move_stops_before_it_loses_an_account_guard() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_move_reports_what_it_assumes() -> Result<()> {
-    let sql = "create table loans (id serial primary key);
-               revoke all on sequence loans_id_seq from anon;";
-    let output = ProjectFixture::start(&[("dump.sql", sql)]).await?.run(MOVE, 0).await?;
-    assert!(output.contains("privileges on sequences") && !output.contains(UNCHANGED), "{output}");
+async fn rebuilt_definitions_keep_the_privileges_on_sequences() -> Result<()> {
+    let sql = "create table loans (id int primary key);
+        create sequence kept; create sequence revoked;
+        revoke all on sequence revoked from anon;
+        alter default privileges in schema public revoke all on sequences from anon;
+        create sequence later; create sequence granted;
+        grant usage on sequence granted to anon;
+        create function draw(name text) returns bigint language sql as 'select nextval(name)';";
+    let project = ProjectFixture::start(&[("dump.sql", sql)]).await?;
+    let output = project.run(MOVE, 0).await?;
     assert!(output.contains("project settings"), "{output}");
+    for (name, is_open) in [("kept", true), ("revoked", false), ("later", false), ("granted", true)]
+    {
+        let call = project.anonymous.post("/rest/v1/rpc/draw", &json!({ "name": name })).await?;
+        assert_eq!(call.body == 1, is_open, "{name}: {}\n{output}", call.body);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_gives_no_access_to_an_uncertain_role() -> Result<()> {
+    let id = |at: usize| format!("00000000-0000-4000-8000-00000000000{at}");
+    let roles = [("authenticated", 2), ("paused", 0), ("Paused", 0), ("anon", 0)];
+    let mut sql = "GRANT ALL ON TABLE public.books TO PUBLIC;\n".to_owned();
+    for (at, (role, _)) in roles.iter().enumerate() {
+        sql += &format!(
+            "INSERT INTO auth.users (id, email, role) VALUES ('{}', 'u{at}@example.com', '{role}');\n",
+            id(at)
+        );
+    }
+    let project = ProjectFixture::with_dump(&sql).await?;
+    assert!(!project.run(MOVE, 0).await?.contains(UNCHANGED));
+    for (at, (role, rows)) in roles.into_iter().enumerate() {
+        let query = json!({ "sql": "select id from books", "as_user": id(at) });
+        let body = project.service.post("/admin/sql", &query).await?.body;
+        assert_eq!(
+            body["results"][0]["rows"].as_array().map_or(0, Vec::len),
+            rows,
+            "{role}: {body}"
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_keeps_enrollment_closed() -> Result<()> {
+    let project = ProjectFixture::with_dump("").await?;
+    let config = "auth.mfa.totp.verify_enabled = true\nauth.sms.enable_signup = false\n\
+                  auth.hook.send_sms = { enabled = true, uri = 'pg-functions://postgres/public/a' }";
+    project.write(CONFIG, config)?;
+    assert!(!project.run(MOVE, 0).await?.contains(UNCHANGED));
+    let ann = TestAccount::sign_up(&project.service, "ann").await?;
+    let factor = ann.client.post("/auth/v1/factors", &json!({ "factor_type": "totp" })).await?;
+    assert!(factor.body.to_string().contains("mfa_totp_enroll_not_enabled"), "{}", factor.body);
+    let settings = project.service.get("/admin/settings/auth").await?.ok()?.body;
+    assert_eq!(settings["hooks"]["send_sms"], Value::Null);
+
+    let hook = "{ enabled = true, uri = 'pg-functions://postgres/public/absent' }";
+    project.write(CONFIG, &format!("auth.hook.before_user_created = {hook}"))?;
+    assert!(project.run(MOVE, 1).await?.contains("function public.absent does not exist"));
     Ok(())
 }

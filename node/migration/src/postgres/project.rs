@@ -317,7 +317,12 @@ impl SourceProject for PostgresProject {
 
     fn users(&mut self) -> Result<RecordStream<'_, SourceUser>, SourceError> {
         let identities = self.table("auth", "identities");
-        Ok(Box::new(AccountReader::new(self.table("auth", "users"), identities)?))
+        let (users, schema) = (self.table("auth", "users"), &self.schema);
+        Ok(Box::new(AccountReader::new(users, identities)?.map(move |user| {
+            let user = user?;
+            let role = user.role.as_deref().and_then(|role| schema.find_substitute_role(role));
+            Ok(SourceUser { role: role.map(str::to_owned).or(user.role), ..user })
+        })))
     }
 
     fn files(&mut self) -> Result<RecordStream<'_, SourceFile>, SourceError> {

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::result::{MoveResult, one_line};
 use crate::shared::client::{ApiRequest, ClusterClient};
+use crate::tools::postgres_rules::{DEFINITIONS, read_json};
 use crate::tools::supabase_config::{
     AUTH_SETTINGS, HookConfig, SupabaseConfig, find_variable_name,
 };
@@ -57,6 +58,19 @@ fn resolve_secret(text: &str) -> Result<String, &str> {
     find_variable_name(text).map_or_else(|| Ok(text.to_owned()), Err)
 }
 
+/// The SQL function that `uri` names, if the cluster lacks it.
+async fn find_missing_function(
+    client: &ClusterClient,
+    uri: &str,
+) -> anyhow::Result<Option<String>> {
+    let path: Vec<&str> = uri.split('/').collect();
+    let ["pg-functions:", .., schema, name] = path[..] else { return Ok(None) };
+    let definitions = read_json(client, DEFINITIONS).await?;
+    let mut functions = definitions["functions"].as_array().into_iter().flatten();
+    let exists = functions.any(|it| it["schema"] == schema && it["name"] == name);
+    Ok((!exists).then(|| format!("{schema}.{name}")))
+}
+
 /// Sets the hooks that the cluster does not have. `replaces`: those that it has, too.
 pub(super) async fn set_hooks(
     hooks: &[HookConfig],
@@ -89,7 +103,15 @@ pub(super) async fn set_hooks(
         let request =
             ApiRequest::patch(AUTH_SETTINGS).json(&json!({ "hooks": { (name): hook } }))?;
         match client.send(&request).await {
-            Ok(_) => result.remark(format!("{place} is enabled")),
+            Ok(_) => match find_missing_function(client, uri).await? {
+                Some(name) => result.refuse(
+                    place,
+                    format!(
+                        "function {name} does not exist, so the hook fails until you create it"
+                    ),
+                ),
+                None => result.remark(format!("{place} is enabled")),
+            },
             Err(error) => result.refuse(place, one_line(&error.to_string())),
         }
     }

@@ -43,7 +43,8 @@ const KEYS: &[(&str, KeyClass, &str)] = &[
     ("auth.mfa", Reported, "max_enrolled_factors=10"),
     ("auth.mfa.phone", Deployment, "template"),
     ("auth.mfa.phone", Reported, "otp_length=6 max_frequency=5s"),
-    ("auth.mfa.totp", Deployment, "enroll_enabled verify_enabled"),
+    ("auth.mfa.totp", Applied, "enroll_enabled"),
+    ("auth.mfa.totp", Deployment, "verify_enabled"),
     ("auth.mfa.*", Reported, "enroll_enabled=false verify_enabled=false"),
     ("auth.oauth_server", Reported, "enabled=false allow_dynamic_registration"),
     ("auth.oauth_server", Reported, "authorization_url_path"),
@@ -134,15 +135,10 @@ fn is_conventional_path(key: &str, value: &str) -> bool {
     )
 }
 
-/// Whether `key` closes enrollment in a feature that the project uses. AeroDB leaves it open.
-fn closes_used_feature(values: &ConfigValues, key: &str) -> bool {
-    let feature = match key {
-        "auth.sms.enable_signup" => "auth.hook.send_sms.enabled",
-        "auth.mfa.totp.enroll_enabled" => "auth.mfa.totp.verify_enabled",
-        _ => return false,
-    };
-    values.read_bool(key) != Ok(Some(true))
-        && values.read_bool(feature).unwrap_or(Some(true)) == Some(true)
+/// Whether the file has the hook that enables phone sign-ups in AeroDB, but closes them.
+pub(super) fn withholds_sms_hook(values: &ConfigValues) -> bool {
+    values.read_bool("auth.sms.enable_signup").unwrap_or(Some(false)) == Some(false)
+        && values.read_bool("auth.hook.send_sms.enabled").unwrap_or(Some(true)) == Some(true)
 }
 
 pub(super) fn list_unapplied(values: &ConfigValues) -> UnappliedKeys {
@@ -162,11 +158,15 @@ pub(super) fn list_unapplied(values: &ConfigValues) -> UnappliedKeys {
         if matches!(class, Applied | Irrelevant) || is_inert || is_conventional_path(key, value) {
             continue;
         }
-        if (class == Deployment || Some(value) == default) && !closes_used_feature(values, key) {
+        if class == Deployment || Some(value) == default {
             unapplied.minor.push(key.to_owned());
         } else {
             unapplied.significant.push((key.to_owned(), "the key is not applied"));
         }
+    }
+    if withholds_sms_hook(values) {
+        let reason = "the hook is not set, because it would override auth.sms.enable_signup";
+        unapplied.significant.push(("auth.hook.send_sms".to_owned(), reason));
     }
     unapplied
 }

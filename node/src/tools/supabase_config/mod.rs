@@ -155,7 +155,7 @@ fn read_hooks(values: &ConfigValues) -> Vec<HookConfig> {
             secrets: get("secrets"),
         })
     });
-    hooks.collect()
+    hooks.filter(|hook| hook.name != "send_sms" || !keys::withholds_sms_hook(values)).collect()
 }
 
 fn read_functions(values: &ConfigValues) -> Result<BTreeMap<String, FunctionConfig>, String> {

@@ -38,7 +38,7 @@ fn unknown_and_restrictive_keys_are_significant() {
         ("auth.captcha = { enabled = false, secret = 'a' }", 0),
         ("auth.email.otp_expiry = 60", 1),
         ("auth.email.otp_expiry = 3600", 0),
-        ("auth.mfa.totp = { enroll_enabled = false, verify_enabled = true }", 1),
+        ("auth.mfa.totp = { enroll_enabled = false, verify_enabled = true }", 0),
         ("auth.mfa.totp = { enroll_enabled = false, verify_enabled = false }", 0),
         ("auth = { sms.enable_signup = false, hook.send_sms.enabled = true }", 1),
         ("auth.sms.enable_signup = true", 0),

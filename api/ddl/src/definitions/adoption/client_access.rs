@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use super::script::quote_name;
 use super::{ObjectKey, PartSelection, key_of};
 use crate::definitions::policies::is_policy_role;
 use crate::definitions::routines::inherited_roles;
@@ -11,7 +12,11 @@ use crate::server::publications::{PUBLICATION, PUBLISHED_OPERATIONS};
 use crate::{NoteKind, PlanNote, SqlStatement};
 
 /// Calls `read` for each statement that contains `word`, including those inside `DO` blocks.
-fn read_statements(source: &[SqlStatement], word: &str, mut read: impl FnMut(TokenCursor<'_>)) {
+pub(super) fn read_statements(
+    source: &[SqlStatement],
+    word: &str,
+    mut read: impl FnMut(TokenCursor<'_>),
+) {
     let starts = ["alter", "create", "drop", "grant", "revoke"];
     for statement in source.iter().filter(|it| it.text.to_ascii_lowercase().contains(word)) {
         let mut tokens = tokenize(&statement.text);
@@ -23,10 +28,6 @@ fn read_statements(source: &[SqlStatement], word: &str, mut read: impl FnMut(Tok
             read(part);
         }
     }
-}
-
-fn quote_name(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 impl PartSelection<'_> {
@@ -61,51 +62,27 @@ impl PartSelection<'_> {
             members.iter().map(|it| format!("grant authenticated to {};\n", quote_name(it)));
         let revoked =
             revoked.iter().map(|it| format!("revoke {} from authenticator;\n", quote_name(it)));
-        let mut assumable = inherited_roles(self.schema, "authenticator");
-        // A dump has no memberships, so the roles that users have stand for them.
-        if self.schema.memberships.is_empty() {
-            assumable.extend(self.schema.user_roles.iter().map(String::as_str));
-        }
+        let assumable = inherited_roles(self.schema, "authenticator");
         let assumable = assumable.into_iter().filter(|role| is_policy_role(role));
         let assumable = assumable.map(|it| format!("grant {} to authenticator;\n", quote_name(it)));
         grants.chain(assumable).chain(revoked).collect()
     }
 
-    /// The quoted names of the schemas whose tables can use sequences.
-    fn list_sequence_schemas(&self) -> BTreeSet<String> {
-        let mut schemas = BTreeSet::new();
-        for (table, _) in self.list_adopted() {
-            if !self.schema.sequences.is_empty() || table.columns.iter().any(|it| it.counts_up) {
-                schemas.insert(quote_name(&table.schema));
-            }
-        }
-        schemas
-    }
-
-    /// Reports the grants on sequences, unless the source has them by default.
-    pub(super) fn describe_sequence_grants(&self, source: &[SqlStatement]) -> Option<PlanNote> {
-        let schemas = self.list_sequence_schemas();
-        let mut can_differ = self.schema.has_all_grants
-            || self.schema.lacks_grants
-            || self.schema.has_no_default_grants
-            || schemas.iter().any(|it| it != "\"public\"");
-        read_statements(source, "revoke", |statement| {
-            can_differ |= statement.contains("on sequence") || statement.contains("sequences");
-        });
-        let text = "anon and authenticated can use all sequences, whatever the source grants";
-        let note = PlanNote::new(NoteKind::Differs, "privileges on sequences", text);
-        (self.schema.fails_closed && can_differ && !schemas.is_empty())
-            .then(|| note.advise("revoke those that the source does not grant"))
-    }
-
-    /// Rebuilt definitions lack the source's privileges on sequences, without which inserts fail.
-    pub(super) fn render_sequence_grants(&self) -> String {
-        let mut script = String::new();
-        for schema in self.list_sequence_schemas() {
-            script +=
-                &format!("grant all on all sequences in schema {schema} to anon, authenticated;\n");
-        }
-        script
+    /// Reports the users who lose their access because the source lists no memberships.
+    pub(super) fn describe_unknown_memberships(&self) -> Vec<PlanNote> {
+        let is_unknown = self.schema.fails_closed && self.schema.memberships.is_empty();
+        let roles = self.schema.user_roles.iter().filter(|it| is_unknown && is_policy_role(it));
+        let describe = |role: &String| {
+            let text = "they have no access, because the source lists no role memberships";
+            PlanNote::new(NoteKind::Missing, format!("users with the role {role:?}"), text).advise(
+                &format!(
+                    "add the output of `pg_dumpall --roles-only` to the sources, or run `grant {} \
+                     to authenticator`",
+                    quote_name(role)
+                ),
+            )
+        };
+        roles.map(describe).collect()
     }
 
     /// The publication of realtime and the replica identities, for rebuilt definitions.

@@ -20,6 +20,7 @@ mod report;
 mod routines;
 mod rows;
 mod script;
+mod sequence_grants;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -354,9 +355,10 @@ impl<'s> PartSelection<'s> {
             statements.iter().flat_map(|it| [it.text.as_str(), "\n;\n"]).collect();
         script += &settings::render_closed_defaults(self.schema, source);
         script += &self.render_publication(source);
-        script += &self.render_sequence_grants();
+        let sequences = defined.definitions.iter().flat_map(|all| &all.sequences);
+        let sequences = sequences.map(|it| (it.schema.clone(), it.name.clone()));
+        script += &sequence_grants::render_sequence_grants(self.schema, sequences, source);
         let mut plan = self.revise_plan(base, wanted, &defined);
-        plan.notes.extend(self.describe_sequence_grants(source));
         for ((schema, table), operations) in self.list_closed_writes(&rights) {
             let text = format!(
                 "a guard is not migrated, so every {} fails, even with the service key",
@@ -395,6 +397,7 @@ impl<'s> PartSelection<'s> {
                 text,
             ));
         }
+        plan.notes.extend(self.describe_unknown_memberships());
         unenforced::describe_unenforced(source, &mut plan.notes);
         unenforced::describe_auth_hooks(self.schema, &mut plan.notes);
         let adopted = self.list_adopted();

@@ -51,7 +51,7 @@ pub(super) fn render_closed_defaults(schema: &DatabaseSchema, source: &[SqlState
     });
     let revocations: Vec<_> = revocations.collect();
     if schema.has_all_grants || schema.lacks_grants || !revocations.is_empty() {
-        for objects in ["tables", "functions"] {
+        for objects in ["tables", "functions", "sequences"] {
             script += &format!(
                 "alter default privileges in schema public revoke all on {objects} from anon, \
                  authenticated;\n"

@@ -218,6 +218,18 @@ fn is_user_role(role: &str) -> bool {
         && !matches!(role, "public" | "anon" | "authenticated" | "admin" | "service")
 }
 
+impl DatabaseSchema {
+    /// The role without privileges that replaces one that AeroDB cannot store, whose users would
+    /// otherwise gain the rights of `authenticated`.
+    pub fn find_substitute_role(&self, role: &str) -> Option<&'static str> {
+        let is_safe = role.is_empty()
+            || is_user_role(role)
+            || SERVICE_ROLES.contains(&role)
+            || super::routines::inherited_roles(self, role).contains("authenticated");
+        (self.fails_closed && !is_safe).then_some("unmigrated")
+    }
+}
+
 /// Whether a native policy can name this custom role.
 pub(crate) fn is_policy_role(role: &str) -> bool {
     let reserved = ["user", "users", "all", "everyone", "anonymous", "authenticated_user"];
@@ -241,6 +253,13 @@ pub(super) fn user_roles(schema: &DatabaseSchema) -> (BTreeSet<String>, Vec<Plan
     for role in schema.user_roles.iter().filter(|role| !SERVICE_ROLES.contains(&role.as_str())) {
         if is_user_role(role) {
             roles.insert(role.clone());
+        } else if let Some(substitute) = schema.find_substitute_role(role) {
+            roles.insert(substitute.to_owned());
+            let text = format!(
+                "this role is not valid in AeroDB: they get the role `{substitute}`, which has no \
+                 privileges"
+            );
+            note(role, &text, "assign them another role");
         } else {
             note(
                 role,

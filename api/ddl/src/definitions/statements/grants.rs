@@ -13,16 +13,16 @@ use crate::{ROW_OPERATIONS, SchemaGrant, TableGrant, TableSchema};
 const TABLE_OWNER: &str = "postgres";
 
 /// A `GRANT` or `REVOKE` of privileges on objects.
-pub(super) struct PrivilegeChange<'t> {
+pub(crate) struct PrivilegeChange<'t> {
     privileges: TokenCursor<'t>,
-    objects: TokenCursor<'t>,
-    roles: Vec<String>,
-    revoked: bool,
+    pub(crate) objects: TokenCursor<'t>,
+    pub(crate) roles: Vec<String>,
+    pub(crate) revoked: bool,
 }
 
 impl<'t> PrivilegeChange<'t> {
     /// `None`: the statement is something else, or changes no access.
-    pub(super) fn parse(mut statement: TokenCursor<'t>) -> Option<Self> {
+    pub(crate) fn parse(mut statement: TokenCursor<'t>) -> Option<Self> {
         let revoked = statement.eat("revoke");
         if (!revoked && !statement.eat("grant")) || statement.eat("grant option for") {
             return None;
@@ -49,7 +49,7 @@ impl<'t> PrivilegeChange<'t> {
     }
 
     /// Whether it names a privilege on whole objects.
-    fn includes(&self, privilege: &str) -> bool {
+    pub(crate) fn includes(&self, privilege: &str) -> bool {
         self.list_items(privilege).into_iter().any(|item| !item.contains("("))
     }
 

@@ -25,6 +25,7 @@ use super::tokens::{TokenCursor, tokenize};
 use crate::plan::{NoteKind, PlanNote};
 use crate::{DatabaseSchema, SqlStatement, TableGrant, TableSchema};
 use grants::DefaultExecutors;
+pub(super) use grants::PrivilegeChange;
 
 /// Beginnings of statements that say nothing about what a database consists of.
 const PASSED_OVER: [&str; 24] = [

@@ -27,7 +27,13 @@ pub fn check_definitions(
     level: u32,
     definitions: Option<&aerodb_proto::SqlDefinitions>,
 ) -> Result<(), String> {
+    let sets_time_zone = |function: &aerodb_proto::SqlFunctionSource| {
+        level < aerodb_proto::FEATURE_LEVEL_9
+            && function.source.to_ascii_lowercase().contains("timezone")
+            && aerodb_sql::SqlStatement::parse(&function.source).is_ok_and(|it| it.sets_time_zone())
+    };
     let what = match definitions {
+        Some(it) if it.functions.iter().any(sets_time_zone) => "SET timezone on a function",
         Some(it) if it.api_settings.is_some() => "This API setting",
         Some(it) if it.postgres_rules => "The setting aerodb.postgres_rules",
         Some(it) if !it.roles.is_empty() => "Revoking a role from authenticator",

@@ -53,5 +53,6 @@ pub use value::json::JsonValue;
 pub use value::structured::{StructuredType, StructuredValue};
 pub use value::time::TimeInterval;
 pub use value::types::{EnumType, RowType, SqlType, UNDECLARED_FIELDS};
+pub use value::zone::SessionZone;
 pub use value::{SharedList, SqlValue};
 pub use view::{SqlView, ViewDefinition};

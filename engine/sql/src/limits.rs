@@ -1,7 +1,7 @@
 //! Limits, and the meter that enforces them. Work is counted, never timed, so a call meets the
 //! same limit on every machine.
 
-use crate::{MemoryLease, SqlError, SqlResult, SqlValue};
+use crate::{MemoryLease, SessionZone, SqlError, SqlResult, SqlValue};
 
 /// The size of one script.
 pub(crate) const SCRIPT_BYTES_MAX: usize = 4 << 20;
@@ -117,6 +117,8 @@ impl SqlLimits {
 #[derive(Debug)]
 pub struct SqlMeter {
     pub(crate) limits: SqlLimits,
+    /// The session's time zone. It is here because every conversion receives the meter.
+    pub(crate) zone: SessionZone,
     steps: u64,
     read_rows: u64,
     written_rows: u64,
@@ -132,6 +134,7 @@ impl SqlMeter {
     pub(crate) fn new(limits: SqlLimits) -> Self {
         Self {
             limits,
+            zone: SessionZone::default(),
             steps: 0,
             read_rows: 0,
             written_rows: 0,

@@ -9,8 +9,8 @@ use crate::run::QuerySite;
 use crate::run::write::RowChange;
 use crate::syntax::definitions::{FunctionSyntax, TopLevelSyntax};
 use crate::{
-    ErrorKind, JsonValue, RowType, SqlCatalog, SqlFunction, SqlHost, SqlLimits, SqlMeter,
-    SqlResult, SqlStatement, SqlType, SqlValue,
+    ErrorKind, JsonValue, RowType, SessionZone, SqlCatalog, SqlFunction, SqlHost, SqlLimits,
+    SqlMeter, SqlResult, SqlStatement, SqlType, SqlValue,
 };
 
 /// The rows that a statement returned.
@@ -118,6 +118,30 @@ impl<'a> SqlSession<'a> {
         &mut self.meter
     }
 
+    /// Sets the time zone of the following calls.
+    pub fn set_zone(&mut self, zone: SessionZone) {
+        self.meter.zone = zone;
+    }
+
+    /// Prepares a result for rendering as JSON: instants become strings in the session's time zone.
+    pub fn localize(&mut self, value: &SqlValue) -> SqlResult<SqlValue> {
+        value.localize(true, &mut self.meter)
+    }
+
+    /// Calls `run` in `zone`, if one is given, and then restores the session's time zone.
+    pub(crate) fn with_zone<T>(
+        &mut self,
+        zone: Option<SessionZone>,
+        run: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        let outer = zone.map(|zone| std::mem::replace(&mut self.meter.zone, zone));
+        let result = run(self);
+        if let Some(outer) = outer {
+            self.meter.zone = outer;
+        }
+        result
+    }
+
     /// Runs a query, a write or a `DO` block. `parameters` are `$1`, `$2` and so on.
     pub fn execute(
         &mut self,
@@ -161,12 +185,19 @@ impl<'a> SqlSession<'a> {
                 bail!("42883", "function {} cannot be called", function.syntax.name);
             }
             session.authorize_call(function)?;
+            let zone = session.meter.zone.clone();
             let inputs = session.meter.convert(0, |charge| {
                 let arguments = JsonValue::parse_within(arguments, charge)?;
                 let read = |(name, input, _): (&str, &SqlType, bool)| {
                     arguments
                         .get(name)
-                        .map(|it| SqlValue::from_json_within(it, input, charge))
+                        .map(|it| {
+                            SqlValue::from_json_within(
+                                &zone.resolve_json(it, input)?,
+                                input,
+                                charge,
+                            )
+                        })
                         .transpose()
                 };
                 function.inputs().map(read).collect::<SqlResult<Vec<_>>>()
@@ -211,14 +242,12 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<T> {
         self.host.open_savepoint();
         self.open_savepoints += 1;
-        let settings = self.settings.clone();
+        let (settings, zone) = (self.settings.clone(), self.meter.zone.clone());
         let deferred = self.deferred_triggers.len();
         let result = run(self);
         if result.is_err() {
             self.deferred_triggers.truncate(deferred);
-        }
-        if result.is_err() {
-            self.settings = settings;
+            (self.settings, self.meter.zone) = (settings, zone);
         }
         self.open_savepoints -= 1;
         self.host.close_savepoint(result.is_ok());

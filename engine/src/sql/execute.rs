@@ -4,8 +4,8 @@ use aerodb_proto::{
     Refusal, RunSql, SqlCall, SqlNotice, SqlResultColumn, SqlResultSet, SqlResults,
 };
 use aerodb_sql::{
-    ErrorKind, SqlError, SqlFunction, SqlHost, SqlLimits, SqlResult, SqlSession, SqlStatement,
-    SqlType, SqlValue,
+    ErrorKind, SessionZone, SqlError, SqlFunction, SqlHost, SqlLimits, SqlResult, SqlSession,
+    SqlStatement, SqlType, SqlValue,
 };
 use prost::Message;
 
@@ -96,14 +96,16 @@ pub fn execute(
         parsed_bytes: 0,
         statement: None,
     };
-    let result = match &run.call {
+    let zone = SessionZone::find(run.settings.get("timezone").map_or("UTC", String::as_str));
+    let result = zone.map(|zone| execution.session.set_zone(zone));
+    let result = result.and_then(|()| match &run.call {
         Some(call) => execution.run_call(call, run.expects_one_row).map(|result| vec![result]),
         None if run.is_generated => execution.run_generated(&run.statements),
         None if who.is_developer() || who.is_read_only_key() => {
             execution.run_statements(&run.statements)
         }
         None => Err(SqlError::new("42501", "only owners and developers can run SQL statements")),
-    };
+    });
     let steps = execution.session.meter().steps() + execution.parsed_bytes * PARSE_STEPS_PER_BYTE;
     let failed_statement = execution.statement.filter(|_| result.is_err());
     host.close_savepoint(result.is_ok());
@@ -154,7 +156,7 @@ impl RequestExecution<'_> {
             return Err(error);
         }
         if *function.result_type() != SqlType::Void {
-            self.writer.write_value(&name_output(function, value))?;
+            self.writer.write_value(&self.session.localize(&name_output(function, value))?)?;
         }
         Ok(SqlResultSet { columns: Vec::new(), json: self.writer.take_json()?.into(), row_count })
     }
@@ -165,7 +167,7 @@ impl RequestExecution<'_> {
             self.parsed_bytes += query.len() as u64;
             let result = self.session.execute(&SqlStatement::parse(query)?, &[])?;
             let rows = result.rows.into_iter().map(|row| SqlValue::row(&result.row_type, row));
-            self.writer.write_value(&SqlValue::array(rows.collect()))?;
+            self.writer.write_value(&self.session.localize(&SqlValue::array(rows.collect()))?)?;
             let json = self.writer.take_json()?.into();
             results.push(SqlResultSet { columns: Vec::new(), json, row_count: result.row_count });
         }
@@ -177,7 +179,10 @@ impl RequestExecution<'_> {
         for (position, source) in (0..).zip(sources) {
             self.statement = Some(position);
             self.parsed_bytes += source.len() as u64;
-            let result = self.session.execute(&SqlStatement::parse(source)?, &[])?;
+            let mut result = self.session.execute(&SqlStatement::parse(source)?, &[])?;
+            for value in result.rows.iter_mut().flatten() {
+                *value = self.session.localize(value)?;
+            }
             let columns = result.row_type.fields().iter().map(|(name, column_type)| {
                 SqlResultColumn { name: name.clone(), sql_type: column_type.to_string() }
             });

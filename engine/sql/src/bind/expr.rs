@@ -8,6 +8,7 @@ use crate::plan::*;
 use crate::syntax::rewrite::ALL_FIELDS;
 use crate::syntax::tree::{QuerySyntax, SubqueryKind, SyntaxExpr};
 use crate::value::types::{CastContext, TypeCategory};
+use crate::value::zone::is_local_literal;
 use crate::{RowType, SqlResult, SqlType, SqlValue, UNDECLARED_FIELDS};
 
 pub(super) fn read_field(row: BoundExpr, name: &str) -> SqlResult<BoundExpr> {
@@ -47,7 +48,13 @@ pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundE
             BoundExpr::constant(SqlValue::Null, target.clone())
         }
         (ExprKind::Constant(SqlValue::Text(text)), SqlType::Unknown) => {
-            BoundExpr::constant(SqlValue::parse(text, target)?, target.clone())
+            let value = SqlValue::parse(text, target)?;
+            // Sessions in different time zones share a plan.
+            if expr.operands.is_empty() && is_local_literal(text, target) {
+                BoundExpr::new(ExprKind::Cast(source, target.clone()), vec![expr], target.clone())
+            } else {
+                BoundExpr::constant(value, target.clone())
+            }
         }
         _ => BoundExpr::new(ExprKind::Cast(source, target.clone()), vec![expr], target.clone()),
     })
@@ -221,7 +228,17 @@ impl QueryBinder<'_> {
     fn bind_node(&mut self, expr: &SyntaxExpr) -> SqlResult<BoundExpr> {
         match expr {
             SyntaxExpr::Constant(value, result) => {
-                Ok(BoundExpr::constant(value.clone(), result.clone()))
+                let mut constant = BoundExpr::constant(value.clone(), result.clone());
+                // A date in a view, check or default keeps the zone of its definition. The operand
+                // tells that to `convert`.
+                if (self.view.depth > 0 || self.program.is_resolved_early)
+                    && matches!(value, SqlValue::Text(text) if text.contains(char::is_numeric))
+                {
+                    constant
+                        .operands
+                        .push(BoundExpr::constant(SqlValue::text("UTC"), SqlType::Text));
+                }
+                Ok(constant)
             }
             SyntaxExpr::Name(path, position) => {
                 let bound = self.bind_name(path).map_err(|error| error.at(*position))?;

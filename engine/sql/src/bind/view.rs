@@ -16,7 +16,7 @@ use crate::{RowType, SqlCatalog, SqlResult, SqlView, ViewDefinition};
 #[derive(Clone, Copy, Default)]
 pub(super) struct ViewContext {
     /// Zero outside of views.
-    depth: usize,
+    pub(super) depth: usize,
     /// Whether relations are read with the owner's rights. As in PostgreSQL, only the innermost
     /// view decides, so a `security_invoker` view applies policies even inside a definer view.
     pub(super) as_owner: bool,

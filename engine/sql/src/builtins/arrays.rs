@@ -32,8 +32,11 @@ fn generate_series(
     if direction.is_eq() {
         bail!("22023", "step size cannot equal zero");
     }
+    let zone = context.zone().clone();
     let advance = |current: &SqlValue| match current {
-        Timestamp(_) | TimestampTz(_) => super::datetime::shift(current, step.interval()).ok(),
+        Timestamp(_) | TimestampTz(_) => {
+            super::datetime::shift(&zone, current, step.interval()).ok()
+        }
         _ => add_values(current, step).ok(),
     };
     context.collect(

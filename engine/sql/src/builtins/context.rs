@@ -68,9 +68,9 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         "-> timestamptz",
         |c, _| Ok(TimestampTz(c.session.host.now_micros())),
     );
-    r.add("localtimestamp", "-> timestamp", |c, _| Ok(Timestamp(c.session.host.now_micros())));
-    r.add("current_date", "-> date", |c, _| Ok(Date(c.session.host.now_micros().div_euclid(DAY))));
-    r.add("localtime", "-> time", |c, _| Ok(Time(c.session.host.now_micros().rem_euclid(DAY))));
+    r.add("localtimestamp", "-> timestamp", |c, _| Ok(Timestamp(c.read_local_clock()?)));
+    r.add("current_date", "-> date", |c, _| Ok(Date(c.read_local_clock()?.div_euclid(DAY))));
+    r.add("localtime", "-> time", |c, _| Ok(Time(c.read_local_clock()?.rem_euclid(DAY))));
 
     r.add("auth.uid", "-> uuid", |c, _| {
         // Null would make a check such as `auth.uid() <> owner` pass, so this fails instead.

@@ -3,7 +3,8 @@
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
 use crate::value::time::*;
-use crate::{ExactDecimal, SqlError, SqlResult, TimeInterval};
+use crate::value::zone::format_offset;
+use crate::{ExactDecimal, SessionZone, SqlError, SqlResult, TimeInterval};
 
 pub(super) const MONTHS: [&str; 12] = [
     "January",
@@ -36,11 +37,20 @@ const UNSUPPORTED_PATTERNS: [&str; 14] =
 /// The patterns that apply to a `time` or an `interval`.
 const CLOCK_PATTERNS: [&str; 9] = ["HH24", "HH12", "HH", "MI", "SS", "MS", "US", "AM", "PM"];
 
-pub(super) fn shift(value: &SqlValue, interval: TimeInterval) -> SqlResult<SqlValue> {
+/// The local time of a `timestamp` or `timestamptz`.
+fn read_local(zone: &SessionZone, value: &SqlValue) -> SqlResult<i64> {
+    if let TimestampTz(micros) = value { zone.to_local(*micros) } else { Ok(value.int()) }
+}
+
+pub(super) fn shift(
+    zone: &SessionZone,
+    value: &SqlValue,
+    interval: TimeInterval,
+) -> SqlResult<SqlValue> {
     Ok(match value {
         Date(days) => Timestamp(add_interval(days * DAY, interval)?),
         Timestamp(micros) => Timestamp(add_interval(*micros, interval)?),
-        TimestampTz(micros) => TimestampTz(add_interval(*micros, interval)?),
+        TimestampTz(micros) => TimestampTz(zone.add_interval(*micros, interval)?),
         Time(micros) => Time((micros + interval.micros % DAY).rem_euclid(DAY)),
         other => Interval(other.interval().add(interval, 1)?),
     })
@@ -87,13 +97,16 @@ fn reject_unit(unit: &str) -> SqlError {
     )
 }
 
-fn extract(arguments: &[SqlValue]) -> SqlResult<ExactDecimal> {
+fn extract(zone: &SessionZone, arguments: &[SqlValue]) -> SqlResult<ExactDecimal> {
     let (unit, value) = (normalize_unit(arguments[0].str()), &arguments[1]);
     let (days, clock) = match value {
         Date(days) => (Some(*days), None),
         Time(micros) => (None, Some(*micros)),
         Interval(interval) => (None, Some(interval.micros)),
-        other => (Some(other.int().div_euclid(DAY)), Some(other.int().rem_euclid(DAY))),
+        other => {
+            let local = read_local(zone, other)?;
+            (Some(local.div_euclid(DAY)), Some(local.rem_euclid(DAY)))
+        }
     };
     let whole = match (unit.as_str(), value, days, clock) {
         ("epoch", Date(days), ..) => days * 86_400,
@@ -104,6 +117,9 @@ fn extract(arguments: &[SqlValue]) -> SqlResult<ExactDecimal> {
             );
         }
         ("epoch", ..) => return ExactDecimal::new(value.int(), 6),
+        ("timezone", TimestampTz(at), ..) => zone.find_offset(*at) / SECOND,
+        ("timezone_hour", TimestampTz(at), ..) => zone.find_offset(*at) / HOUR,
+        ("timezone_minute", TimestampTz(at), ..) => zone.find_offset(*at) % HOUR / MINUTE,
         ("second", .., Some(clock)) => return ExactDecimal::new(clock % MINUTE, 6),
         ("millisecond", .., Some(clock)) => return ExactDecimal::new(clock % MINUTE, 3),
         ("microsecond", .., Some(clock)) => clock % MINUTE,
@@ -153,6 +169,21 @@ fn truncate(unit: &SqlValue, micros: i64) -> SqlResult<i64> {
         })
 }
 
+/// Truncates the instant `arguments[1]`, whose local time is `local`. Units below a day keep its
+/// offset, which matters in the hour that repeats when daylight saving time ends.
+fn truncate_instant(
+    arguments: &[SqlValue],
+    local: i64,
+    to_utc: impl FnOnce(i64) -> SqlResult<i64>,
+) -> SqlResult<SqlValue> {
+    let truncated = truncate(&arguments[0], local)?;
+    if find_unit_micros(&normalize_unit(arguments[0].str())).is_some() {
+        check_timestamp(arguments[1].int() + truncated - local).map(TimestampTz)
+    } else {
+        to_utc(truncated).map(TimestampTz)
+    }
+}
+
 fn compute_age(later: i64, earlier: i64) -> SqlResult<TimeInterval> {
     if later < earlier {
         return negate(compute_age(earlier, later)?);
@@ -181,6 +212,7 @@ fn make_timestamp(a: &[SqlValue]) -> SqlResult<i64> {
 }
 
 fn format_field(
+    zone: &SessionZone,
     pattern: &str,
     written: &str,
     value: &SqlValue,
@@ -192,8 +224,13 @@ fn format_field(
             return Ok(format!("{:01$}", it.days, if is_padded { 2 } else { 0 }));
         }
         Interval(_) => refuse!(format!("{pattern} for this interval"), "Use extract."),
-        other => (other.int().div_euclid(DAY), other.int().rem_euclid(DAY)),
+        other => {
+            let local = read_local(zone, other)?;
+            (local.div_euclid(DAY), local.rem_euclid(DAY))
+        }
     };
+    let instant = if let TimestampTz(at) = value { Some(*at) } else { None };
+    let offset = instant.map_or(0, |at| zone.find_offset(at)) / MINUTE * MINUTE;
     let ((year, month, day), hour) = (split_date(days), clock / HOUR);
     let (month_name, day_name) =
         (MONTHS[month as usize - 1], WEEKDAYS[find_weekday(days) as usize]);
@@ -228,9 +265,11 @@ fn format_field(
         "SS" => number(clock % MINUTE / SECOND, 2),
         "MS" => format!("{:03}", clock % SECOND / 1_000),
         "US" => format!("{:06}", clock % SECOND),
-        "TZ" => word(if matches!(value, TimestampTz(_)) { "UTC" } else { "" }, 0),
-        "OF" | "TZH" => "+00".to_owned(),
-        "TZM" => "00".to_owned(),
+        "TZ" => word(&instant.map(|at| zone.find_abbreviation(at)).unwrap_or_default(), 0),
+        "OF" if is_padded => format_offset(offset, false),
+        "OF" => format_offset(offset, false).replace("+0", "+").replace("-0", "-"),
+        "TZH" => format_offset(offset, false)[..3].to_owned(),
+        "TZM" => format!("{:02}", offset.abs() % HOUR / MINUTE),
         "SSSS" | "SSSSS" => number(clock / SECOND, 1),
         "ID" => number(find_weekday(days) + 1, 1),
         "W" => number((day + 6) / 7, 1),
@@ -258,7 +297,7 @@ fn format_with_pattern(
         if let Some(pattern) = pattern {
             let is_name = matches!(*pattern, "MONTH" | "MON" | "DAY" | "DY");
             let is_bare = is_filled || is_translated && is_name;
-            let field = format_field(pattern, rest, &arguments[0], !is_bare)?;
+            let field = format_field(context.zone(), pattern, rest, &arguments[0], !is_bare)?;
             output += &field;
             rest = &rest[pattern.len()..];
             if starts_with(rest, "TH") && field.ends_with(|it: char| it.is_ascii_digit()) {
@@ -302,13 +341,13 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     const SHIFTS: &str = "date, interval -> timestamp; timestamp, interval -> timestamp; \
          timestamptz, interval -> timestamptz; time, interval -> time; \
          interval, interval -> interval";
-    r.add("+", SHIFTS, |_, a| shift(&a[0], a[1].interval()));
-    r.add("-", SHIFTS, |_, a| shift(&a[0], negate(a[1].interval())?));
+    r.add("+", SHIFTS, |c, a| shift(c.zone(), &a[0], a[1].interval()));
+    r.add("-", SHIFTS, |c, a| shift(c.zone(), &a[0], negate(a[1].interval())?));
     r.add(
         "+",
         "interval, date -> timestamp; interval, timestamp -> timestamp; \
          interval, timestamptz -> timestamptz",
-        |_, a| shift(&a[1], a[0].interval()),
+        |c, a| shift(c.zone(), &a[1], a[0].interval()),
     );
     r.add("+", "date, int4 -> date; int4, date -> date", |_, a| {
         check_date(a[0].int() + a[1].int()).map(Date)
@@ -346,20 +385,26 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         "extract",
         "text, date -> numeric; text, time -> numeric; text, timestamp -> numeric; \
          text, timestamptz -> numeric; text, interval -> numeric",
-        |_, a| extract(a).map(Numeric),
+        |c, a| extract(c.zone(), a).map(Numeric),
     );
     r.add(
         "date_part",
         "text, time -> float8; text, timestamp -> float8; \
          text, timestamptz -> float8; text, interval -> float8",
-        |_, a| Ok(Float(extract(a)?.to_float())),
+        |c, a| Ok(Float(extract(c.zone(), a)?.to_float())),
     );
+    r.add_typed("date_part", "text, date -> float8", |c, a| {
+        Ok(Float(extract(c.zone(), &[a[0].clone(), Timestamp(a[1].int() * DAY)])?.to_float()))
+    });
     r.add("date_trunc", "text, timestamp -> timestamp", |_, a| {
         truncate(&a[0], a[1].int()).map(Timestamp)
     });
-    r.add("date_trunc", "text, timestamptz, zone: text = UTC -> timestamptz", |_, a| {
-        shift_zone(truncate(&a[0], shift_zone(a[1].int(), a[2].str(), true)?)?, a[2].str(), false)
-            .map(TimestampTz)
+    r.add("date_trunc", "text, timestamptz -> timestamptz", |c, a| {
+        truncate_instant(a, c.zone().to_local(a[1].int())?, |local| c.zone().to_utc(local))
+    });
+    r.add("date_trunc", "text, timestamptz, zone: text -> timestamptz", |_, a| {
+        let zone = a[2].str();
+        truncate_instant(a, shift_zone(a[1].int(), zone, true)?, |it| shift_zone(it, zone, false))
     });
     r.add("timezone", "text, timestamptz -> timestamp", |_, a| {
         shift_zone(a[1].int(), a[0].str(), true).map(Timestamp)
@@ -368,16 +413,19 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         shift_zone(a[1].int(), a[0].str(), false).map(TimestampTz)
     });
     r.add("date", "date -> date", |_, a| Ok(a[0].clone()));
-    r.add("date", "timestamp -> date; timestamptz -> date", |_, a| {
-        Ok(Date(a[0].int().div_euclid(DAY)))
+    r.add("date", "timestamp -> date; timestamptz -> date", |c, a| {
+        Ok(Date(read_local(c.zone(), &a[0])?.div_euclid(DAY)))
     });
     r.add(
         "age",
         "timestamp, timestamp -> interval; timestamptz, timestamptz -> interval",
-        |_, a| compute_age(a[0].int(), a[1].int()).map(Interval),
+        |c, a| {
+            compute_age(read_local(c.zone(), &a[0])?, read_local(c.zone(), &a[1])?).map(Interval)
+        },
     );
     r.add("age", "timestamp -> interval; timestamptz -> interval", |c, a| {
-        compute_age(c.session.host.now_micros().div_euclid(DAY) * DAY, a[0].int()).map(Interval)
+        compute_age(c.read_local_clock()?.div_euclid(DAY) * DAY, read_local(c.zone(), &a[0])?)
+            .map(Interval)
     });
     r.add(
         "to_char",
@@ -388,14 +436,14 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         "date_bin",
         "interval, timestamp, timestamp -> timestamp; \
          interval, timestamptz, timestamptz -> timestamptz",
-        |_, a| {
+        |c, a| {
             let stride = a[0].interval();
             if stride.months != 0 {
                 bail!("0A000", "timestamps cannot be binned into intervals containing months");
             }
             let stride = i64::try_from(stride.total_micros()).ok().filter(|it| *it > 0);
             let excess = (a[1].int() - a[2].int()).rem_euclid(stride.ok_or_else(out_of_range)?);
-            shift(&a[1], TimeInterval::from_micros(-excess))
+            shift(c.zone(), &a[1], TimeInterval::from_micros(-excess))
         },
     );
     r.add("justify_hours", "interval -> interval", |_, a| {
@@ -423,9 +471,12 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("make_timestamp", "int4, int4, int4, int4, int4, float8 -> timestamp", |_, a| {
         make_timestamp(a).map(Timestamp)
     });
+    r.add("make_timestamptz", "int4, int4, int4, int4, int4, float8 -> timestamptz", |c, a| {
+        c.zone().to_utc(make_timestamp(a)?).map(TimestampTz)
+    });
     r.add(
         "make_timestamptz",
-        "int4, int4, int4, int4, int4, float8, timezone: text = UTC -> timestamptz",
+        "int4, int4, int4, int4, int4, float8, timezone: text -> timestamptz",
         |_, a| shift_zone(make_timestamp(a)?, a[6].str(), false).map(TimestampTz),
     );
     r.add(

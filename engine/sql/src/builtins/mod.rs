@@ -40,7 +40,7 @@ pub(crate) use text_search::{read_text_query, text_query_type};
 use crate::catalog::SearchPath;
 use crate::plan::ValueComparison;
 use crate::syntax::tree::QualifiedName;
-use crate::{RowType, SqlMeter, SqlResult, SqlSession, SqlType, SqlValue};
+use crate::{RowType, SessionZone, SqlMeter, SqlResult, SqlSession, SqlType, SqlValue};
 
 pub(crate) struct CallContext<'c, 'a> {
     pub(crate) session: &'c mut SqlSession<'a>,
@@ -53,9 +53,19 @@ impl CallContext<'_, '_> {
         &mut self.session.meter
     }
 
+    fn zone(&self) -> &SessionZone {
+        &self.session.meter.zone
+    }
+
+    /// The current time in the session's zone.
+    fn read_local_clock(&self) -> SqlResult<i64> {
+        self.zone().to_local(self.session.host.now_micros())
+    }
+
     /// The text form of `value`, charged for.
     fn format(&mut self, value: &SqlValue) -> SqlResult<String> {
-        crate::value::cast::charge_formatting(value, self.meter()).map(|()| value.to_string())
+        crate::value::cast::charge_formatting(value, self.meter())?;
+        Ok(value.localize(false, self.meter())?.to_string())
     }
 
     /// `value` as JSON, charged for.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{CallContext, FunctionBody, FunctionRegistry};
 use crate::SqlValue::{self, *};
-use crate::{JsonValue, SqlResult, is_tuning_setting};
+use crate::{JsonValue, SessionZone, SqlResult, is_tuning_setting};
 
 /// The parameters that one session can set.
 const SETTINGS_MAX: usize = 64;
@@ -31,7 +31,7 @@ fn read_setting(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
         "aerodb.postgres_rules" => {
             Some(if context.session.catalog.has_postgres_rules { "on" } else { "off" }.to_owned())
         }
-        "timezone" => Some("UTC".to_owned()),
+        "timezone" => Some(context.zone().name().to_owned()),
         "session_replication_role" => Some("origin".to_owned()),
         other => host.read_setting(other),
     };
@@ -47,14 +47,16 @@ fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
     let Text(name) = &a[0] else { bail!("22004", "SET requires parameter name") };
     let name = name.to_ascii_lowercase();
     let value: Arc<str> = if let Text(value) = &a[1] { value.clone() } else { "".into() };
+    if name == "timezone" {
+        context.meter().zone = SessionZone::find(&value)?;
+        return Ok(SqlValue::text(context.zone().name()));
+    }
     // Policies and the host would not follow a change of the caller or of the response.
     let is_custom = name.contains('.')
         && name != "aerodb.postgres_rules"
         && !name.starts_with("request.")
         && !name.starts_with("response.");
-    let is_inert =
-        is_tuning_setting(&name) || name == "timezone" && value.eq_ignore_ascii_case("utc");
-    if !is_custom && !is_inert {
+    if !is_custom && !is_tuning_setting(&name) {
         refuse!(format!("setting \"{name}\""), "Set only custom parameters, such as app.mode.");
     }
     let session = &mut *context.session;

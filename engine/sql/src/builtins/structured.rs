@@ -3,8 +3,7 @@
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
 use crate::value::range::{RangeBound, ValueRange};
-use crate::value::structured::{NetworkAddress, build_point, build_zoned_time};
-use crate::value::time::DAY;
+use crate::value::structured::{NetworkAddress, build_point};
 use crate::{SqlResult, SqlType, StructuredType};
 
 /// One signature for each range type, in which `R` is the range and `E` its element.
@@ -154,6 +153,6 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         Ok(Float((a[0].float() - b[0].float()).hypot(a[1].float() - b[1].float())))
     });
     r.add("current_time", "-> timetz", |c, _| {
-        Ok(build_zoned_time(c.session.host.now_micros().rem_euclid(DAY), 0))
+        Ok(c.zone().to_zoned_time(c.session.host.now_micros()))
     });
 }

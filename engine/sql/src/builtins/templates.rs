@@ -147,7 +147,8 @@ fn read_number(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<S
 pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("to_date", "text, text -> date", |c, a| Ok(Date(read_timestamp(c, a)?.div_euclid(DAY))));
     r.add("to_timestamp", "text, text -> timestamptz", |c, a| {
-        read_timestamp(c, a).map(TimestampTz)
+        let local = read_timestamp(c, a)?;
+        c.zone().to_utc(local).map(TimestampTz)
     });
     r.add("to_number", "text, text -> numeric", read_number);
 }

@@ -207,8 +207,9 @@ impl SqlSession<'_> {
         let owner = self.find_path_owner(function);
         let outer_owner = std::mem::replace(&mut self.path_owner, owner);
         let was_volatile = (!options.is_stable).then(|| self.host.set_volatile(true));
-        let flow =
-            self.descend(|session| session.run_statements(&mut run, &function.syntax.program.body));
+        let flow = self.with_zone(options.zone.clone(), |session| {
+            session.descend(|it| it.run_statements(&mut run, &function.syntax.program.body))
+        });
         if let Some(was_volatile) = was_volatile {
             self.host.set_volatile(was_volatile);
         }

@@ -224,7 +224,11 @@ impl SqlSession<'_> {
         let cache = self.catalog.load_program(program, None, types, None)?;
         let site = QuerySite { program, cache: &cache, path: None, values, types, is_stable: true };
         let was_stored = std::mem::replace(&mut self.is_in_stored_expression, true);
-        let value = self.evaluate_as(&site, 0, target);
+        let value = self.evaluate(&site, 0).and_then(|(value, source)| {
+            // A string is the literal of a default, which was defined in UTC.
+            let zone = (source == SqlType::Text).then(crate::SessionZone::default);
+            self.with_zone(zone, |session| value.cast(&source, target, &mut session.meter))
+        });
         self.is_in_stored_expression = was_stored;
         value
     }

@@ -526,6 +526,7 @@ impl SqlSession<'_> {
         let (value, _) = self.evaluate(&run.site(), id)?;
         crate::value::cast::charge_formatting(&value, &mut self.meter)?;
         self.meter.reserve(value.measure().0)?;
+        let value = value.localize(false, &mut self.meter)?;
         Ok((!value.is_null()).then(|| value.to_string()))
     }
 

@@ -295,8 +295,9 @@ impl<'a> SqlSession<'a> {
         for (at, column) in table.definition.columns.iter().enumerate() {
             if let (ColumnSource::Generated(_), Some(source)) = (&column.source, &table.sources[at])
             {
-                row[at] =
-                    self.evaluate_standalone(source, row, &table.field_types, &column.column_type)?;
+                row[at] = self.with_zone(Some(crate::SessionZone::default()), |it| {
+                    it.evaluate_standalone(source, row, &table.field_types, &column.column_type)
+                })?;
             }
         }
         Ok(())

@@ -8,7 +8,7 @@ use super::plpgsql::{ProgramParser, ReturnRules, separate_ranges};
 use super::program::{ProgramSyntax, StatementKind};
 use super::tokens::{TokenCursor, parse_expression, tokenize, tokenize_at, with_parser_stack};
 use super::tree::{QualifiedName, TypeSyntax};
-use crate::{RowOperation, SqlResult, SqlType};
+use crate::{RowOperation, SessionZone, SqlResult, SqlType};
 
 /// Parameters that a top-level statement can refer to.
 const STATEMENT_PARAMETERS_MAX: usize = 100;
@@ -132,6 +132,8 @@ pub(crate) struct FunctionOptions {
     /// `STABLE` or `IMMUTABLE`.
     pub(crate) is_stable: bool,
     pub(crate) search_path: Option<Vec<String>>,
+    /// `SET timezone`.
+    pub(crate) zone: Option<SessionZone>,
 }
 
 #[derive(Debug)]
@@ -160,10 +162,17 @@ pub(crate) fn parse_standalone(
     let query = parse_expression(tokens, &mut program.summary)?;
     program.queries.push((query, variables.len().checked_sub(1)));
     program.positional.clear();
+    program.is_resolved_early = true;
     Ok(program)
 }
 
 impl SqlStatement {
+    /// Whether it defines a function that runs in a time zone other than UTC.
+    pub fn sets_time_zone(&self) -> bool {
+        matches!(&self.0, TopLevelSyntax::CreateFunction { function, .. }
+            if function.options.zone.as_ref().is_some_and(|zone| !zone.is_utc()))
+    }
+
     /// Parses one statement. Unsupported syntax is refused with its position and an alternative.
     pub fn parse(source: &str) -> SqlResult<Self> {
         crate::session::contain_panics(|| {
@@ -384,7 +393,7 @@ fn read_function(
             let value = values.first().map(|it| it.to_lowercase()).unwrap_or_default();
             match setting.to_lowercase().as_str() {
                 "search_path" => options.search_path = Some(values),
-                "timezone" if value == "utc" => {}
+                "timezone" => options.zone = Some(SessionZone::find(&values.join(","))?),
                 // `off` makes a query fail if a policy applies, and none does to a definer.
                 "row_security" => requires_definer = !matches!(&*value, "on" | "true"),
                 name if is_tuning_setting(name) => {}

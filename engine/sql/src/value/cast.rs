@@ -46,7 +46,8 @@ pub(crate) fn charge_formatting(value: &SqlValue, meter: &mut SqlMeter) -> SqlRe
     meter.reserve(bytes.saturating_mul(2_usize.saturating_pow(count_levels(value))))
 }
 
-/// [`SqlValue::to_json`]. It first charges for floats that become decimals with many digits.
+/// [`SqlValue::to_json`] in the session's time zone. It first charges for floats that become
+/// decimals with many digits.
 pub(crate) fn convert_to_json(value: &SqlValue, meter: &mut SqlMeter) -> SqlResult<JsonValue> {
     fn estimate_growth(value: &SqlValue) -> usize {
         match value {
@@ -60,7 +61,7 @@ pub(crate) fn convert_to_json(value: &SqlValue, meter: &mut SqlMeter) -> SqlResu
         }
     }
     meter.reserve(estimate_growth(value))?;
-    value.to_json()
+    value.localize(true, meter)?.to_json()
 }
 
 impl SqlValue {
@@ -72,13 +73,22 @@ impl SqlValue {
         target: &SqlType,
         meter: &mut SqlMeter,
     ) -> SqlResult<Self> {
-        use {SqlType as To, SqlValue::*};
         if source == target {
             return Ok(self);
         }
-        if let To::RoundedTimestamp { digits, .. } = target {
+        if let SqlType::RoundedTimestamp { digits, .. } = target {
             return round_timestamp(self.cast(source, &target.base(), meter)?, *digits);
         }
+        self.prepare_cast(target, meter)?.cast_in_utc(source, target, meter)
+    }
+
+    fn cast_in_utc(
+        self,
+        source: &SqlType,
+        target: &SqlType,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Self> {
+        use {SqlType as To, SqlValue::*};
         meter.spend(1 + self.measure().0 / BYTES_PER_STEP)?;
         Ok(match (&self, target) {
             (Null, _) | (_, To::Void) => Null,
@@ -88,7 +98,11 @@ impl SqlValue {
             }
             (_, To::Dynamic) => {
                 charge_formatting(&self, meter)?;
-                Self::from_json(&convert_to_json(&self, meter)?, target)?
+                // This is the stored form of an undeclared field.
+                let zone = std::mem::take(&mut meter.zone);
+                let json = convert_to_json(&self, meter);
+                meter.zone = zone;
+                Self::from_json(&json?, target)?
             }
             _ if self.is_infinite() => Self::parse(&self.to_string(), target)?,
             (Text(_), To::Text) | (Json(_), To::Json | To::Jsonb) | (Row(..), To::Record) => self,

@@ -12,6 +12,7 @@ pub(crate) mod structured;
 pub(crate) mod text;
 pub(crate) mod time;
 pub(crate) mod types;
+pub(crate) mod zone;
 
 use std::cmp::Ordering;
 use std::ops::Deref;

@@ -24,6 +24,17 @@ fn find_element_type(kind: StructuredType) -> SqlType {
     }
 }
 
+/// The text form of a range that is not empty.
+pub(super) fn format_bounds(lower: &RangeBound, upper: &RangeBound) -> String {
+    let format = |value: &SqlValue| match value.to_string() {
+        text if text.contains(' ') => format!("\"{text}\""),
+        text => text,
+    };
+    let open = if lower.2 == 0 { '[' } else { '(' };
+    let close = if upper.2 == 0 { ']' } else { ')' };
+    format!("{open}{},{}{close}", format(&lower.1), format(&upper.1))
+}
+
 impl ValueRange {
     /// A `NULL` bound is infinite. `brackets` is one of `[)`, `[]`, `(]` and `()`.
     pub(crate) fn new(lower: SqlValue, upper: SqlValue, brackets: &str) -> SqlResult<Self> {
@@ -102,13 +113,7 @@ impl ValueRange {
         let Some((lower, upper)) = self.canonicalize(&find_element_type(kind))?.0 else {
             return Ok(kind.build("empty".to_owned(), Vec::new()));
         };
-        let format = |value: &SqlValue| match value.to_string() {
-            text if text.contains(' ') => format!("\"{text}\""),
-            text => text,
-        };
-        let open = if lower.2 == 0 { '[' } else { '(' };
-        let close = if upper.2 == 0 { ']' } else { ')' };
-        let text = format!("{open}{},{}{close}", format(&lower.1), format(&upper.1));
+        let text = format_bounds(&lower, &upper);
         let parts = [lower, upper]
             .into_iter()
             .flat_map(|(rank, value, side)| [SqlValue::Int(rank), value, SqlValue::Int(side)]);

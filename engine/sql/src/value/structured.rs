@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use super::range::ValueRange;
 use super::text::{decode_hex, encode_hex};
-use super::time::{DateTimeInput, HOUR, MINUTE, format_time};
+use super::time::{DateTimeInput, MINUTE, format_time};
+use super::zone::format_offset;
 use crate::{SqlResult, SqlType, SqlValue};
 
 /// The length of `char(n)`. Padding is allocated before it is charged for.
@@ -155,10 +156,7 @@ pub(crate) fn read_bits(text: &str, length: u32, is_resized: bool) -> SqlResult<
 
 /// `offset` is in microseconds east of UTC.
 pub(crate) fn build_zoned_time(micros: i64, offset: i64) -> SqlValue {
-    let sign = if offset < 0 { '-' } else { '+' };
-    let (hours, minutes) = (offset.abs() / HOUR, offset.abs() % HOUR / MINUTE);
-    let minutes = if minutes == 0 { String::new() } else { format!(":{minutes:02}") };
-    let text = format!("{}{sign}{hours:02}{minutes}", format_time(micros));
+    let text = format_time(micros) + &format_offset(offset / MINUTE * MINUTE, false);
     let parts =
         vec![SqlValue::Int(micros - offset), SqlValue::Int(-offset), SqlValue::Time(micros)];
     StructuredType::TimeTz.build(text, parts)

@@ -1,10 +1,9 @@
-//! Dates, times and intervals: calendar arithmetic, input and output. The session's time zone is
-//! always UTC.
+//! Dates, times and intervals: calendar arithmetic, input and output.
 
 use std::fmt;
 
 use super::date_input::read_date;
-use crate::{SqlError, SqlResult, SqlType, SqlValue};
+use crate::{SessionZone, SqlError, SqlResult, SqlType, SqlValue};
 
 pub(crate) const SECOND: i64 = 1_000_000;
 pub(crate) const MINUTE: i64 = 60 * SECOND;
@@ -171,7 +170,7 @@ impl<'a> DateTimeInput<'a> {
     pub(crate) fn parse(text: &'a str) -> SqlResult<Self> {
         let mut rest = text.trim_ascii();
         match rest.to_ascii_lowercase().as_str() {
-            "epoch" => return Ok(Self { days: Some(0), ..Self::default() }),
+            "epoch" => return Ok(Self { days: Some(0), micros: None, zone: "Z" }),
             "infinity" | "-infinity" | "now" | "today" | "tomorrow" | "yesterday" => {
                 refuse!(format!("the date '{rest}'"), "Use now(), current_date or a fixed date.")
             }
@@ -201,6 +200,11 @@ impl<'a> DateTimeInput<'a> {
         }
         input.to_utc(0).map_err(|_| invalid_input(text))?;
         Ok(input)
+    }
+
+    /// Whether the input has neither a zone nor an offset.
+    pub(crate) fn is_local(&self) -> bool {
+        self.zone.is_empty()
     }
 
     pub(crate) fn require(part: Option<i64>, text: &str) -> SqlResult<i64> {
@@ -247,29 +251,11 @@ fn parse_posix_offset(zone: &str) -> Option<i64> {
 
 /// Converts between UTC and the local time of an IANA time zone or a fixed offset.
 pub(crate) fn shift_zone(micros: i64, zone: &str, is_to_local: bool) -> SqlResult<i64> {
-    use jiff::tz::{AmbiguousOffset, Offset, TimeZoneDatabase};
-    if zone.eq_ignore_ascii_case("utc") {
-        return Ok(micros);
-    }
     if let Some(west) = parse_posix_offset(zone) {
         return check_timestamp(if is_to_local { micros - west } else { micros + west });
     }
-    // The bundled database is the same on every node.
-    let Ok(zone) = TimeZoneDatabase::bundled().get(zone) else {
-        bail!("22023", "time zone \"{zone}\" not recognized; use a name such as Europe/Paris");
-    };
-    let instant =
-        jiff::Timestamp::from_second(micros.div_euclid(SECOND)).map_err(|_| out_of_range())?;
-    let seconds = if is_to_local {
-        zone.to_offset(instant).seconds()
-    } else {
-        -match zone.to_ambiguous_timestamp(Offset::UTC.to_datetime(instant)).offset() {
-            AmbiguousOffset::Unambiguous { offset }
-            | AmbiguousOffset::Gap { before: offset, .. }
-            | AmbiguousOffset::Fold { after: offset, .. } => offset.seconds(),
-        }
-    };
-    check_timestamp(micros + i64::from(seconds) * SECOND)
+    let zone = SessionZone::find(zone)?;
+    if is_to_local { zone.to_local(micros) } else { zone.to_utc(micros) }
 }
 
 /// The singular name of a unit of time.

@@ -1,0 +1,268 @@
+//! The session's time zone. Values are parsed, formatted and stored in UTC, so another zone adds
+//! its offset to input before it is parsed, and replaces instants by local strings in output.
+
+use std::borrow::Cow;
+
+use jiff::tz::{AmbiguousOffset, Offset, TimeZone, TimeZoneDatabase};
+
+use super::range::ValueRange;
+use super::structured::build_zoned_time;
+use super::time::{
+    DAY, DateTimeInput, SECOND, add_interval, check_timestamp, format_time, format_timestamp,
+};
+use crate::{JsonValue, SqlMeter, SqlResult, SqlType, SqlValue, StructuredType, TimeInterval};
+
+/// The cost of converting one instant to or from a local string.
+const CONVERSION_STEPS: usize = 16;
+
+/// A zone of the IANA database. The default is UTC.
+#[derive(Clone, Debug, Default)]
+pub struct SessionZone(Option<TimeZone>);
+
+/// The nearest instant that `jiff` supports. Its range ends a day before the year 10000.
+fn find_instant(micros: i64) -> jiff::Timestamp {
+    jiff::Timestamp::from_second(micros.div_euclid(SECOND)).unwrap_or(jiff::Timestamp::MAX)
+}
+
+/// Formats an offset east of UTC as `+09`, or as `+09:00` if it `needs_minutes`.
+pub(crate) fn format_offset(offset: i64, needs_minutes: bool) -> String {
+    let clock = format_time(offset);
+    let short = clock.trim_end_matches(":00");
+    let digits = if needs_minutes && short.len() == 2 { &clock[..5] } else { short };
+    format!("{}{digits}", if offset < 0 { '-' } else { '+' })
+}
+
+impl SqlType {
+    /// Whether the text form of this type depends on the session's time zone.
+    pub fn has_time_zone(&self) -> bool {
+        match self {
+            Self::TimestampTz
+            | Self::RoundedTimestamp { has_zone: true, .. }
+            | Self::Structured(StructuredType::TimeTz | StructuredType::TimestampTzRange) => true,
+            Self::Array(element) => element.has_time_zone(),
+            Self::Row(row) => row.fields.iter().any(|field| field.1.has_time_zone()),
+            _ => false,
+        }
+    }
+}
+
+/// Whether the value of a literal of type `target` can depend on the session's time zone.
+pub(crate) fn is_local_literal(text: &str, target: &SqlType) -> bool {
+    match target.base() {
+        SqlType::TimestampTz | SqlType::Structured(StructuredType::TimeTz) => {
+            DateTimeInput::parse(text).is_ok_and(|input| input.is_local())
+        }
+        other => other.has_time_zone(),
+    }
+}
+
+impl SessionZone {
+    /// Finds a zone by its name, in any case. The database is bundled, so all nodes agree.
+    pub fn find(name: &str) -> SqlResult<Self> {
+        if name.eq_ignore_ascii_case("utc") {
+            return Ok(Self(None));
+        }
+        let zone = TimeZoneDatabase::bundled().get(name).ok().filter(|it| it.iana_name().is_some());
+        if zone.is_none() {
+            bail!("22023", "time zone \"{name}\" not recognized; use a name such as Europe/Paris");
+        }
+        Ok(Self(zone))
+    }
+
+    /// Whether this is the default zone.
+    pub fn is_utc(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// The name, as the IANA database spells it.
+    pub fn name(&self) -> &str {
+        self.0.as_ref().and_then(TimeZone::iana_name).unwrap_or("UTC")
+    }
+
+    /// The microseconds east of UTC at an instant.
+    pub(crate) fn find_offset(&self, micros: i64) -> i64 {
+        let Some(zone) = &self.0 else { return 0 };
+        i64::from(zone.to_offset(find_instant(micros)).seconds()) * SECOND
+    }
+
+    /// The abbreviation at an instant, such as `CEST`.
+    pub(crate) fn find_abbreviation(&self, micros: i64) -> String {
+        let Some(zone) = &self.0 else { return "UTC".to_owned() };
+        zone.to_offset_info(find_instant(micros)).abbreviation().to_owned()
+    }
+
+    pub(crate) fn to_local(&self, micros: i64) -> SqlResult<i64> {
+        check_timestamp(micros + self.find_offset(micros))
+    }
+
+    /// As in PostgreSQL, a skipped or repeated local time is the later of its two instants.
+    pub(crate) fn to_utc(&self, local: i64) -> SqlResult<i64> {
+        let Some(zone) = &self.0 else { return Ok(local) };
+        let civil = Offset::UTC.to_datetime(find_instant(local));
+        let (AmbiguousOffset::Unambiguous { offset }
+        | AmbiguousOffset::Gap { before: offset, .. }
+        | AmbiguousOffset::Fold { after: offset, .. }) =
+            zone.to_ambiguous_timestamp(civil).offset();
+        check_timestamp(local - i64::from(offset.seconds()) * SECOND)
+    }
+
+    /// The `timetz` of an instant.
+    pub(crate) fn to_zoned_time(&self, micros: i64) -> SqlValue {
+        let offset = self.find_offset(micros);
+        build_zoned_time((micros + offset).rem_euclid(DAY), offset)
+    }
+
+    /// Adds the months and then the days on the local calendar, and the rest as elapsed time.
+    pub(crate) fn add_interval(&self, mut micros: i64, interval: TimeInterval) -> SqlResult<i64> {
+        for (months, days) in [(interval.months, 0), (0, interval.days)] {
+            if months != 0 || days != 0 {
+                let step = TimeInterval { months, days, micros: 0 };
+                micros = self.to_utc(add_interval(self.to_local(micros)?, step)?)?;
+            }
+        }
+        check_timestamp(micros.saturating_add(interval.micros))
+    }
+
+    /// Rewrites a literal of type `target` so that it means in UTC what `text` means in this zone.
+    pub fn resolve_literal<'t>(&self, text: &'t str, target: &SqlType) -> SqlResult<Cow<'t, str>> {
+        if self.is_utc() || !is_local_literal(text, target) {
+            return Ok(Cow::Borrowed(text));
+        }
+        Ok(Cow::Owned(match target.base() {
+            SqlType::TimestampTz => {
+                let local = SqlValue::parse(text, &SqlType::Timestamp)?.int();
+                format_timestamp(self.to_utc(local)?, 'T', "Z")
+            }
+            SqlType::Structured(StructuredType::TimeTz) => refuse!(
+                format!("a timetz without an offset in the time zone {}", self.name()),
+                "Add the offset, as in 10:00+09."
+            ),
+            SqlType::Array(element) => {
+                let strings = SqlValue::parse(text, &SqlType::Text.to_array())?;
+                self.resolve_elements(&strings, &element)?.to_string()
+            }
+            // A range. Its parser reports malformed input.
+            _ => {
+                let delimiters = ['[', '(', ',', '"', ')', ']'];
+                let mut resolved = String::new();
+                for part in text.split_inclusive(delimiters) {
+                    let bound = part.trim_end_matches(delimiters);
+                    resolved.push_str(&self.resolve_literal(bound, &SqlType::TimestampTz)?);
+                    resolved.push_str(&part[bound.len()..]);
+                }
+                resolved
+            }
+        }))
+    }
+
+    fn resolve_elements(&self, strings: &SqlValue, element: &SqlType) -> SqlResult<SqlValue> {
+        Ok(match strings {
+            SqlValue::Text(text) => SqlValue::text(self.resolve_literal(text, element)?),
+            SqlValue::Array(items) => {
+                let items = items.iter().map(|item| self.resolve_elements(item, element));
+                SqlValue::array(items.collect::<SqlResult<_>>()?)
+            }
+            other => other.clone(),
+        })
+    }
+
+    /// [`Self::resolve_literal`] for the JSON form of a value.
+    pub(crate) fn resolve_json(&self, json: &JsonValue, target: &SqlType) -> SqlResult<JsonValue> {
+        Ok(match (json, target) {
+            _ if self.is_utc() => json.clone(),
+            (JsonValue::String(text), _) => {
+                JsonValue::String(self.resolve_literal(text, target)?.into())
+            }
+            (JsonValue::Array(items), SqlType::Array(element)) => {
+                let items = items.iter().map(|item| match item {
+                    JsonValue::Array(_) => self.resolve_json(item, target),
+                    _ => self.resolve_json(item, element),
+                });
+                JsonValue::array(items.collect::<SqlResult<_>>()?)
+            }
+            (JsonValue::Object(_), SqlType::Row(row)) => {
+                let mut members = json.members().to_vec();
+                for (name, member) in &mut members {
+                    if let Some(at) = row.find(name) {
+                        *member = self.resolve_json(member, &row.fields[at].1)?;
+                    }
+                }
+                JsonValue::object(members)
+            }
+            _ => json.clone(),
+        })
+    }
+}
+
+impl SqlValue {
+    /// Replaces each instant by its string in the session's zone, as JSON or the text form has it.
+    /// The result no longer has its declared type, so it can only be formatted.
+    pub(crate) fn localize(&self, is_json: bool, meter: &mut SqlMeter) -> SqlResult<Self> {
+        if meter.zone.is_utc() || self.is_infinite() {
+            return Ok(self.clone());
+        }
+        Ok(match self {
+            Self::TimestampTz(micros) => {
+                meter.spend(CONVERSION_STEPS)?;
+                // At the ends of the supported years, only the form in UTC can be read back.
+                let local = meter.zone.to_local(*micros).unwrap_or(*micros);
+                let offset = format_offset(local - micros, is_json);
+                Self::text(format_timestamp(local, if is_json { 'T' } else { ' ' }, &offset))
+            }
+            Self::Structured(range) if range.kind == StructuredType::TimestampTzRange => {
+                let Some((mut lower, mut upper)) = ValueRange::of(self).0 else {
+                    return Ok(self.clone());
+                };
+                lower.1 = lower.1.localize(false, meter)?;
+                upper.1 = upper.1.localize(false, meter)?;
+                Self::text(super::range::format_bounds(&lower, &upper))
+            }
+            Self::Array(items) | Self::Row(_, items) => {
+                meter.spend(items.len())?;
+                meter.check_memory(self.measure().0.saturating_mul(4))?;
+                let items = items.iter().map(|item| item.localize(is_json, meter));
+                let items = items.collect::<SqlResult<Vec<_>>>()?;
+                if let Self::Row(row, _) = self {
+                    Self::row(row, items)
+                } else {
+                    Self::array(items)
+                }
+            }
+            other => other.clone(),
+        })
+    }
+
+    /// The value whose cast in UTC equals the cast of this one in the session's zone.
+    pub(super) fn prepare_cast(self, target: &SqlType, meter: &mut SqlMeter) -> SqlResult<Self> {
+        use {SqlType as To, SqlValue::*};
+        if meter.zone.is_utc() || self.is_infinite() {
+            return Ok(self);
+        }
+        let zone = meter.zone.clone();
+        Ok(match (&self, target) {
+            (TimestampTz(at), To::Timestamp | To::Date | To::Time) => {
+                Timestamp(zone.to_local(*at)?)
+            }
+            (TimestampTz(at), To::Structured(StructuredType::TimeTz)) => zone.to_zoned_time(*at),
+            (Timestamp(local), To::TimestampTz) => TimestampTz(zone.to_utc(*local)?),
+            (Date(days), To::TimestampTz) => TimestampTz(zone.to_utc(days * DAY)?),
+            (
+                _,
+                To::Text | To::Varchar(_) | To::Citext | To::Structured(StructuredType::Char(_)),
+            ) => self.localize(false, meter)?,
+            (Text(_) | Citext(_) | Structured(_) | Time(_) | Json(_), _)
+                if target.has_time_zone() =>
+            {
+                let bytes = self.measure().0;
+                meter.spend(CONVERSION_STEPS + 2 * bytes)?;
+                // One byte of text can become a whole element.
+                meter.check_memory(bytes * 32)?;
+                match &self {
+                    Json(json) => Json(zone.resolve_json(json, target)?),
+                    other => Self::text(zone.resolve_literal(&other.to_string(), target)?),
+                }
+            }
+            _ => self,
+        })
+    }
+}

@@ -59,11 +59,13 @@ pub struct StoredRow {
     pub values: Vec<SqlValue>,
 }
 
-/// How a [`ScanCondition`] compares, in the order of [`SqlValue`].
+/// The operator of a [`ScanTest`], with its SQL meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScanOperator {
-    /// `=`.
+    /// `=`. A boolean column alone, or under `NOT`, is compared with `true` or `false`.
     Equal,
+    /// `<>`.
+    NotEqual,
     /// `<`.
     Less,
     /// `<=`.
@@ -74,29 +76,86 @@ pub enum ScanOperator {
     GreaterOrEqual,
     /// Equal to an element of an array.
     In,
+    /// `IS NULL`.
+    IsNull,
+    /// `IS NOT NULL`.
+    IsNotNull,
+    /// `@>` between arrays. The value can be empty or have `NULL` elements.
+    Contains,
+    /// `&&` between arrays.
+    Overlaps,
+    /// `LIKE`, with the backslash as the escape character.
+    Like,
+    /// `ILIKE`, or `LIKE` on `citext`.
+    ILike,
+}
+
+/// A function of a text column that an index can have as its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScanFunction {
+    /// `lower`.
+    Lower,
+    /// `upper`.
+    Upper,
+    /// `btrim` with one argument.
+    Trim,
+}
+
+/// A test of one field.
+#[derive(Clone, Debug)]
+pub struct ScanTest<'a> {
+    /// The left operand.
+    pub field: &'a TableField,
+    /// The functions that are applied to the field, innermost first.
+    pub functions: &'a [ScanFunction],
+    /// The operator.
+    pub operator: ScanOperator,
+    /// The right operand, which is `NULL` only for `IS [NOT] NULL`. It has the left operand's
+    /// representation, or is a `bytea` that the bytes of a text column are compared with. Patterns
+    /// and the results of `functions` are `text`, also for a `citext` column.
+    pub value: SqlValue,
 }
 
 /// A condition that every wanted row meets.
 #[derive(Clone, Debug)]
-pub struct ScanCondition<'a> {
-    /// The left operand.
-    pub field: &'a TableField,
-    /// The comparison.
-    pub operator: ScanOperator,
-    /// The right operand, which is not `NULL`. It has the field's representation, or is a `bytea`
-    /// that the bytes of a text column are compared with.
-    pub value: SqlValue,
+pub enum ScanCondition<'a> {
+    /// The test is true.
+    Test(ScanTest<'a>),
+    /// `OR`: all conditions of some branch hold. It has at least two branches, and none is empty.
+    AnyOf(Vec<Vec<ScanCondition<'a>>>),
 }
 
-/// An order that would save a sort.
+impl<'a> ScanCondition<'a> {
+    /// `field = value`.
+    pub fn equal(field: &'a TableField, value: SqlValue) -> Self {
+        Self::Test(ScanTest { field, functions: &[], operator: ScanOperator::Equal, value })
+    }
+
+    /// The size of its values.
+    pub fn count_bytes(&self) -> usize {
+        match self {
+            Self::Test(test) => SqlValue::count_bytes(std::slice::from_ref(&test.value)),
+            Self::AnyOf(branches) => branches.iter().flatten().map(Self::count_bytes).sum(),
+        }
+    }
+}
+
+/// An order that would save a sort, or a part of it.
 #[derive(Clone, Debug)]
 pub struct ScanOrder {
-    /// The columns that the scan's conditions fix to one value.
-    pub fixed_columns: Vec<usize>,
     /// The text columns among `keys` that sort by their bytes instead of linguistically.
     pub encoded_columns: Vec<usize>,
     /// The columns to order by.
     pub keys: Vec<(usize, SortDirection)>,
+}
+
+/// How a scan finds its rows, for `EXPLAIN` and for the error of an exceeded limit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScanPath {
+    /// The kind of access, such as `index scan` or `full scan`.
+    pub access: &'static str,
+    /// The names of the indexes that it reads.
+    pub index: Option<String>,
 }
 
 /// A search in one field, which a text or vector index may serve.
@@ -131,23 +190,48 @@ pub struct ScanRequest<'a> {
     pub purpose: Option<RowOperation>,
     /// Conditions to narrow the scan with. The host can ignore any; the interpreter checks them.
     pub conditions: &'a [ScanCondition<'a>],
-    /// The required order. It is set only if [`SqlHost::can_order`] accepted it.
+    /// The preferred order. [`ScanPage::ordered_keys`] says how much of it the rows have.
     pub order: Option<&'a ScanOrder>,
     /// The required search. It is set only if [`SqlHost::can_search`] accepted it.
     pub search: Option<&'a ScanSearch<'a>>,
-    /// How many rows are likely to be needed. The page can have more or fewer.
+    /// For each field of the row type, whether it is read. The host can leave the others `NULL`.
+    /// `None` asks for whole rows.
+    pub columns: Option<&'a [bool]>,
+    /// The rows after which the whole scan is likely to stop, provided that it has `order`.
+    pub limit: Option<usize>,
+    /// How many rows to put into this page. The page can have more or fewer.
     pub rows_wanted: usize,
     /// [`ScanPage::next`] of the previous page.
     pub cursor: Option<Vec<u8>>,
 }
 
+impl<'a> ScanRequest<'a> {
+    /// A request for the first page of whole rows, in any order.
+    pub fn new(table: &'a SqlTable, conditions: &'a [ScanCondition<'a>]) -> Self {
+        Self {
+            table,
+            purpose: None,
+            conditions,
+            order: None,
+            search: None,
+            columns: None,
+            limit: None,
+            rows_wanted: crate::limits::PAGE_ROWS_MAX,
+            cursor: None,
+        }
+    }
+}
+
 /// Rows of a scan.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ScanPage {
     /// The rows.
     pub rows: Vec<StoredRow>,
     /// Where the scan continues, unless it is complete.
     pub next: Option<Vec<u8>>,
+    /// How many leading keys of the requested order the whole scan is sorted by, with SQL's
+    /// comparison of values and nulls. Only the first page's value counts.
+    pub ordered_keys: usize,
 }
 
 /// A write that a foreign key requires. The interpreter performs it, so that triggers fire.
@@ -277,15 +361,24 @@ pub trait SqlHost {
         false
     }
 
-    /// Whether an index returns the rows in this order, with SQL's comparison of values and nulls.
-    fn can_order(&self, table: &SqlTable, order: &ScanOrder) -> bool;
+    /// About how many rows a scan for `request` would examine under the caller's policies, or
+    /// `None` if that is unknown. Counting can stop at `rows_max`.
+    fn estimate_rows(
+        &mut self,
+        _request: &ScanRequest<'_>,
+        _rows_max: usize,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<Option<usize>> {
+        Ok(None)
+    }
 
     /// Whether an index serves this search. Otherwise the interpreter examines every row.
     fn can_search(&self, _table: &SqlTable, _search: &ScanSearch<'_>) -> bool {
         false
     }
 
-    /// Reads rows that the policies allow. Calls [`SqlMeter::count_read`] for each row examined.
+    /// Reads rows that the policies allow. Calls [`SqlMeter::report_path`] before it reads, and
+    /// [`SqlMeter::count_read`] for each row examined.
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage>;
 
     /// Fails if the request was cancelled or its deadline has passed. It is called periodically.

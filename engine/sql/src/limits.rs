@@ -1,7 +1,7 @@
 //! Limits, and the meter that enforces them. Work is counted, never timed, so a call meets the
 //! same limit on every machine.
 
-use crate::{MemoryLease, SessionZone, SqlError, SqlResult, SqlValue};
+use crate::{MemoryLease, ScanPath, SessionZone, SqlError, SqlResult, SqlValue};
 
 /// The size of one script.
 pub(crate) const SCRIPT_BYTES_MAX: usize = 4 << 20;
@@ -128,6 +128,8 @@ pub struct SqlMeter {
     pub(crate) function_bytes: usize,
     session_bytes: usize,
     lease: MemoryLease,
+    /// The path of the running scan.
+    pub(crate) path: Option<ScanPath>,
 }
 
 impl SqlMeter {
@@ -142,6 +144,7 @@ impl SqlMeter {
             function_bytes: 0,
             session_bytes: 0,
             lease: MemoryLease::default(),
+            path: None,
         }
     }
 
@@ -180,6 +183,11 @@ impl SqlMeter {
             return Err(SqlError::limit("54000", "steps_max", self.limits.steps_max));
         }
         Ok(())
+    }
+
+    /// Records how the running scan finds its rows.
+    pub fn report_path(&mut self, path: ScanPath) {
+        self.path = Some(path);
     }
 
     /// Counts a row of `bytes` that the host examined, whether or not it matched.

@@ -3,8 +3,8 @@
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlColumnSource, SqlTableSchema};
 use aerodb_sql::{
-    QueryResult, ScanOrder, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlLimits,
-    SqlMeter, SqlResult, SqlSession, SqlStatement, SqlTable,
+    QueryResult, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter,
+    SqlResult, SqlSession, SqlStatement, SqlTable,
 };
 
 use super::cursor::refuse;
@@ -170,11 +170,7 @@ impl SqlHost for EmptyHost {
 
     fn set_definer(&mut self, _is_definer: bool) {}
 
-    fn can_order(&self, _table: &SqlTable, _order: &ScanOrder) -> bool {
-        false
-    }
-
     fn scan(&mut self, _request: &ScanRequest<'_>, _meter: &mut SqlMeter) -> SqlResult<ScanPage> {
-        Ok(ScanPage { rows: Vec::new(), next: None })
+        Ok(ScanPage::default())
     }
 }

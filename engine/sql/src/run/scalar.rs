@@ -7,8 +7,8 @@ use crate::bind::bind_query;
 use crate::plan::{BoundExpr, PlanNode};
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::{
-    FieldUse, ScanOrder, ScanPage, ScanRequest, SqlCaller, SqlCatalog, SqlHost, SqlLimits,
-    SqlMeter, SqlResult, SqlSession, SqlStatement, SqlTable, SqlType, SqlValue, contain_panics,
+    FieldUse, ScanPage, ScanRequest, SqlCaller, SqlCatalog, SqlHost, SqlLimits, SqlMeter,
+    SqlResult, SqlSession, SqlStatement, SqlTable, SqlType, SqlValue, contain_panics,
 };
 
 static EMPTY_CATALOG: LazyLock<SqlCatalog> = LazyLock::new(SqlCatalog::default);
@@ -78,10 +78,6 @@ impl SqlHost for EmptyHost {
     }
 
     fn set_definer(&mut self, _: bool) {}
-
-    fn can_order(&self, _: &SqlTable, _: &ScanOrder) -> bool {
-        false
-    }
 
     fn scan(&mut self, _: &ScanRequest<'_>, _: &mut SqlMeter) -> SqlResult<ScanPage> {
         bail!("XX000", "a scalar expression read a table")

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use crate::{
     CascadeAction, HttpRequest, IndexKind, JsonValue, RowOperation, ScanCondition, ScanOperator,
-    ScanOrder, ScanPage, ScanRequest, SqlCaller, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue,
-    StoredRow, TableField,
+    ScanPage, ScanRequest, SqlCaller, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow,
+    TableField,
 };
 
 /// Decides whether the caller can read (no operation) or write a row.
@@ -202,17 +202,6 @@ impl SqlHost for MemoryHost {
 
     fn set_definer(&mut self, is_definer: bool) {
         self.is_definer = is_definer;
-    }
-
-    fn can_order(&self, table: &SqlTable, order: &ScanOrder) -> bool {
-        if !order.encoded_columns.is_empty() {
-            return false;
-        }
-        table.definition.indexes.iter().any(|index| {
-            let is_fixed = |field: &&TableField| matches!(field, TableField::Column(at) if order.fixed_columns.contains(at));
-            let mut fields = index.fields.iter().skip_while(is_fixed);
-            order.keys.iter().all(|(at, _)| fields.next() == Some(&TableField::Column(*at)))
-        })
     }
 
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {

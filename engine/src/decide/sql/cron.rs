@@ -119,13 +119,9 @@ impl OverlayHost<'_, '_> {
         };
         loop {
             let request = ScanRequest {
-                table: &table.table,
-                purpose: None,
-                conditions: &[],
-                order: None,
-                search: None,
                 rows_wanted: CRON_JOBS_MAX + 1,
                 cursor,
+                ..ScanRequest::new(&table.table, &[])
             };
             let page =
                 sql::scan_page(&self.source(), table, &request, &DocumentAccess::Open, meter)?;

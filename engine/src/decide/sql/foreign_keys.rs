@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use aerodb_proto::{SqlForeignKey, SqlKeyAction};
 use aerodb_sql::{
-    CascadeAction, ScanCondition, ScanOperator, ScanRequest, SqlError, SqlMeter, SqlResult,
-    SqlValue, StoredRow, TableField,
+    CascadeAction, ScanCondition, ScanRequest, SqlError, SqlMeter, SqlResult, SqlValue, StoredRow,
+    TableField,
 };
 
 use super::host::{HostError, OverlayHost};
@@ -201,22 +201,18 @@ impl<'h> OverlayHost<'h, '_> {
         meter: &mut SqlMeter,
     ) -> Result<Vec<String>, HostError> {
         let fields: Vec<_> = key.0.iter().map(|(at, _)| TableField::Column(*at)).collect();
-        let conditions = fields.iter().zip(&key.0).map(|(field, (_, value))| ScanCondition {
-            field,
-            operator: ScanOperator::Equal,
-            value: value.clone(),
-        });
+        let conditions = fields
+            .iter()
+            .zip(&key.0)
+            .map(|(field, (_, value))| ScanCondition::equal(field, value.clone()));
         let conditions: Vec<_> = conditions.collect();
         let (mut ids, mut cursor) = (Vec::new(), None);
         loop {
             let request = ScanRequest {
-                table: &table.table,
-                purpose: None,
-                conditions: &conditions,
-                order: None,
-                search: None,
+                limit: Some(wanted).filter(|it| *it <= PAGE_ROWS_MAX),
                 rows_wanted: wanted.min(PAGE_ROWS_MAX),
                 cursor,
+                ..ScanRequest::new(&table.table, &conditions)
             };
             let page =
                 sql::scan_page(&self.source(), table, &request, &DocumentAccess::Open, meter)?;

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use aerodb_sql::{
-    BlockQuery, ErrorKind, FieldUse, QueryResult, RowOperation, RowType, ScanOperator, ScanOrder,
-    ScanPage, ScanRequest, SqlCaller, SqlCatalog, SqlError, SqlHost, SqlLimits, SqlMeter,
-    SqlResult, SqlSession, SqlTable, SqlType, SqlValue, StoredRow, TableField,
+    BlockQuery, ErrorKind, FieldUse, QueryResult, RowOperation, RowType, ScanCondition,
+    ScanOperator, ScanPage, ScanRequest, ScanTest, SqlCaller, SqlCatalog, SqlError, SqlHost,
+    SqlLimits, SqlMeter, SqlResult, SqlSession, SqlTable, SqlType, SqlValue, StoredRow, TableField,
 };
 use sha2::{Digest, Sha256};
 
@@ -404,20 +404,16 @@ impl SqlHost for BlockHost<'_> {
 
     fn set_definer(&mut self, _is_definer: bool) {}
 
-    fn can_order(&self, _table: &SqlTable, _order: &ScanOrder) -> bool {
-        false
-    }
-
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
         let (table, name) = (request.table, &request.table.definition.name);
         if !is_catalog_table(table) {
             self.assumed_tables.insert(quote_key(&(table.definition.schema.clone(), name.clone())));
             let rows = self.sample_rows(table);
             rows.iter().try_for_each(|row| meter.count_read(SqlValue::count_bytes(&row.values)))?;
-            return Ok(ScanPage { rows, next: None });
+            return Ok(ScanPage { rows, ..ScanPage::default() });
         }
         if is_bucket_table(table) {
-            return Ok(ScanPage { rows: self.list_buckets()?, next: None });
+            return Ok(ScanPage { rows: self.list_buckets()?, ..ScanPage::default() });
         }
         if !self.view_rows.contains_key(name) {
             let rows = self.reader.list_view_rows(table)?;
@@ -426,16 +422,19 @@ impl SqlHost for BlockHost<'_> {
         let all = &self.view_rows[name];
         meter.spend(all.len())?;
         let can_match = |row: &&Vec<SqlValue>| {
-            request.conditions.iter().all(|it| match (it.field, it.operator, &it.value) {
-                (TableField::Column(at), ScanOperator::Equal, SqlValue::Text(_)) => {
-                    row[*at] == it.value
-                }
+            request.conditions.iter().all(|it| match it {
+                ScanCondition::Test(ScanTest {
+                    field: TableField::Column(at),
+                    functions: [],
+                    operator: ScanOperator::Equal,
+                    value: value @ SqlValue::Text(_),
+                }) => row[*at] == *value,
                 _ => true,
             })
         };
         let rows = all.iter().filter(can_match);
         let rows = rows.map(|row| StoredRow { key: "".into(), values: row.clone() }).collect();
-        Ok(ScanPage { rows, next: None })
+        Ok(ScanPage { rows, ..ScanPage::default() })
     }
 
     fn read_row(&mut self, _table: &SqlTable, key: &str) -> SqlResult<Option<StoredRow>> {

@@ -79,7 +79,9 @@ fn change_functions(
             let function = DatabaseFunction {
                 name: table_name(&create.name),
                 types: Some(types_of(create.args.as_deref().unwrap_or_default())),
-                query: query_function(create).map(|query| query.with_options(code)),
+                query: query_function(create)
+                    .filter(|_| !sets_time_zone(code))
+                    .map(|query| query.with_options(code)),
             };
             functions.retain(|known| known.name != function.name || known.types != function.types);
             functions.push(function);
@@ -87,7 +89,9 @@ fn change_functions(
         Statement::DropFunction(dropped) => {
             functions.retain(|known| !dropped.func_desc.iter().any(|one| known.is(one)));
         }
-        Statement::AlterFunction(change) if changes_result(&change.operation) => {
+        Statement::AlterFunction(change)
+            if changes_result(&change.operation) || sets_time_zone(code) =>
+        {
             for known in functions.iter_mut().filter(|known| known.is(&change.function)) {
                 known.query = None;
             }
@@ -134,6 +138,14 @@ impl QueryFunction {
                 && code[at].name().is_some_and(is_defined)
         })
     }
+}
+
+/// Whether `code` sets a zone other than UTC, which a policy would lose by inlining the function.
+fn sets_time_zone(code: TokenCursor<'_>) -> bool {
+    code.0.windows(4).any(|tokens| {
+        let is_word = |at: usize, word: &str| tokens[at].text.eq_ignore_ascii_case(word);
+        is_word(0, "set") && is_word(1, "timezone") && !is_word(3, "utc")
+    })
 }
 
 /// Whether a function is another one afterwards, or reads with other rights.

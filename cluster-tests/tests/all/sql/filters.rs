@@ -2,15 +2,16 @@
 //! `AERODB_TEST_SEED` selects other filters.
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Cluster, Options, PostgresServer, TestClient, skip_test};
+use cluster_tests::{Cluster, Options, TestClient};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use super::oracle::{quote, read_seed, start_postgres};
+
 const ROWS: usize = 12;
-const LOCALE: [&str; 3] = ["--locale=C.UTF-8", "--locale-provider=icu", "--icu-locale=en-US"];
 const OPERATORS: [(&str, &str); 22] = [
     ("eq", "="),
     ("neq", "<>"),
@@ -68,10 +69,6 @@ struct GeneratedFilter {
     sql: String,
     /// It needs an operator that the interpreter lacks.
     may_be_refused: bool,
-}
-
-fn quote(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
 }
 
 fn read_columns(text: &str) -> Vec<TestColumn<'_>> {
@@ -183,13 +180,11 @@ async fn update_ids(client: &TestClient, mark: usize, filter: (&str, &str)) -> R
 
 #[tokio::test(flavor = "multi_thread")]
 async fn filters_select_the_rows_that_postgresql_selects() -> Result<()> {
-    let binaries = PostgresServer::find_binaries().inspect_err(|it| skip_test(&it.to_string()));
-    let Ok(binaries) = binaries else { return Ok(()) };
-    let seed = std::env::var("AERODB_TEST_SEED").map_or(Ok(1), |seed| seed.parse())?;
+    let Some(postgres) = start_postgres().await? else { return Ok(()) };
+    let seed = read_seed()?;
     let (mut rng, columns) =
         (StdRng::seed_from_u64(seed), std::fs::read_to_string("tests/all/sql/filter_columns.txt")?);
     let columns = read_columns(&columns);
-    let postgres = PostgresServer::start(binaries, &LOCALE).await?;
     postgres.run_sql(&(build_schema(&columns) + ORACLE))?;
     let cluster = Cluster::start(1, Options::unproxied()).await?;
     cluster.define_sql(&build_schema(&columns)).await?;

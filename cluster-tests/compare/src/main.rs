@@ -13,6 +13,7 @@
 #![allow(clippy::disallowed_methods)]
 
 mod abuse;
+mod app;
 mod backups;
 mod bystander;
 mod conda;
@@ -79,6 +80,8 @@ enum CompareCommand {
     Sql(sql::SqlBenchmarkArgs),
     /// Compare a view that joins three tables, filtered to one user, with PostgreSQL
     Views(views::ViewBenchmarkArgs),
+    /// Compare the requests of a multi-tenant app under row-level security with PostgreSQL
+    App(app::AppBenchmarkArgs),
     /// Compare the cost of message fan-out with plain socket writes
     Messages(messages::MessageCostArgs),
     /// Measure small-request latency while another user runs expensive requests
@@ -130,6 +133,7 @@ fn main() -> Result<()> {
         CompareCommand::Services(args) => runtime.block_on(services::run(&args, &mut report)),
         CompareCommand::Sql(args) => runtime.block_on(sql::run(&args, &mut report)),
         CompareCommand::Views(args) => runtime.block_on(views::run(&args, &mut report)),
+        CompareCommand::App(args) => runtime.block_on(app::run(&args, &mut report)),
         CompareCommand::Messages(args) => runtime.block_on(messages::run(&args, &mut report)),
         CompareCommand::Neighbours(args) => runtime.block_on(neighbours::run(&args, &mut report)),
         CompareCommand::Abuse(args) => runtime.block_on(abuse::run(&args, &mut report)),

@@ -50,7 +50,8 @@ pub(super) struct RowGroups {
 
 impl AggregateTally {
     pub(super) fn new(aggregate: &SelectedAggregate) -> Self {
-        let SelectedAggregate { function, cast, .. } = *aggregate;
+        let function = aggregate.function;
+        let cast = aggregate.cast.as_deref().and_then(AggregateCast::from_name);
         Self { function, cast, count: 0, whole: 0, fraction: None, extreme: None }
     }
 

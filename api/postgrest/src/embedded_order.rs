@@ -58,8 +58,7 @@ pub(super) async fn sorted_by_embedded(
         if !relation.is_to_one() {
             return Err(not_to_one(collection, &target, &column.resource).into());
         }
-        let only =
-            SelectedColumn { name: column.name.clone(), path: column.path.clone(), as_text: false };
+        let only = SelectedColumn::new(column.name.clone(), column.path.clone());
         if date_time_fields(state, &target).contains(&column.path) {
             date_times.push(column.name.clone());
         }

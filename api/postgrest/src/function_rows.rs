@@ -3,7 +3,6 @@
 //! Functions are a service of their own, and this is a layer around their route. It holds an answer
 //! in memory only if something is asked of its rows.
 
-use aerodb_engine::InCollection;
 use aerodb_engine::filter::Filter;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::order::SortOrder;
@@ -27,7 +26,7 @@ use super::query_checks::check_aggregate_filters;
 use super::read::content_range;
 use super::request::{RequestPreferences, RowFormat, UrlQuery, check_headers};
 use super::row_formats::convert_rows;
-use super::rows::column_of;
+use super::rows::{check_columns, column_of};
 use super::sql_calls;
 use super::stored_queries::{self, StoredQuery};
 use aerodb_api_core::postgrest_query::{
@@ -119,7 +118,7 @@ pub(super) async fn select_rows(
     answering.await.unwrap_or_else(RestFailure::into_formatted)
 }
 
-/// The rows that a function writes are not counted, so `max-affected` cannot be enforced.
+/// Refuses `max-affected` for a call whose rows are not counted before it commits.
 pub(super) fn refuse_max_affected(preferences: RequestPreferences) -> Result<(), RestError> {
     if preferences.affected_max.is_none() {
         return Ok(());
@@ -134,6 +133,7 @@ impl FunctionRowQuery {
     pub(super) fn take(request: &mut Request) -> Result<Option<Self>, RestFailure> {
         let preferences = RequestPreferences::of(request.headers());
         refuse_max_affected(preferences)?;
+        preferences.refuse_time_zone()?;
         let is_get = request.method() == Method::GET;
         // What cannot be read is for the function.
         let mut pairs = params::pairs(request.uri().query()).unwrap_or_default();
@@ -156,15 +156,7 @@ impl FunctionRowQuery {
         asked: UrlQuery,
         preferences: RequestPreferences,
     ) -> Result<Self, RestFailure> {
-        Self::of_typed(asked, preferences, &TableSchema::untyped())
-    }
-
-    /// Like [`Self::of`], for rows whose column types are known.
-    pub(super) fn of_typed(
-        asked: UrlQuery,
-        preferences: RequestPreferences,
-        types: &TableSchema,
-    ) -> Result<Self, RestFailure> {
+        let types = &TableSchema::untyped();
         let UrlQuery { items, rows, .. } = asked;
         if items.iter().any(|item| matches!(item, SelectItem::Embedded(_))) {
             return Err(RestError::new(
@@ -175,6 +167,7 @@ impl FunctionRowQuery {
             .hint("a function's result cannot embed collections: query them separately")
             .into());
         }
+        check_columns(&items, types)?;
         check_aggregate_filters(&rows, &items, types)?;
         let order = rows.order.as_deref().map(|order| postgrest_query::order(order, types));
         let order = order.transpose().map_err(|error| error.within("order"))?.unwrap_or_default();
@@ -189,11 +182,6 @@ impl FunctionRowQuery {
             offset: rows.offset,
             preferences,
         })
-    }
-
-    /// Sorts the values of `columns` as points in time.
-    pub(super) fn with_timestamps(self, columns: &[String]) -> Self {
-        Self { order: self.order.comparing_date_times(columns), ..self }
     }
 
     /// Whether rows are copied without being parsed.

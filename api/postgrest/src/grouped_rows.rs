@@ -360,7 +360,7 @@ impl Embedder<'_> {
                     summed_up.push((name.clone(), aggregate.clone()));
                     let id = || self.types(collection).id_name().to_owned();
                     let path = aggregate.path.clone().unwrap_or_else(id);
-                    SelectItem::Column(SelectedColumn { name, path, as_text: false })
+                    SelectItem::Column(SelectedColumn::new(name, path))
                 }
                 SelectItem::Embedded(inner) if inner.spread && has_aggregates(&inner.items) => {
                     let (target, relation) = self.relation(collection, inner)?;
@@ -605,11 +605,8 @@ fn all_columns(types: &TableSchema) -> Result<Vec<SelectItem>, RestError> {
         )
         .hint("list the grouping columns in `select`"));
     }
-    let column = |name: &str| SelectedColumn {
-        name: name.to_owned(),
-        path: types.stored_path(name).to_owned(),
-        as_text: false,
-    };
+    let column =
+        |name: &str| SelectedColumn::new(name.to_owned(), types.stored_path(name).to_owned());
     let columns = [types.id_name()].into_iter().chain(own).map(column);
     Ok(columns.map(SelectItem::Column).collect())
 }

@@ -17,7 +17,7 @@ use super::request::{ROWS_MAX, RequestPreferences, RowFormat, UrlQuery, freshnes
 use super::row_formats::respond_with_rows;
 use super::rows::{DocumentRow, check_columns};
 use super::settings::{cap_rows, check_aggregates};
-use super::sql_views::requires_sql;
+use super::sql_views::{QueryRoute, choose_route};
 use super::stored_queries::StoredQuery;
 use aerodb_api_core::access::DocumentReader;
 use aerodb_api_core::caller::{Caller, RouteAccess};
@@ -95,7 +95,14 @@ async fn answer(
     };
     let asked = parse_query()?;
     let reader = RowReader::of(state, caller, &parts.headers)?;
-    let needs_sql = |asked: &UrlQuery| requires_sql(&state.catalog(), &name, &asked.items);
+    let needs_sql = |asked: &UrlQuery| match choose_route(&state.catalog(), &name, asked) {
+        QueryRoute::SqlOnly => true,
+        // SQL reads only current data.
+        _ if reader.freshness.as_of.is_some() => false,
+        QueryRoute::Sql => true,
+        QueryRoute::Either => reader.preferences.has_time_zone,
+        QueryRoute::Documents => false,
+    };
     if needs_sql(&asked) {
         let answer = Box::pin(reader.read_with_sql(&name, asked, &parts)).await;
         return answer.map_err(|failure| failure.for_caller(caller));
@@ -154,6 +161,7 @@ impl<'a> RowReader<'a> {
         limit: usize,
     ) -> Result<FoundRows, RestFailure> {
         let Self { state, caller, freshness, preferences } = *self;
+        preferences.refuse_time_zone()?;
         let opened = DocumentReader::open_table(state, caller, freshness, collection).await;
         let documents = opened.map_err(|problem| with_table(problem, state, caller, collection))?;
         let types = TableSchema::for_filters(
@@ -228,13 +236,7 @@ impl<'a> RowReader<'a> {
             rows.drain(..offset.min(rows.len()));
         }
         rows.truncate(limit);
-        if let Some(count) = count.filter(|count| offset as u64 > *count) {
-            return Err(RestError::new(416, "PGRST103", "Requested range not satisfiable")
-                .details(format!(
-                    "An offset of {offset} was requested, but there are only {count} rows."
-                ))
-                .into());
-        }
+        check_offset(offset, count)?;
         if matches!(preferences.form, RowFormat::Object { .. }) && rows.len() != 1 {
             return Err(RestError::not_single(rows.len()).into());
         }
@@ -243,6 +245,13 @@ impl<'a> RowReader<'a> {
         let text = embedder.write_array(rows, &asked.items, &types).await?;
         Ok(FoundRows { text, shown, offset, count, ends_early, at })
     }
+}
+
+/// Refuses an offset beyond the rows that were counted.
+pub(super) fn check_offset(offset: usize, count: Option<u64>) -> Result<(), RestError> {
+    let Some(count) = count.filter(|count| offset as u64 > *count) else { return Ok(()) };
+    Err(RestError::new(416, "PGRST103", "Requested range not satisfiable")
+        .details(format!("An offset of {offset} was requested, but there are only {count} rows.")))
 }
 
 /// Whether the excerpts of a search are among the columns, or one of them is.

@@ -126,7 +126,7 @@ fn through_others(
         let keys = ForeignKey::all(junction);
         for near in keys.iter().filter(|key| key.target == collection) {
             for far in keys.iter().filter(|key| key.target == target) {
-                let is_keyed = has_key_over(junction, &near.column, &far.column);
+                let is_keyed = has_key_over(junction, &[near.column.clone(), far.column.clone()]);
                 found.push((is_keyed, RelationCandidate::through(near.clone(), far.clone())));
             }
         }
@@ -143,12 +143,12 @@ pub(super) fn tables(catalog: &Catalog) -> impl Iterator<Item = &proto::Collecti
     catalog.iter().map(|table| &**table).filter(|table| !table.name.starts_with('_'))
 }
 
-/// Whether a unique index has both columns.
-pub(super) fn has_key_over(collection: &proto::Collection, near: &str, far: &str) -> bool {
+/// Whether a unique index has all of `columns`.
+pub(super) fn has_key_over(collection: &proto::Collection, columns: &[String]) -> bool {
     let has =
         |index: &proto::Index, column: &str| index.fields.iter().any(|field| field.path == column);
     let mut keys = collection.indexes.iter().filter(|index| index.unique && is_whole(index));
-    keys.any(|index| has(index, near) && has(index, far))
+    keys.any(|index| columns.iter().all(|column| has(index, column)))
 }
 
 /// Whether an index has every document.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_engine::sql::interpreter::SessionZone;
 use aerodb_engine::view::CountMode;
 use http::request::Parts;
 use http::{HeaderMap, header};
@@ -41,6 +42,8 @@ pub(super) struct UrlQuery {
     pub(super) on_conflict: Option<Vec<String>>,
     /// Of a write: the columns that count in the body.
     pub(super) columns: Option<Vec<String>>,
+    /// The zone of `Prefer: timezone`, unless it is UTC or unknown.
+    pub(super) time_zone: Option<String>,
 }
 
 /// The form of the answer.
@@ -62,6 +65,10 @@ pub(super) struct RequestPreferences {
     /// A row that lacks a column of [`UrlQuery::columns`] gets its default, not null.
     pub(super) has_defaults: bool,
     pub(super) affected_max: Option<u64>,
+    /// A time zone other than UTC is wanted.
+    pub(super) has_time_zone: bool,
+    /// A preference that cannot be applied is an error.
+    pub(super) is_strict: bool,
 }
 
 /// Treatment of existing rows by an insert.
@@ -83,6 +90,7 @@ impl UrlQuery {
     ) -> Result<Self, RestFailure> {
         let mut query = Self::of_pairs(pairs)?;
         check_headers(headers)?;
+        query.time_zone = find_time_zone(headers).map(str::to_owned);
         if let Some((from, to)) = range(headers) {
             query.rows.restrict_to_range(from, to)?;
         }
@@ -178,9 +186,19 @@ pub(super) fn check_headers(headers: &HeaderMap) -> Result<(), RestError> {
     if invalid.is_empty() {
         return Ok(());
     }
-    Err(RestError::new(400, "PGRST122", "Invalid preferences given with handling=strict")
-        .details(format!("Invalid preferences: {}", invalid.join(", ")))
-        .hint("remove or correct these preferences; nothing was written"))
+    Err(refuse_preferences(&invalid.join(", ")))
+}
+
+fn refuse_preferences(names: &str) -> RestError {
+    RestError::new(400, "PGRST122", "Invalid preferences given with handling=strict")
+        .details(format!("Invalid preferences: {names}"))
+        .hint("remove or correct these preferences; nothing was written")
+}
+
+/// The zone of `Prefer: timezone`, unless it is UTC or unknown.
+pub(super) fn find_time_zone(headers: &HeaderMap) -> Option<&str> {
+    let name = list_preferences(headers).find_map(|one| one.strip_prefix("timezone="))?;
+    (name != "UTC" && SessionZone::find(name).is_ok()).then_some(name)
 }
 
 /// The preferences in all `Prefer` headers.
@@ -196,8 +214,8 @@ fn is_supported(preference: &str) -> bool {
         | ("resolution", "merge-duplicates" | "ignore-duplicates")
         | ("missing", "default" | "null")
         | ("handling", "strict" | "lenient")
-        | ("tx", "commit")
-        | ("timezone", "UTC") => true,
+        | ("tx", "commit") => true,
+        ("timezone", name) => SessionZone::find(name).is_ok(),
         ("max-affected", rows) => rows.parse::<u64>().is_ok(),
         _ => false,
     }
@@ -300,6 +318,8 @@ impl RequestPreferences {
             resolution: None,
             has_defaults: false,
             affected_max: None,
+            has_time_zone: find_time_zone(headers).is_some(),
+            is_strict: false,
         };
         for (name, value) in list_preferences(headers).filter_map(|one| one.split_once('=')) {
             match (name, value) {
@@ -312,12 +332,23 @@ impl RequestPreferences {
                 ("resolution", "ignore-duplicates") => {
                     preferences.resolution = Some(ConflictResolution::Ignore)
                 }
+
+                ("handling", "strict") => preferences.is_strict = true,
                 ("missing", value) => preferences.has_defaults = value == "default",
                 ("max-affected", value) => preferences.affected_max = value.parse().ok(),
                 _ => {}
             }
         }
         preferences
+    }
+
+    /// Refuses a binding time zone where the request can only use UTC.
+    pub(super) fn refuse_time_zone(self) -> Result<(), RestError> {
+        if self.has_time_zone && self.is_strict {
+            Err(refuse_preferences("timezone"))
+        } else {
+            Ok(())
+        }
     }
 }
 

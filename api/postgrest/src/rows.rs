@@ -52,7 +52,7 @@ pub(super) const OBJECT_TYPE: &str = "application/vnd.pgrst.object+json";
 pub(super) const NULL_TEXT: &[u8] = b"null";
 const NULL: Cow<'static, [u8]> = Cow::Borrowed(NULL_TEXT);
 
-/// Refuses columns that no document can have.
+/// Refuses columns that no document can have, and casts that need SQL.
 pub(super) fn check_columns(items: &[SelectItem], types: &TableSchema) -> Result<(), RestFailure> {
     for item in items {
         let path = match item {
@@ -64,7 +64,7 @@ pub(super) fn check_columns(items: &[SelectItem], types: &TableSchema) -> Result
             types.check(path)?;
         }
     }
-    Ok(())
+    Ok(items.iter().try_for_each(SelectItem::check_document_casts)?)
 }
 
 impl DocumentRow {

@@ -160,7 +160,7 @@ struct RowWrite<'a> {
     sql_key: Option<Vec<String>>,
     /// The value that an update gives the single-column primary key of such a table.
     assigned_id: Option<String>,
-    /// Set if the returned rows embed something that only SQL can relate to them.
+    /// Set if the selection of the returned rows needs SQL.
     sql_embedding: Option<WrittenRowsQuery>,
     key: Option<proto::IdempotencyKey>,
 }

@@ -157,6 +157,18 @@ impl SqlFunction {
         self.syntax.options.returns_set
     }
 
+    /// Whether it returns no set, or is declared with `ROWS 1`.
+    pub fn returns_one_row(&self) -> bool {
+        !self.returns_set() || self.syntax.options.has_one_row
+    }
+
+    /// Whether `rpc()` can pass every input: by name, or as the one unnamed string or JSON value.
+    pub fn has_rpc_inputs(&self) -> bool {
+        use SqlType::{Bytea, Json, Jsonb, Text};
+        let mut unnamed = self.inputs().filter(|input| input.0.is_empty()).map(|input| input.1);
+        matches!((unnamed.next(), unnamed.next()), (None | Some(Bytea | Json | Jsonb | Text), None))
+    }
+
     /// Whether it returns `trigger`.
     pub fn is_trigger(&self) -> bool {
         self.syntax.options.is_trigger
@@ -178,7 +190,12 @@ impl SqlFunction {
     }
 
     fn takes(&self, types: &[SqlType]) -> bool {
-        self.inputs().map(|(_, input, _)| input).eq(types)
+        self.inputs.len() == types.len()
+            && self.inputs().zip(types).all(|((_, input, _), given)| match (input, given) {
+                // Two relations with the same columns are different types.
+                (SqlType::Row(input), SqlType::Row(given)) => Arc::ptr_eq(input, given),
+                _ => input == given,
+            })
     }
 }
 
@@ -294,7 +311,7 @@ impl SqlCatalog {
 
     /// Whether a function has this name.
     pub fn has_function(&self, schema: &str, name: &str) -> bool {
-        self.functions.get(&(schema.to_owned(), name.to_owned())).is_some_and(|all| !all.is_empty())
+        !self.list_overloads(schema, name).is_empty()
     }
 
     /// Whether an enabled `DO INSTEAD NOTHING` rule replaces this operation on a table.
@@ -311,15 +328,19 @@ impl SqlCatalog {
         self.triggers.get(&table.definition.id).map_or(&[], Vec::as_slice)
     }
 
-    /// The overload that an RPC with these argument names calls.
-    pub fn find_rpc(
+    /// The functions with this name.
+    pub fn list_overloads(&self, schema: &str, name: &str) -> &[Arc<SqlFunction>] {
+        self.functions.get(&(schema.to_owned(), name.to_owned())).map_or(&[], Vec::as_slice)
+    }
+
+    /// The overloads that an RPC with these argument names can mean.
+    pub fn match_rpc(
         &self,
         schema: &str,
         name: &str,
         arguments: &[&str],
-    ) -> SqlResult<&Arc<SqlFunction>> {
-        let overloads = self.functions.get(&(schema.to_owned(), name.to_owned()));
-        let mut matching = overloads.into_iter().flatten().filter(|function| {
+    ) -> Vec<&Arc<SqlFunction>> {
+        let matching = self.list_overloads(schema, name).iter().filter(|function| {
             !function.syntax.options.is_trigger
                 && !function.syntax.options.is_procedure
                 && function
@@ -329,6 +350,21 @@ impl SqlCatalog {
                     .iter()
                     .all(|argument| function.inputs().any(|(name, _, _)| name == *argument))
         });
+        let mut matching: Vec<_> = matching.collect();
+        if arguments.contains(&"") || matching.iter().any(|function| function.has_rpc_inputs()) {
+            matching.retain(|function| function.has_rpc_inputs());
+        }
+        matching
+    }
+
+    /// The overload that an RPC with these argument names calls.
+    pub fn find_rpc(
+        &self,
+        schema: &str,
+        name: &str,
+        arguments: &[&str],
+    ) -> SqlResult<&Arc<SqlFunction>> {
+        let mut matching = self.match_rpc(schema, name, arguments).into_iter();
         match (matching.next(), matching.next()) {
             (Some(function), None) => Ok(function),
             (None, _) => {

@@ -1,11 +1,13 @@
 //! Runs a `RunSql` request against a host.
 
+use std::sync::Arc;
+
 use aerodb_proto::{
     Refusal, RunSql, SqlCall, SqlNotice, SqlResultColumn, SqlResultSet, SqlResults,
 };
 use aerodb_sql::{
-    ErrorKind, SessionZone, SqlError, SqlFunction, SqlHost, SqlLimits, SqlResult, SqlSession,
-    SqlStatement, SqlType, SqlValue,
+    ErrorKind, JsonValue, SessionZone, SqlError, SqlFunction, SqlHost, SqlLimits, SqlResult,
+    SqlSession, SqlStatement, SqlType, SqlValue,
 };
 use prost::Message;
 
@@ -99,8 +101,8 @@ pub fn execute(
     let zone = SessionZone::find(run.settings.get("timezone").map_or("UTC", String::as_str));
     let result = zone.map(|zone| execution.session.set_zone(zone));
     let result = result.and_then(|()| match &run.call {
-        Some(call) => execution.run_call(call, run.expects_one_row).map(|result| vec![result]),
-        None if run.is_generated => execution.run_generated(&run.statements),
+        Some(call) => execution.run_call(call, run),
+        None if run.is_generated => execution.run_generated(&run.statements, &[]),
         None if who.is_developer() || who.is_read_only_key() => {
             execution.run_statements(&run.statements)
         }
@@ -125,6 +127,22 @@ fn name_output(function: &SqlFunction, result: SqlValue) -> SqlValue {
     }
 }
 
+/// Fails unless the request accepts the rows that its call `returned`, and those it `selected`.
+fn check_row_counts(run: &RunSql, returned: u64, selected: u64) -> SqlResult<()> {
+    let (code, message, detail) = if run.expects_one_row && selected != 1 {
+        let detail = format!("The result contains {selected} rows");
+        ("PGRST116", "Cannot coerce the result to a single JSON object", detail)
+    } else if run.affected_rows_max.is_some_and(|max| returned > max) {
+        let detail = format!("The query affects {returned} rows");
+        ("PGRST124", "Query result exceeds max-affected preference constraint", detail)
+    } else {
+        return Ok(());
+    };
+    let mut error = SqlError::new(code, message);
+    error.detail = Some(detail);
+    Err(error)
+}
+
 struct RequestExecution<'a> {
     schema: &'a SqlSchema,
     session: SqlSession<'a>,
@@ -136,36 +154,65 @@ struct RequestExecution<'a> {
 }
 
 impl RequestExecution<'_> {
-    fn run_call(&mut self, call: &SqlCall, expects_one_row: bool) -> SqlResult<SqlResultSet> {
+    fn run_call(&mut self, call: &SqlCall, run: &RunSql) -> SqlResult<Vec<SqlResultSet>> {
         self.parsed_bytes += call.arguments.len() as u64 / 8;
+        let query_bytes: u64 = run.statements.iter().map(|query| query.len() as u64).sum();
         // Checked first, so that a caller without a budget cannot make the leader parse them.
-        if self.parsed_bytes * PARSE_STEPS_PER_BYTE > self.steps_max {
+        if (self.parsed_bytes + query_bytes) * PARSE_STEPS_PER_BYTE > self.steps_max {
             let message = "parsing the arguments would exceed steps_max: send smaller arguments";
             return Err(SqlError::new("54000", message).with_kind(ErrorKind::Limit));
         }
         let (function, arguments) = self.schema.find_function(call)?;
+        if run.is_generated {
+            let rows = self.load_rows(function, arguments, &run.returned_rows)?;
+            let row_count = if let SqlValue::Array(all) = &rows.0 { all.len() as u64 } else { 0 };
+            let mut results = self.run_generated(&run.statements, &[rows])?;
+            check_row_counts(run, row_count, results.first().map_or(0, |it| it.row_count))?;
+            results.insert(0, SqlResultSet { row_count, ..SqlResultSet::default() });
+            return Ok(results);
+        }
         let value = self.session.call(function, arguments)?;
         let row_count = match &value {
             SqlValue::Array(rows) if function.returns_set() => rows.len() as u64,
             _ => 1,
         };
-        if expects_one_row && row_count != 1 {
-            let mut error =
-                SqlError::new("PGRST116", "Cannot coerce the result to a single JSON object");
-            error.detail = Some(format!("The result contains {row_count} rows"));
-            return Err(error);
-        }
+        check_row_counts(run, row_count, row_count)?;
         if *function.result_type() != SqlType::Void {
             self.writer.write_value(&self.session.localize(&name_output(function, value))?)?;
         }
-        Ok(SqlResultSet { columns: Vec::new(), json: self.writer.take_json()?.into(), row_count })
+        let json = self.writer.take_json()?.into();
+        Ok(vec![SqlResultSet { columns: Vec::new(), json, row_count }])
     }
 
-    fn run_generated(&mut self, queries: &[String]) -> SqlResult<Vec<SqlResultSet>> {
+    /// The array of a function's rows, and its type. Calls it unless it has `returned` them before.
+    fn load_rows(
+        &mut self,
+        function: &Arc<SqlFunction>,
+        arguments: &str,
+        returned: &[u8],
+    ) -> SqlResult<(SqlValue, SqlType)> {
+        let array_type = function.rpc_result_type().to_array();
+        let rows = if returned.is_empty() {
+            let value = name_output(function, self.session.call(function, arguments)?);
+            if function.returns_set() { value } else { SqlValue::array(vec![value]) }
+        } else {
+            self.session.meter().convert(0, |charge| {
+                let json = JsonValue::parse_within(&String::from_utf8_lossy(returned), charge)?;
+                SqlValue::from_json_within(&json, &array_type, charge)
+            })?
+        };
+        Ok((rows, array_type))
+    }
+
+    fn run_generated(
+        &mut self,
+        queries: &[String],
+        parameters: &[(SqlValue, SqlType)],
+    ) -> SqlResult<Vec<SqlResultSet>> {
         let mut results = Vec::with_capacity(queries.len());
         for query in queries {
             self.parsed_bytes += query.len() as u64;
-            let result = self.session.execute(&SqlStatement::parse(query)?, &[])?;
+            let result = self.session.execute(&SqlStatement::parse(query)?, parameters)?;
             let rows = result.rows.into_iter().map(|row| SqlValue::row(&result.row_type, row));
             self.writer.write_value(&self.session.localize(&SqlValue::array(rows.collect()))?)?;
             let json = self.writer.take_json()?.into();

@@ -522,10 +522,11 @@ impl SqlSchema {
     /// When its function does not exist, or a statement does not parse.
     pub fn can_write(&self, run: &RunSql) -> SqlResult<bool> {
         if let Some(call) = &run.call {
-            return Ok(self.catalog.can_call_write(self.find_function(call)?.0));
+            let function = self.find_function(call)?.0;
+            return Ok(run.returned_rows.is_empty() && self.catalog.can_call_write(function));
         }
         let mut can_write = false;
-        // Generated statements are queries without calls of defined functions.
+        // Generated statements only read: a computed column that writes fails with `25006`.
         for source in run.statements.iter().filter(|_| !run.is_generated) {
             can_write |= self.catalog.can_statement_write(&SqlStatement::parse(source)?);
         }

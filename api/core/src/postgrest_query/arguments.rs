@@ -57,18 +57,27 @@ impl RowCondition {
         let all = |items: Vec<Self>| {
             items.into_iter().map(|item| item.bind(arguments)).collect::<Result<Vec<_>, _>>()
         };
-        let ColumnCondition { path, as_text, operator, operand } = match self {
+        let ColumnCondition { path, as_text, operator, operand, .. } = match self {
             Self::All(items) => return Ok(Self::All(all(items)?)),
             Self::Any(items) => return Ok(Self::Any(all(items)?)),
             Self::Not(condition) => return Ok(Self::Not(Box::new(condition.bind(arguments)?))),
             Self::Selected(_) | Self::Unknown => return Ok(self),
+            Self::Compare(ref compared) if parameters(&compared.operand).is_empty() => {
+                return Ok(self);
+            }
             Self::Compare(compared) => compared,
         };
-        let compare =
-            |operator, operand| Self::Compare(ColumnCondition { path, as_text, operator, operand });
-        if parameters(&operand).is_empty() {
-            return Ok(compare(operator, operand));
-        }
+        let json_array = match (operator, &split_parameters(&operand)[..]) {
+            (
+                ColumnOperator::Contains | ColumnOperator::ContainedBy,
+                [TextPart::Parameter(name)],
+            ) => arguments.get(*name).filter(|value| value.is_array()).map(Value::to_string),
+            _ => None,
+        };
+        let compare = |operator, operand| {
+            let padding = String::new();
+            Self::Compare(ColumnCondition { path, as_text, operator, operand, padding, json_array })
+        };
         let (bound, has_null) = match operator {
             ColumnOperator::In => bind_list(&operand, ('(', ')'), arguments)?,
             ColumnOperator::Contains | ColumnOperator::ContainedBy | ColumnOperator::Overlaps => {
@@ -117,7 +126,7 @@ impl RowCondition {
     }
 
     /// Whether `test` is true for any comparison, at any depth.
-    fn has(&self, test: &dyn Fn(&Self) -> bool) -> bool {
+    pub(super) fn has(&self, test: &dyn Fn(&Self) -> bool) -> bool {
         match self {
             Self::All(items) | Self::Any(items) => items.iter().any(|item| item.has(test)),
             Self::Not(condition) => condition.has(test),

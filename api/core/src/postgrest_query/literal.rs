@@ -6,7 +6,7 @@ use std::sync::Arc;
 use aerodb_engine::Catalog;
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::order::list_sql_columns;
-use aerodb_engine::sql::interpreter::{RowType, SqlType};
+use aerodb_engine::sql::interpreter::SqlType;
 use aerodb_engine::sql::{MappedTable, TypedColumn};
 use aerodb_proto as proto;
 
@@ -54,32 +54,17 @@ pub struct TableSchema {
     /// The columns of a SQL table.
     sql_columns: Vec<String>,
     /// Where filters find the SQL types of columns.
-    sql_types: Option<SqlTypeSource>,
+    sql_types: Option<(Arc<MappedTable>, Arc<proto::Collection>)>,
     /// The fields that a JSON Schema declares as `date-time`.
     date_times: Vec<String>,
     /// The time that `now` stands for in a filter.
     pub(super) now_ms: Option<u64>,
 }
 
-#[derive(Clone, Debug)]
-enum SqlTypeSource {
-    Table(Arc<MappedTable>, Arc<proto::Collection>),
-    FunctionResult(Arc<RowType>),
-}
-
 impl TableSchema {
     /// A schema without type information, for rows that are not documents.
     pub fn untyped() -> Self {
         Self { is_untyped: true, ..Self::default() }
-    }
-
-    /// The column types of a SQL function's result.
-    pub fn of_result(result: &SqlType, now_ms: u64) -> Self {
-        let SqlType::Row(row) = result else { return Self::untyped() };
-        let names = row.fields().iter().map(|(name, _)| (name.clone(), serde_json::json!({})));
-        let schema = serde_json::json!({ "properties": names.collect::<serde_json::Map<_, _>>() });
-        let sql_types = Some(SqlTypeSource::FunctionResult(row.clone()));
-        Self { schema: Some(Arc::new(schema)), sql_types, now_ms: Some(now_ms), ..Self::untyped() }
     }
 
     /// Like [`Self::of`], with what filters need. Without `now_ms`, they cannot use `now`.
@@ -94,7 +79,7 @@ impl TableSchema {
         } else if let Some(stored) = catalog.get(&collection.name)
             && let Some(table) = catalog.sql().table(collection.id)
         {
-            types.sql_types = Some(SqlTypeSource::Table(table.clone(), stored.clone()));
+            types.sql_types = Some((table.clone(), stored.clone()));
         }
         types
     }
@@ -396,14 +381,8 @@ impl TableSchema {
         &self,
         name: &str,
     ) -> Result<Option<TypedColumn<'_>>, QuerySyntaxError> {
-        let column = match &self.sql_types {
-            Some(SqlTypeSource::Table(table, stored)) => table.find_typed_column(stored, name),
-            Some(SqlTypeSource::FunctionResult(row)) => {
-                let field = row.find(name).map(|at| &row.fields()[at]);
-                field.map(|(name, column_type)| TypedColumn::of_result(name, column_type))
-            }
-            None => None,
-        };
+        let types = self.sql_types.as_ref();
+        let column = types.and_then(|(table, stored)| table.find_typed_column(stored, name));
         let column = column.filter(|it| *it.column_type != SqlType::Dynamic);
         if column.is_none() && self.sql_columns.iter().any(|column| column == name) {
             let message = "the column's definition has just changed or does not compile: retry, or \

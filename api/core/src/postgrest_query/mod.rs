@@ -23,7 +23,7 @@ pub use literal::TableSchema;
 pub use order::{EmbeddedOrder, EmbeddedOrderColumn, embedded_order, order, order_on_columns};
 pub use select::{
     AggregateCast, AggregateFunction, EmbeddedResource, SelectItem, SelectedAggregate,
-    SelectedColumn, has_aggregates, items, with_own_count,
+    SelectedColumn, ValueConversion, has_aggregates, items, with_own_count,
 };
 pub use similar::find_similar_name;
 pub use sql::{SortKey, SqlRelation, quote_name, split_order};

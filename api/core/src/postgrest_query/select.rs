@@ -20,7 +20,33 @@ pub enum SelectItem {
     Embedded(EmbeddedResource),
 }
 
+impl SelectItem {
+    /// Rejects a cast that only SQL can perform.
+    pub fn check_document_casts(&self) -> Result<(), QuerySyntaxError> {
+        let (cast, expected) = match self {
+            Self::Column(column) => {
+                let cast = column.conversion.cast.as_deref();
+                let cast = cast.filter(|it| !matches!(*it, "text" | "varchar" | "json" | "jsonb"));
+                (cast, "a cast to text, json or jsonb")
+            }
+            Self::Aggregate(aggregate) => {
+                let casts = aggregate.input.cast.iter().chain(&aggregate.cast);
+                let cast =
+                    casts.map(String::as_str).find(|it| AggregateCast::from_name(it).is_none());
+                (cast, "a cast to text or to a number")
+            }
+            Self::Everything | Self::Embedded(_) => return Ok(()),
+        };
+        cast.map_or(Ok(()), |cast| Err(QuerySyntaxError::new(cast, expected).within("select")))
+    }
+}
+
 impl SelectedColumn {
+    /// The value at `path`, without conversion.
+    pub fn new(name: String, path: String) -> Self {
+        Self { name, path, as_text: false, conversion: ValueConversion::default() }
+    }
+
     /// Whether this selects a top-level field without conversion.
     pub fn is_member(&self) -> bool {
         !self.as_text && !self.path.contains('.')
@@ -36,6 +62,17 @@ pub struct SelectedColumn {
     pub path: String,
     /// Whether the value is cast to text, by `->>` or `::text`.
     pub as_text: bool,
+    /// The same in the detail that SQL needs.
+    pub conversion: ValueConversion,
+}
+
+/// How a selection converts a value, as in `data->>n::int`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ValueConversion {
+    /// Whether the path has `->>`.
+    pub extracts_text: bool,
+    /// The name of a type. It has only letters, digits and underscores, so it is safe in SQL.
+    pub cast: Option<String>,
 }
 
 /// `total:amount.sum()::int`
@@ -47,8 +84,10 @@ pub struct SelectedAggregate {
     pub function: AggregateFunction,
     /// The document path to aggregate. Without one, rows are counted.
     pub path: Option<String>,
-    /// The cast to apply to the result, if any.
-    pub cast: Option<AggregateCast>,
+    /// The conversion of its input. It has no effect on documents.
+    pub input: ValueConversion,
+    /// The type that the result is cast to, in the form of [`ValueConversion::cast`].
+    pub cast: Option<String>,
     /// Whether this is `count` without parentheses, which refers to a column of that name if one
     /// exists.
     pub is_bare: bool,
@@ -94,7 +133,8 @@ impl AggregateFunction {
 }
 
 impl AggregateCast {
-    fn from_name(name: &str) -> Option<Self> {
+    /// The cast to the type `name`, if documents support it.
+    pub fn from_name(name: &str) -> Option<Self> {
         Some(match name {
             "text" | "varchar" => Self::Text,
             "int" | "int2" | "int4" | "int8" | "integer" | "smallint" | "bigint" => Self::Integer,
@@ -177,8 +217,7 @@ pub fn with_own_count(items: Vec<SelectItem>, types: &TableSchema) -> Vec<Select
 impl SelectedAggregate {
     /// Converts a bare `count` into a selection of the column named `count`.
     pub fn into_column(self) -> SelectItem {
-        let path = COUNT.to_owned();
-        SelectItem::Column(SelectedColumn { name: self.name, path, as_text: false })
+        SelectItem::Column(SelectedColumn::new(self.name, COUNT.to_owned()))
     }
 }
 
@@ -189,12 +228,14 @@ fn parse_level(text: &str, depth: usize) -> Result<Vec<SelectItem>, QuerySyntaxE
         .collect::<Result<_, _>>()?;
     check_embedded_names(&items)?;
     if let [SelectItem::Column(column)] = &items[..]
-        && (column.path.as_str(), column.as_text) == (COUNT, false)
+        && column.path == COUNT
+        && column.conversion.cast.is_none()
     {
         items = vec![SelectItem::Aggregate(SelectedAggregate {
             name: column.name.clone(),
             function: AggregateFunction::Count,
             path: None,
+            input: ValueConversion::default(),
             cast: None,
             is_bare: true,
         })];
@@ -273,23 +314,13 @@ fn parse_aggregate(item: &str) -> Result<Option<SelectedAggregate>, QuerySyntaxE
             ));
         }
     };
-    let column = match column.and_then(|column| column.split_once("::")) {
-        // A cast on the input has no effect: numbers are aggregated as numbers.
-        Some((column, cast)) if AggregateCast::from_name(cast).is_some() => Some(column),
-        Some(_) => return Err(QuerySyntaxError::new(item, "a cast to text or to a number")),
-        None => column,
-    };
-    let cast = match cast.map(AggregateCast::from_name) {
-        Some(None) => {
-            return Err(QuerySyntaxError::new(item, "a cast to text or to a number"));
-        }
-        cast => cast.flatten(),
-    };
+    let (column, input) = column.map(split_conversion).transpose()?.unzip();
     Ok(Some(SelectedAggregate {
         name: alias.unwrap_or(name).to_owned(),
         function,
         path: column.map(path).transpose()?,
-        cast,
+        input: input.unwrap_or_default(),
+        cast: cast.map(parse_type_name).transpose()?,
         is_bare: false,
     }))
 }
@@ -306,19 +337,30 @@ fn last_name(column: &str) -> &str {
     last.or(column.split("->").next()).unwrap_or(column).trim().trim_matches('"')
 }
 
-fn column(item: &str) -> Result<SelectItem, QuerySyntaxError> {
-    let (item, cast) =
-        item.split_once("::").map_or((item, None), |(item, cast)| (item, Some(cast)));
-    let (alias, column) =
-        item.split_once(':').map_or((None, item), |(alias, column)| (Some(alias), column));
-    let as_text = column.contains("->>") || matches!(cast, Some("text" | "varchar"));
-    if cast.is_some_and(|cast| !matches!(cast, "text" | "varchar" | "json" | "jsonb")) {
-        return Err(QuerySyntaxError::new(item, "a cast to text, json or jsonb"));
+fn parse_type_name(text: &str) -> Result<String, QuerySyntaxError> {
+    if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
+        return Err(QuerySyntaxError::new(text, "the name of a type after `::`"));
     }
+    Ok(text.to_owned())
+}
+
+/// Splits `data->>n::int` into the column with its path, and the conversion.
+fn split_conversion(text: &str) -> Result<(&str, ValueConversion), QuerySyntaxError> {
+    let (column, cast) = text.split_once("::").unzip();
+    let (column, cast) = (column.unwrap_or(text), cast.map(parse_type_name).transpose()?);
+    Ok((column, ValueConversion { extracts_text: column.contains("->>"), cast }))
+}
+
+fn column(item: &str) -> Result<SelectItem, QuerySyntaxError> {
+    let (alias, item) = split_alias(item);
+    let (column, conversion) = split_conversion(item)?;
+    let as_text =
+        conversion.extracts_text || matches!(conversion.cast.as_deref(), Some("text" | "varchar"));
     Ok(SelectItem::Column(SelectedColumn {
         name: alias.unwrap_or(last_name(column)).to_owned(),
         path: path(column)?,
         as_text,
+        conversion,
     }))
 }
 
@@ -368,7 +410,15 @@ mod tests {
     use super::*;
 
     fn column(name: &str, path: &str, as_text: bool) -> SelectItem {
-        SelectItem::Column(SelectedColumn { name: name.into(), path: path.into(), as_text })
+        let extracts_text = as_text && path.contains('.');
+        let cast = (as_text && !extracts_text).then(|| "text".to_owned());
+        let conversion = ValueConversion { extracts_text, cast };
+        SelectItem::Column(SelectedColumn {
+            name: name.into(),
+            path: path.into(),
+            as_text,
+            conversion,
+        })
     }
 
     #[test]
@@ -411,7 +461,7 @@ mod tests {
         assert!(
             matches!(&items("...users(name)").unwrap()[0], SelectItem::Embedded(users) if users.spread)
         );
-        for wrong in ["a(", "...name", "n::int", "a.b(c)", "a->b(c)", "a(b(c(d(e(f(g))))))"] {
+        for wrong in ["a(", "...name", "n::a b", "a.b(c)", "a->b(c)", "a(b(c(d(e(f(g))))))"] {
             assert!(items(wrong).is_err(), "{wrong}");
         }
     }
@@ -422,9 +472,9 @@ mod tests {
         for (text, name, function, path, cast) in [
             ("amount.sum()", "sum", Sum, Some("amount"), None),
             ("total:amount.sum()", "total", Sum, Some("amount"), None),
-            ("n.avg()::int", "avg", Avg, Some("n"), Some(AggregateCast::Integer)),
+            ("n.avg()::int", "avg", Avg, Some("n"), Some("int")),
             ("data->>n::numeric.max()", "max", Max, Some("data.n"), None),
-            ("x:data->n::int.sum()::text", "x", Sum, Some("data.n"), Some(AggregateCast::Text)),
+            ("x:data->n::int.sum()::text", "x", Sum, Some("data.n"), Some("text")),
             ("id.count()", "count", Count, Some("id"), None),
             ("count()", "count", Count, None, None),
             ("all:count()", "all", Count, None, None),
@@ -434,11 +484,15 @@ mod tests {
             let read = items(text).unwrap();
             let [SelectItem::Aggregate(aggregate)] = &read[..] else { panic!("{text}: {read:?}") };
             let found = (aggregate.name.as_str(), aggregate.function, aggregate.path.as_deref());
-            assert_eq!((found, aggregate.cast), ((name, function, path), cast), "{text}");
+            assert_eq!(
+                (found, aggregate.cast.as_deref()),
+                ((name, function, path), cast),
+                "{text}"
+            );
             assert_eq!(aggregate.is_bare, !text.contains('('), "{text}");
         }
-        for wrong in ["n.median()", "n.sum()::date", "n::date.sum()", ".sum()"] {
-            assert!(items(wrong).is_err(), "{wrong}");
+        for wrong in ["n.median()", "n.sum()::date", "n::date.sum()", ".sum()", "n::int"] {
+            assert!(items(wrong).and_then(|it| it[0].check_document_casts()).is_err(), "{wrong}");
         }
         // Alongside other columns, `count` is a column.
         assert_eq!(items("count,id").unwrap()[0], column("count", "count", false));

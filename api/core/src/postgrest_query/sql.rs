@@ -1,10 +1,11 @@
-//! Translates columns, conditions and sort orders into SQL, for requests that read views. Every
-//! name and value from a request is quoted.
+//! Translates columns, conditions and sort orders into SQL. Every name and value from a request is
+//! quoted.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use aerodb_engine::search::text::SearchSyntax;
-use aerodb_engine::sql::interpreter::{RowType, SqlType};
+use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType};
 use aerodb_engine::sql::{ColumnComparison, quote_string};
 
 use super::condition::typed::format_array;
@@ -61,27 +62,49 @@ pub fn split_order(text: &str) -> Result<Vec<SortKey>, QuerySyntaxError> {
     scan::names(text)?.into_iter().map(parse).collect()
 }
 
-/// A table or view in a `FROM` clause.
+/// A table, a view or the rows of a function in a `FROM` clause.
 #[derive(Clone, Copy, Debug)]
 pub struct SqlRelation<'r> {
     /// Its alias, without quotes.
     pub alias: &'r str,
     /// Its columns.
     pub row_type: &'r RowType,
+    /// The SQL name of its row type, if it has `functions`.
+    pub type_name: &'r str,
+    /// The functions of its row, which requests can use as computed columns.
+    pub functions: &'r [Arc<SqlFunction>],
     /// The time that `now` stands for in a filter.
     pub now_ms: u64,
+    /// How far the request's time zone is ahead of UTC at that time.
+    pub zone_offset_ms: i64,
 }
 
 impl SqlRelation<'_> {
+    /// The function for the computed column `name`. A stored column takes precedence.
+    fn find_computed(&self, name: &str) -> Option<&Arc<SqlFunction>> {
+        self.functions.iter().find(|it| it.name().1 == name && self.row_type.find(name).is_none())
+    }
+
+    /// A call of `function` with the current row.
+    pub fn render_call(&self, function: &SqlFunction) -> String {
+        let ((schema, name), alias) = (function.name(), quote_name(self.alias));
+        // The alias alone could mean a column of the same name.
+        format!("{}.{}(row({alias}.*)::{})", quote_name(schema), quote_name(name), self.type_name)
+    }
+
     /// The column or JSON value at `path`.
     pub fn render_column(&self, path: &str, as_text: bool) -> String {
         let (name, steps) = path.split_once('.').unwrap_or((path, ""));
-        let column = format!("{}.{}", quote_name(self.alias), quote_name(name));
+        let column = match self.find_computed(name) {
+            Some(function) => self.render_call(function),
+            None => format!("{}.{}", quote_name(self.alias), quote_name(name)),
+        };
         if steps.is_empty() {
             return if as_text { column + "::text" } else { column };
         }
+        let steps = steps.split('.').map(|step| step.trim_matches('"'));
         let operator = if as_text { "#>>" } else { "#>" };
-        format!("(to_jsonb({column}) {operator} {})", quote_string(&format_array(steps.split('.'))))
+        format!("(to_jsonb({column}) {operator} {})", quote_string(&format_array(steps)))
     }
 
     /// `condition` as SQL. `embedded` has, for each embedded resource, the condition that a row has
@@ -116,9 +139,15 @@ impl SqlRelation<'_> {
     fn render_comparison(&self, compared: &ColumnCondition) -> Result<String, QuerySyntaxError> {
         let declared =
             self.row_type.find(compared.column()).map(|at| &self.row_type.fields()[at].1);
-        let column_type = declared.unwrap_or(&SqlType::Dynamic);
-        let Some(comparison) = compared.to_comparison(column_type, Some(self.now_ms))? else {
-            return self.render_search(compared);
+        let computed = self.find_computed(compared.column()).map(|it| it.result_type());
+        let column_type = declared.or(computed).unwrap_or(&SqlType::Dynamic);
+        // `today` is a local date, and `now` is a local time unless the type has a zone.
+        let is_instant =
+            column_type.has_time_zone() && compared.operand.to_lowercase().contains("now");
+        let now_ms =
+            self.now_ms.saturating_add_signed(if is_instant { 0 } else { self.zone_offset_ms });
+        let Some(comparison) = compared.to_comparison(column_type, Some(now_ms))? else {
+            return self.render_search(compared, column_type);
         };
         if *column_type == SqlType::Dynamic {
             return self.render_dynamic_comparison(compared, comparison);
@@ -154,13 +183,25 @@ impl SqlRelation<'_> {
             ("is", "not null") => format!("{column} is not null"),
             ("is", _) if is_nested => format!("{column} is not distinct from {value}"),
             ("is", _) => format!("{column} is not distinct from {literal}"),
+            ("@>" | "<@" | "&&", _) if literal.parse::<serde_json::Value>().is_err() => format!(
+                "(case when jsonb_typeof({json}) = 'array' \
+                 then array(select jsonb_array_elements_text({json})) end) {operator} {value}"
+            ),
             ("@>" | "<@" | "&&", _) => format!("{json} {operator} {value}"),
             _ => format!("{column} {operator} {value}"),
         })
     }
 
-    fn render_search(&self, compared: &ColumnCondition) -> Result<String, QuerySyntaxError> {
-        let column = self.render_column(&compared.path, compared.path.contains('.'));
+    fn render_search(
+        &self,
+        compared: &ColumnCondition,
+        column_type: &SqlType,
+    ) -> Result<String, QuerySyntaxError> {
+        let column = if compared.searches_json(column_type) {
+            format!("to_tsvector(to_jsonb({}))", self.render_column(&compared.path, false))
+        } else {
+            self.render_column(&compared.path, compared.path.contains('.'))
+        };
         let value = quote_string(&compared.operand);
         Ok(match compared.operator {
             ColumnOperator::Text { is_forgiving: true, .. } => return Err(refuse("fuzzy search")),
@@ -200,8 +241,8 @@ fn refuse(what: &str) -> QuerySyntaxError {
     QuerySyntaxError {
         code: "0A000",
         at: what.to_owned(),
-        message: format!("{what} is not supported in a request that reads a view"),
-        hint: Some("query the table, or call a function".to_owned()),
+        message: format!("{what} is not supported in a request that runs as SQL"),
+        hint: Some("query the table directly".to_owned()),
     }
 }
 
@@ -212,7 +253,14 @@ mod tests {
     #[test]
     fn names_and_values_cannot_leave_their_quotes() {
         let row_type = RowType::new(vec![("name".to_owned(), SqlType::Text)]).unwrap();
-        let relation = SqlRelation { alias: "v", row_type: &row_type, now_ms: 0 };
+        let relation = SqlRelation {
+            alias: "v",
+            row_type: &row_type,
+            type_name: "",
+            functions: &[],
+            now_ms: 0,
+            zone_offset_ms: 0,
+        };
         for (name, value, expected) in [
             ("name", "eq.o'clock", r#"("v"."name" = 'o''clock')"#),
             ("name", "in.(a',b\\)", r#"("v"."name" = any('{"a''","b\\"}'))"#),

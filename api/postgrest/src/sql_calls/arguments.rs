@@ -59,15 +59,17 @@ impl CallArguments {
         schema: &str,
         name: &str,
     ) -> Result<(&'c Arc<SqlFunction>, Bytes), RestError> {
-        let overloads = catalog.functions().filter(|it| it.name() == (schema, name));
-        let overloads: Vec<_> = overloads.filter(|function| !function.is_trigger()).collect();
+        let overloads = catalog.list_overloads(schema, name).iter();
+        let overloads: Vec<_> =
+            overloads.filter(|it| !it.is_trigger() && it.has_rpc_inputs()).collect();
         let names = self.values.list_names();
-        let select = |is_match: &dyn Fn(&SqlFunction) -> bool| -> Vec<&'c Arc<SqlFunction>> {
-            overloads.iter().copied().filter(|function| is_match(function)).collect()
-        };
-        let by_name =
-            select(&|function| names.as_ref().is_some_and(|it| takes_names(function, it)));
-        let by_body = select(&|function| self.values.fits_unnamed(function));
+        let by_name = names.as_ref().map(|names| catalog.match_rpc(schema, name, names));
+        let mut by_name = by_name.unwrap_or_default();
+        if names.as_ref().is_some_and(|names| names.contains(&UNNAMED)) {
+            by_name.retain(|function| !self.values.fits_unnamed(function));
+        }
+        let by_body: Vec<_> =
+            overloads.iter().copied().filter(|it| self.values.fits_unnamed(it)).collect();
         match (&by_name[..], &by_body[..]) {
             ([function], _) => Ok((*function, self.values.encode_named(function)?)),
             ([], [function]) => Ok((*function, self.values.encode_unnamed())),
@@ -84,7 +86,9 @@ impl CallArguments {
         overloads: &[&Arc<SqlFunction>],
     ) -> RestError {
         let names = names.unwrap_or_default();
-        let error = function_not_found(schema, name, &names[..names.len().min(NAMES_SHOWN_MAX)]);
+        let has_json = matches!(self.values, ArgumentValues::Json(..));
+        let error =
+            function_not_found(schema, name, &names[..names.len().min(NAMES_SHOWN_MAX)], has_json);
         match (&self.values, overloads.first()) {
             (ArgumentValues::Json(_, None), Some(_)) => refuse_body(),
             (ArgumentValues::Unnamed(sql_type, _), _) => error.hint(format!(
@@ -190,13 +194,6 @@ impl ArgumentValues {
     }
 }
 
-/// Whether `names` has every parameter without a default, and nothing else but parameters.
-fn takes_names(function: &SqlFunction, names: &[&str]) -> bool {
-    let is_parameter = |name: &str| name != UNNAMED && function.inputs().any(|it| it.0 == name);
-    names.iter().all(|name| is_parameter(name))
-        && function.inputs().all(|(name, _, has_default)| has_default || names.contains(&name))
-}
-
 fn is_json_type(sql_type: &SqlType) -> bool {
     matches!(sql_type, SqlType::Json | SqlType::Jsonb)
 }
@@ -213,10 +210,15 @@ fn refuse_body() -> RestError {
 fn refuse_ambiguous(candidates: &[&Arc<SqlFunction>]) -> RestError {
     let signatures = candidates.iter().map(|function| {
         let inputs = function.inputs().map(|(name, input, _)| format!("{name} => {input}"));
-        format!("public.{}({})", function.name().1, inputs.collect::<Vec<_>>().join(", "))
+        let (schema, name) = function.name();
+        format!("{schema}.{name}({})", inputs.collect::<Vec<_>>().join(", "))
     });
-    let signatures = signatures.collect::<Vec<_>>().join(", ");
+    let mut signatures: Vec<_> = signatures.collect();
+    signatures.sort_by_key(|it| (it.matches("=>").count(), it.clone()));
+    let signatures = signatures.join(", ");
     let message = format!("Could not choose the best candidate function between: {signatures}");
-    RestError::new(300, "PGRST203", message)
-        .hint("overloads are chosen by argument names alone: rename a parameter or a function")
+    RestError::new(300, "PGRST203", message).hint(
+        "Try renaming the parameters or the function itself in the database so function \
+         overloading can be resolved",
+    )
 }

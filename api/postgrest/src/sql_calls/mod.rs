@@ -17,12 +17,11 @@ use http::Method;
 use http::request::Parts;
 
 use self::arguments::CallArguments;
-use self::results::ResultQuery;
+use self::results::{CallSite, ResultQuery};
 pub(super) use self::settings::describe_request;
 use crate::error::{RestError, RestFailure};
-use crate::function_rows::refuse_max_affected;
 use crate::profiles::{check_exposed, get_schema, resolve_embedded};
-use crate::request::{RequestPreferences, UrlQuery, freshness};
+use crate::request::{RequestPreferences, UrlQuery, find_time_zone, freshness};
 use crate::settings::check_aggregates;
 use aerodb_api_core::caller::{Caller, RouteAccess};
 use aerodb_api_core::request::as_of;
@@ -77,7 +76,7 @@ struct SqlCall<'a> {
 /// A call whose overload and query string have been validated.
 struct PlannedCall {
     arguments: Bytes,
-    can_write: bool,
+    site: CallSite,
     query: ResultQuery,
 }
 
@@ -89,7 +88,7 @@ impl SqlCall<'_> {
         let is_post = parts.method == Method::POST;
         // A write is ordered by the leader, so it is planned without waiting for a current view.
         let early = if is_post { self.plan(&state.catalog(), &given).ok() } else { None };
-        let planned = match early.filter(|planned| planned.can_write) {
+        let planned = match early.filter(|planned| planned.site != CallSite::Local) {
             Some(planned) => planned,
             None => {
                 let current = Freshness { as_of: None, ..freshness };
@@ -98,26 +97,33 @@ impl SqlCall<'_> {
                 self.plan(&state.catalog(), &given)?
             }
         };
-        planned.query.check_embedding(state, caller).await?;
         let (schema, name) = (get_schema(parts).to_owned(), name.to_owned());
-        let settings = describe_request(parts, &format!("/rpc/{name}"));
-        let sql = proto::RunSql {
+        let time_zone =
+            find_time_zone(&parts.headers).filter(|_| planned.site != CallSite::OldLeader);
+        let settings = describe_request(parts, &format!("/rpc/{name}"), time_zone);
+        let call = proto::RunSql {
             call: Some(proto::SqlCall { schema, name, arguments: planned.arguments }),
             settings: settings.into_iter().collect(),
-            expects_one_row: planned.can_write && planned.query.expects_one_row(),
             ..Default::default()
         };
+        let sql = planned.query.prepare(state, caller, &call).await?;
         let request = SqlRequest {
-            mode: if is_post { SqlMode::Inferred } else { SqlMode::ReadOnly },
+            mode: if is_post && planned.site != CallSite::Local {
+                SqlMode::Inferred
+            } else {
+                SqlMode::ReadOnly
+            },
             freshness,
             idempotency: crate::profiles::build_idempotency_key(parts, body)?,
             ..SqlRequest::new(sql)
         };
         let outcome = run_sql(state, caller, request).await?;
-        if outcome.is_write {
-            planned.query.respond(state, caller, outcome).await.map_err(RestFailure::after_write)
+        let is_write = outcome.is_write;
+        let response = planned.query.respond(state, caller, &call, outcome).await;
+        if is_write {
+            response.map_err(RestFailure::after_write)
         } else {
-            planned.query.respond(state, caller, outcome).await.map(mark_read_only)
+            response.map(mark_read_only)
         }
     }
 
@@ -129,22 +135,22 @@ impl SqlCall<'_> {
         resolve_embedded(catalog, selected, &mut asked.items)?;
         check_aggregates(catalog, &asked.items)?;
         let preferences = RequestPreferences::of(headers);
-        refuse_max_affected(preferences)?;
         let (function, arguments) =
             given.choose_overload(schema.catalog(), selected, self.name).map_err(|error| {
                 report_broken(schema, selected, self.name)
                     .map_or(RestFailure::Refused(error), RestFailure::Problem)
             })?;
         let can_write = schema.catalog().can_call_write(function);
-        let query = ResultQuery::plan(
-            catalog,
-            function,
-            asked,
-            preferences,
-            can_write,
-            self.state.now_ms(),
-        )?;
-        Ok(PlannedCall { arguments, can_write, query })
+        let site = if !can_write {
+            CallSite::Local
+        } else if self.state.feature_level() >= proto::FEATURE_LEVEL_9 {
+            CallSite::Leader
+        } else {
+            preferences.refuse_time_zone()?;
+            CallSite::OldLeader
+        };
+        let query = ResultQuery::plan(catalog, self.caller, function, asked, preferences, site)?;
+        Ok(PlannedCall { arguments, site, query })
     }
 }
 

@@ -1,32 +1,30 @@
-//! Applies `select`, filters, `order`, ranges and `Accept` to the result of a function. Everything
-//! that can be validated without the result is validated before the call, because a write cannot be
-//! undone afterwards.
-
-use std::sync::Arc;
+//! Applies `select`, filters, `order`, ranges and `Accept` to the result of a function.
+//!
+//! Rows with known columns are read by a generated query, normally in the transaction of the call.
+//! Whatever runs after a write is validated before the call, because the write cannot be undone.
 
 use aerodb_engine::Catalog;
-use aerodb_engine::json;
-use aerodb_engine::sql::TableKind;
 use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType, UNDECLARED_FIELDS};
 use aerodb_engine::view::CountMode;
+use aerodb_proto as proto;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::StatusCode;
 use serde_json::Value;
 
-use crate::embed::Embedder;
 use crate::error::{RestError, RestFailure};
-use crate::function_rows::{FunctionRowQuery, turn};
+use crate::function_rows::{FunctionRowQuery, refuse_max_affected, turn};
 use crate::grouped_rows::array;
 use crate::json_text::{JsonText, split_array};
-use crate::read::FoundRows;
+use crate::read::{FoundRows, check_offset};
 use crate::request::{ROWS_MAX, RequestPreferences, RowFormat, UrlQuery};
-use crate::rows::{DocumentRow, NULL_TEXT};
+use crate::rows::NULL_TEXT;
 use crate::settings::cap_rows;
+use crate::sql_views::{QueryBuilder, check_readable, read_page};
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::postgrest_query::{SelectItem, TableSchema, has_aggregates, with_own_count};
-use aerodb_api_core::sql::SqlOutcome;
-use aerodb_api_core::state::ApiState;
+use aerodb_api_core::postgrest_query::{SelectItem, has_aggregates};
+use aerodb_api_core::sql::{SqlMode, SqlOutcome, SqlRequest, run_sql};
+use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
 use aerodb_api_http::error::Problem;
 
 /// The CSV column of a result that is not a row.
@@ -34,111 +32,148 @@ const SCALAR_COLUMN: &str = "pgrst_scalar";
 /// Smaller results without filters are processed on the request's own thread.
 const INLINE_BYTES_MAX: usize = 4 << 10;
 
+/// Where a function runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum CallSite {
+    /// On this node, because it cannot write.
+    Local,
+    Leader,
+    /// On a leader below feature level 9, which can only return the whole result.
+    OldLeader,
+}
+
 /// What a request asks of the result of one function.
 pub(super) struct ResultQuery {
     /// The type of the result, or of each of its rows.
     result_type: SqlType,
     returns_set: bool,
-    selection: FunctionRowQuery,
-    embedding: Option<RowEmbedding>,
+    site: CallSite,
+    selection: ResultSelection,
     offset: usize,
     preferences: RequestPreferences,
 }
 
-/// A `select` that embeds other tables in the rows of a collection.
-struct RowEmbedding {
-    collection: String,
-    types: TableSchema,
-    asked: UrlQuery,
+enum ResultSelection {
+    /// A range of unchanged rows, or a selection of values without declared columns.
+    Json(Box<FunctionRowQuery>),
+    Sql {
+        statements: Vec<String>,
+        /// The collections that they embed.
+        tables: Vec<String>,
+        /// They run on this node after the call has committed.
+        is_deferred: bool,
+    },
 }
 
 impl ResultQuery {
     pub(super) fn plan(
         catalog: &Catalog,
+        caller: &Caller,
         function: &SqlFunction,
         mut asked: UrlQuery,
         preferences: RequestPreferences,
-        can_write: bool,
-        now_ms: u64,
+        site: CallSite,
     ) -> Result<Self, RestFailure> {
         let (result_type, returns_set) = (function.rpc_result_type(), function.returns_set());
-        let fields = match &result_type {
-            SqlType::Row(row) => row.fields(),
-            _ => &[],
+        if !returns_set || site == CallSite::OldLeader {
+            refuse_max_affected(preferences)?;
+        }
+        let (offset, keeps_rows) = (asked.rows.offset, keeps_all_rows(&asked));
+        let needs_count = site != CallSite::Local
+            && !keeps_rows
+            && matches!(preferences.form, RowFormat::Object { .. });
+        let is_range = asked.items == [SelectItem::Everything]
+            && asked.rows.conditions.is_empty()
+            && asked.rows.order.is_none();
+        let selection = match &result_type {
+            SqlType::Row(row_type) if !is_range || needs_count => {
+                let builder = QueryBuilder::new(catalog, &asked, caller);
+                let is_counted = preferences.count != CountMode::None;
+                let (statements, tables) =
+                    builder.build_for_call(function.name().1, row_type, is_counted)?;
+                // Embedded rows would use the leader's time, and its much lower limits.
+                let embeds = asked.items.iter().any(|it| matches!(it, SelectItem::Embedded(_)));
+                let is_deferred = site == CallSite::OldLeader
+                    || (site == CallSite::Leader && embeds && keeps_rows);
+                ResultSelection::Sql { statements, tables, is_deferred }
+            }
+            _ => {
+                if result_type != SqlType::Record {
+                    refuse_columns(function.name().1, &asked)?;
+                }
+                let limit = asked.rows.limit.unwrap_or(ROWS_MAX).min(ROWS_MAX);
+                asked.rows.limit = Some(cap_rows(catalog, limit));
+                ResultSelection::Json(Box::new(FunctionRowQuery::of(asked, preferences)?))
+            }
         };
-        let types = TableSchema::of_result(&result_type, now_ms);
-        asked.items = with_own_count(std::mem::take(&mut asked.items), &types);
-        check_column_names(function, &asked)?;
-        if can_write && matches!(preferences.form, RowFormat::Object { .. }) {
-            check_row_count_is_known(&asked)?;
+        if needs_count && !matches!(selection, ResultSelection::Sql { is_deferred: false, .. }) {
+            return Err(refuse_single().into());
         }
-        asked.rows.limit =
-            Some(cap_rows(catalog, asked.rows.limit.unwrap_or(ROWS_MAX).min(ROWS_MAX)));
-        let (offset, mut embedding) = (asked.rows.offset, None);
-        if asked.items.iter().any(|item| matches!(item, SelectItem::Embedded(_))) {
-            let (items, rows) = (vec![SelectItem::Everything], asked.rows.clone());
-            let whole_rows = UrlQuery { items, rows, ..UrlQuery::default() };
-            let with_embedded = std::mem::replace(&mut asked, whole_rows);
-            embedding = Some(RowEmbedding::plan(catalog, function, with_embedded)?);
-        }
-        let timestamps = fields.iter().filter(|(_, field)| field.base() == SqlType::TimestampTz);
-        let timestamps: Vec<String> = timestamps.map(|(name, _)| name.clone()).collect();
-        let selection =
-            FunctionRowQuery::of_typed(asked, preferences, &types)?.with_timestamps(&timestamps);
-        Ok(Self { result_type, returns_set, selection, embedding, offset, preferences })
+        Ok(Self { result_type, returns_set, site, selection, offset, preferences })
     }
 
-    /// Whether the call must fail, and change nothing, unless it returns exactly one row.
-    pub(super) fn expects_one_row(&self) -> bool {
-        self.returns_set && matches!(self.preferences.form, RowFormat::Object { .. })
-    }
-
-    /// Refuses embedded resources that cannot be read, whatever the function returns.
-    pub(super) async fn check_embedding(
+    /// Completes `call`, and refuses what would fail after it, whatever the function returns.
+    pub(super) async fn prepare(
         &self,
         state: &ApiState,
         caller: &Caller,
-    ) -> Result<(), RestFailure> {
-        let Some(RowEmbedding { collection, asked, .. }) = &self.embedding else { return Ok(()) };
-        let embedder = Embedder::new(state, caller, 0, asked);
-        embedder.check_embedded_privileges(collection, &asked.items)?;
-        embedder.check(collection, &asked.items, "").await
+        call: &proto::RunSql,
+    ) -> Result<proto::RunSql, Problem> {
+        let is_single = matches!(self.preferences.form, RowFormat::Object { .. });
+        let mut sql = proto::RunSql {
+            expects_one_row: is_single && self.site != CallSite::Local,
+            affected_rows_max: self.preferences.affected_max,
+            ..call.clone()
+        };
+        if let ResultSelection::Sql { statements, tables, is_deferred } = &self.selection {
+            check_readable(state, caller, tables).await?;
+            if *is_deferred {
+                let rows = Bytes::from_static(b"[]");
+                select_returned(state, caller, call, statements.clone(), rows, 0).await?;
+            } else {
+                (sql.statements, sql.is_generated) = (statements.clone(), true);
+            }
+        }
+        Ok(sql)
     }
 
     pub(super) async fn respond(
         self,
         state: &ApiState,
         caller: &Caller,
+        call: &proto::RunSql,
         SqlOutcome { results, at, is_write }: SqlOutcome,
     ) -> Result<Response, RestFailure> {
-        let Self { result_type, returns_set, selection, embedding, offset, preferences } = self;
-        let result = results.results.into_iter().next().map(|result| result.json);
-        let Some(result) = result.filter(|json| !json.is_empty()) else {
+        let Self { result_type, returns_set, selection, offset, preferences, .. } = self;
+        let mut results = results.results.into_iter();
+        let result = results.next().unwrap_or_default().json;
+        let selected: Vec<_> = results.collect();
+        if result.is_empty() && selected.is_empty() {
             return Ok(at.add_to(StatusCode::NO_CONTENT.into_response()));
-        };
+        }
         // The selected rows are a second copy.
         state.front().budgets().reserve_response(2 * result.len()).await?;
         let rows = if returns_set { result } else { wrap_in_array(&result, &result_type) };
-        let selected = if rows.len() <= INLINE_BYTES_MAX && selection.is_unfiltered() {
-            selection.select(&rows)?
-        } else {
-            // Released before waiting for memory, which may be held by requests that need a turn.
-            let _turn = turn(state, rows.len()).await?;
-            state.fetching(move || Ok(selection.select(&rows))).await??
+        let (text, shown, count) = match selection {
+            // The outcome decides, because that of a retry can come from an older version.
+            _ if !selected.is_empty() => read_page(selected)?,
+            ResultSelection::Sql { statements, .. } => read_page(
+                select_returned(state, caller, call, statements, rows, at.revision).await?,
+            )?,
+            ResultSelection::Json(selection) => {
+                let page = if rows.len() <= INLINE_BYTES_MAX && selection.is_unfiltered() {
+                    selection.select(&rows)?
+                } else {
+                    // Released before waiting for memory, which requests that need a turn can hold.
+                    let _turn = turn(state, rows.len()).await?;
+                    state.fetching(move || Ok(selection.select(&rows))).await??
+                };
+                let page = page.ok_or_else(|| Problem::internal("expected an array of rows"))?;
+                let count = (preferences.count != CountMode::None).then_some(page.matched as u64);
+                (JsonText::from(page.text), page.shown, count)
+            }
         };
-        let selected = selected.ok_or_else(|| Problem::internal("expected an array of rows"))?;
-        let (shown, matched) = (selected.shown, selected.matched);
-        let count = (preferences.count != CountMode::None).then_some(matched as u64);
-        if count.is_some() && offset > matched && !is_write {
-            let details =
-                format!("An offset of {offset} was requested, but there are only {matched} rows.");
-            let error = RestError::new(416, "PGRST103", "Requested range not satisfiable");
-            return Err(error.details(details).into());
-        }
-        let text = match &embedding {
-            Some(embedding) => embedding.embed(state, caller, at.revision, &selected.text).await?,
-            None => JsonText::from(selected.text),
-        };
+        check_offset(offset, count.filter(|_| !is_write))?;
         let text = match preferences.form {
             RowFormat::Csv => convert_to_csv_rows(text, &result_type)?,
             RowFormat::Array { .. } if !returns_set && shown == 0 => {
@@ -152,99 +187,53 @@ impl ResultQuery {
     }
 }
 
-impl RowEmbedding {
-    fn plan(catalog: &Catalog, function: &SqlFunction, asked: UrlQuery) -> Result<Self, RestError> {
-        let table = catalog.sql().tables().find(|table| {
-            table.kind == TableKind::Collection
-                && matches!(function.result_type(), SqlType::Row(row)
-                    if Arc::ptr_eq(row, &table.table.row_type))
-        });
-        let Some(collection) = table.and_then(|table| catalog.get(&table.collection)) else {
-            let name = function.name().1;
-            let message = format!("Could not find a relationship between '{name}' and a table");
-            return Err(RestError::new(400, "PGRST200", message)
-                .hint("only a function that returns the rows of a table can embed other tables"));
-        };
-        let is_join = |item: &SelectItem| match item {
-            SelectItem::Embedded(inner) => inner.required.is_some(),
-            _ => false,
-        };
-        if asked.items.iter().any(is_join)
-            || !asked.rows.on_embedded.is_empty()
-            || has_aggregates(&asked.items)
-        {
-            let message = "the result of a function cannot be filtered or grouped by embedded rows";
-            return Err(
-                RestError::new(400, "0A000", message).hint("join the tables inside the function")
-            );
-        }
-        let types = TableSchema::of(collection);
-        Ok(Self { collection: collection.name.clone(), types, asked })
-    }
-
-    /// Adds the embedded resources to `rows`, a JSON array, with the caller's own rights.
-    async fn embed(
-        &self,
-        state: &ApiState,
-        caller: &Caller,
-        revision: u64,
-        rows: &[u8],
-    ) -> Result<JsonText, RestFailure> {
-        let Self { collection, types, asked } = self;
-        let mut embedder = Embedder::new(state, caller, revision, asked);
-        embedder.admit_rows(rows.len()).await?;
-        let mut documents = Vec::new();
-        for row in split_array(rows)? {
-            let row = if row.get() == "null" { "{}" } else { row.get() };
-            let row = json::parse(row.as_bytes(), &json::STORED).map_err(Problem::from)?;
-            documents.push(DocumentRow::new(types.row_to_document(row).to_bytes().into()));
-        }
-        embedder.embed(collection, &mut documents, &asked.items, "").await?;
-        embedder.write_array(documents, &asked.items, types).await
-    }
+/// Runs `statements` on this node, over the JSON array of `rows` that `call` has returned.
+async fn select_returned(
+    state: &ApiState,
+    caller: &Caller,
+    call: &proto::RunSql,
+    statements: Vec<String>,
+    rows: Bytes,
+    min_revision: u64,
+) -> Result<Vec<proto::SqlResultSet>, Problem> {
+    let sql = proto::RunSql { statements, is_generated: true, returned_rows: rows, ..call.clone() };
+    let freshness = Freshness { mode: FreshnessMode::Session { min_revision }, as_of: None };
+    let request = SqlRequest { mode: SqlMode::ReadOnly, freshness, ..SqlRequest::new(sql) };
+    let outcome = Box::pin(run_sql(state, caller, request)).await?;
+    Ok(outcome.results.results.into_iter().skip(1).collect())
 }
 
-/// Refuses a query that names a column which the result does not have.
-fn check_column_names(function: &SqlFunction, asked: &UrlQuery) -> Result<(), RestError> {
-    let result_type = function.rpc_result_type();
-    let is_unknown = |name: &str| match &result_type {
-        SqlType::Row(row) => row.find(name).is_none() && row.find(UNDECLARED_FIELDS).is_none(),
-        SqlType::Record => false,
-        _ => true,
-    };
+/// Whether the response has one row for each row of the function.
+fn keeps_all_rows(asked: &UrlQuery) -> bool {
+    let is_join = |it: &SelectItem| matches!(it, SelectItem::Embedded(it) if it.required.is_some());
+    !asked.is_filtered
+        && (asked.rows.limit, asked.rows.offset) == (None, 0)
+        && !has_aggregates(&asked.items)
+        && !asked.items.iter().any(is_join)
+}
+
+/// Refuses a query that names a column of a scalar.
+fn refuse_columns(function: &str, asked: &UrlQuery) -> Result<(), RestError> {
     let selected = asked.items.iter().filter_map(|item| match item {
         SelectItem::Column(column) => Some(column.path.as_str()),
         SelectItem::Aggregate(aggregate) => aggregate.path.as_deref(),
         SelectItem::Everything | SelectItem::Embedded(_) => None,
     });
-    let sorted = asked.rows.order.iter().flat_map(|order| order.split(','));
-    let sorted = sorted.filter_map(|key| key.split("->").next()).filter(|key| !key.is_empty());
-    let columns = selected.chain(sorted).filter_map(|path| path.split('.').next());
-    let mut columns = columns.map(|name| name.trim().trim_matches('"'));
-    let unknown = columns.find(|name| is_unknown(name)).or_else(|| {
-        asked.rows.conditions.iter().find_map(|condition| condition.find_column(&is_unknown))
-    });
-    unknown.map_or(Ok(()), |name| {
-        let message = format!("column {}.{name} does not exist", function.name().1);
-        Err(RestError::new(400, "42703", message))
+    let filtered = asked.rows.conditions.iter().filter_map(|it| it.find_column(&|_| true));
+    let paths = selected.chain(filtered).chain(asked.rows.order.as_deref());
+    let name = paths.filter_map(|path| path.split(['.', ',']).next()).find(|it| !it.is_empty());
+    name.map_or(Ok(()), |name| {
+        Err(RestError::new(400, "42703", format!("column {function}.{name} does not exist")))
     })
 }
 
-/// The leader rolls back a call that does not return one row, but it counts the rows before the
-/// query string is applied.
-fn check_row_count_is_known(asked: &UrlQuery) -> Result<(), RestError> {
-    let rows = &asked.rows;
-    if rows.conditions.is_empty()
-        && (rows.limit, rows.offset) == (None, 0)
-        && !has_aggregates(&asked.items)
-    {
-        return Ok(());
-    }
-    let message = "single() cannot be combined with filters, ranges or aggregates on a function \
-                   that can write";
-    Err(RestError::new(400, "0A000", message)
+/// The leader cannot roll back for a number of rows that is known only after the call.
+fn refuse_single() -> RestError {
+    let message = "single() cannot be combined with filters, ranges or aggregates on this \
+                   function, which can write";
+    RestError::new(400, "0A000", message)
         .details("Nothing was executed")
-        .hint("select the row inside the function, or read the first element of the array"))
+        .hint("select the row inside the function, or read the first element of the array")
 }
 
 /// A result that is not a set, as an array of one row. A null row has null in each column.

@@ -15,13 +15,18 @@ const CREDENTIAL_PREFIXES: [&str; 6] =
     ["aero_sk_", "aerodb_service_", "aerodb_scoped_", "aerodb_read_only_", "aerodb_call_", "eyJ"];
 
 /// The names and values of the settings.
-pub(crate) fn describe_request(parts: &Parts, path: &str) -> [(String, String); 3] {
-    [
+pub(crate) fn describe_request(
+    parts: &Parts,
+    path: &str,
+    time_zone: Option<&str>,
+) -> Vec<(String, String)> {
+    let settings = [
         ("request.headers", describe_headers(&parts.headers).to_string()),
         ("request.method", parts.method.to_string()),
         ("request.path", path.to_owned()),
-    ]
-    .map(|(name, value)| (name.to_owned(), value))
+    ];
+    let settings = settings.into_iter().chain(time_zone.map(|name| ("timezone", name.to_owned())));
+    settings.map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 /// The headers without credentials. A developer's function could otherwise store the key of an

@@ -1,35 +1,29 @@
-//! Infers the relationships of views as PostgREST does: a view takes part in a foreign key if it
-//! has an unchanged copy of the key's columns.
+//! Infers relationships as PostgREST does. A view takes part in a foreign key if it has an
+//! unchanged copy of the key's columns, and a function of a row can be embedded.
 
 use std::sync::Arc;
 
 use aerodb_engine::Catalog;
-use aerodb_engine::sql::TableKind;
-use aerodb_engine::sql::interpreter::{IndexKind, RowType, UNDECLARED_FIELDS};
+use aerodb_engine::sql::interpreter::{IndexKind, SqlFunction};
 use aerodb_proto::{Collection, SqlForeignKey};
 use serde_json::json;
 
+use super::source::RowSource;
 use crate::error::RestError;
 use crate::profiles::{is_exposed, split_name};
-use crate::relations::{ForeignKey, has_key_over, no_table, not_related, tables};
+use crate::relations::{ForeignKey, has_key_over, not_related, tables};
 use aerodb_api_core::postgrest_query::{EmbeddedResource, SelectItem};
-
-/// A table or a view in an exposed schema.
-#[derive(Clone)]
-pub(super) struct RowSource {
-    pub(super) name: String,
-    pub(super) row_type: Arc<RowType>,
-    /// For each column that copies one of a table, the collection's ID and that column's name.
-    pub(super) origins: Vec<Option<(u32, String)>>,
-}
 
 /// How the rows of `target` belong to a parent row.
 pub(super) struct SourceLink {
     pub(super) target: RowSource,
-    /// Pairs of a column of the parent and the column of the target that equals it.
+    /// Pairs of a column of the parent and the column of the target, or of the junction table, that
+    /// equals it.
     pub(super) columns: Vec<(String, String)>,
-    /// A table between the two, with its columns for the parent and for the target.
-    pub(super) junction: Option<(String, [String; 2])>,
+    /// A table between the two, with pairs of a column of the target and its own that equals it.
+    pub(super) junction: Option<(String, Vec<(String, String)>)>,
+    /// The function of a computed relationship, which has no `columns`.
+    pub(super) function: Option<Arc<SqlFunction>>,
     pub(super) is_to_one: bool,
     /// The names by which a hint can choose it. Errors suggest the first one.
     hints: Vec<String>,
@@ -52,38 +46,6 @@ struct TableKey {
     is_unique: bool,
     /// The field of its native reference, if it has one.
     field: Option<String>,
-}
-
-impl RowSource {
-    pub(super) fn find(catalog: &Catalog, name: &str) -> Option<Self> {
-        let (schema, (schema_name, own_name)) = (catalog.sql(), split_name(catalog, name));
-        if !is_exposed(catalog, schema_name) {
-            return None;
-        }
-        if let Some(view) = schema.catalog().view(schema_name, own_name) {
-            let (row_type, origins) = (view.row_type.clone(), view.origins.clone());
-            return Some(Self { name: name.to_owned(), row_type, origins });
-        }
-        let table = schema.catalog().table(schema_name, own_name)?;
-        let mapped = schema.mapped(table).ok().filter(|it| it.kind == TableKind::Collection)?;
-        let fields = table.row_type.fields().iter();
-        let origins = fields.map(|(column, _)| Some((mapped.id(), column.clone()))).collect();
-        Some(Self { name: name.to_owned(), row_type: table.row_type.clone(), origins })
-    }
-
-    /// The names under which it shows a column of a table.
-    fn list_copies(&self, column: &(u32, String)) -> Vec<String> {
-        let fields = || self.row_type.fields().iter().zip(&self.origins);
-        let copies = fields().filter(|(_, origin)| origin.as_ref() == Some(column));
-        let mut names: Vec<_> = copies.map(|((name, _), _)| name.clone()).collect();
-        let has_undeclared = fields().any(|((name, _), origin)| {
-            name == UNDECLARED_FIELDS && origin.as_ref().is_some_and(|it| it.0 == column.0)
-        });
-        if names.is_empty() && has_undeclared {
-            names.push(column.1.clone());
-        }
-        names
-    }
 }
 
 /// The foreign keys of `collection` that have several columns, or refer to another unique key than
@@ -153,6 +115,7 @@ fn follow_key(
             target: target.clone(),
             columns,
             junction: None,
+            function: None,
             is_to_one: is_forward || key.is_unique,
             hints,
             needs_sql: key.field.is_none(),
@@ -180,35 +143,67 @@ fn list_junctions(
     keys: &[TableKey],
     parent: &RowSource,
     target: &RowSource,
+    hint: Option<&String>,
 ) -> Vec<SourceLink> {
-    let mut links = Vec::new();
-    let keys = keys.iter().filter(|key| key.from.len() == 1 && key.to.len() == 1);
-    let find_copy =
-        |source: &RowSource, key: &TableKey| source.list_copies(&key.to[0]).into_iter().next();
-    let name_field = |key: &TableKey| key.field.clone().unwrap_or_else(|| key.from[0].1.clone());
-    for near in keys.clone() {
-        let Some(parent_column) = find_copy(parent, near) else { continue };
+    let (mut keyed, mut unkeyed) = (Vec::new(), Vec::new());
+    let pair_columns = |source: &RowSource, key: &TableKey| -> Option<Vec<(String, String)>> {
+        let pairs =
+            key.to.iter().zip(&key.from).map(|(to, from)| {
+                Some((source.list_copies(to).into_iter().next()?, from.1.clone()))
+            });
+        pairs.collect()
+    };
+    let list_fields = |key: &TableKey| match &key.field {
+        Some(field) => vec![field.clone()],
+        None => key.from.iter().map(|(_, name)| name.clone()).collect(),
+    };
+    let are_tables = [parent, target].iter().all(|source| catalog.get(&source.name).is_some());
+    for near in keys {
+        let Some(columns) = pair_columns(parent, near) else { continue };
         let Some(junction) = catalog.get(&near.table) else { continue };
-        if !is_exposed(catalog, split_name(catalog, &junction.name).0) {
+        let (schema, name) = split_name(catalog, &junction.name);
+        if !is_exposed(catalog, schema) || hint.is_some_and(|hint| hint != name) {
             continue;
         }
-        for far in keys.clone().filter(|far| far.table == near.table && far.from != near.from) {
-            if let Some(target_column) = find_copy(target, far)
-                && has_key_over(junction, &name_field(near), &name_field(far))
-            {
-                let columns = [near.from[0].1.clone(), far.from[0].1.clone()];
-                links.push(SourceLink {
-                    target: target.clone(),
-                    columns: vec![(parent_column.clone(), target_column)],
-                    junction: Some((junction.name.clone(), columns)),
-                    is_to_one: false,
-                    hints: vec![split_name(catalog, &junction.name).1.to_owned()],
-                    needs_sql: near.field.is_none() || far.field.is_none(),
-                });
+        for far in keys.iter().filter(|far| far.table == near.table && far.from != near.from) {
+            let Some(to_target) = pair_columns(target, far) else { continue };
+            let link = SourceLink {
+                target: target.clone(),
+                columns: columns.clone(),
+                junction: Some((junction.name.clone(), to_target)),
+                function: None,
+                is_to_one: false,
+                hints: vec![name.to_owned()],
+                needs_sql: near.field.is_none() || far.field.is_none(),
+            };
+            if has_key_over(junction, &[list_fields(near), list_fields(far)].concat()) {
+                keyed.push(link);
+            } else if are_tables && !link.needs_sql && parent.name != target.name {
+                // Reading documents accepts such a table, and the route must not change that.
+                unkeyed.push(link);
             }
         }
     }
-    links
+    if keyed.is_empty() { unkeyed } else { keyed }
+}
+
+/// The computed relationship that `wanted` names. It overrides a foreign key.
+pub(super) fn find_computed_link(
+    catalog: &Catalog,
+    parent: &RowSource,
+    wanted: &EmbeddedResource,
+) -> Option<SourceLink> {
+    let name = split_name(catalog, &wanted.target).1;
+    let function = parent.functions.iter().find(|it| it.name().1 == name)?;
+    Some(SourceLink {
+        target: RowSource::find_by_type(catalog, function.result_type())?,
+        columns: Vec::new(),
+        junction: None,
+        function: Some(function.clone()),
+        is_to_one: function.returns_one_row(),
+        hints: vec![name.to_owned()],
+        needs_sql: true,
+    })
 }
 
 /// The links to tables that `name` selects as a foreign key's column or constraint.
@@ -257,24 +252,6 @@ pub(super) fn embeds_by_sql_key(catalog: &Catalog, name: &str, items: &[SelectIt
     })
 }
 
-/// The source `name`. With `may_suggest`, a refusal names a similar table.
-pub(super) fn find_source(
-    catalog: &Catalog,
-    name: &str,
-    may_suggest: bool,
-) -> Result<RowSource, RestError> {
-    if let Some(source) = RowSource::find(catalog, name) {
-        return Ok(source);
-    }
-    let (schema, own_name) = split_name(catalog, name);
-    let Some(problem) = catalog.sql().find_view_problem(schema, own_name) else {
-        return Err(no_table(catalog, name, may_suggest));
-    };
-    let error = RestError::new(500, "55000", format!("view \"{name}\" does not compile"))
-        .hint("create the object that it needs, or replace or drop the view");
-    Err(if may_suggest { error.details(problem.message.as_str()) } else { error })
-}
-
 /// The one link from `parent` that `wanted` means.
 pub(super) fn find_link(
     catalog: &Catalog,
@@ -291,6 +268,9 @@ pub(super) fn find_link(
 
 /// The links from `parent` that `wanted` can mean.
 fn list_links(catalog: &Catalog, parent: &RowSource, wanted: &EmbeddedResource) -> Vec<SourceLink> {
+    if let Some(link) = find_computed_link(catalog, parent, wanted) {
+        return vec![link];
+    }
     let (keys, name) = (list_keys(catalog), wanted.target.as_str());
     let hint = wanted.hint.as_ref().filter(|hint| *hint != name);
     let is_hinted = |link: &SourceLink| hint.is_none_or(|hint| link.hints.contains(hint));
@@ -305,8 +285,7 @@ fn list_links(catalog: &Catalog, parent: &RowSource, wanted: &EmbeddedResource) 
         }
         links.retain(is_hinted);
         if links.is_empty() {
-            links = list_junctions(catalog, &keys, parent, &target);
-            links.retain(is_hinted);
+            links = list_junctions(catalog, &keys, parent, &target, hint);
         }
     }
     if links.is_empty() {

@@ -1,11 +1,14 @@
-//! `GET /rest/v1/{view}`, and reads that embed a view or follow a key that only SQL enforces.
+//! Requests that run as SQL: those for views and function results, and those for tables whose
+//! meaning depends on SQL types.
 //!
-//! `select` translates the request into one SQL query, which runs with the caller's rights. Its
-//! filters, order and range therefore reach the indexes beneath the view. `links` infers how views
-//! and tables are related.
+//! `route` decides which requests do. `select` translates one into a query that runs with the
+//! caller's rights, and `links` infers how its relations are related.
 
+mod clauses;
 mod links;
+mod route;
 mod select;
+mod source;
 mod written;
 
 use aerodb_engine::Catalog;
@@ -14,17 +17,19 @@ use aerodb_proto as proto;
 use axum::response::Response;
 use http::request::Parts;
 
-use self::select::QueryBuilder;
+pub(super) use self::route::{QueryRoute, choose_route};
+pub(super) use self::select::QueryBuilder;
 pub(super) use self::written::WrittenRowsQuery;
 use crate::error::{RestError, RestFailure};
 use crate::json_text::JsonText;
 use crate::profiles::split_name;
-use crate::read::{FoundRows, RowReader};
-use crate::request::{RowFormat, UrlQuery};
+use crate::read::{FoundRows, RowReader, check_offset};
+use crate::request::{UrlQuery, find_time_zone};
 use crate::sql_calls::describe_request;
-use aerodb_api_core::postgrest_query::SelectItem;
+use aerodb_api_core::access::DocumentReader;
+use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::{SqlMode, SqlOutcome, SqlRequest, run_sql};
-use aerodb_api_core::state::{Freshness, FreshnessMode};
+use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
 use aerodb_api_http::error::Problem;
 
 /// Whether `name` is a view. A collection of the same name takes precedence.
@@ -34,18 +39,17 @@ pub(super) fn is_view(catalog: &Catalog, name: &str) -> bool {
     views.any(|view| view.schema == schema && view.name == own_name) && catalog.get(name).is_none()
 }
 
-/// Whether a read has to run as SQL, because it involves a view or a key without a reference.
-pub(super) fn requires_sql(catalog: &Catalog, name: &str, items: &[SelectItem]) -> bool {
-    involves_view(catalog, name, items) || links::embeds_by_sql_key(catalog, name, items)
-}
-
-/// Whether `name` is a view, or `items` embed one.
-fn involves_view(catalog: &Catalog, name: &str, items: &[SelectItem]) -> bool {
-    is_view(catalog, name)
-        || items.iter().any(|item| match item {
-            SelectItem::Embedded(inner) => involves_view(catalog, &inner.target, &inner.items),
-            _ => false,
-        })
+/// Refuses tables that the caller cannot read. SQL would notice that only once it scans them.
+pub(super) async fn check_readable(
+    state: &ApiState,
+    caller: &Caller,
+    tables: &[String],
+) -> Result<(), Problem> {
+    let freshness = Freshness { mode: FreshnessMode::Stale { max_staleness: None }, as_of: None };
+    for name in tables {
+        DocumentReader::open_table(state, caller, freshness, name).await?;
+    }
+    Ok(())
 }
 
 /// The error for a write to the view `name`.
@@ -57,7 +61,7 @@ pub(super) fn refuse_write(name: &str, operation: &str) -> RestFailure {
 }
 
 impl RowReader<'_> {
-    /// Responds with the rows of `name`, for a request that [`requires_sql`].
+    /// Responds with the rows of `name`, which a generated query reads.
     pub(super) async fn read_with_sql(
         &self,
         name: &str,
@@ -79,28 +83,27 @@ impl RowReader<'_> {
             statements
         };
         let path = format!("/{}", split_name(&state.catalog(), name).1);
-        let settings = describe_request(parts, &path).into_iter().collect();
+        let settings =
+            describe_request(parts, &path, find_time_zone(&parts.headers)).into_iter().collect();
         let sql = proto::RunSql { statements, settings, is_generated: true, ..Default::default() };
         let request = SqlRequest { mode: SqlMode::ReadOnly, freshness, ..SqlRequest::new(sql) };
         let SqlOutcome { results, at, .. } = run_sql(state, caller, request).await?;
 
-        let mut results = results.results.into_iter();
-        let rows = results.next().ok_or_else(|| Problem::internal("expected rows"))?;
-        let count = results.next().map(|result| read_count(&result.json)).transpose()?;
-        let (shown, offset) = (rows.row_count as usize, asked.rows.offset);
-        if let Some(count) = count.filter(|count| offset as u64 > *count) {
-            let details =
-                format!("An offset of {offset} was requested, but there are only {count} rows.");
-            let error = RestError::new(416, "PGRST103", "Requested range not satisfiable");
-            return Err(error.details(details).into());
-        }
-        if matches!(preferences.form, RowFormat::Object { .. }) && shown != 1 {
-            return Err(RestError::not_single(shown).into());
-        }
-        let text = JsonText::from(Vec::<u8>::from(rows.json));
+        let ((text, shown, count), offset) = (read_page(results.results)?, asked.rows.offset);
+        check_offset(offset, count)?;
         let found = FoundRows { text, shown, offset, count, ends_early: false, at };
         found.answer(state, preferences.form).await
     }
+}
+
+/// Reads the results of generated statements: the rows, their number, and the total if counted.
+pub(super) fn read_page(
+    results: Vec<proto::SqlResultSet>,
+) -> Result<(JsonText, usize, Option<u64>), Problem> {
+    let mut results = results.into_iter();
+    let rows = results.next().ok_or_else(|| Problem::internal("expected rows"))?;
+    let count = results.next().map(|result| read_count(&result.json)).transpose()?;
+    Ok((JsonText::from(Vec::<u8>::from(rows.json)), rows.row_count as usize, count))
 }
 
 fn read_count(json: &[u8]) -> Result<u64, Problem> {

@@ -1,18 +1,21 @@
 //! Builds the SQL for a request. Each embedded resource is a correlated subquery.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use aerodb_engine::Catalog;
+use aerodb_engine::sql::interpreter::{RowType, SessionZone};
 
-use super::links::{RowSource, SourceLink, find_link, find_source};
+use super::clauses::{EmbeddedSelect, SelectClauses, render_cast};
+use super::links::{SourceLink, find_link};
+use super::source::{RowSource, find_source, quote_relation};
 use crate::error::RestError;
-use crate::profiles::split_name;
 use crate::request::{ROWS_MAX, RowSelection, UrlQuery, not_embedded};
 use crate::settings::cap_rows;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::{
-    AggregateCast, AggregateFunction, EmbeddedResource, RowCondition, SelectItem,
-    SelectedAggregate, SqlRelation, has_aggregates, quote_name, split_order,
+    AggregateFunction, EmbeddedResource, RowCondition, SelectItem, SelectedAggregate, SqlRelation,
+    has_aggregates, quote_name, split_order,
 };
 
 /// The embedded resources of one request.
@@ -23,35 +26,16 @@ const COPIED_SQL_BYTES_MAX: usize = 256 << 10;
 /// The setting from which a query takes the rows that a write returns.
 pub(super) const WRITTEN_ROWS_SETTING: &str = "request.written_rows";
 
-/// The clauses of the query for one relation of a request.
-#[derive(Default)]
-struct SelectClauses {
-    columns: Vec<String>,
-    from: String,
-    /// The lateral joins of spread resources.
-    joins: String,
-    conditions: Vec<String>,
-    groups: Vec<String>,
-    order: Vec<String>,
-    range: String,
-}
-
-/// An embedded resource and its query.
-struct EmbeddedSelect<'q> {
-    wanted: &'q EmbeddedResource,
-    link: SourceLink,
-    alias: String,
-    clauses: SelectClauses,
-}
-
 /// Translates one request.
-pub(super) struct QueryBuilder<'a> {
+pub(crate) struct QueryBuilder<'a> {
     catalog: &'a Catalog,
     asked: &'a UrlQuery,
     /// Whether errors can name relations that the request does not.
     may_suggest: bool,
     /// The time that `now` stands for in a filter.
     now_ms: u64,
+    /// How far the request's time zone is ahead of UTC at that time.
+    zone_offset_ms: i64,
     embedded_count: usize,
     copies: CopyBudget,
     /// The IDs of the collections whose columns the relations show.
@@ -96,89 +80,16 @@ impl CopyBudget {
     }
 }
 
-fn render_clause(keyword: &str, items: &[String], separator: &str) -> String {
-    if items.is_empty() { String::new() } else { format!(" {keyword} {}", items.join(separator)) }
-}
-
-fn quote_relation(catalog: &Catalog, name: &str) -> String {
-    let (schema, name) = split_name(catalog, name);
-    format!("{}.{}", quote_name(schema), quote_name(name))
-}
-
-fn refuse(what: &str) -> RestError {
-    RestError::new(400, "0A000", format!("{what} is not supported in a request that reads a view"))
-        .hint("compute it in a view or a function")
-}
-
-impl SelectClauses {
-    /// A query for `columns` of all rows that match.
-    fn render_unordered(&self, columns: &str) -> String {
-        let filter = render_clause("where", &self.conditions, " and ");
-        format!("select {columns} from {}{filter}", self.from)
+/// The SQL for the input of an aggregate.
+fn render_input(relation: SqlRelation<'_>, aggregate: &SelectedAggregate) -> String {
+    let Some(path) = aggregate.path.as_deref() else { return "1".to_owned() };
+    let (input, is_nested) = (&aggregate.input, path.contains('.'));
+    let needs_number =
+        matches!(aggregate.function, AggregateFunction::Sum | AggregateFunction::Avg);
+    if is_nested && needs_number && input.cast.is_none() {
+        return relation.render_column(path, true) + "::numeric";
     }
-
-    fn render(&self) -> String {
-        format!(
-            "select {} from {}{}{}{}{}{}",
-            if self.columns.is_empty() { "1".to_owned() } else { self.columns.join(", ") },
-            self.from,
-            self.joins,
-            render_clause("where", &self.conditions, " and "),
-            render_clause("group by", &self.groups, ", "),
-            render_clause("order by", &self.order, ", "),
-            self.range,
-        )
-    }
-
-    fn render_count(&self) -> String {
-        if self.groups.is_empty() {
-            return self.render_unordered("count(*)");
-        }
-        let groups = render_clause("group by", &self.groups, ", ");
-        format!("select count(*) from ({}{groups}) counted", self.render_unordered("1"))
-    }
-
-    /// Adds a resource to the select list.
-    fn add_embedded(&mut self, embedded: &EmbeddedSelect<'_>) -> Result<(), RestError> {
-        let EmbeddedSelect { wanted, link, alias, clauses } = embedded;
-        let (query, row) = (clauses.render(), quote_name(&format!("row of {alias}")));
-        if !wanted.spread {
-            let rows = format!("select {row} from ({query}) {row}");
-            let value =
-                if link.is_to_one { format!("({rows} limit 1)") } else { format!("array({rows})") };
-            self.columns.push(format!("{value} as {}", quote_name(&wanted.name)));
-        } else if link.is_to_one && !has_aggregates(&wanted.items) {
-            self.joins += &format!(" left join lateral ({query}) {row} on true");
-            self.columns.push(format!("{row}.*"));
-        } else {
-            return Err(refuse("spreading a to-many relationship or an aggregate"));
-        }
-        Ok(())
-    }
-}
-
-fn render_aggregate(relation: SqlRelation<'_>, aggregate: &SelectedAggregate) -> String {
-    let (function, needs_number) = match aggregate.function {
-        AggregateFunction::Count => ("count", false),
-        AggregateFunction::Sum => ("sum", true),
-        AggregateFunction::Avg => ("avg", true),
-        AggregateFunction::Min => ("min", true),
-        AggregateFunction::Max => ("max", true),
-    };
-    let argument = match aggregate.path.as_deref() {
-        None => "*".to_owned(),
-        Some(path) if path.contains('.') && needs_number => {
-            relation.render_column(path, true) + "::numeric"
-        }
-        Some(path) => relation.render_column(path, path.contains('.')),
-    };
-    let cast = match aggregate.cast {
-        None => "",
-        Some(AggregateCast::Text) => "::text",
-        Some(AggregateCast::Integer) => "::bigint",
-        Some(AggregateCast::Number) => "::numeric",
-    };
-    format!("{function}({argument}){cast}")
+    render_cast(relation.render_column(path, input.extracts_text), input.cast.as_deref())
 }
 
 /// The condition that a row of `link`'s target, named `alias`, belongs to one of `parent`.
@@ -188,66 +99,84 @@ fn render_link(
     link: &SourceLink,
     alias: &str,
 ) -> String {
-    let conditions = link.columns.iter().map(|(near, far)| {
-        let near = format!("{}.{}", quote_name(parent.alias), quote_name(near));
-        let far = format!("{}.{}", quote_name(alias), quote_name(far));
-        let Some((junction, [to_parent, to_target])) = &link.junction else {
-            return format!("{far} = {near}");
-        };
-        let (pair, junction) =
-            (quote_name(&format!("link to {alias}")), quote_relation(catalog, junction));
-        let (to_parent, to_target) = (quote_name(to_parent), quote_name(to_target));
-        let keys = format!("select {pair}.{to_target} from {junction} {pair}");
-        format!("{far} in ({keys} where {pair}.{to_parent} = {near})")
+    let qualify = |alias: &str, name: &str| format!("{}.{}", quote_name(alias), quote_name(name));
+    let equate = |near_alias: &str, far_alias: &str, pairs: &[(String, String)]| {
+        let tests = pairs.iter().map(|(near, far)| {
+            format!("{} = {}", qualify(far_alias, far), qualify(near_alias, near))
+        });
+        tests.collect::<Vec<_>>().join(" and ")
+    };
+    let Some((junction, to_target)) = &link.junction else {
+        return equate(parent.alias, alias, &link.columns);
+    };
+    let pair = format!("link to {alias}");
+    let pairs = format!(
+        "from {} {} where {}",
+        quote_relation(catalog, junction),
+        quote_name(&pair),
+        equate(parent.alias, &pair, &link.columns)
+    );
+    // A list for each column lets an index find the candidates.
+    let lists = to_target.iter().map(|(far, own)| {
+        format!("{} in (select {} {pairs})", qualify(alias, far), qualify(&pair, own))
     });
-    conditions.collect::<Vec<_>>().join(" and ")
+    let exact = (to_target.len() > 1)
+        .then(|| format!("exists(select 1 {pairs} and {})", equate(alias, &pair, to_target)));
+    lists.chain(exact).collect::<Vec<_>>().join(" and ")
 }
 
-/// The expression of each key of `order`.
-fn render_order(
+/// Adds the keys of `order` to `clauses`, whose columns are complete.
+fn add_order(
+    clauses: &mut SelectClauses<'_>,
     relation: SqlRelation<'_>,
     order: &str,
-    items: &[SelectItem],
     embedded: &[EmbeddedSelect<'_>],
     copies: &mut CopyBudget,
-) -> Result<Vec<String>, RestError> {
-    let mut keys = Vec::new();
+) -> Result<(), RestError> {
+    let is_grouped = clauses.is_grouped();
     for key in split_order(order).map_err(|error| error.within("order"))? {
-        let aggregate = items.iter().find_map(|item| match item {
-            SelectItem::Aggregate(it) if it.name == key.path && !it.is_bare => Some(it),
-            _ => None,
-        });
-        let value = match (&key.resource, aggregate) {
-            (Some(name), _) => {
-                let found = embedded.iter().find(|it| it.wanted.name == *name);
-                let EmbeddedSelect { link, alias, clauses, .. } =
-                    found.ok_or_else(|| not_embedded(name))?;
-                if !link.is_to_one {
-                    let message = format!("A related order on '{name}' is not possible");
-                    return Err(RestError::new(400, "PGRST118", message)
-                        .details("only a to-one relationship can order its parent"));
-                }
-                let target = SqlRelation { alias, row_type: &link.target.row_type, ..relation };
-                let column = target.render_column(&key.path, key.as_text);
-                let query = clauses.render_unordered(&column);
-                copies.spend(query.len())?;
-                format!("({query} limit 1)")
+        let value = if let Some(name) = &key.resource {
+            let found = embedded.iter().find(|it| it.wanted.name == *name);
+            let found = found.ok_or_else(|| not_embedded(name))?;
+            if !found.link.is_to_one {
+                let message = format!("A related order on '{name}' is not possible");
+                return Err(RestError::new(400, "PGRST118", message)
+                    .details("only a to-one relationship can order its parent"));
             }
-            (None, Some(aggregate)) => render_aggregate(relation, aggregate),
-            (None, None) => relation.render_column(&key.path, key.as_text),
+            let target = found.link.target.to_relation(
+                &found.alias,
+                relation.now_ms,
+                relation.zone_offset_ms,
+            );
+            let column = target.render_column(&key.path, key.as_text);
+            let value = format!("({} limit 1)", found.clauses.render_unordered(&column));
+            copies.spend(value.len())?;
+            if is_grouped { format!("min({})", clauses.share_value(&value)) } else { value }
+        } else {
+            // Groups can also be sorted by the names in the response.
+            let output = clauses.columns.iter().find(|it| is_grouped && it.name == key.path);
+            let value = match output {
+                Some(column) => column.render(),
+                None => relation.render_column(&key.path, key.as_text),
+            };
+            copies.spend(value.len())?;
+            value
         };
-        keys.push(value + &key.direction);
+        clauses.order.push(value + &key.direction);
     }
-    Ok(keys)
+    Ok(())
 }
 
 impl<'a> QueryBuilder<'a> {
-    pub(super) fn new(catalog: &'a Catalog, asked: &'a UrlQuery, caller: &Caller) -> Self {
+    pub(crate) fn new(catalog: &'a Catalog, asked: &'a UrlQuery, caller: &Caller) -> Self {
+        let zone = asked.time_zone.as_deref().and_then(|name| SessionZone::find(name).ok());
+        let now_micros = caller.now_ms().cast_signed().saturating_mul(1_000);
         Self {
             catalog,
             asked,
             may_suggest: !caller.is_bound_by_policies(),
             now_ms: caller.now_ms(),
+            zone_offset_ms: zone.map_or(0, |zone| zone.find_offset(now_micros) / 1_000),
             embedded_count: 0,
             copies: CopyBudget(COPIED_SQL_BYTES_MAX),
             collections: BTreeSet::new(),
@@ -259,9 +188,21 @@ impl<'a> QueryBuilder<'a> {
     /// The query for the rows of `name`, followed by one for their number if it `is_counted`.
     pub(super) fn build(&mut self, name: &str, is_counted: bool) -> Result<Vec<String>, RestError> {
         let (source, asked) = (find_source(self.catalog, name, self.may_suggest)?, self.asked);
-        let clauses = self.build_select(&source, name, &asked.items, "")?;
-        let count = is_counted.then(|| clauses.render_count());
-        Ok([clauses.render()].into_iter().chain(count).collect())
+        Ok(self.build_select(&source, name, &asked.items, "")?.render_statements(is_counted))
+    }
+
+    /// Like [`Self::build`] for the rows of the function `name`, which are in `$1`. Also returns
+    /// the collections that the request embeds.
+    pub(crate) fn build_for_call(
+        mut self,
+        name: &str,
+        row_type: &Arc<RowType>,
+        is_counted: bool,
+    ) -> Result<(Vec<String>, Vec<String>), RestError> {
+        let (source, asked) = (RowSource::of_result(self.catalog, name, row_type), self.asked);
+        let mut clauses = self.build_select(&source, name, &asked.items, "")?;
+        clauses.from = format!("pg_catalog.unnest($1) {}", quote_name(name));
+        Ok((clauses.render_statements(is_counted), self.embedded_tables))
     }
 
     /// The query for the rows of the table `name` that are in [`WRITTEN_ROWS_SETTING`], and the
@@ -276,7 +217,7 @@ impl<'a> QueryBuilder<'a> {
         let rows = format!("current_setting('{WRITTEN_ROWS_SETTING}')::jsonb");
         clauses.from = format!(
             "jsonb_populate_recordset(null::{}, {rows}) {}",
-            quote_relation(self.catalog, name),
+            source.sql_name,
             quote_name(name)
         );
         clauses.range.clear();
@@ -296,52 +237,55 @@ impl<'a> QueryBuilder<'a> {
         alias: &str,
         items: &'a [SelectItem],
         place: &str,
-    ) -> Result<SelectClauses, RestError> {
-        let (asked, all_rows) = (self.asked, RowSelection::default());
-        let top_level = (!self.has_written_rows).then_some(&asked.rows);
-        let rows = if place.is_empty() { top_level } else { asked.embedded.get(place) };
-        let rows = rows.unwrap_or(&all_rows);
-        let relation = SqlRelation { alias, row_type: &source.row_type, now_ms: self.now_ms };
+    ) -> Result<SelectClauses<'a>, RestError> {
+        let (asked, mut all_rows) = (self.asked, RowSelection::default());
+        let rows = if !place.is_empty() {
+            asked.embedded.get(place).unwrap_or(&all_rows)
+        } else if self.has_written_rows {
+            all_rows.order = asked.rows.order.clone().filter(|_| !has_aggregates(items));
+            &all_rows
+        } else {
+            &asked.rows
+        };
+        let relation = source.to_relation(alias, self.now_ms, self.zone_offset_ms);
         self.collections.extend(source.origins.iter().flatten().map(|(id, _)| *id));
-        let from = format!("{} {}", quote_relation(self.catalog, &source.name), quote_name(alias));
-        let mut clauses = SelectClauses { from, ..SelectClauses::default() };
+        let from = format!("{} {}", source.sql_name, quote_name(alias));
+        let whole_row =
+            matches!(items, [SelectItem::Everything]).then(|| format!("{}.*", quote_name(alias)));
+        let mut clauses = SelectClauses { from, whole_row, ..SelectClauses::default() };
 
-        let (mut embedded, mut is_grouped) = (Vec::<EmbeddedSelect<'a>>::new(), false);
+        let mut embedded = Vec::<EmbeddedSelect<'a>>::new();
         for item in items {
-            let (value, name) = match item {
+            match item {
                 SelectItem::Everything => {
-                    clauses.columns.push(format!("{}.*", quote_name(alias)));
-                    continue;
+                    for (name, _) in source.row_type.fields() {
+                        let value = format!("{}.{}", quote_name(alias), quote_name(name));
+                        clauses.add_column(name, value, None);
+                    }
                 }
                 SelectItem::Embedded(wanted) => {
                     let found = self.build_embedded(source, relation, wanted, place)?;
-                    if wanted.is_shown() {
-                        clauses.add_embedded(&found)?;
+                    if wanted.is_shown() && wanted.spread {
+                        clauses.add_spread(&found)?;
+                    } else if wanted.is_shown() {
+                        clauses.add_embedded(&found, has_aggregates(items));
                     }
                     embedded.push(found);
-                    continue;
                 }
                 SelectItem::Aggregate(it)
                     if it.is_bare && source.row_type.find("count").is_some() =>
                 {
-                    (relation.render_column("count", false), &it.name)
+                    clauses.add_column(&it.name, relation.render_column("count", false), None);
                 }
-                SelectItem::Aggregate(aggregate) => {
-                    is_grouped = true;
-                    (render_aggregate(relation, aggregate), &aggregate.name)
+                SelectItem::Aggregate(it) => {
+                    clauses.add_column(&it.name, render_input(relation, it), Some(it));
                 }
-                SelectItem::Column(column) => {
-                    let value = relation.render_column(&column.path, column.as_text);
-                    clauses.groups.push(value.clone());
-                    (value, &column.name)
+                SelectItem::Column(it) => {
+                    let value = relation.render_column(&it.path, it.conversion.extracts_text);
+                    let value = render_cast(value, it.conversion.cast.as_deref());
+                    clauses.add_column(&it.name, value, None);
                 }
-            };
-            clauses.columns.push(format!("{value} as {}", quote_name(name)));
-        }
-        if !is_grouped {
-            clauses.groups.clear();
-        } else if embedded.iter().any(|it| it.wanted.is_shown()) {
-            return Err(refuse("an aggregate next to an embedded resource"));
+            }
         }
 
         let mut presence = BTreeMap::new();
@@ -360,7 +304,7 @@ impl<'a> QueryBuilder<'a> {
             clauses.conditions.push(relation.render_condition(condition, &presence)?);
         }
         if let Some(order) = &rows.order {
-            clauses.order = render_order(relation, order, items, &embedded, &mut self.copies)?;
+            add_order(&mut clauses, relation, order, &embedded, &mut self.copies)?;
         }
         let limit_max = if place.is_empty() { ROWS_MAX } else { u32::MAX as usize };
         let mut limit = rows.limit.unwrap_or(limit_max).min(limit_max);
@@ -380,12 +324,14 @@ impl<'a> QueryBuilder<'a> {
     ) -> Result<EmbeddedSelect<'a>, RestError> {
         self.embedded_count += 1;
         if self.embedded_count > EMBEDDED_RESOURCES_MAX {
-            return Err(refuse(&format!("embedding more than {EMBEDDED_RESOURCES_MAX} resources")));
+            let message =
+                format!("the request embeds more than {EMBEDDED_RESOURCES_MAX} resources");
+            return Err(RestError::new(400, "0A000", message).hint("join them in a view"));
         }
         let link = find_link(self.catalog, source, wanted, self.may_suggest)?;
         let junction = link.junction.as_ref().map(|(name, _)| name);
         for name in [&link.target.name].into_iter().chain(junction) {
-            if self.catalog.get(name).is_some() {
+            if link.function.is_none() && self.catalog.get(name).is_some() {
                 self.embedded_tables.push(name.clone());
             }
         }
@@ -393,7 +339,11 @@ impl<'a> QueryBuilder<'a> {
         let place =
             if place.is_empty() { wanted.name.clone() } else { format!("{place}.{}", wanted.name) };
         let mut clauses = self.build_select(&link.target, &alias, &wanted.items, &place)?;
-        clauses.conditions.insert(0, render_link(self.catalog, parent, &link, &alias));
+        if let Some(function) = &link.function {
+            clauses.from = format!("{} {}", parent.render_call(function), quote_name(&alias));
+        } else {
+            clauses.conditions.insert(0, render_link(self.catalog, parent, &link, &alias));
+        }
         Ok(EmbeddedSelect { wanted, link, alias, clauses })
     }
 }

@@ -197,12 +197,18 @@ async fn arguments_in(
 fn not_callable(name: &str, given: &QueryArguments, known: &BTreeSet<String>) -> RestError {
     let given: Vec<&str> = given.keys().map(String::as_str).collect();
     let known: Vec<&str> = known.iter().map(String::as_str).collect();
-    function_not_found("public", name, &given)
+    function_not_found("public", name, &given, false)
         .hint(format!("Perhaps you meant to call the function public.{name}({})", known.join(", ")))
 }
 
 /// The error for a call whose arguments, named in `given`, fit no function.
-pub(super) fn function_not_found(schema: &str, name: &str, given: &[&str]) -> RestError {
+pub(super) fn function_not_found(
+    schema: &str,
+    name: &str,
+    given: &[&str],
+    tried_body: bool,
+) -> RestError {
+    let unnamed = if tried_body { " or with a single unnamed json/jsonb parameter" } else { "" };
     let (shown, searched) = match given.len() {
         0 => (" without parameters".to_owned(), " without parameters".to_owned()),
         1 => (format!("({})", given[0]), format!(" with parameter {}", given[0])),
@@ -217,8 +223,8 @@ pub(super) fn function_not_found(schema: &str, name: &str, given: &[&str]) -> Re
         format!("Could not find the function {schema}.{name}{shown} in the schema cache"),
     )
     .details(format!(
-        "Searched for the function {schema}.{name}{searched}, but no matches were found in the \
-         schema cache."
+        "Searched for the function {schema}.{name}{searched}{unnamed}, but no matches were found \
+         in the schema cache."
     ))
 }
 

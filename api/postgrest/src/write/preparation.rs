@@ -82,7 +82,7 @@ impl<'a> RowWrite<'a> {
         let sql_key = table.map(|table| table.primary_key.clone());
         drop(catalog);
         query.items = with_own_count(std::mem::take(&mut query.items), &types);
-        check_columns(&query.items, &types)?;
+        preferences.refuse_time_zone()?;
         check_groups(&query.items)?;
         check_filters(&query.rows, &query.items, &types)?;
         let mut write = Self {
@@ -102,12 +102,15 @@ impl<'a> RowWrite<'a> {
             sql_embedding: None,
             key,
         };
+        if write.returns_rows() && write.sql_key.is_some() {
+            let (catalog, asked) = (state.catalog(), &write.query);
+            write.sql_embedding =
+                WrittenRowsQuery::plan(&catalog, caller, collection, asked, &parts)?;
+        }
+        if write.sql_embedding.is_none() {
+            check_columns(&write.query.items, &write.types)?;
+        }
         if write.returns_rows() {
-            if write.sql_key.is_some() {
-                let (catalog, asked) = (state.catalog(), &write.query);
-                write.sql_embedding =
-                    WrittenRowsQuery::plan(&catalog, caller, collection, asked, &parts)?;
-            }
             let embedder = Embedder::new(state, caller, 0, &write.query);
             match &write.sql_embedding {
                 Some(embedding) => Box::pin(embedding.check(state, caller)).await?,

@@ -89,7 +89,10 @@ impl RowWrite<'_> {
             let columns = [SelectItem::Everything];
             let rows = embedder.write_array(rows, &columns, &self.types).await?.into_bytes();
             let mode = FreshnessMode::Session { min_revision: revision };
-            Box::pin(embedding.run(self.state, self.caller, mode, &rows)).await?
+            let (text, shown) =
+                Box::pin(embedding.run(self.state, self.caller, mode, &rows)).await?;
+            count = shown;
+            text
         } else if has_aggregates(items) {
             let rows = rows.iter().map(DocumentRow::parsed);
             let rows = rows.map(|row| row.map(|row| self.types.document_to_row(row)));

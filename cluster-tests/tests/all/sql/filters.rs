@@ -36,6 +36,14 @@ const OPERATORS: [(&str, &str); 22] = [
     ("nxl", "&>"),
     ("adj", "-|-"),
 ];
+const SEARCHES: [(&str, &str); 4] = [
+    ("fts", "to_tsquery"),
+    ("plfts", "plainto_tsquery"),
+    ("phfts", "phraseto_tsquery"),
+    ("wfts", "websearch_to_tsquery"),
+];
+/// The columns that are searched: one with sentences, and some types that have no search.
+const SEARCHED_TYPES: [&str; 4] = ["varchar(80)", "integer", "date", "uuid"];
 const JSON_PATHS: [(&str, &str); 6] = [
     ("", ""),
     ("->a", "->'a'"),
@@ -106,6 +114,9 @@ fn build_schema(columns: &[TestColumn<'_>]) -> String {
         let name = &column.name;
         let key = if column.sql_type.starts_with("json") {
             format!("({name}->>'a')")
+        } else if column.sql_type == "point" {
+            // PostgreSQL has no B-tree for it.
+            "id".to_owned()
         } else {
             name.clone()
         };
@@ -131,6 +142,13 @@ fn generate_filter(
     let list = format!("{},{}", json!(first), json!(second));
     let match_any = |list: &str| format!("= any({})", quote(&format!("{{{list}}}")));
     let (operand, test) = match operator {
+        // AeroDB also has `=` for points.
+        "eq" | "in" | "eq(any)" | "isdistinct" if column.sql_type == "point" => {
+            return generate_filter(rng, column, (path, sql_path), OPERATORS[1]);
+        }
+        "fts" | "plfts" | "phfts" | "wfts" => {
+            (first.to_owned(), format!("@@ {symbol}('english', {})", quote(first)))
+        }
         "in" if rng.random_bool(0.2) => ("()".to_owned(), match_any("")),
         "in" => (format!("({list})"), match_any(&list)),
         "eq(any)" if !column.sql_type.ends_with(']') => {
@@ -153,8 +171,8 @@ fn generate_filter(
         sql: format!("{negation} ({}{sql_path} {test})", column.name),
         may_be_refused: matches!(
             (column.sql_type, operator),
-            ("bytea", "like") | ("integer[][]", "cs" | "cd" | "ov")
-        ),
+            ("bytea", "like") | ("point", "cd" | "sl" | "sr") | ("integer[][]", "cs" | "cd" | "ov")
+        ) || (column.sql_type == "bit(3)" && [first, second].contains(&"")),
     }
 }
 
@@ -199,6 +217,11 @@ async fn filters_select_the_rows_that_postgresql_selects() -> Result<()> {
                 filters.push(generate_filter(&mut rng, column, *path, *operator));
             }
         }
+        if SEARCHED_TYPES.contains(&column.sql_type) {
+            for search in SEARCHES.repeat(4) {
+                filters.push(generate_filter(&mut rng, column, JSON_PATHS[0], search));
+            }
+        }
         let calls: Vec<_> = filters.iter().map(|it| format!("find({})", quote(&it.sql))).collect();
         let results = postgres.run_sql(&format!("select to_json(array[{}])", calls.join(",")))?;
         let results: Vec<Value> = serde_json::from_str(&results).context(results)?;
@@ -209,10 +232,7 @@ async fn filters_select_the_rows_that_postgresql_selects() -> Result<()> {
                 ((&*filter.name, &*filter.value), format!("indexed_{}", column.name));
             let mut seen = vec![("update", update_ids(&client, total, pair).await?)];
             for relation in ["plain", &indexed, "viewed", "rpc/listed"] {
-                // In a function's result, JSON `null` cannot be told from `NULL`.
-                if relation != "rpc/listed" || !column.sql_type.starts_with("jsonb not null") {
-                    seen.push((relation, read_ids(&client, relation, pair).await?));
-                }
+                seen.push((relation, read_ids(&client, relation, pair).await?));
             }
             let may_fail = expected.is_string() || filter.may_be_refused;
             seen.retain(|(_, found)| *found != expected && !(may_fail && found.is_string()));

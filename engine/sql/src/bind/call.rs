@@ -169,6 +169,13 @@ fn choose_candidate(
         });
     }
     keep_best(&mut candidates, |it| has_only_known(it).into());
+    // Of two relations with the same columns, the row's own one is the exact match.
+    keep_best(&mut candidates, |it| {
+        count(
+            it,
+            &|given, wanted| matches!((given, wanted), (SqlType::Row(a), SqlType::Row(b)) if Arc::ptr_eq(a, b)),
+        )
+    });
     // Built-in functions come first on every search path, except for those of extensions.
     keep_best(&mut candidates, |it| match it.target {
         CallTarget::BuiltIn(function) if function.is_extension => 0,

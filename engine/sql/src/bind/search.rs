@@ -24,6 +24,10 @@ impl ScanPlan {
             return None;
         }
         let text = if is_call_of(text, "to_tsvector") { text.operands.last()? } else { text };
+        // A text index does not have the strings inside a JSON object.
+        if text.result == SqlType::Jsonb {
+            return None;
+        }
         Some(SearchPlan { field: self.find_field(text)?, distance: None, operand: query.clone() })
     }
 

@@ -10,7 +10,7 @@ use aerodb_search::text::{SearchError, SearchSyntax, TextAnalysis, TextLanguage,
 
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, Bool, Real, Text};
-use crate::{RowType, SqlResult, SqlType};
+use crate::{JsonValue, RowType, SqlResult, SqlType};
 
 /// PostgreSQL's `default_text_search_config` in a Supabase project.
 const DEFAULT_LANGUAGE: &str = "english";
@@ -101,6 +101,27 @@ fn test_match(
     Ok(Bool(search.is_some_and(|search| search.matches([text.str()]))))
 }
 
+/// A `tsvector` of the strings in a JSON value, without its keys.
+fn collect_strings(
+    context: &mut CallContext<'_, '_>,
+    arguments: &[SqlValue],
+) -> SqlResult<SqlValue> {
+    if let [language, _] = arguments {
+        load_analysis(language.str())?;
+    }
+    let (mut pending, mut lines) = (vec![arguments[arguments.len() - 1].json()], String::new());
+    while let Some(json) = pending.pop() {
+        context.meter().spend(1)?;
+        match json {
+            JsonValue::String(text) => lines += &(text.replace(char::is_control, " ") + "\n"),
+            JsonValue::Array(items) => pending.extend(items.iter().rev()),
+            JsonValue::Object(members) => pending.extend(members.iter().rev().map(|it| &it.1)),
+            _ => {}
+        }
+    }
+    Ok(SqlValue::text(lines))
+}
+
 fn set_weight(_: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     let label = arguments[1].str();
     let Some((_, mark, _)) = WEIGHTS.iter().find(|it| it.0.eq_ignore_ascii_case(label)) else {
@@ -153,6 +174,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         load_analysis(language)?;
         Ok(SqlValue::text(text.replace(char::is_control, " ") + "\n"))
     });
+    r.add("to_tsvector", "jsonb -> text; text, jsonb -> text", collect_strings);
     r.add("setweight", "text, text -> text", set_weight);
     r.add("to_tsquery", QUERY, |c, a| build_query(c, a, SearchSyntax::Expression));
     r.add("plainto_tsquery", QUERY, |c, a| build_query(c, a, SearchSyntax::Plain));

@@ -124,6 +124,8 @@ pub(crate) struct FunctionSyntax {
 #[derive(Debug, Default)]
 pub(crate) struct FunctionOptions {
     pub(crate) returns_set: bool,
+    /// `ROWS 1`, which makes a computed relationship to-one.
+    pub(crate) has_one_row: bool,
     pub(crate) is_trigger: bool,
     pub(crate) is_procedure: bool,
     pub(crate) is_sql: bool,
@@ -399,7 +401,10 @@ fn read_function(
                 name if is_tuning_setting(name) => {}
                 _ => refuse!(format!("this SET {setting}"), "Remove it from the function."),
             }
-        } else if cursor.eat_any(&["cost", "rows", "parallel"]).is_some() {
+        } else if cursor.eat("rows") {
+            options.has_one_row = cursor.peek().to_string() == "1";
+            cursor.advance();
+        } else if cursor.eat_any(&["cost", "parallel"]).is_some() {
             // Hints for PostgreSQL's planner, which cannot change a result.
             cursor.advance();
         } else if cursor.eat_any(&["called on null input", "leakproof", "not leakproof"]).is_none()

@@ -51,7 +51,8 @@ impl JsonValue {
         Self::parse_within(text, &mut limit_conversion())
     }
 
-    pub(crate) fn parse_within(text: &str, charge: ConversionCharge<'_>) -> SqlResult<Self> {
+    /// Parses JSON, and charges for its values.
+    pub fn parse_within(text: &str, charge: ConversionCharge<'_>) -> SqlResult<Self> {
         JsonReader { rest: text, charge, skips_members: false }.read_all()
     }
 

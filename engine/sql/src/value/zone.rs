@@ -80,7 +80,7 @@ impl SessionZone {
     }
 
     /// The microseconds east of UTC at an instant.
-    pub(crate) fn find_offset(&self, micros: i64) -> i64 {
+    pub fn find_offset(&self, micros: i64) -> i64 {
         let Some(zone) = &self.0 else { return 0 };
         i64::from(zone.to_offset(find_instant(micros)).seconds()) * SECOND
     }

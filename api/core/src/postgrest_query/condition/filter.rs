@@ -46,7 +46,13 @@ fn compare(
     let is_index = matches!(operator, ColumnOperator::Text { .. }) && types.is_text_index(path);
     if !is_index {
         types.check(path)?;
-        if let Some(column) = types.find_typed_column(compared.column())?
+        let column = types.find_typed_column(compared.column())?;
+        if column.as_ref().is_some_and(|it| compared.searches_json(it.column_type)) {
+            let message = "this request cannot search a whole JSON column: search a path in it, \
+                           such as `data->>title`";
+            return Err(QuerySyntaxError { code: "0A000", ..QuerySyntaxError::new(path, message) });
+        }
+        if let Some(column) = column
             && let Some(comparison) = compared.to_comparison(column.column_type, types.now_ms)?
         {
             let filter = column.build_filter(comparison, negated);

@@ -37,6 +37,11 @@ pub struct ColumnCondition {
     pub(super) operator: ColumnOperator,
     /// The operand, as the client wrote it.
     pub(super) operand: String,
+    /// The whitespace after the operand in `and` and `or`. On a typed column it is part of the
+    /// value, as in PostgREST.
+    pub(super) padding: String,
+    /// The operand for a JSON column, if a stored query has bound an array.
+    pub(super) json_array: Option<String>,
 }
 
 /// A comparison operator.
@@ -143,6 +148,15 @@ impl RowCondition {
             Self::Compare(compared) => Some(compared.column()).filter(|name| is_wanted(name)),
             Self::Selected(_) | Self::Unknown => None,
         }
+    }
+
+    /// Whether it uses `near`, `within` or fuzzy search, which SQL does not have.
+    pub fn has_document_operator(&self) -> bool {
+        use ColumnOperator::{Around, Text};
+        self.has(&|condition| {
+            matches!(condition, Self::Compare(compared)
+                if matches!(compared.operator, Around(_) | Text { is_forgiving: true, .. }))
+        })
     }
 
     /// Maps this condition's columns through `find`. Returns `None` if any column has no mapping.

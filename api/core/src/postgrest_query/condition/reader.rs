@@ -80,8 +80,18 @@ impl RowCondition {
         };
         let (path, as_text) =
             (path(column)?, column.rsplit_once("->").map(|it| it.1.starts_with('>')));
+        let (operand, padding) =
+            operand.split_at(if in_list { operand.trim_end().len() } else { operand.len() });
+        let is_delimited = operand.starts_with(['"', '{']) && operand.ends_with(['"', '}']);
         let compare = |operand: String| {
-            Self::Compare(ColumnCondition { path: path.clone(), as_text, operator, operand })
+            Self::Compare(ColumnCondition {
+                path: path.clone(),
+                as_text,
+                operator,
+                operand,
+                padding: if is_delimited { String::new() } else { padding.to_owned() },
+                json_array: None,
+            })
         };
         match quantifier {
             None if in_list => Ok(compare(scan::unquoted(operand).into_owned())),
@@ -233,7 +243,9 @@ impl<'t> ConditionReader<'t> {
         let (comparison, rest) =
             text.split_at(value + scan::value_len(&text[value..], ends, self.nested));
         self.rest = rest;
-        RowCondition::parse_comparison(column, comparison.trim_end(), true)
+        let is_in_tree = ends.contains(&')');
+        let comparison = if is_in_tree { comparison } else { comparison.trim_end() };
+        RowCondition::parse_comparison(column, comparison, true)
     }
 }
 

@@ -2,10 +2,10 @@
 
 use std::borrow::Cow;
 
-use aerodb_engine::sql::interpreter::SqlType;
+use aerodb_engine::sql::interpreter::{RowType, SqlType, StructuredType};
 use aerodb_engine::sql::{ColumnComparison, JsonStep};
 
-use super::{ColumnCondition, ColumnOperator};
+use super::{ColumnCondition, ColumnOperator, RowCondition};
 use crate::postgrest_query::{QuerySyntaxError, scan};
 
 /// An array literal, without the quotes of a SQL string.
@@ -39,7 +39,47 @@ pub(in crate::postgrest_query) fn resolve_times(
     }
 }
 
+impl RowCondition {
+    /// Whether it has a text search of a JSON value in a row of this type, which needs SQL.
+    pub fn has_json_search(&self, row_type: &RowType) -> bool {
+        self.has(&|condition| {
+            let Self::Compare(compared) = condition else { return false };
+            let column = row_type.find(compared.column());
+            column.is_some_and(|at| compared.searches_json(&row_type.fields()[at].1))
+        })
+    }
+}
+
 impl ColumnCondition {
+    /// Whether it searches all strings in a JSON column, at any depth.
+    pub(in crate::postgrest_query) fn searches_json(&self, column_type: &SqlType) -> bool {
+        matches!(self.operator, ColumnOperator::Text { is_forgiving: false, .. })
+            && matches!(column_type, SqlType::Json | SqlType::Jsonb)
+            && !self.path.contains('.')
+    }
+
+    /// Rejects operators that the type lacks in PostgreSQL, but that could be evaluated.
+    fn check_operator(&self, column_type: &SqlType) -> Result<(), QuerySyntaxError> {
+        use SqlType::*;
+        let exists = match (self.operator, column_type.base()) {
+            _ if self.path.contains('.') => true,
+            (ColumnOperator::Text { .. }, Array(element)) => *element == Text,
+            (ColumnOperator::Text { .. }, base) => {
+                matches!(
+                    base,
+                    Text | Citext | Json | Jsonb | Dynamic | Structured(StructuredType::Char(_))
+                )
+            }
+            (ColumnOperator::Range(_), Structured(StructuredType::Point)) => false,
+            _ => true,
+        };
+        if exists {
+            return Ok(());
+        }
+        let message = format!("this operator does not exist for the type {column_type}");
+        Err(QuerySyntaxError { code: "42883", ..QuerySyntaxError::new(&self.path, message) })
+    }
+
     /// The name of the column, without a JSON path.
     pub(in crate::postgrest_query) fn column(&self) -> &str {
         self.path.split('.').next().unwrap_or_default()
@@ -51,6 +91,7 @@ impl ColumnCondition {
         column_type: &SqlType,
         now_ms: Option<u64>,
     ) -> Result<Option<ColumnComparison>, QuerySyntaxError> {
+        self.check_operator(column_type)?;
         let operator = match self.operator {
             ColumnOperator::Equal => "=",
             ColumnOperator::Distinct => "is distinct from",
@@ -73,7 +114,7 @@ impl ColumnCondition {
         let operand = &self.operand;
         let mut literal = match operator {
             "in" => format_array(split_list(operand)?),
-            "like" | "ilike" => operand.replace('*', "%"),
+            "like" | "ilike" => operand.replace('*', "%") + &self.padding,
             "is" => match operand.to_ascii_lowercase().as_str() {
                 word @ ("null" | "not_null" | "true" | "false" | "unknown") => {
                     word.replace('_', " ")
@@ -83,7 +124,12 @@ impl ColumnCondition {
                     return Err(QuerySyntaxError::new(operand, expected));
                 }
             },
-            _ => operand.clone(),
+            _ => match &self.json_array {
+                Some(json) if *column_type == SqlType::Jsonb || self.path.contains('.') => {
+                    json.clone()
+                }
+                _ => format!("{operand}{}", self.padding),
+            },
         };
         let steps = self.path.split('.').skip(1).map(|step| match step.parse() {
             Ok(index) => JsonStep::Index(index),

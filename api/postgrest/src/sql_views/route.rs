@@ -1,0 +1,187 @@
+//! Decides whether a request runs as SQL. Reading documents is faster, and is kept wherever it
+//! gives exactly the result of SQL.
+
+use aerodb_engine::Catalog;
+use aerodb_engine::order::list_sql_columns;
+use aerodb_engine::sql::interpreter::{RowType, SqlType};
+
+use super::is_view;
+use super::links::{embeds_by_sql_key, find_computed_link};
+use super::source::RowSource;
+use crate::profiles::split_name;
+use crate::relations::find_relation;
+use crate::request::{RowSelection, UrlQuery};
+use aerodb_api_core::postgrest_query::{
+    AggregateFunction, EmbeddedResource, SelectItem, SelectedAggregate, has_aggregates, split_order,
+};
+
+/// How a request can run. Of the routes that its parts need, the greatest applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum QueryRoute {
+    /// Documents and SQL give the same result.
+    Either,
+    /// Its meaning depends on SQL types or functions.
+    Sql,
+    /// It needs a feature of documents, or has an error that reading them reports.
+    Documents,
+    /// It involves a view, or a relationship that only SQL knows.
+    SqlOnly,
+}
+
+/// The route of a request for the relation `name`.
+pub(crate) fn choose_route(catalog: &Catalog, name: &str, asked: &UrlQuery) -> QueryRoute {
+    if embeds_by_sql_key(catalog, name, &asked.items) {
+        return QueryRoute::SqlOnly;
+    }
+    route_relation(catalog, name, asked, &asked.items, "")
+}
+
+/// `place` is the path of an embedded resource, and is empty for the top level.
+fn route_relation(
+    catalog: &Catalog,
+    name: &str,
+    asked: &UrlQuery,
+    items: &[SelectItem],
+    place: &str,
+) -> QueryRoute {
+    let Some(collection) = catalog.get(name) else {
+        return if is_view(catalog, name) { QueryRoute::SqlOnly } else { QueryRoute::Documents };
+    };
+    let rows = if place.is_empty() { Some(&asked.rows) } else { asked.embedded.get(place) };
+    let columns = list_sql_columns(collection);
+    let mut route = match catalog.sql().table(collection.id).filter(|_| !columns.is_empty()) {
+        Some(table) => {
+            let id_name =
+                if collection.id_name.is_empty() { "id" } else { collection.id_name.as_str() };
+            let table = RoutedTable { catalog, name, row_type: &table.table.row_type, id_name };
+            let selected = rows.map(|rows| table.route_rows(rows, items));
+            table.route_items(items).max(selected.unwrap_or(QueryRoute::Either))
+        }
+        // Filters and orders on a collection without SQL types keep the meaning of documents.
+        None if rows.is_some() => QueryRoute::Documents,
+        None => QueryRoute::Either,
+    };
+    for item in items {
+        let SelectItem::Embedded(wanted) = item else { continue };
+        if is_view(catalog, &wanted.target) || is_computed_link(catalog, name, wanted) {
+            return QueryRoute::SqlOnly;
+        }
+        let target = if catalog.get(&wanted.target).is_some() {
+            wanted.target.clone()
+        } else {
+            find_relation(catalog, name, wanted, false).map(|found| found.0).unwrap_or_default()
+        };
+        let place =
+            if place.is_empty() { wanted.name.clone() } else { format!("{place}.{}", wanted.name) };
+        route = route.max(route_relation(catalog, &target, asked, &wanted.items, &place));
+    }
+    route
+}
+
+fn is_computed_link(catalog: &Catalog, parent: &str, wanted: &EmbeddedResource) -> bool {
+    let (schema, function) = (split_name(catalog, parent).0, split_name(catalog, &wanted.target).1);
+    catalog.sql().has_function(schema, function)
+        && RowSource::find(catalog, parent)
+            .is_some_and(|parent| find_computed_link(catalog, &parent, wanted).is_some())
+}
+
+/// A SQL table in a request.
+struct RoutedTable<'a> {
+    catalog: &'a Catalog,
+    name: &'a str,
+    row_type: &'a RowType,
+    /// The column that can be stored as the document ID.
+    id_name: &'a str,
+}
+
+impl RoutedTable<'_> {
+    fn is_computed(&self, column: &str) -> bool {
+        self.catalog.sql().has_function(split_name(self.catalog, self.name).0, column)
+            && RowSource::find(self.catalog, self.name)
+                .is_some_and(|source| source.functions.iter().any(|it| it.name().1 == column))
+    }
+
+    /// The route for a use of `path` that documents serve if the column's type `is_exact`.
+    fn route_path(&self, path: &str, is_exact: impl Fn(&SqlType) -> bool) -> QueryRoute {
+        let column = path.split('.').next().unwrap_or_default();
+        match self.row_type.find(column).map(|at| &self.row_type.fields()[at].1) {
+            Some(column_type) if column == path && is_exact(column_type) => QueryRoute::Either,
+            None if !self.is_computed(column) => QueryRoute::Documents,
+            _ => QueryRoute::Sql,
+        }
+    }
+
+    /// Whether the stored values of a column sort and group as its SQL values do.
+    fn is_ordered(&self, column: &str, column_type: &SqlType) -> bool {
+        use SqlType::*;
+        match column_type.base() {
+            Int2 | Int4 | Int8 | Text | Uuid | Date | Time | Timestamp | TimestampTz => true,
+            Bool | Numeric(_) | Float4 | Float8 | Enum(_) => column != self.id_name,
+            _ => false,
+        }
+    }
+
+    fn route_items(&self, items: &[SelectItem]) -> QueryRoute {
+        let is_grouped = has_aggregates(items);
+        let routes = items.iter().map(|item| match item {
+            SelectItem::Column(column) => self.route_path(&column.path, |column_type| {
+                column.conversion.cast.is_none()
+                    && (!is_grouped || self.is_ordered(&column.path, column_type))
+            }),
+            SelectItem::Aggregate(aggregate) => self.route_aggregate(aggregate),
+            SelectItem::Embedded(wanted) if !wanted.is_shown() => QueryRoute::Either,
+            _ if is_grouped => QueryRoute::Sql,
+            _ => QueryRoute::Either,
+        });
+        routes.max().unwrap_or(QueryRoute::Either)
+    }
+
+    fn route_aggregate(&self, aggregate: &SelectedAggregate) -> QueryRoute {
+        use SqlType::*;
+        let has_cast = aggregate.cast.is_some() || aggregate.input.cast.is_some();
+        let Some(path) = &aggregate.path else {
+            return if has_cast { QueryRoute::Sql } else { QueryRoute::Either };
+        };
+        self.route_path(path, |column_type| match aggregate.function {
+            _ if has_cast => false,
+            AggregateFunction::Count => self.is_ordered(path, column_type),
+            AggregateFunction::Sum => matches!(column_type, Int2 | Int4),
+            AggregateFunction::Avg => false,
+            AggregateFunction::Min | AggregateFunction::Max => {
+                matches!(column_type, Int2 | Int4 | Int8 | Date)
+            }
+        })
+    }
+
+    fn route_rows(&self, rows: &RowSelection, items: &[SelectItem]) -> QueryRoute {
+        let is_other = |name: &str| {
+            self.row_type.find(name).is_none()
+                && !items.iter().any(|it| matches!(it, SelectItem::Embedded(it) if it.name == name))
+        };
+        let mut route = QueryRoute::Either;
+        // Comparisons of stored columns have exact document filters.
+        for condition in rows.conditions.iter().chain(&rows.on_embedded) {
+            if condition.has_document_operator()
+                || condition.find_column(&|it| is_other(it) && !self.is_computed(it)).is_some()
+            {
+                return QueryRoute::Documents;
+            }
+            if condition.find_column(&is_other).is_some()
+                || condition.has_json_search(self.row_type)
+            {
+                route = QueryRoute::Sql;
+            }
+        }
+        let Ok(keys) = split_order(rows.order.as_deref().unwrap_or_default()) else {
+            return QueryRoute::Documents;
+        };
+        let routes = keys.iter().map(|key| {
+            if key.resource.is_some() || has_aggregates(items) {
+                QueryRoute::Sql
+            } else {
+                self.route_path(&key.path, |it| self.is_ordered(&key.path, it))
+            }
+        });
+        routes.fold(route, Ord::max)
+    }
+}

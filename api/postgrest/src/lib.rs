@@ -30,7 +30,7 @@ mod rpc;
 mod settings;
 mod sql_calls;
 mod sql_errors;
-mod sql_views;
+mod sql_queries;
 mod stored_queries;
 mod table_description;
 mod transaction_rows;

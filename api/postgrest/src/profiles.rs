@@ -190,7 +190,7 @@ pub(super) fn resolve_embedded(
         let target = wanted.target.as_str();
         if let Some(name) = find_unique_name(catalog, schema, target) {
             wanted.target = name;
-        } else if catalog.get(target).is_some() || crate::sql_views::is_view(catalog, target) {
+        } else if catalog.get(target).is_some() || crate::sql_queries::is_view(catalog, target) {
             let message =
                 format!("Could not find a relationship with '{target}' in the schema '{schema}'");
             return Err(RestError::new(400, "PGRST200", message)

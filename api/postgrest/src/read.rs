@@ -17,7 +17,7 @@ use super::request::{ROWS_MAX, RequestPreferences, RowFormat, UrlQuery, freshnes
 use super::row_formats::respond_with_rows;
 use super::rows::{DocumentRow, check_columns};
 use super::settings::{cap_rows, check_aggregates};
-use super::sql_views::{QueryRoute, choose_route};
+use super::sql_queries::{QueryRoute, choose_route};
 use super::stored_queries::StoredQuery;
 use aerodb_api_core::access::DocumentReader;
 use aerodb_api_core::caller::{Caller, RouteAccess};

@@ -31,7 +31,7 @@ use super::error::{RestError, RestFailure};
 use super::profiles::resolve_relation;
 use super::request::{RequestPreferences, RowFormat, UrlQuery};
 use super::rows::DocumentRow;
-use super::sql_views::WrittenRowsQuery;
+use super::sql_queries::WrittenRowsQuery;
 use aerodb_api_core::access::WriteScope;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::TableSchema;

@@ -20,7 +20,7 @@ use crate::read::{FoundRows, check_offset};
 use crate::request::{ROWS_MAX, RequestPreferences, RowFormat, UrlQuery};
 use crate::rows::NULL_TEXT;
 use crate::settings::cap_rows;
-use crate::sql_views::{QueryBuilder, check_readable, read_page};
+use crate::sql_queries::{QueryBuilder, check_readable, read_page};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::{SelectItem, has_aggregates};
 use aerodb_api_core::sql::{SqlMode, SqlOutcome, SqlRequest, run_sql};

@@ -17,7 +17,7 @@ use crate::read::with_table;
 use crate::request::{RequestPreferences, UrlQuery};
 use crate::rows::check_columns;
 use crate::settings::check_aggregates;
-use crate::sql_views::WrittenRowsQuery;
+use crate::sql_queries::WrittenRowsQuery;
 use crate::stored_queries::StoredQuery;
 use aerodb_api_core::access::{WriteScope, authorize_table_write};
 use aerodb_api_core::caller::Caller;
@@ -37,8 +37,8 @@ impl<'a> RowWrite<'a> {
     ) -> Result<Self, RestFailure> {
         if state.catalog().get(collection).is_none() {
             let is_query = StoredQuery::find(state, collection).await?.is_some();
-            if crate::sql_views::is_view(&state.catalog(), collection) {
-                return Err(crate::sql_views::refuse_write(collection, action.name()));
+            if crate::sql_queries::is_view(&state.catalog(), collection) {
+                return Err(crate::sql_queries::refuse_write(collection, action.name()));
             }
             if is_query {
                 return Err(read_only(collection, action));

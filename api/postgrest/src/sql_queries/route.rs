@@ -121,6 +121,19 @@ impl RoutedTable<'_> {
         }
     }
 
+    /// The same within groups, where a text ID has no collation.
+    fn is_ordered_in_groups(&self, column: &str, column_type: &SqlType) -> bool {
+        self.is_ordered(column, column_type)
+            && (column != self.id_name || column_type.base() != SqlType::Text)
+    }
+
+    /// Whether the document ID, which is the key as a string, differs from the key's JSON.
+    fn has_converted_id(&self) -> bool {
+        use SqlType::*;
+        let key = self.row_type.find(self.id_name).map(|at| self.row_type.fields()[at].1.base());
+        matches!(key, Some(Bool | Numeric(_) | Float4 | Float8 | Timestamp | TimestampTz))
+    }
+
     fn route_items(&self, items: &[SelectItem]) -> QueryRoute {
         let is_grouped = has_aggregates(items);
         let routes = items.iter().map(|item| match item {
@@ -133,7 +146,8 @@ impl RoutedTable<'_> {
             _ if is_grouped => QueryRoute::Sql,
             _ => QueryRoute::Either,
         });
-        routes.max().unwrap_or(QueryRoute::Either)
+        let least = if self.has_converted_id() { QueryRoute::Sql } else { QueryRoute::Either };
+        routes.fold(least, Ord::max)
     }
 
     fn route_aggregate(&self, aggregate: &SelectedAggregate) -> QueryRoute {
@@ -148,7 +162,7 @@ impl RoutedTable<'_> {
             AggregateFunction::Sum => matches!(column_type, Int2 | Int4),
             AggregateFunction::Avg => false,
             AggregateFunction::Min | AggregateFunction::Max => {
-                matches!(column_type, Int2 | Int4 | Int8 | Date)
+                self.is_ordered_in_groups(path, column_type)
             }
         })
     }
@@ -176,8 +190,15 @@ impl RoutedTable<'_> {
             return QueryRoute::Documents;
         };
         let routes = keys.iter().map(|key| {
-            if key.resource.is_some() || has_aggregates(items) {
+            if key.resource.is_some() {
                 QueryRoute::Sql
+            } else if has_aggregates(items) {
+                let is_group = items
+                    .iter()
+                    .any(|it| matches!(it, SelectItem::Column(it) if it.path == key.path));
+                let is_exact = |it: &SqlType| is_group && self.is_ordered_in_groups(&key.path, it);
+                // Only SQL can sort by the name of an aggregate.
+                self.route_path(&key.path, is_exact).min(QueryRoute::Sql)
             } else {
                 self.route_path(&key.path, |it| self.is_ordered(&key.path, it))
             }

@@ -155,9 +155,12 @@ fn add_order(
         } else {
             // Groups can also be sorted by the names in the response.
             let output = clauses.columns.iter().find(|it| is_grouped && it.name == key.path);
-            let value = match output {
+            let own = relation.render_column(&key.path, key.as_text);
+            let is_group =
+                clauses.columns.iter().any(|it| it.aggregate.is_none() && it.value == own);
+            let value = match output.filter(|_| !is_group) {
                 Some(column) => column.render(),
-                None => relation.render_column(&key.path, key.as_text),
+                None => own,
             };
             copies.spend(value.len())?;
             value

@@ -131,10 +131,13 @@ impl AuthService {
             }
             let (mut account, session) = self.signed_in(&view)?;
             check_level(&account, &find_session(&view, &session)?.ok_or_else(unknown)?)?;
-            if has_code && account.role != ADMIN && AuthSettings::of(&view)?.disable_totp_enrollment
-            {
-                let message = "MFA enroll is disabled for TOTP";
-                return Err(AuthError::new(422, "mfa_totp_enroll_not_enabled", message).into());
+            if account.role != ADMIN && AuthSettings::of(&view)?.disable_mfa_enrollment {
+                let code = if has_code {
+                    "mfa_totp_enroll_not_enabled"
+                } else {
+                    "mfa_webauthn_enroll_not_enabled"
+                };
+                return Err(AuthError::new(422, code, "MFA enrollment is disabled").into());
             }
             let is_taken =
                 |factor: &Value| is_verified(factor) && factor["friendly_name"] == name.as_str();

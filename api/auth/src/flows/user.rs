@@ -97,7 +97,8 @@ impl AuthService {
                 let email = usable.ok_or_else(|| invalid_email(email))?;
                 let is_new = account.email.as_ref() != Some(&email);
                 // An anonymous user's first address is confirmed like a sign-up.
-                let must_verify = settings.verify_email_change && !account.is_anonymous;
+                let must_verify = (settings.verify_email_change || view.has_postgres_rules())
+                    && !account.is_anonymous;
                 mails = is_new && (must_verify || settings.confirms(&view)?);
                 moves = is_new && account.new_email.as_ref() != Some(&email);
                 match mails {

@@ -69,9 +69,9 @@ pub(crate) struct AuthSettings {
     /// Prevents users from linking and unlinking identities themselves.
     #[serde(skip_serializing_if = "is_false")]
     pub(crate) disable_manual_linking: bool,
-    /// Prevents users other than admins from enrolling a TOTP factor.
+    /// Prevents users other than admins from enrolling an MFA factor.
     #[serde(skip_serializing_if = "is_false")]
-    pub(crate) disable_totp_enrollment: bool,
+    pub(crate) disable_mfa_enrollment: bool,
     /// The password policy.
     pub(crate) password: PasswordPolicy,
     /// Whether changing the password requires an emailed code when the session is more than a day
@@ -133,7 +133,7 @@ impl Default for AuthSettings {
             verify_email_change: false,
             disable_email_sign_in: false,
             disable_manual_linking: false,
-            disable_totp_enrollment: false,
+            disable_mfa_enrollment: false,
             password: PasswordPolicy::default(),
             reauthentication: false,
             secure_email_change: false,
@@ -281,7 +281,7 @@ impl AuthSettings {
             || self.verify_email_change
             || self.disable_email_sign_in
             || self.disable_manual_linking
-            || self.disable_totp_enrollment
+            || self.disable_mfa_enrollment
             || self.session_idle_seconds.is_some()
             || self.session_max_seconds.is_some()
             || self.hooks.has(HookKind::PasswordVerificationAttempt)

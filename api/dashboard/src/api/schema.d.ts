@@ -4324,10 +4324,10 @@ export interface components {
              */
             disable_manual_linking: boolean;
             /**
-             * @description Prevents users other than admins from enrolling a TOTP factor.
+             * @description Prevents users other than admins from enrolling an MFA factor.
              * @default false
              */
-            disable_totp_enrollment: boolean;
+            disable_mfa_enrollment: boolean;
             /** @default {} */
             hooks: components["schemas"]["AuthHooks"];
             /**

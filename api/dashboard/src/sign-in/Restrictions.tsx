@@ -28,8 +28,8 @@ const SWITCHES = [
     description: 'Users cannot link or unlink identities themselves.',
   },
   {
-    name: 'disable_totp_enrollment',
-    label: 'Disable TOTP enrollment',
+    name: 'disable_mfa_enrollment',
+    label: 'Disable MFA enrollment',
     description: 'Existing factors still work, and admins can still enroll.',
   },
 ] as const;

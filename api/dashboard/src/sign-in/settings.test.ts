@@ -17,7 +17,7 @@ const base: GeneralSettings = {
   verify_email_change: false,
   disable_email_sign_in: false,
   disable_manual_linking: false,
-  disable_totp_enrollment: false,
+  disable_mfa_enrollment: false,
   session_idle_seconds: null,
   session_max_seconds: null,
 };

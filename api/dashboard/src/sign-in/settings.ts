@@ -47,7 +47,7 @@ const GENERAL = [
   'verify_email_change',
   'disable_email_sign_in',
   'disable_manual_linking',
-  'disable_totp_enrollment',
+  'disable_mfa_enrollment',
   'session_idle_seconds',
   'session_max_seconds',
 ] as const;

@@ -15,7 +15,7 @@ const NEXT_VALUE: &[&str] = &["update", "usage"];
 const FUNCTIONS: [(&str, &[&str]); 3] =
     [("currval", &["select", "usage"]), ("nextval", NEXT_VALUE), ("setval", &["update"])];
 
-type SequenceGrants = BTreeSet<(String, &'static str)>;
+pub(crate) type SequenceGrants = BTreeSet<(String, &'static str)>;
 
 pub(crate) fn list_default_grants() -> SequenceGrants {
     let roles = ["anon", "authenticated"].into_iter();

@@ -251,16 +251,16 @@ async fn a_move_stops_before_it_loses_an_account_guard() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rebuilt_definitions_keep_the_privileges_on_sequences() -> Result<()> {
-    let sql = "create table loans (id int primary key);
+    let sql = "create table loans (id serial primary key);
         create sequence kept; create sequence revoked;
-        revoke all on sequence revoked from anon;
+        revoke all on sequence revoked, loans_id_seq from anon;
         alter default privileges in schema public revoke all on sequences from anon;
         create sequence later; create sequence granted;
         grant usage on sequence granted to anon;
         create function draw(name text) returns bigint language sql as 'select nextval(name)';";
     let project = ProjectFixture::start(&[("dump.sql", sql)]).await?;
     let output = project.run(MOVE, 0).await?;
-    assert!(output.contains("project settings"), "{output}");
+    assert!(output.contains("project settings") && output.contains("loans_id_seq"), "{output}");
     for (name, is_open) in [("kept", true), ("revoked", false), ("later", false), ("granted", true)]
     {
         let call = project.anonymous.post("/rest/v1/rpc/draw", &json!({ "name": name })).await?;
@@ -282,6 +282,8 @@ async fn a_move_gives_no_access_to_an_uncertain_role() -> Result<()> {
     }
     let project = ProjectFixture::with_dump(&sql).await?;
     assert!(!project.run(MOVE, 0).await?.contains(UNCHANGED));
+    let settings = project.service.get("/admin/settings/auth").await?.ok()?.body;
+    assert_eq!(settings["disable_manual_linking"], true, "Supabase's defaults need no config.toml");
     for (at, (role, rows)) in roles.into_iter().enumerate() {
         let query = json!({ "sql": "select id from books", "as_user": id(at) });
         let body = project.service.post("/admin/sql", &query).await?.body;

@@ -58,17 +58,24 @@ fn resolve_secret(text: &str) -> Result<String, &str> {
     find_variable_name(text).map_or_else(|| Ok(text.to_owned()), Err)
 }
 
-/// The SQL function that `uri` names, if the cluster lacks it.
-async fn find_missing_function(
+/// Reports a hook that is set. It counts as refused if the cluster lacks its SQL function.
+async fn report_enabled(
     client: &ClusterClient,
+    place: String,
     uri: &str,
-) -> anyhow::Result<Option<String>> {
+    result: &mut MoveResult,
+) -> anyhow::Result<()> {
     let path: Vec<&str> = uri.split('/').collect();
-    let ["pg-functions:", .., schema, name] = path[..] else { return Ok(None) };
-    let definitions = read_json(client, DEFINITIONS).await?;
-    let mut functions = definitions["functions"].as_array().into_iter().flatten();
-    let exists = functions.any(|it| it["schema"] == schema && it["name"] == name);
-    Ok((!exists).then(|| format!("{schema}.{name}")))
+    if let ["pg-functions:", .., schema, name] = path[..] {
+        let definitions = read_json(client, DEFINITIONS).await?;
+        let mut functions = definitions["functions"].as_array().into_iter().flatten();
+        if !functions.any(|it| it["schema"] == schema && it["name"] == name) {
+            result.refuse(place, format!("function {schema}.{name} does not exist: create it"));
+            return Ok(());
+        }
+    }
+    result.remark(format!("{place} is enabled"));
+    Ok(())
 }
 
 /// Sets the hooks that the cluster does not have. `replaces`: those that it has, too.
@@ -88,6 +95,10 @@ pub(super) async fn set_hooks(
             result.refuse(place, UNSUPPORTED);
             continue;
         }
+        if settings["hooks"][name]["uri"] == uri.as_str() && secrets.is_none() {
+            report_enabled(client, place, uri, result).await?;
+            continue;
+        }
         if settings["hooks"][name].is_object() && !replaces {
             result.remark(format!("{place} is already set: change it with PATCH {AUTH_SETTINGS}"));
             continue;
@@ -103,15 +114,7 @@ pub(super) async fn set_hooks(
         let request =
             ApiRequest::patch(AUTH_SETTINGS).json(&json!({ "hooks": { (name): hook } }))?;
         match client.send(&request).await {
-            Ok(_) => match find_missing_function(client, uri).await? {
-                Some(name) => result.refuse(
-                    place,
-                    format!(
-                        "function {name} does not exist, so the hook fails until you create it"
-                    ),
-                ),
-                None => result.remark(format!("{place} is enabled")),
-            },
+            Ok(_) => report_enabled(client, place, uri, result).await?,
             Err(error) => result.refuse(place, one_line(&error.to_string())),
         }
     }
@@ -156,6 +159,8 @@ mod tests {
             enabled = true
             uri = "http://host.docker.internal:54321/functions/v1/send"
             secrets = "env(A_VARIABLE_THAT_IS_NOT_SET)"
+            [auth.sms]
+            enable_signup = true
             [auth.hook.send_sms]
             enabled = true
             uri = "https://other.example/functions/v1/send"

@@ -42,7 +42,8 @@ fn describe_key(key: &str, reason: &str) -> PlanNote {
 
 /// The note about what neither the source nor the file can show.
 pub(super) fn describe_unknown_settings() -> PlanNote {
-    let text = "those made only in Supabase's dashboard, including hooks, are not migrated";
+    let text = "those made only in Supabase's dashboard, such as hooks and email \
+                confirmation, are not migrated";
     PlanNote::new(NoteKind::Unverified, "project settings", text)
         .advise("put the settings in config.toml, and add `pg_dumpall --roles-only` to a dump")
 }

@@ -86,6 +86,10 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     let found = if is_postgres { read_rules(&command).await } else { Ok(PostgresRules::Off) };
     // A report without a cluster assumes an empty one.
     let rules = found.as_ref().map_or(PostgresRules::Pending, |rules| *rules);
+    if config.is_none() && rules == PostgresRules::Pending {
+        // An empty file stands for Supabase's defaults.
+        config = SupabaseConfig::parse("", Default::default()).ok();
+    }
     output.hint("reading the project …");
     let lacks_files = source.lacks_file_content() && storage.is_none();
     let access = AccessOptions {

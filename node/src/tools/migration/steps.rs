@@ -9,7 +9,7 @@ use super::account_guards::check_account_guards;
 use super::early_keys::EarlyKeys;
 use super::functions::{self, ProjectFunction};
 use super::ledger::{EarlierMoves, MOVES, MoveLedger, SettledParts};
-use super::result::USER_COUNTS;
+use super::result::{MoveResult, USER_COUNTS};
 use super::sql_tables::SqlState;
 use super::storage::ProjectStorage;
 use super::taken_ids::SourceReference;
@@ -39,6 +39,15 @@ impl ProjectMove<'_> {
     ) -> anyhow::Result<()> {
         self.rules.enable(self.transfer.client(), self.transfer.output).await?;
         self.restrict_auth().await?;
+        // Until its function is migrated, this hook fails every sign-up.
+        let guard = hooks.iter().find(|it| it.name == "before_user_created");
+        if let Some(guard) = guard.filter(|_| self.rules == PostgresRules::Pending) {
+            let (client, mut early) = (self.transfer.client(), MoveResult::default());
+            auth_hooks::set_hooks(std::slice::from_ref(guard), client, false, &mut early).await?;
+            if guard.secrets.is_some() {
+                self.transfer.result.remarks.append(&mut early.remarks);
+            }
+        }
         create_ledger(self.transfer.client()).await?;
         self.close_unguarded_sign_up().await?;
         let plan = self.plan;

@@ -99,7 +99,7 @@ pub(super) fn read_rules(values: &ConfigValues) -> Result<Vec<AuthRule>, String>
     let key = "auth.mfa.totp.enroll_enabled";
     let is_closed = values.read_bool("auth.mfa.totp.verify_enabled")? == Some(true)
         && values.read_bool(key)? != Some(true);
-    add(key, "/disable_totp_enrollment", is_closed.then_some(AuthBound::Equal(true)));
+    add(key, "/disable_mfa_enrollment", is_closed.then_some(AuthBound::Equal(true)));
     let key = "auth.jwt_expiry";
     let seconds = values.read_integer(key)?.filter(|it| *it > 0);
     add(key, "/access_token_seconds", seconds.map(AuthBound::AtMost));

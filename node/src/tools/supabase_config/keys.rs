@@ -137,7 +137,7 @@ fn is_conventional_path(key: &str, value: &str) -> bool {
 
 /// Whether the file has the hook that enables phone sign-ups in AeroDB, but closes them.
 pub(super) fn withholds_sms_hook(values: &ConfigValues) -> bool {
-    values.read_bool("auth.sms.enable_signup").unwrap_or(Some(false)) == Some(false)
+    values.read_bool("auth.sms.enable_signup") != Ok(Some(true))
         && values.read_bool("auth.hook.send_sms.enabled").unwrap_or(Some(true)) == Some(true)
 }
 

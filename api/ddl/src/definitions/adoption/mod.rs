@@ -359,6 +359,7 @@ impl<'s> PartSelection<'s> {
         let sequences = sequences.map(|it| (it.schema.clone(), it.name.clone()));
         script += &sequence_grants::render_sequence_grants(self.schema, sequences, source);
         let mut plan = self.revise_plan(base, wanted, &defined);
+        plan.notes.extend(sequence_grants::describe_serial_columns(self.schema, source));
         for ((schema, table), operations) in self.list_closed_writes(&rights) {
             let text = format!(
                 "a guard is not migrated, so every {} fails, even with the service key",

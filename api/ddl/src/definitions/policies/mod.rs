@@ -225,7 +225,7 @@ impl DatabaseSchema {
         let is_safe = role.is_empty()
             || is_user_role(role)
             || SERVICE_ROLES.contains(&role)
-            || super::routines::inherited_roles(self, role).contains("authenticated");
+            || role == "authenticated";
         (self.fails_closed && !is_safe).then_some("unmigrated")
     }
 }

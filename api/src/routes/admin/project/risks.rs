@@ -278,7 +278,7 @@ impl ChangeRisks {
             ("verify_email_change", false, "email changes are no longer always verified"),
             ("disable_email_sign_in", false, "users can sign in by email address"),
             ("disable_manual_linking", false, "users can link and unlink identities"),
-            ("disable_totp_enrollment", false, "users can enroll a TOTP factor"),
+            ("disable_mfa_enrollment", false, "users can enroll an MFA factor"),
             ("reauthentication", false, "password changes no longer require an emailed code"),
             ("secure_email_change", false, "the old email address no longer confirms a change"),
             ("operators_need_factor", false, "admins no longer need MFA"),

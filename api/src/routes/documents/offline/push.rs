@@ -23,7 +23,7 @@ use super::client_record::{CLIENTS, ClientRecord, record_id};
 use super::drawn_ids::{DrawnIds, inserted_ids, remembering};
 use super::members::{BodyMembers, invalid};
 use crate::routes::documents::transaction::TransactionOperation;
-use aerodb_api_core::access::new_id;
+use aerodb_api_core::access::{check_revision_tests, new_id};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::request::path::CollectionPath;
@@ -264,6 +264,8 @@ impl ChangeWriter<'_> {
                 operation.id.clone_from(id);
             }
             self.check_rights(operation)?;
+            let conditions = &operation.preconditions;
+            check_revision_tests(self.state, self.caller, self.collection, conditions, 0)?;
             self.follow_earlier_changes(operation);
         }
         let ids: Vec<String> = operations.iter().map(|operation| operation.id.clone()).collect();

@@ -25,6 +25,7 @@ pub mod filter;
 #[doc(hidden)]
 pub mod fuzzing;
 mod garbage_collection;
+pub mod ids;
 pub mod index;
 mod index_usage;
 pub mod json;

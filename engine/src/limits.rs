@@ -10,8 +10,10 @@ pub struct Limits {
     /// Nesting of a JSON document, levels.
     pub json_depth_max: usize,
     /// Whether names below the top level can contain `.` or start with `$`, as the keys in a JSON
-    /// column can. No path reaches such a member.
+    /// column can. No path reaches such a member. IDs can then be any text key, too.
     pub allows_any_nested_names: bool,
+    /// Whether numbers keep all of their digits instead of being rounded to 64 bits.
+    pub keeps_digits: bool,
     /// Documents of one insert.
     pub insert_documents_max: usize,
     /// Operations of one transaction.
@@ -98,7 +100,7 @@ impl Limits {
     /// These limits for the rows of SQL tables, and for documents that were stored before.
     #[must_use]
     pub fn with_any_nested_names(&self) -> Self {
-        Self { allows_any_nested_names: true, ..self.clone() }
+        Self { allows_any_nested_names: true, keeps_digits: true, ..self.clone() }
     }
 }
 
@@ -109,6 +111,7 @@ impl Default for Limits {
             command_bytes_max: 8 << 20,
             json_depth_max: 64,
             allows_any_nested_names: false,
+            keeps_digits: false,
             insert_documents_max: 1_000,
             transaction_operations_max: 1_000,
             transaction_bytes_max: 8 << 20,

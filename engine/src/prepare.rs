@@ -94,7 +94,14 @@ pub struct InsertBody {
 
 /// The bounds of JSON that documents are read with.
 pub fn json_limits(limits: &Limits) -> json::Limits {
-    json::Limits { depth_max: limits.json_depth_max }
+    let numbers =
+        if limits.keeps_digits { json::NumberMode::Exact } else { json::NumberMode::Rounded };
+    json::Limits { depth_max: limits.json_depth_max, numbers }
+}
+
+/// Like [`json_limits`], for the canonical JSON in a command.
+pub(crate) fn command_limits(limits: &Limits) -> json::Limits {
+    json::Limits { depth_max: limits.json_depth_max, ..json::STORED }
 }
 
 /// Reads a JSON body.
@@ -111,7 +118,7 @@ pub fn body(bytes: &[u8], limits: &Limits) -> Result<Value, Error> {
 /// # Errors
 /// When the id or the body is not acceptable.
 pub fn put(id: &str, bytes: &[u8], limits: &Limits) -> Result<NewDocument, Error> {
-    check_id(id)?;
+    check_id_within(id, limits)?;
     if let Some((mut documents, false)) = plain::documents(bytes, limits)
         && let Some(plain::PlainDocument { id: named, fields }) = documents.pop()
         && named.is_none_or(|named| named == id)
@@ -205,7 +212,7 @@ pub fn check_document_count(bytes: &[u8], max: usize) -> Result<(), Error> {
 /// # Errors
 /// When the id or the body is not acceptable.
 pub fn patch(id: &str, bytes: &[u8], limits: &Limits) -> Result<Bytes, Error> {
-    check_id(id)?;
+    check_id_within(id, limits)?;
     change(body(bytes, limits)?, Some(id), limits)
 }
 
@@ -234,7 +241,7 @@ fn change(value: Value, id: Option<&str>, limits: &Limits) -> Result<Bytes, Erro
     }
     let named = take(&mut fields, "id");
     match id {
-        Some(_) => check_body_id(named, id)?,
+        Some(_) => check_body_id(named, id, limits)?,
         None if named.is_some() => {
             return Err(Error::invalid("id_mismatch", "/id", "a bulk update cannot set `id`"));
         }
@@ -280,7 +287,7 @@ fn document(
     limits: &Limits,
 ) -> Result<NewDocument, Error> {
     let mut fields = object(value)?;
-    let id = match (check_body_id(take(&mut fields, "id"), id)?, id) {
+    let id = match (check_body_id(take(&mut fields, "id"), id, limits)?, id) {
         (_, Some(id)) => id.to_owned(),
         (Some(id), None) => id,
         (None, None) => new_id(),
@@ -317,10 +324,14 @@ fn take(fields: &mut Vec<(String, Value)>, name: &str) -> Option<Value> {
 }
 
 /// The id that the body names, which must be the one in the path, if there is one.
-fn check_body_id(found: Option<Value>, path: Option<&str>) -> Result<Option<String>, Error> {
+fn check_body_id(
+    found: Option<Value>,
+    path: Option<&str>,
+    limits: &Limits,
+) -> Result<Option<String>, Error> {
     match (found, path) {
         (None, _) => Ok(None),
-        (Some(Value::String(id)), None) => check_id(&id).map(|()| Some(id)),
+        (Some(Value::String(id)), None) => check_id_within(&id, limits).map(|()| Some(id)),
         (Some(Value::String(id)), Some(wanted)) if id == wanted => Ok(Some(id)),
         (Some(Value::String(_)), Some(wanted)) => {
             let message = format!(
@@ -331,6 +342,15 @@ fn check_body_id(found: Option<Value>, path: Option<&str>) -> Result<Option<Stri
         }
         (Some(_), _) => Err(Error::invalid("invalid_id", "/id", "an ID must be a string")),
     }
+}
+
+fn check_id_within(id: &str, limits: &Limits) -> Result<(), Error> {
+    if limits.allows_any_nested_names { check_key(id) } else { check_id(id) }
+}
+
+/// Checks the ID of a row of a SQL table, which need not be usable in a URL path.
+pub(crate) fn check_key(id: &str) -> Result<(), Error> {
+    if id.len() <= ID_BYTES_MAX && !id.contains('\0') { Ok(()) } else { check_id(id) }
 }
 
 /// Checks an id: 1 to 128 bytes, no control characters, not `.` or `..`, not beginning with `_`.

@@ -223,7 +223,7 @@ impl UpdateOperator {
             "$set" => UpdateOperator::Set(operand.clone()),
             "$unset" => UpdateOperator::Unset,
             "$inc" => match operand {
-                Value::Int(_) | Value::UInt(_) | Value::Float(_) => {
+                Value::Int(_) | Value::UInt(_) | Value::Float(_) | Value::Decimal(_) => {
                     UpdateOperator::Inc(operand.clone())
                 }
                 _ => return Err(wrong("expects a number")),
@@ -366,6 +366,12 @@ fn add(number: &Value, by: &Value) -> Result<Value, String> {
             (_, Ok(int)) => Ok(Value::UInt(int)),
             _ => Err(format!("{sum} is out of range for a 64-bit integer")),
         };
+    }
+    if (matches!(number, Value::Decimal(_)) || matches!(by, Value::Decimal(_)))
+        && let Some((a, b)) = number.to_decimal().zip(by.to_decimal())
+    {
+        let sum = a.add(&b).ok().and_then(|sum| Value::from_decimal(&sum));
+        return sum.ok_or_else(|| "the sum is out of range for a stored number".to_owned());
     }
     let sum = float(number)? + float(by)?;
     if sum.is_finite() {

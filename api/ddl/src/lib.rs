@@ -12,6 +12,7 @@ mod server;
 mod tables;
 mod targets;
 
+pub use aerodb_engine::ids::format_integer_id;
 pub use definitions::{
     AdoptionPlan, CollectionColumn, ColumnKind, IdCounter, KeyCheck, close_unknown_access,
     collection_columns, describe_custom_settings, document_id, is_app_schema, plan_adoption,

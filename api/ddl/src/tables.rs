@@ -297,6 +297,8 @@ pub struct TableColumn {
     pub counts_up: bool,
     /// The `DEFAULT nextval(…)` or `GENERATED … AS IDENTITY` clause. `None` for `serial`.
     pub counter: Option<String>,
+    /// It is a stored column that rounds its numbers to 64 bits.
+    pub is_inexact: bool,
 }
 
 /// A foreign key.

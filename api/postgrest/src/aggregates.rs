@@ -58,9 +58,7 @@ impl AggregateTally {
     /// Adds a value that so many rows have. Null does not count, nor does text for a mean.
     pub(super) fn add_value(&mut self, value: &Value, rows: u64) {
         let counts = match self.function {
-            AggregateFunction::Sum | AggregateFunction::Avg => {
-                matches!(value, Value::Int(_) | Value::UInt(_) | Value::Float(_))
-            }
+            AggregateFunction::Sum | AggregateFunction::Avg => value.to_float().is_some(),
             _ => !value.is_null(),
         };
         if counts {
@@ -81,6 +79,7 @@ impl AggregateTally {
             AggregateFunction::Sum | AggregateFunction::Avg => match value {
                 Value::Int(number) => self.add_whole(i128::from(*number), times),
                 Value::UInt(number) => self.add_whole(i128::from(*number), times),
+                Value::Decimal(number) => self.take(&Value::Float(number.to_float()), times),
                 Value::Float(number) => {
                     *self.fraction.get_or_insert(0.0) += number * times as f64;
                 }
@@ -127,6 +126,10 @@ impl AggregateTally {
                 (None, Ok(whole)) => Value::Int(whole),
                 _ => number(self.sum()),
             },
+        };
+        let figure = match (self.cast, figure) {
+            (Some(AggregateCast::Integer), Value::Decimal(it)) => Value::Float(it.to_float()),
+            (_, figure) => figure,
         };
         match (self.cast, figure) {
             (Some(AggregateCast::Integer), Value::Float(number)) => {

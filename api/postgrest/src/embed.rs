@@ -645,7 +645,8 @@ pub(super) fn query_time(state: &ApiState) -> Duration {
 
 /// A document of an answer.
 pub(super) fn parse_document(item: &[u8], state: &ApiState) -> Result<Value, Problem> {
-    let limits = aerodb_engine::prepare::json_limits(state.limits());
+    let depth_max = state.limits().json_depth_max;
+    let limits = aerodb_engine::json::Limits { depth_max, ..aerodb_engine::json::STORED };
     aerodb_engine::json::parse(item, &limits).map_err(Problem::internal)
 }
 

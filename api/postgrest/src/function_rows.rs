@@ -258,7 +258,7 @@ impl FunctionRowQuery {
             },
         };
         let parse = |row: &RawValue| {
-            json::parse(row.get().as_bytes(), &json::STORED).map_err(|error| {
+            json::parse(row.get().as_bytes(), &json::EXACT).map_err(|error| {
                 Problem::new(
                     Code::FunctionFailed,
                     format!("invalid row in the function response: {error}"),

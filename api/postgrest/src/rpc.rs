@@ -45,8 +45,7 @@ pub(super) async fn call(
     prepare::check_operation_count(&body.bytes, state.limits())
         .map_err(aerodb_api_http::error::Problem::from)?;
     let stored = with_stored_ids(&state, &body.bytes);
-    let transaction = prepare::transaction(&stored, &mut new_id, state.limits())
-        .map_err(aerodb_api_http::error::Problem::from)?;
+    let transaction = state.prepare_transaction(&stored, state.limits())?;
     for proto::Operation { collection, preconditions, .. } in &transaction.operations {
         check_revision_tests(
             &state,

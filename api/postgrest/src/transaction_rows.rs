@@ -29,7 +29,7 @@ pub(super) fn with_stored_ids(state: &ApiState, body: &Bytes) -> Bytes {
     if !collections.any(|collection| collection.integer_ids || !collection.id_name.is_empty()) {
         return body.clone();
     }
-    match prepare::body(body, state.limits()) {
+    match prepare::body(body, &state.limits().with_any_nested_names()) {
         Ok(read) => to_documents(read, &|name| types_of_ids(&catalog, name)).to_bytes().into(),
         Err(_) => body.clone(),
     }

@@ -72,7 +72,7 @@ pub(super) async fn insert(
     let rows = std::mem::replace(&mut write.body, Value::Null);
     write.insert(rows).await.map_err(|failure| {
         // Error messages quote the row.
-        write.body = prepare::body(&write.text, state.limits()).unwrap_or(Value::Null);
+        write.body = prepare::body(&write.text, &write.build_limits()).unwrap_or(Value::Null);
         write.in_words(failure)
     })
 }
@@ -173,6 +173,7 @@ impl RowWrite<'_> {
             // An insert can have as many rows as a change by filter.
             transaction_operations_max: limits.bulk_documents_max,
             allows_any_nested_names: self.sql_key.is_some(),
+            keeps_digits: self.sql_key.is_some(),
             ..limits.clone()
         }
     }

@@ -261,12 +261,14 @@ fn render(event: &GroupEvent, columns: Option<&[String]>, now_ms: u64) -> Bytes 
         ChangeKind::Update => (Some(after), Some(before)),
         ChangeKind::Delete => (None, Some(before)),
     };
+    let key = event.collection.sql_table.as_deref().map_or(&[][..], |it| &it.primary_key[..]);
+    let identity = (event.change.id.as_str(), key);
     if let Some(document) = record {
         out.extend_from_slice(br#","record":"#);
-        project_row(document, &event.change.id, &event.types, columns).write(&mut out);
+        project_row(document, identity, &event.types, columns).write(&mut out);
     }
     if let Some(document) = old_record {
-        let mut row = project_row(document, &event.change.id, &event.types, columns);
+        let mut row = project_row(document, identity, &event.types, columns);
         if let (Some(rules), Value::Object(members)) = (&event.rules, &mut row) {
             let is_delete = event.kind == ChangeKind::Delete;
             let identity = if is_delete { &rules.delete_columns } else { &rules.update_columns };
@@ -283,11 +285,11 @@ fn render(event: &GroupEvent, columns: Option<&[String]>, now_ms: u64) -> Bytes 
 }
 
 /// Projects a document to the selected columns, with null for missing ones. System fields are
-/// included only if selected. The ID is always included, and is the only column if there is no
-/// document.
+/// included only if selected. The primary `key` is always included. The ID is the only column if
+/// there is no document.
 fn project_row(
     document: Option<Value>,
-    id: &str,
+    (id, key): (&str, &[String]),
     types: &TableSchema,
     columns: Option<&[String]>,
 ) -> Value {
@@ -296,8 +298,11 @@ fn project_row(
         return types.document_to_row(Value::Object(vec![id()]));
     };
     row.retain(|(name, _)| match columns {
+        _ if name == "id" => types.row_name(name).is_some(),
         None => !name.starts_with('_'),
-        Some(columns) => name == "id" || name == types.stored_path("id") || columns.contains(name),
+        Some(columns) => {
+            key.contains(name) || name == types.stored_path("id") || columns.contains(name)
+        }
     });
     let mut add = |name: &str| {
         if !row.iter().any(|(known, _)| known == name) {
@@ -322,8 +327,12 @@ mod tests {
         let shown = |document: Option<&Value>, columns: Option<&[&str]>| {
             let columns = columns
                 .map(|columns| columns.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
-            let row =
-                project_row(document.cloned(), "a", &TableSchema::default(), columns.as_deref());
+            let row = project_row(
+                document.cloned(),
+                ("a", &[][..]),
+                &TableSchema::default(),
+                columns.as_deref(),
+            );
             String::from_utf8(row.to_bytes()).unwrap()
         };
         assert_eq!(shown(Some(&document), None), r#"{"id":"a","n":1.5,"t":"x"}"#);

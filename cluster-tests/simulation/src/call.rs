@@ -278,7 +278,7 @@ fn list_query(
     count: bool,
 ) -> ListQuery {
     let filter = query.filter().and_then(|text| {
-        let limits = aerodb_engine::json::Limits { depth_max: 8 };
+        let limits = aerodb_engine::json::Limits { depth_max: 8, ..Default::default() };
         let value: Option<Value> = aerodb_engine::json::parse(text.as_bytes(), &limits).ok();
         value.and_then(|value| Filter::parse(&value).ok())
     });

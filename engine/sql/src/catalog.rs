@@ -10,7 +10,8 @@ use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::{TokenCursor, tokenize};
 use crate::syntax::tree::{QualifiedName, SyntaxSummary, TypeSyntax};
 use crate::{
-    EnumType, RowType, SqlResult, SqlStatement, SqlTable, SqlType, SqlView, TableDefinition,
+    ColumnSource, EnumType, RowType, SqlResult, SqlStatement, SqlTable, SqlType, SqlView,
+    TableDefinition,
 };
 
 /// Plans of one query for different shapes of its record variables.
@@ -446,6 +447,30 @@ impl SqlCatalog {
         }
         let mut keys = list_keys(name, path).take_while(|key| !self.tables.contains_key(key));
         keys.find_map(|key| self.views.get(&key))
+    }
+
+    /// The sequence that fills a column.
+    pub(crate) fn find_serial_sequence(
+        &self,
+        (table, column): (&str, &str),
+        path: SearchPath<'_>,
+    ) -> SqlResult<Option<ObjectKey>> {
+        let table = &self.find_table(&QualifiedName::parse(table)?, path)?.definition;
+        let Some(found) = table.columns.iter().find(|it| it.name == column) else {
+            bail!("42703", "column \"{column}\" of relation \"{}\" does not exist", table.name);
+        };
+        let key = match &found.source {
+            ColumnSource::Default(source) | ColumnSource::Identity(source) => {
+                let call = source.strip_prefix("nextval('").and_then(|it| it.strip_suffix("')"));
+                let Some(literal) = call else { return Ok(None) };
+                let name = QualifiedName::parse(&literal.replace("''", "'"))?;
+                list_keys(&name, path).find(|key| self.sequences.contains(key))
+            }
+            // The host fills such a column, and may have added a sequence for its counter.
+            _ => Some((table.schema.clone(), format!("{}_{column}_seq", table.name)))
+                .filter(|key| self.sequences.contains(key)),
+        };
+        Ok(key)
     }
 
     pub(crate) fn find_sequence(&self, name: &str, path: SearchPath<'_>) -> SqlResult<String> {

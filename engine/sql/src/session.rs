@@ -187,7 +187,7 @@ impl<'a> SqlSession<'a> {
             session.authorize_call(function)?;
             let zone = session.meter.zone.clone();
             let inputs = session.meter.convert(0, |charge| {
-                let arguments = JsonValue::parse_within(arguments, charge)?;
+                let arguments = JsonValue::parse_within(arguments, false, charge)?;
                 let read = |(name, input, _): (&str, &SqlType, bool)| {
                     arguments
                         .get(name)

@@ -14,9 +14,9 @@ use super::documents::{CREATE_IT, DecideError, OverlayWriter, TargetCollection, 
 use super::upkeep::DONE;
 use super::upsert::check_bytes;
 use super::{OperationDecision, refusal};
-use crate::body;
 use crate::prepare::fields_of;
 use crate::state::record::DocumentRecord;
+use crate::{body, json};
 
 pub(super) fn restore_documents(
     writer: &mut OverlayWriter<'_>,
@@ -48,6 +48,11 @@ fn stage_as_saved(
 ) -> Result<u32, DecideError> {
     let to = TargetCollection::of(writer.overlay, &saved.collection, CREATE_IT)?;
     let document = NewDocument { id: saved.id.clone(), fields: saved.fields.clone() };
+    if writer.overlay.feature_level() < proto::FEATURE_LEVEL_9
+        && json::parse(&saved.fields, &json::STORED).is_ok_and(|it| it.has_decimal(|_| true))
+    {
+        writer.overlay.require_level(proto::FEATURE_LEVEL_9, "An exact decimal")?;
+    }
     let render =
         |revision: u64| body::render(&document, saved.created_ms, saved.updated_ms, revision);
     let existing = writer.overlay.document(to.id, &saved.id)?;

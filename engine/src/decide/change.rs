@@ -26,7 +26,7 @@ impl DocumentPatch {
     /// Reads it. The node that prepared it may have other limits: what does not fit here is no
     /// damage.
     pub(super) fn parse(bytes: &[u8], limits: &Limits) -> Result<Self, Refusal> {
-        let change = json::parse(bytes, &prepare::json_limits(limits));
+        let change = json::parse(bytes, &prepare::command_limits(limits));
         let change = change.map_err(|error| refusal(error.code(), error.to_string()))?;
         let kind = match change.as_object().filter(|change| DocumentUpdate::is_meant(change)) {
             None => PatchKind::Merge(change),

@@ -18,7 +18,7 @@ impl OverlayWriter<'_> {
         document: &NewDocument,
     ) -> Result<Option<NewDocument>, DecideError> {
         let Some(defaults) = self.overlay.catalog().defaults(to.id) else { return Ok(None) };
-        let fields = json::parse(&document.fields, &prepare::json_limits(self.limits));
+        let fields = json::parse(&document.fields, &prepare::command_limits(self.limits));
         let Value::Object(mut fields) =
             fields.map_err(|error| refusal(error.code(), error.to_string()))?
         else {

@@ -521,7 +521,7 @@ impl OverlayWriter<'_> {
         to: &TargetCollection,
         bytes: &[u8],
     ) -> Result<Filter, DecideError> {
-        let value = json::parse(bytes, &prepare::json_limits(self.limits));
+        let value = json::parse(bytes, &prepare::command_limits(self.limits));
         let value = value.map_err(|error| refusal(error.code(), error.to_string()))?;
         let filter = Filter::parse_metered(&value, self.meter)?;
         let filter = filter.map_err(|error| refusal(error.code(), error.to_string()))?;

@@ -53,7 +53,11 @@ fn into_members(value: Value) -> Vec<(String, Value)> {
 }
 
 impl OverlayWriter<'_> {
-    fn find_field_access(&self, to: &TargetCollection, operation: AccessOperation) -> FieldAccess {
+    pub(super) fn find_field_access(
+        &self,
+        to: &TargetCollection,
+        operation: AccessOperation,
+    ) -> FieldAccess {
         let Some(guard) = self.guard(to) else { return FieldAccess::default() };
         let collection = self.overlay.catalog().by_id(to.id);
         collection.map(|found| FieldAccess::of(found, guard.who(), operation)).unwrap_or_default()

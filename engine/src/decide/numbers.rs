@@ -1,7 +1,7 @@
 //! Integer ids: the documents of such a collection are numbered in the order of their inserts.
 //!
-//! An id is stored as 16 digits, so that the order of texts is that of numbers. The last number of
-//! each collection is a document of [`SEQUENCES`]: it never falls, so no number is given twice.
+//! [`crate::ids`] defines the stored form. The last number of each collection is a document of
+//! [`SEQUENCES`]. Only `setval` lowers it, so otherwise no number is assigned twice.
 
 use aerodb_proto as proto;
 use proto::operation::Action;
@@ -11,12 +11,16 @@ use proto::{
 
 use super::documents::{DecideError, OverlayWriter, TargetCollection, read};
 use super::refusal;
+use crate::catalog::is_system;
+use crate::credential::AccessOperation;
+use crate::ids::{INTEGER_ID_DIGITS, format_integer_id, parse_integer_id};
 use crate::json::{self, MemberNames, Value};
 use crate::order::list_sql_columns;
+use crate::prepare::check_id;
 use crate::view::{QueryError, StateView};
 
-/// Digits of an id.
-const DIGITS: usize = 16;
+/// Steps for skipping an ID that is taken.
+const SKIP_STEPS: usize = 1_000;
 /// The greatest number that JavaScript has exactly.
 pub const NUMBER_MAX: u64 = (1 << 53) - 1;
 /// The last number of each collection with integer ids, by the collection's id.
@@ -28,15 +32,9 @@ pub(super) fn sequences() -> SystemCollection {
     SystemCollection { name: SEQUENCES.to_owned(), ..SystemCollection::default() }
 }
 
-/// The number that `id` stands for.
-fn number(id: &str) -> Option<u64> {
-    let is_number = id.len() == DIGITS && id.bytes().all(|byte| byte.is_ascii_digit());
-    is_number.then(|| id.parse().ok()).flatten().filter(|number| *number <= NUMBER_MAX)
-}
-
-/// The ID that stands for `number`.
+/// The ID for a value of the counter.
 pub(super) fn number_text(number: u64) -> String {
-    format!("{number:0DIGITS$}")
+    format_integer_id(number.cast_signed())
 }
 
 /// Whether a new document gets a number in place of `id`, where ids are integers: it is a UUID,
@@ -113,7 +111,12 @@ impl OverlayWriter<'_> {
 
     /// Takes the next integer ID of a collection.
     pub(super) fn take_number(&mut self, to: &TargetCollection) -> Result<u64, DecideError> {
-        let next = self.last_number(to)? + 1;
+        let mut next = self.last_number(to)? + 1;
+        // A failed command returns its number, so a key that a user chose would block all inserts.
+        while to.may_run_sql && self.overlay.document(to.id, &number_text(next))?.is_some() {
+            self.meter.spend(SKIP_STEPS)?;
+            next += 1;
+        }
         if next > NUMBER_MAX {
             return Err(refusal(
                 "too_large",
@@ -146,7 +149,11 @@ impl OverlayWriter<'_> {
         to: &TargetCollection,
         id: &str,
     ) -> Result<(), DecideError> {
+        let has_level_9 = self.overlay.feature_level() >= proto::FEATURE_LEVEL_9;
         if !to.integer_ids {
+            if !has_level_9 && !is_system(&to.name) && check_id(id).is_err() {
+                self.overlay.require_level(proto::FEATURE_LEVEL_9, "This text key")?;
+            }
             return Ok(());
         }
         let collection = self.overlay.catalog().by_id(to.id);
@@ -155,29 +162,41 @@ impl OverlayWriter<'_> {
         // The counter is only a fallback for a SQL key without a default.
         let is_callers_choice = key.is_some_and(|it| it.source() == SqlColumnSource::Plain);
         let has_own_default = key.is_some_and(|it| !it.expression.is_empty());
-        let Some(number) = number(id) else {
+        let is_overridable =
+            has_level_9 && key.is_some_and(|it| it.source() == SqlColumnSource::Default);
+        let Some(number) = parse_integer_id(id) else {
             let detail = format!(
-                "invalid ID {id:?} for collection {:?}, which uses integer IDs: send {DIGITS} \
-                 digits, such as {:0DIGITS$}, or omit the ID",
-                to.name, 7
+                "invalid ID {id:?} for collection {:?}, which uses integer IDs: send \
+                 {INTEGER_ID_DIGITS} digits, such as {}, or omit the ID",
+                to.name,
+                number_text(7)
             );
             return Err(DecideError::from(refusal("invalid_id", detail)).of_document(id));
         };
         if number == 0 {
             self.overlay.require_level(proto::FEATURE_LEVEL_8, "The integer ID 0")?;
         }
+        // Negative numbers wrap, so they are beyond the counter's range too.
+        let number = number.cast_unsigned();
+        if number > NUMBER_MAX {
+            self.overlay
+                .require_level(proto::FEATURE_LEVEL_9, "A negative or 64-bit integer ID")?;
+        }
         if has_own_default || number <= self.last_number(to)? {
             return Ok(());
         }
-        // The counter continues after it, so one insert by any user could exhaust the counter.
+        // If the counter continued after it, one insert by any user could exhaust the counter.
         if self.guard.is_some() && !is_callers_choice {
+            if is_overridable {
+                return Ok(self.find_field_access(to, AccessOperation::Insert).check("id")?);
+            }
             let detail = format!(
                 "ID {id:?} has not been assigned yet in collection {:?}: omit the ID",
                 to.name
             );
             return Err(DecideError::from(refusal("invalid_id", detail)).of_document(id));
         }
-        self.note_number(to, number)
+        if number > NUMBER_MAX { Ok(()) } else { self.note_number(to, number) }
     }
 
     /// The last integer ID that a collection has assigned, or 0.
@@ -191,7 +210,11 @@ impl OverlayWriter<'_> {
         Ok(read(&document, &members)?.get(LAST).and_then(Value::as_u64).unwrap_or(0))
     }
 
-    fn note_number(&mut self, to: &TargetCollection, number: u64) -> Result<(), DecideError> {
+    pub(super) fn note_number(
+        &mut self,
+        to: &TargetCollection,
+        number: u64,
+    ) -> Result<(), DecideError> {
         let Some(sequences) =
             self.overlay.catalog().get(SEQUENCES).map(|found| TargetCollection::from(&**found))
         else {
@@ -212,12 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn integer_ids_sort_as_text() {
-        assert_eq!(number("0000000000000042"), Some(42));
-        assert_eq!(number("0000000000000000"), Some(0));
-        for wrong in ["42", "9999999999999999", "000000000000004x", "00000000000000042"] {
-            assert_eq!(number(wrong), None, "{wrong}");
-        }
+    fn generated_ids_are_recognized() {
         assert!(
             is_made_up("0197c6a0-1c1e-7f3a-8a44-6f7d3d2b1a00") && !is_made_up("0000000000000042")
         );

@@ -34,10 +34,8 @@ use crate::index::reference::ReferencedIds;
 use crate::index::{CompiledIndex, INDEX_ENTRIES_MAX};
 use crate::kv::KvSnapshot;
 use crate::limits::Limits;
+use crate::prepare::ID_BYTES_MAX;
 use crate::state::record::DocumentRecord;
-
-/// An id is at most so long: what is longer needs no look.
-const ID_BYTES_MAX: usize = 128;
 
 /// Settles the references of a command whose operations are all staged.
 ///
@@ -225,7 +223,7 @@ pub(super) fn check_settled(overlay: &Overlay, collection: u32) -> Result<(), Re
 
 /// Whether `collection` has the document `id`.
 pub(super) fn exists(overlay: &Overlay, collection: u32, id: &str) -> Result<bool, Error> {
-    Ok(!id.is_empty() && id.len() <= ID_BYTES_MAX && overlay.document(collection, id)?.is_some())
+    Ok(id.len() <= ID_BYTES_MAX && overlay.document(collection, id)?.is_some())
 }
 
 fn no_target(id: &str, reference: &proto::Reference) -> String {

@@ -125,7 +125,11 @@ fn change_table(
     }
     let bytes = change.table.as_ref().map_or(0, Message::encoded_len);
     check_size(&format!("the SQL definitions of {name:?}"), bytes, TABLE_BYTES_MAX)?;
-    let sql_table = change.table.clone().map(Box::new);
+    let mut sql_table = change.table.clone().map(Box::new);
+    if overlay.feature_level() < proto::FEATURE_LEVEL_9 {
+        // Older nodes cannot read decimals, so these columns round as theirs do.
+        sql_table.iter_mut().flat_map(|it| &mut it.columns).for_each(|it| it.is_exact = false);
+    }
     let mut changed = Collection { sql_table, ..Collection::clone(&collection) };
     if overlay.feature_level() >= proto::FEATURE_LEVEL_9 && has_history(overlay, &collection)? {
         track_dropped_fields(&collection, &mut changed, revision);

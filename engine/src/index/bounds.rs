@@ -35,9 +35,9 @@ impl KeyBound {
         let ended = self.bytes.len() > 1 && self.bytes.ends_with(encode::STRING_END);
         let text = self.bytes.get(1..).unwrap_or_default();
         let text = if ended { text.strip_suffix(encode::STRING_END).unwrap_or(text) } else { text };
-        // No id has a control character: at the first one, it is decided.
-        if let Some(control) = text.iter().position(|byte| *byte < b' ') {
-            return [&text[..control], &[keys::BEHIND_ID]].concat();
+        // No ID contains NUL, so nothing after it matters.
+        if let Some(end) = memchr::memchr(0, text) {
+            return [&text[..end], &[keys::BEHIND_ID]].concat();
         }
         match (ended, self.behind) {
             (_, false) => text.to_vec(),
@@ -178,6 +178,13 @@ fn of_test(test: &FieldTest) -> Option<IntervalSet> {
     Some(match test {
         FieldTest::Eq(value) => vec![KeyInterval::point(value)],
         FieldTest::In(values) => values.as_slice().iter().map(KeyInterval::point).collect(),
+        // Numbers with the same float can be out of order: see `encode::is_misplaced`.
+        FieldTest::Gt(value) | FieldTest::Gte(value) if encode::shares_float(value) => {
+            of_kind(value, Some(KeyBound::before(encode_float(value))), None)
+        }
+        FieldTest::Lt(value) | FieldTest::Lte(value) if encode::shares_float(value) => {
+            of_kind(value, None, Some(KeyBound::behind(encode_float(value))))
+        }
         FieldTest::Gt(value) => of_kind(value, Some(KeyBound::behind(encoded(value))), None),
         FieldTest::Gte(value) => of_kind(value, Some(KeyBound::before(encoded(value))), None),
         FieldTest::Lt(value) => of_kind(value, None, Some(KeyBound::before(encoded(value)))),
@@ -196,7 +203,7 @@ fn of_test(test: &FieldTest) -> Option<IntervalSet> {
 pub(crate) fn is_exact(test: &FieldTest, path: &FieldPath) -> bool {
     let known = |value: &Value| !matches!(value.kind(), JsonType::Array | JsonType::Object);
     // A missing field is indexed as null. It equals null, but is not ordered relative to it.
-    let compared = |value: &Value| known(value) && !value.is_null();
+    let compared = |value: &Value| known(value) && !value.is_null() && !encode::shares_float(value);
     match test {
         FieldTest::Eq(value) => known(value),
         FieldTest::In(values) => values.as_slice().iter().all(known),
@@ -244,6 +251,11 @@ fn intersection(a: &[KeyInterval], b: &[KeyInterval]) -> IntervalSet {
         if x.to.key(&[]) <= y.to.key(&[]) { i += 1 } else { j += 1 }
     }
     both
+}
+
+/// The prefix of all numbers that have the same float as `number`.
+fn encode_float(number: &Value) -> Vec<u8> {
+    encoded(number)[..encode::FLOAT_END].to_vec()
 }
 
 fn encoded(value: &Value) -> Vec<u8> {
@@ -348,6 +360,7 @@ mod tests {
         #[test]
         fn intervals_contain_all_matching_values(stored in value_of(2), operand in value_of(2), operator in 0_usize..6) {
             let operator = ["$eq", "$gt", "$gte", "$lt", "$lte", "$in"][operator];
+            let is_widened = encode::shares_float(&operand);
             let operand = if operator == "$in" { Value::Array(vec![operand]) } else { operand };
             let tests = Value::Object(vec![(operator.to_owned(), operand)]);
             let filter = Filter::parse(&Value::Object(vec![("a".to_owned(), tests)])).unwrap();
@@ -356,7 +369,7 @@ mod tests {
             let values = stored.as_array().unwrap_or_default().iter().chain([&stored]);
             for inverted in [false, true] {
                 let found = { values.clone() }.any(|value| holds(&intervals, value, inverted));
-                prop_assert_eq!(found, filter.matches(&document));
+                prop_assert!(found == filter.matches(&document) || found && is_widened);
             }
         }
     }

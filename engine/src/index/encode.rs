@@ -8,14 +8,16 @@
 //! null    10
 //! false   20          true 21
 //! number  30 float:8 rest:2    the greatest float that is not above the number, and what is left of an integer
+//! decimal 30 float:8 ff ff key  unless it equals an integer or a float
 //! string  40 bytes 00 01       00 within is 00 ff
 //! array   50 elements 01
 //! object  60 (key value)… 01   pairs by key; keys as strings
 //! ```
 //!
-//! In a descending field every byte is inverted.
+//! In a descending field every byte is inverted. [`is_misplaced`] is the one exception to the
+//! order.
 
-use crate::json::Value;
+use crate::json::{DecimalNumber, Value};
 
 const END: u8 = 0x01;
 const NULL: u8 = 0x10;
@@ -25,6 +27,10 @@ const NUMBER: u8 = 0x30;
 const STRING: u8 = 0x40;
 const ARRAY: u8 = 0x50;
 const OBJECT: u8 = 0x60;
+/// The `rest` of a number that the sort key of a decimal follows.
+const DECIMAL_REST: u16 = u16::MAX;
+/// The bytes of a number up to the end of its float.
+pub(crate) const FLOAT_END: usize = 9;
 /// How the encoding of a string ends.
 pub(crate) const STRING_END: &[u8] = &[0, END];
 
@@ -37,6 +43,13 @@ pub(crate) fn encode(value: &Value, out: &mut Vec<u8>) {
         Value::Int(int) => integer(i128::from(*int), out),
         Value::UInt(int) => integer(i128::from(*int), out),
         Value::Float(float) => number(*float, 0, out),
+        Value::Decimal(decimal) => match decimal.to_primitive() {
+            Some(equal) => encode(&equal, out),
+            None => {
+                number(decimal.round_down(), DECIMAL_REST, out);
+                out.extend(decimal.sort_key());
+            }
+        },
         Value::String(text) => string(text, out),
         Value::Array(items) => {
             out.push(ARRAY);
@@ -54,6 +67,18 @@ pub(crate) fn encode(value: &Value, out: &mut Vec<u8>) {
             out.push(END);
         }
     }
+}
+
+/// Whether `value` is a number of a magnitude at which several integers have the same float.
+pub(crate) fn shares_float(value: &Value) -> bool {
+    let magnitudes = (1_u64 << f64::MANTISSA_DIGITS) as f64..=u64::MAX as f64;
+    value.to_float().is_some_and(|float| magnitudes.contains(&float.abs()))
+}
+
+/// Whether `value` is a decimal between such integers. Their encodings are consecutive, so it
+/// follows all those that have its float.
+pub(crate) fn is_misplaced(value: &Value) -> bool {
+    matches!(value, Value::Decimal(it) if shares_float(value) && it.to_primitive().is_none())
 }
 
 fn integer(int: i128, out: &mut Vec<u8>) {
@@ -101,6 +126,9 @@ pub(crate) fn decode(
             let (float, rest) =
                 (u64::from_be_bytes(*float), u16::from_be_bytes(rest.try_into().ok()?));
             let (flip_float, flip_rest) = if inverted { (u64::MAX, u16::MAX) } else { (0, 0) };
+            if rest ^ flip_rest == DECIMAL_REST {
+                return None;
+            }
             (number_of(float ^ flip_float, rest ^ flip_rest, whole_float), 11)
         }
         STRING => return decode_string(bytes, flip, value),
@@ -185,7 +213,7 @@ pub(crate) fn tags(value: &Value) -> (u8, u8) {
     match value {
         Value::Null => (NULL, NULL),
         Value::Bool(_) => (FALSE, TRUE),
-        Value::Int(_) | Value::UInt(_) | Value::Float(_) => (NUMBER, NUMBER),
+        Value::Int(_) | Value::UInt(_) | Value::Float(_) | Value::Decimal(_) => (NUMBER, NUMBER),
         Value::String(_) => (STRING, STRING),
         Value::Array(_) => (ARRAY, ARRAY),
         Value::Object(_) => (OBJECT, OBJECT),
@@ -204,7 +232,12 @@ pub(crate) fn length(bytes: &[u8], inverted: bool) -> Option<usize> {
         at += 1;
         match tag {
             NULL | FALSE | TRUE => {}
-            NUMBER => at += 10,
+            NUMBER => {
+                at += 10;
+                if *bytes.get(at - 2..at)? == DECIMAL_REST.to_be_bytes().map(|byte| byte ^ flip) {
+                    at += DecimalNumber::measure_sort_key(&bytes[at..])?;
+                }
+            }
             STRING => loop {
                 let (byte, next) =
                     (bytes.get(at)? ^ flip, bytes.get(at + 1).map(|next| next ^ flip));

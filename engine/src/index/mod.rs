@@ -256,7 +256,9 @@ impl CompiledIndex {
     fn whole(&self, document: &Value) -> EntryRole {
         self.fields.iter().enumerate().fold(EntryRole::WHOLE, |role, (at, field)| {
             match field.path.single(document) {
-                PathMatch::One(value) if self.holds_values => field.role(role, at, value),
+                PathMatch::One(value) if self.holds_values || encode::is_misplaced(value) => {
+                    field.role(role, at, value)
+                }
                 _ => role,
             }
         })
@@ -277,7 +279,7 @@ impl CompiledIndex {
                 PathMatch::Missing => &Value::Null,
             };
             field.encode(value, values);
-            if self.holds_values {
+            if self.holds_values || encode::is_misplaced(value) {
                 role = field.role(role, at, value);
             }
         }

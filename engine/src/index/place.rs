@@ -86,6 +86,7 @@ pub(crate) fn number(value: &Value) -> Option<f64> {
         Value::Int(number) => Some(*number as f64),
         Value::UInt(number) => Some(*number as f64),
         Value::Float(number) => Some(*number),
+        Value::Decimal(number) => Some(number.to_float()),
         _ => None,
     }
 }

@@ -16,7 +16,7 @@ pub(crate) enum EntryRole {
     /// floats as marked.
     Whole(FloatFields),
     /// As `Whole`, but the document cannot be sorted by these fields: a path leads through an array
-    /// of objects.
+    /// of objects, or a decimal is [misplaced](super::encode::is_misplaced).
     Unsortable,
     /// As `Whole`, but a value is not exact: -0.0 is stored as 0, and an object with its members in
     /// another order.
@@ -56,8 +56,12 @@ impl EntryRole {
 
     /// The role after adding `value` in this field.
     pub(crate) fn with(self, field: usize, value: &Value) -> Self {
+        if super::encode::is_misplaced(value) {
+            return EntryRole::Unsortable;
+        }
         let EntryRole::Whole(floats) = self else { return self };
         match value {
+            Value::Decimal(_) => EntryRole::Inexact,
             Value::Float(float) if *float == 0.0 && float.is_sign_negative() => EntryRole::Inexact,
             Value::Float(float) if float.fract() == 0.0 => {
                 floats.with(field).map_or(EntryRole::Inexact, EntryRole::Whole)

@@ -6,6 +6,7 @@
 //! are nevertheless compared by what they are worth.
 
 mod count;
+mod decimal;
 mod floats;
 mod members;
 mod parse;
@@ -19,13 +20,13 @@ mod write;
 pub(crate) mod tests;
 
 pub use count::{count_values, has_more_items};
+pub use decimal::{DecimalNumber, NumberMode};
 pub use members::{MemberNames, MembersReader, parse_members};
-pub use parse::{DEPTH_CEILING, Error, JsonErrorKind, Limits, STORED, parse};
+pub use parse::{DEPTH_CEILING, EXACT, Error, JsonErrorKind, Limits, STORED, parse};
 pub use path::{FieldPath, PATH_BYTES_MAX, PATH_SEGMENTS_MAX, PathError, PathMatch, PathSegment};
 pub use stored::{RawMember, each_member, member_as_text, members_as_text};
 pub use value::{JsonType, Value};
 
 pub(crate) use floats::read_floats;
-pub(crate) use parse::number;
 pub(crate) use splice::{SpliceResult, splice};
 pub(crate) use write::write_string;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use jiter::{Jiter, JiterError, JiterErrorType, JsonErrorType, Peek};
 
-use super::Value;
+use super::{NumberMode, Value};
 
 /// No limit on depth goes beyond this: much of the engine recurses over values and must never run
 /// out of stack.
@@ -22,14 +22,18 @@ pub struct Limits {
     /// How deep arrays and objects may lie within each other; `[]` is 1. At most [`DEPTH_CEILING`]
     /// counts.
     pub depth_max: usize,
+    /// What becomes of numbers that exceed 64 bits.
+    pub numbers: NumberMode,
 }
 
 /// Stored documents were checked when written, perhaps by another limit, and are always read.
-pub const STORED: Limits = Limits { depth_max: DEPTH_CEILING };
+pub const STORED: Limits = Limits { depth_max: DEPTH_CEILING, numbers: NumberMode::Stored };
+/// For JSON that SQL has rendered.
+pub const EXACT: Limits = Limits { numbers: NumberMode::Exact, ..STORED };
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { depth_max: 64 }
+        Self { depth_max: 64, numbers: NumberMode::Rounded }
     }
 }
 
@@ -97,7 +101,7 @@ impl Error {
 /// Beyond the grammar, these are errors: a key that comes twice in one object, at any level; an
 /// integer outside of `i64::MIN..=u64::MAX`; a float that would become infinite, or zero although
 /// it is not; half of a surrogate pair. `-0` becomes the float `-0.0`: it is equal to zero
-/// everywhere and yet keeps its sign.
+/// everywhere and yet keeps its sign. [`Limits::numbers`] can widen the range of numbers.
 ///
 /// # Errors
 /// See [`JsonErrorKind`].
@@ -123,6 +127,7 @@ pub(super) struct JsonParser<'j> {
     bytes: &'j [u8],
     pub(super) jiter: Jiter<'j>,
     depth_max: usize,
+    numbers: NumberMode,
     open: Vec<OpenContainer>,
 }
 
@@ -132,6 +137,7 @@ impl<'j> JsonParser<'j> {
             bytes,
             jiter: Jiter::new(bytes),
             depth_max: limits.depth_max.min(DEPTH_CEILING),
+            numbers: limits.numbers,
             open: Vec::new(),
         }
     }
@@ -273,7 +279,7 @@ impl<'j> JsonParser<'j> {
         }
         let text = self.jiter.slice_to_current(start);
         let text = std::str::from_utf8(text).expect("a number is made of ASCII");
-        number(text).ok_or_else(|| {
+        self.numbers.read(text).ok_or_else(|| {
             let message = "number out of range for a 64-bit integer or float";
             Error::new(JsonErrorKind::NumberOutOfRange, self.bytes, start, message)
         })
@@ -332,7 +338,7 @@ fn is_duplicate(entries: &[(String, Value)], seen: &mut BTreeSet<String>, key: &
 }
 
 /// The number that `text`, which follows the grammar of JSON, stands for; none if it does not fit.
-pub(crate) fn number(text: &str) -> Option<Value> {
+pub(super) fn number(text: &str) -> Option<Value> {
     if text == "-0" {
         return Some(Value::Float(-0.0));
     }

@@ -7,7 +7,7 @@
 use memchr::{memchr, memchr2, memchr3};
 
 use super::Value;
-use super::parse::{STORED, number, parse};
+use super::parse::{STORED, parse};
 
 /// Not of this form, or of it and not simple: an escape where there is none usually.
 #[derive(Debug)]
@@ -234,7 +234,7 @@ pub(super) fn value(bytes: &[u8]) -> Result<Value, FastPathMiss> {
         (b"null", _) => Ok(Value::Null),
         (b"true", _) => Ok(Value::Bool(true)),
         (b"false", _) => Ok(Value::Bool(false)),
-        ([b'-' | b'0'..=b'9', ..], Ok(text)) => number(text).ok_or(FastPathMiss),
+        ([b'-' | b'0'..=b'9', ..], Ok(text)) => STORED.numbers.read(text).ok_or(FastPathMiss),
         _ => parse(bytes, &STORED).map_err(|_| FastPathMiss),
     }
 }

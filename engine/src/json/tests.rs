@@ -260,7 +260,7 @@ fn json_parser_reports_line_and_column() {
 #[test]
 fn json_depth_is_bounded_without_using_the_stack() {
     let nested = |open: &str, close: &str, depth: usize| open.repeat(depth) + &close.repeat(depth);
-    let limits = Limits { depth_max: 3 };
+    let limits = Limits { depth_max: 3, ..Default::default() };
     assert!(parse(nested("[", "]", 3).as_bytes(), &limits).is_ok());
     assert_eq!(
         parse(nested("[", "]", 4).as_bytes(), &limits).unwrap_err().code(),
@@ -268,13 +268,14 @@ fn json_depth_is_bounded_without_using_the_stack() {
     );
     assert_eq!(parse(br#"{"a":{"b":{"c":{}}}}"#, &limits).unwrap_err().offset, 15);
     assert!(parse(br#"{"a":{"b":{"c":1}}}"#, &limits).is_ok());
-    assert!(parse(b"1", &Limits { depth_max: 0 }).is_ok());
-    assert!(parse(b"[]", &Limits { depth_max: 0 }).is_err());
+    assert!(parse(b"1", &Limits { depth_max: 0, ..Default::default() }).is_ok());
+    assert!(parse(b"[]", &Limits { depth_max: 0, ..Default::default() }).is_err());
     assert_eq!(value(&nested("[", "]", 64)).depth(), 64);
     for hostile in ["[".repeat(1_000_000), "{\"a\":".repeat(1_000_000), nested("[", "]", 1_000_000)]
     {
         for depth_max in [64, usize::MAX] {
-            let error = parse(hostile.as_bytes(), &Limits { depth_max }).unwrap_err();
+            let error =
+                parse(hostile.as_bytes(), &Limits { depth_max, ..Default::default() }).unwrap_err();
             assert_eq!(error.code(), "nesting_too_deep");
         }
     }

@@ -3,6 +3,8 @@
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
+use super::DecimalNumber;
+
 /// A JSON value. An object keeps its keys in the order in which they were given.
 ///
 /// Invariants, kept by [`parse`](super::parse) and relied upon everywhere: the keys of an object
@@ -24,6 +26,8 @@ pub enum Value {
     UInt(u64),
     /// A number that was written with a fraction or an exponent, and `-0`.
     Float(f64),
+    /// A number of a SQL column whose digits the other variants would lose.
+    Decimal(DecimalNumber),
     /// A string.
     String(String),
     /// An array.
@@ -89,7 +93,9 @@ impl Value {
         match self {
             Value::Null => JsonType::Null,
             Value::Bool(_) => JsonType::Boolean,
-            Value::Int(_) | Value::UInt(_) | Value::Float(_) => JsonType::Number,
+            Value::Int(_) | Value::UInt(_) | Value::Float(_) | Value::Decimal(_) => {
+                JsonType::Number
+            }
             Value::String(_) => JsonType::String,
             Value::Array(_) => JsonType::Array,
             Value::Object(_) => JsonType::Object,
@@ -159,6 +165,7 @@ impl Value {
     pub(crate) fn heap_bytes(&self) -> usize {
         match self {
             Value::String(text) => text.len(),
+            Value::Decimal(decimal) => decimal.digits().len(),
             Value::Array(items) => items.iter().map(Value::memory_bytes).sum(),
             Value::Object(entries) => entries
                 .iter()
@@ -188,6 +195,8 @@ impl Value {
             (Value::String(a), Value::String(b)) => a.as_bytes().cmp(b.as_bytes()),
             (Value::Array(a), Value::Array(b)) => compare_arrays(a, b),
             (Value::Object(a), Value::Object(b)) => compare_objects(a, b),
+            (Value::Decimal(a), b) => a.compare(b),
+            (a, Value::Decimal(b)) => b.compare(a).reverse(),
             (a, b) => match (a.number(), b.number()) {
                 (Some(a), Some(b)) => a.compare(b),
                 _ => a.kind().cmp(&b.kind()),

@@ -2,7 +2,7 @@
 
 use aerodb_proto::{BackupDocument, NewDocument};
 
-use super::{Error, body, check_id, document};
+use super::{Error, InputErrorKind, body, document};
 use crate::json::Value;
 use crate::limits::Limits;
 use crate::time::{rfc3339, unix_ms};
@@ -16,12 +16,19 @@ pub fn backup_document(
     bytes: &[u8],
     limits: &Limits,
 ) -> Result<BackupDocument, Error> {
-    let value = body(bytes, limits)?;
+    let limits = limits.with_any_nested_names();
+    let value = body(bytes, &limits)?;
+    if value.get("id").is_none() {
+        return Err(Error::new(
+            InputErrorKind::Malformed,
+            "invalid_id",
+            "/id",
+            "the ID is missing",
+        ));
+    }
     let created_ms = read_timestamp(&value, "_created_at")?;
     let updated_ms = read_timestamp(&value, "_updated_at")?;
-    let limits = limits.with_any_nested_names();
     let NewDocument { id, fields } = document(value, None, &mut String::new, &limits)?;
-    check_id(&id)?;
     let collection = collection.to_owned();
     Ok(BackupDocument { collection, id, fields, created_ms, updated_ms, pending: Vec::new() })
 }

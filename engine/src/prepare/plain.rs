@@ -38,6 +38,7 @@ pub(super) fn documents(body: &[u8], limits: &Limits) -> Option<(Vec<PlainDocume
         levels_left: depth_max,
         names: Vec::new(),
         end_max: 0,
+        numbers: super::json_limits(limits).numbers,
     };
     // All fields in one piece of memory: a request's documents come and go together.
     let mut out = Vec::with_capacity(body.len());
@@ -80,6 +81,7 @@ struct PlainParser<'j> {
     names: Vec<Range<usize>>,
     /// Size limit of the output, except for the value that is being written.
     end_max: usize,
+    numbers: json::NumberMode,
 }
 
 impl PlainParser<'_> {
@@ -148,7 +150,7 @@ impl PlainParser<'_> {
                 let text = self.jiter.slice_to_current(begin);
                 match is_canonical(text) {
                     true => out.extend_from_slice(text),
-                    false => json::number(std::str::from_utf8(text).ok()?)?.write(out),
+                    false => self.numbers.read(std::str::from_utf8(text).ok()?)?.write(out),
                 }
             }
         }
@@ -356,7 +358,7 @@ mod tests {
         fn fast_path_writes_numbers_as_the_parser_does(text in "-?(0|[1-9][0-9]{0,17})(\\.[0-9]{1,17})?([eE][+-]?[0-9]{1,2})?") {
             check(format!("{{\"n\":{text}}}").as_bytes());
             if is_canonical(text.as_bytes()) {
-                let value = json::number(&text).expect("a number of few digits");
+                let value = json::NumberMode::Rounded.read(&text).expect("a number of few digits");
                 prop_assert_eq!(value.to_bytes(), text.as_bytes());
             }
         }

@@ -7,7 +7,9 @@ use proto::operation::Action;
 use proto::precondition::Kind as Condition;
 use proto::{Operation, Precondition, Transaction};
 
-use super::{Error, InputErrorKind, body, change, check_collection_name, check_id, document};
+use super::{
+    Error, InputErrorKind, body, change, check_collection_name, check_id_within, document,
+};
 use crate::filter::Filter;
 use crate::json::{Value, has_more_items};
 use crate::limits::Limits;
@@ -203,7 +205,7 @@ fn operation(
     };
     let (mut id, needed) = (members.id, op != "insert");
     match &id {
-        Some(id) => check_id(id)?,
+        Some(id) => check_id_within(id, limits)?,
         None if needed => return Err(malformed("/id", format!("`{op}` requires `id`"))),
         None => {}
     }

@@ -197,7 +197,8 @@ impl RequestExecution<'_> {
             if function.returns_set() { value } else { SqlValue::array(vec![value]) }
         } else {
             self.session.meter().convert(0, |charge| {
-                let json = JsonValue::parse_within(&String::from_utf8_lossy(returned), charge)?;
+                let json =
+                    JsonValue::parse_within(&String::from_utf8_lossy(returned), true, charge)?;
                 SqlValue::from_json_within(&json, &array_type, charge)
             })?
         };

@@ -11,6 +11,7 @@ mod errors;
 mod execute;
 mod explain;
 mod field_privileges;
+mod input;
 mod named_types;
 mod narrowing;
 mod random;

@@ -7,9 +7,10 @@ use aerodb_sql::{
 };
 
 use super::tables::{ID_FIELD, MappedTable};
-use super::values::{INTEGER_ID_MAX, StoredForm, format_integer_id, write_value};
+use super::values::{StoredForm, write_value};
 use crate::date_time::InCollection;
 use crate::filter::{FieldTest, Filter, FilterCondition, ValueSet};
+use crate::ids::format_integer_id;
 use crate::json::{FieldPath, Value};
 
 /// Below this magnitude, stored integers and floats compare like the decimals they are read as.
@@ -72,8 +73,7 @@ impl<'t> StoredField<'t> {
     /// The stored form of `value`, if every stored value that SQL finds equal to it has that form.
     fn encode(&self, value: &SqlValue) -> Option<Value> {
         let float = |float: f64| (float.abs() < EXACT_FLOAT_MAX).then_some(Value::Float(float));
-        let integer_id =
-            |number: i64| Value::from(format_integer_id(number.clamp(0, INTEGER_ID_MAX)));
+        let integer_id = |number: i64| Value::from(format_integer_id(number));
         match (self.form, value) {
             (StoredForm::Computed, _) => None,
             (_, SqlValue::Bytes(bytes)) if *self.column_type != SqlType::Bytea => {
@@ -91,7 +91,11 @@ impl<'t> StoredField<'t> {
             (
                 StoredForm::Plain,
                 SqlValue::Numeric(number) | SqlValue::Json(JsonValue::Number(number)),
-            ) => float(number.to_float()),
+            ) => Value::from_decimal(number).filter(|_| {
+                // A large float of a schemaless field does not compare like its shortest digits.
+                matches!(self.column_type, SqlType::Numeric(_))
+                    || number.to_float().abs() < EXACT_FLOAT_MAX
+            }),
             (StoredForm::Plain, SqlValue::Float(number)) => float(*number),
             (StoredForm::Plain, SqlValue::TimestampTz(_)) => None,
             // Equal values of these types have one text form in a column.

@@ -97,8 +97,8 @@ impl ResultWriter {
             JsonValue::Array(items) => {
                 return self.write_list(*b"[]", items.iter(), Self::write_json);
             }
-            JsonValue::Object(members) => {
-                return self.write_list(*b"{}", members.iter(), |writer, (name, json)| {
+            JsonValue::Object(_) => {
+                return self.write_list(*b"{}", json.list_members(true), |writer, (name, json)| {
                     writer.write_name(name);
                     writer.write_json(json)
                 });

@@ -1,23 +1,18 @@
 //! Conversion between documents and rows, and the IDs that primary keys give.
 
-use std::fmt::Write;
-
 use aerodb_sql::{
     ConversionCharge, ErrorKind, JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow,
     TableField,
 };
-use sha2::{Digest, Sha256};
 
 use super::service_views;
 use super::tables::{ID_FIELD, MappedTable, TableKind};
 use super::values::{
-    StoredForm, from_sql_json, read_value_within, to_sql_json, to_sql_json_within, write_value,
+    StoredForm, from_sql_json, read_value_within, store_value, to_sql_json, to_sql_json_within,
 };
+use crate::ids::join_key;
 use crate::json::{self, Value};
-use crate::prepare::{ID_BYTES_MAX, check_id};
-
-/// The bytes of the digest that replaces a composite key that is too long for an ID.
-const KEY_DIGEST_BYTES: usize = 16;
+use crate::prepare::{check_id, check_key};
 
 pub(super) fn parse_document(body: &[u8]) -> SqlResult<Value> {
     json::parse(body, &json::STORED).map_err(|error| {
@@ -198,7 +193,9 @@ impl MappedTable {
             },
             ref key => join_key(&key.iter().map(|at| values[*at].to_string()).collect::<Vec<_>>()),
         };
-        check_id(&id).map_err(|error| {
+        let is_typed = self.kind == TableKind::Collection && !self.table.definition.is_schemaless;
+        let checked = if is_typed { check_key(&id) } else { check_id(&id) };
+        checked.map_err(|error| {
             let table = &self.table.definition.name;
             SqlError::new("22023", format!("invalid primary key for \"{table}\": {error}"))
         })?;
@@ -218,7 +215,8 @@ impl MappedTable {
 
     fn write_column(&self, at: usize, value: &SqlValue) -> SqlResult<Value> {
         let column_type = &self.table.definition.columns[at].column_type;
-        write_value(value, column_type, self.layout.columns[at].form)
+        let storage = &self.layout.columns[at];
+        store_value(value, column_type, storage.form, storage.is_exact)
     }
 
     /// Whether `stored` can stay as it is for a column whose value is `value`. Other spellings of a
@@ -234,7 +232,17 @@ impl MappedTable {
             }
             _ => false,
         };
-        is_comparable && self.read_column(at, stored).is_ok_and(|old| old == *value)
+        // Equality ignores the scale of a number and the order of keys.
+        let is_same = |old: SqlValue| match (&definition.columns[at].column_type, &old, value) {
+            (SqlType::Json, SqlValue::Json(old), SqlValue::Json(new)) => {
+                format!("{old:#}") == format!("{new:#}")
+            }
+            (_, SqlValue::Numeric(old), SqlValue::Numeric(new)) => {
+                old == new && old.scale() == new.scale()
+            }
+            _ => old == *value,
+        };
+        is_comparable && self.read_column(at, stored).is_ok_and(is_same)
     }
 
     /// The fields of the document that stores a row, without its ID. Members of `old` keep their
@@ -326,41 +334,4 @@ impl MappedTable {
 /// The position of each member, by name.
 fn index_members(members: &[(String, Value)]) -> std::collections::BTreeMap<&str, usize> {
     members.iter().enumerate().map(|(at, (name, _))| (name.as_str(), at)).collect()
-}
-
-/// The ID for a composite key: its escaped values joined by `:`, or their digest if that is too
-/// long. Stored IDs depend on this, so it must never change.
-fn join_key(parts: &[String]) -> String {
-    let mut id = String::new();
-    for (position, part) in parts.iter().enumerate() {
-        if position > 0 {
-            id.push(':');
-        }
-        for (at, character) in part.char_indices() {
-            if matches!(character, ':' | '%')
-                || character.is_control()
-                || at == 0 && character == '_'
-            {
-                for byte in character.encode_utf8(&mut [0; 4]).bytes() {
-                    // Writing to a string cannot fail.
-                    let _ = write!(id, "%{byte:02X}");
-                }
-            } else {
-                id.push(character);
-            }
-        }
-    }
-    if id.len() <= ID_BYTES_MAX {
-        return id;
-    }
-    let mut hash = Sha256::new();
-    for part in parts {
-        hash.update((part.len() as u64).to_be_bytes());
-        hash.update(part);
-    }
-    id.clear();
-    for byte in &hash.finalize()[..KEY_DIGEST_BYTES] {
-        let _ = write!(id, "{byte:02x}");
-    }
-    id
 }

@@ -189,6 +189,9 @@ impl SqlSchema {
             column_failure,
             trigger_failure: None,
         };
+        if let Some((schema, name)) = mapped.id_sequence() {
+            self.catalog.add_sequence(schema, name);
+        }
         self.tables.insert(mapped.id(), Arc::new(mapped));
         Ok(())
     }

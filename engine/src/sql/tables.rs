@@ -52,6 +52,8 @@ impl TableKind {
 pub(super) struct ColumnStorage {
     pub(super) field: String,
     pub(super) form: StoredForm,
+    /// It stores numbers that exceed 64 bits instead of rounding them.
+    pub(super) is_exact: bool,
 }
 
 /// How a table's rows and keys are stored.
@@ -62,6 +64,7 @@ pub(super) struct TableLayout {
     /// The columns that a document's ID is derived from.
     pub(super) primary_key: Vec<usize>,
     primary_key_name: String,
+    id_sequence: Option<String>,
     /// The native index of each of the definition's indexes.
     native_indexes: Vec<Option<u32>>,
     constraint_names: BTreeMap<String, String>,
@@ -120,6 +123,11 @@ impl MappedTable {
     /// The column that is stored as the document's ID.
     pub fn id_column(&self) -> Option<usize> {
         self.layout.columns.iter().position(|column| column.field == ID_FIELD)
+    }
+
+    /// The schema and name of the sequence that the collection's counter of IDs stands for.
+    pub(crate) fn id_sequence(&self) -> Option<(&str, &str)> {
+        Some((self.table.definition.schema.as_str(), self.layout.id_sequence.as_deref()?))
     }
 
     /// The document field that stores `field`.
@@ -247,7 +255,7 @@ impl TableDraft {
             is_not_null: false,
             source: ColumnSource::Plain,
         });
-        self.layout.columns.push(ColumnStorage { field: field.to_owned(), form });
+        self.layout.columns.push(ColumnStorage { field: field.to_owned(), form, is_exact: false });
     }
 
     /// Declares only the fields whose stored JSON would otherwise mislead: the ID, references to
@@ -309,7 +317,12 @@ impl TableDraft {
             // The host fills this ID from the collection's counter, after `NOT NULL` is checked.
             let is_counted = is_id && collection.integer_ids && column.expression.is_empty();
             let is_key = table.primary_key.contains(&column.name);
-            draft.layout.columns.push(ColumnStorage { field: field.to_owned(), form });
+            if is_counted && column.source() != SqlColumnSource::Plain {
+                draft.layout.id_sequence =
+                    Some(format!("{}_{}_seq", draft.definition.name, column.name));
+            }
+            let is_exact = column.is_exact;
+            draft.layout.columns.push(ColumnStorage { field: field.to_owned(), form, is_exact });
             draft.definition.columns.push(ColumnDefinition {
                 name: column.name.clone(),
                 column_type,

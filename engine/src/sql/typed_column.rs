@@ -8,7 +8,7 @@ use aerodb_sql::{SqlResult, SqlType, SqlValue, StructuredType, translate_regex};
 
 use super::comparison::{ColumnComparison, JsonStep};
 use super::tables::{ID_FIELD, MappedTable};
-use super::values::{StoredForm, read_value, write_value};
+use super::values::{StoredForm, write_value};
 use crate::filter::{FILTER_LIST_LEN_MAX, TypedComparison};
 use crate::json::{self, FieldPath, Value};
 
@@ -20,6 +20,7 @@ pub struct TypedColumn<'t> {
     pub column_type: &'t SqlType,
     form: StoredForm,
     is_not_null: bool,
+    is_exact: bool,
     collection: Option<&'t Collection>,
 }
 
@@ -37,6 +38,7 @@ impl MappedTable {
             column_type: &column.column_type,
             form: storage.form,
             is_not_null: column.is_not_null,
+            is_exact: storage.is_exact,
             collection: Some(collection),
         })
     }
@@ -74,6 +76,7 @@ impl<'t> TypedColumn<'t> {
             column_type,
             form: StoredForm::Computed,
             is_not_null: false,
+            is_exact: false,
             collection: None,
         }
     }
@@ -194,9 +197,8 @@ impl<'t> TypedColumn<'t> {
             },
             _ => write_value(value, self.column_type, self.form).ok()?,
         };
-        let is_rounded = matches!(value, SqlValue::Numeric(_))
-            && read_value(&stored, &self.column_type.base(), self.form).ok()? != *value;
-        (!is_rounded).then_some(stored)
+        // The filter on any other column may reach an older leader, which would round a decimal.
+        (self.is_exact || !matches!(stored, Value::Decimal(_))).then_some(stored)
     }
 
     fn encode_list(&self, values: &[SqlValue]) -> Option<Value> {

@@ -5,12 +5,9 @@ use aerodb_sql::{
     ConversionCharge, ExactDecimal, JsonValue, SqlError, SqlResult, SqlType, SqlValue,
 };
 
+use crate::ids::{format_integer_id, parse_integer_id};
 use crate::json::Value;
 
-/// The digits of an integer ID.
-const ID_DIGITS: usize = 16;
-/// The largest integer that fits in them.
-pub(super) const INTEGER_ID_MAX: i64 = 9_999_999_999_999_999;
 /// The size for accounting of any converted JSON value, and the additional size of an integer.
 const JSON_VALUE_BYTES: usize = 16;
 const JSON_INTEGER_BYTES: usize = 32;
@@ -22,31 +19,48 @@ pub(super) enum StoredForm {
     Plain,
     /// As a document ID: the value's text.
     TextId,
-    /// As an integer ID: a string of 16 digits.
+    /// As an integer ID, which is a string.
     IntegerId,
     /// Not at all: a view computes them.
     Computed,
 }
 
+/// What a stored number keeps of a decimal.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NumberPrecision {
+    /// What fits in 64 bits.
+    Rounded,
+    /// Its value, but not always its trailing zeros.
+    Exact,
+    /// Its value and, in an unconstrained `numeric`, its scale.
+    Scaled,
+}
+
 /// A stored value as the interpreter's JSON.
 pub(super) fn to_sql_json(value: &Value) -> JsonValue {
-    // A 64-bit number has far fewer digits than a decimal can have.
-    let number =
-        |text: String| ExactDecimal::parse(&text).map_or(JsonValue::Null, JsonValue::Number);
+    read_json(value, false)
+}
+
+fn read_json(value: &Value, keeps_order: bool) -> JsonValue {
+    let read = |value: &Value| read_json(value, keeps_order);
     match value {
         Value::Null => JsonValue::Null,
         Value::Bool(value) => JsonValue::Bool(*value),
-        Value::Int(int) => JsonValue::Number((*int).into()),
-        Value::UInt(int) => number(int.to_string()),
-        Value::Float(float) => number(format!("{float:?}")),
+        // Every stored number is within the range of `numeric`.
+        Value::Int(_) | Value::UInt(_) | Value::Float(_) | Value::Decimal(_) => {
+            value.to_decimal().map_or(JsonValue::Null, JsonValue::Number)
+        }
         Value::String(text) => JsonValue::String(text.as_str().into()),
-        Value::Array(items) => JsonValue::array(items.iter().map(to_sql_json).collect()),
-        Value::Object(members) => JsonValue::object(
-            members
-                .iter()
-                .map(|(name, value)| (name.as_str().into(), to_sql_json(value)))
-                .collect(),
-        ),
+        Value::Array(items) => JsonValue::array(items.iter().map(read).collect()),
+        Value::Object(members) => {
+            let members =
+                members.iter().map(|(name, it)| (name.as_str().into(), read(it))).collect();
+            if keeps_order {
+                JsonValue::ordered_object(members)
+            } else {
+                JsonValue::object(members)
+            }
+        }
     }
 }
 
@@ -55,88 +69,85 @@ pub(super) fn to_sql_json_within(
     value: &Value,
     charge: ConversionCharge<'_>,
 ) -> SqlResult<JsonValue> {
-    fn estimate_bytes(value: &Value) -> usize {
-        JSON_VALUE_BYTES
-            + match value {
-                Value::Null | Value::Bool(_) => 0,
-                Value::Int(_) | Value::UInt(_) => JSON_INTEGER_BYTES,
-                Value::Float(float) => ExactDecimal::estimate_weight(*float),
-                Value::String(text) => text.len(),
-                Value::Array(items) => items.iter().map(estimate_bytes).sum(),
-                Value::Object(members) => {
-                    members.iter().map(|(name, value)| name.len() + estimate_bytes(value)).sum()
-                }
-            }
-    }
     charge(estimate_bytes(value)).map(|()| to_sql_json(value))
 }
 
-/// The interpreter's JSON as a document stores it. Fractions are rounded to 64-bit floats.
+fn estimate_bytes(value: &Value) -> usize {
+    JSON_VALUE_BYTES
+        + match value {
+            Value::Null | Value::Bool(_) => 0,
+            Value::Int(_) | Value::UInt(_) => JSON_INTEGER_BYTES,
+            Value::Float(float) => ExactDecimal::estimate_weight(*float),
+            Value::Decimal(decimal) => ExactDecimal::weigh_digits(decimal.digits().len()),
+            Value::String(text) => text.len(),
+            Value::Array(items) => items.iter().map(estimate_bytes).sum(),
+            Value::Object(members) => {
+                members.iter().map(|(name, value)| name.len() + estimate_bytes(value)).sum()
+            }
+        }
+}
+
+/// The interpreter's JSON as a schemaless document stores it. Numbers are rounded to 64 bits.
 pub(super) fn from_sql_json(json: &JsonValue) -> SqlResult<Value> {
+    write_json(json, NumberPrecision::Rounded, false)
+}
+
+fn write_json(json: &JsonValue, precision: NumberPrecision, keeps_order: bool) -> SqlResult<Value> {
+    let write = |json: &JsonValue| write_json(json, precision, keeps_order);
     Ok(match json {
         JsonValue::Null => Value::Null,
         JsonValue::Bool(value) => Value::Bool(*value),
         JsonValue::String(text) => Value::from(&**text),
-        JsonValue::Number(number) => store_number(number)?,
-        JsonValue::Array(items) => {
-            Value::Array(items.iter().map(from_sql_json).collect::<SqlResult<_>>()?)
-        }
-        JsonValue::Object(members) => {
-            let members =
-                members.iter().map(|(name, json)| Ok((name.to_string(), from_sql_json(json)?)));
+        JsonValue::Number(number) => match write_number(number)? {
+            Value::Decimal(decimal) if precision == NumberPrecision::Rounded => {
+                Value::Float(decimal.to_float())
+            }
+            stored => stored,
+        },
+        JsonValue::Array(items) => Value::Array(items.iter().map(write).collect::<SqlResult<_>>()?),
+        JsonValue::Object(_) => {
+            let members = json.list_members(keeps_order);
+            let members = members.map(|(name, json)| Ok((name.to_string(), write(json)?)));
             Value::Object(members.collect::<SqlResult<_>>()?)
         }
     })
 }
 
-fn store_number(number: &ExactDecimal) -> SqlResult<Value> {
-    let text = number.to_string();
-    // A float would round a large whole number, which a column with a scale prints with zeros.
-    let text = match text.split_once('.') {
-        Some((whole, zeros)) if whole.len() > 15 && zeros.bytes().all(|it| it == b'0') => whole,
-        _ => text.as_str(),
-    };
-    if let Ok(int) = text.parse() {
-        return Ok(Value::Int(int));
-    }
-    if let Ok(int) = text.parse() {
-        return Ok(Value::UInt(int));
-    }
-    let float = text.parse().ok().filter(|float: &f64| float.is_finite());
-    float
-        .map(Value::Float)
+fn write_digits(number: &ExactDecimal) -> SqlResult<Value> {
+    Value::from_decimal(number)
         .ok_or_else(|| SqlError::new("22003", "a number is too large to be stored in a document"))
 }
 
-pub(super) fn format_integer_id(number: i64) -> String {
-    format!("{number:0ID_DIGITS$}")
+/// The number as an integer or a float, if one equals it.
+fn write_number(number: &ExactDecimal) -> SqlResult<Value> {
+    /// Below this magnitude, a whole number that has a scale is stored as a float.
+    const WHOLE_FLOAT_MAX: f64 = 1e15;
+    Ok(match write_digits(number)? {
+        Value::Decimal(decimal) => match decimal.to_primitive() {
+            Some(_) if decimal.to_float().abs() < WHOLE_FLOAT_MAX => {
+                Value::Float(decimal.to_float())
+            }
+            equal => equal.unwrap_or(Value::Decimal(decimal)),
+        },
+        stored => stored,
+    })
 }
 
 /// `value` with its integer IDs as numbers. A schemaless reference can hold an array of them.
 fn parse_integer_ids(value: &Value) -> Value {
     match value {
-        Value::String(text) if text.len() == ID_DIGITS => {
-            text.parse().map_or_else(|_| value.clone(), Value::Int)
-        }
+        Value::String(text) => parse_integer_id(text).map_or_else(|| value.clone(), Value::Int),
         Value::Array(items) => Value::Array(items.iter().map(parse_integer_ids).collect()),
         other => other.clone(),
     }
 }
 
-fn format_integer_ids(value: Value) -> SqlResult<Value> {
-    Ok(match value {
-        Value::Int(number @ 0..=INTEGER_ID_MAX) => Value::String(format_integer_id(number)),
-        Value::Int(number) => {
-            let message = format!(
-                "{number} is out of range for an integer ID, which has 1 to 16 digits and no sign"
-            );
-            return Err(SqlError::new("22003", message));
-        }
-        Value::Array(items) => {
-            Value::Array(items.into_iter().map(format_integer_ids).collect::<SqlResult<_>>()?)
-        }
+fn format_integer_ids(value: Value) -> Value {
+    match value {
+        Value::Int(number) => Value::String(format_integer_id(number)),
+        Value::Array(items) => Value::Array(items.into_iter().map(format_integer_ids).collect()),
         other => other,
-    })
+    }
 }
 
 /// Reads a stored value.
@@ -160,9 +171,19 @@ pub(super) fn read_value_within(
         (_, SqlType::Dynamic) if form == StoredForm::IntegerId => {
             to_sql_json_within(&parse_integer_ids(stored), charge).map(SqlValue::Json)
         }
-        (_, SqlType::Json | SqlType::Jsonb | SqlType::Dynamic) => {
+        (_, SqlType::Json) => {
+            charge(estimate_bytes(stored)).map(|()| SqlValue::Json(read_json(stored, true)))
+        }
+        (_, SqlType::Jsonb | SqlType::Dynamic) => {
             to_sql_json_within(stored, charge).map(SqlValue::Json)
         }
+        (Value::String(text), SqlType::Int2 | SqlType::Int4 | SqlType::Int8) => {
+            match parse_integer_id(text) {
+                Some(number) => read_value_within(&Value::Int(number), column_type, form, charge),
+                None => SqlValue::parse_within(text, column_type, charge),
+            }
+        }
+        (Value::Int(int), SqlType::Int2) if i16::try_from(*int).is_ok() => Ok(SqlValue::Int(*int)),
         (Value::String(text), _) => SqlValue::parse_within(text, column_type, charge),
         (Value::Int(int), SqlType::Int8) => Ok(SqlValue::Int(*int)),
         (Value::Int(int), SqlType::Int4) if i32::try_from(*int).is_ok() => Ok(SqlValue::Int(*int)),
@@ -188,21 +209,46 @@ pub(crate) fn read_plain_value(
     read_value_within(stored, column_type, StoredForm::Plain, charge)
 }
 
-/// The JSON that stores `value`.
+/// JSON that equals the stored form of `value`, to compare stored values with. It is never rounded.
 pub(super) fn write_value(
     value: &SqlValue,
     column_type: &SqlType,
     form: StoredForm,
 ) -> SqlResult<Value> {
+    write_form(value, column_type, form, NumberPrecision::Exact)
+}
+
+/// The JSON that stores `value` in a column.
+pub(super) fn store_value(
+    value: &SqlValue,
+    column_type: &SqlType,
+    form: StoredForm,
+    is_exact: bool,
+) -> SqlResult<Value> {
+    let precision = if is_exact { NumberPrecision::Scaled } else { NumberPrecision::Rounded };
+    write_form(value, column_type, form, precision)
+}
+
+fn write_form(
+    value: &SqlValue,
+    column_type: &SqlType,
+    form: StoredForm,
+    precision: NumberPrecision,
+) -> SqlResult<Value> {
+    let plain = || write_plain(value, column_type, precision);
     match (form, value) {
-        (StoredForm::IntegerId, _) => format_integer_ids(write_plain(value, column_type)?),
-        (StoredForm::TextId, SqlValue::Null | SqlValue::Json(_)) => write_plain(value, column_type),
+        (StoredForm::IntegerId, _) => plain().map(format_integer_ids),
+        (StoredForm::TextId, SqlValue::Null | SqlValue::Json(_)) => plain(),
         (StoredForm::TextId, _) => Ok(Value::String(value.to_string())),
-        (StoredForm::Plain | StoredForm::Computed, _) => write_plain(value, column_type),
+        (StoredForm::Plain | StoredForm::Computed, _) => plain(),
     }
 }
 
-fn write_plain(value: &SqlValue, column_type: &SqlType) -> SqlResult<Value> {
+fn write_plain(
+    value: &SqlValue,
+    column_type: &SqlType,
+    precision: NumberPrecision,
+) -> SqlResult<Value> {
     Ok(match (value, column_type) {
         (SqlValue::Null, _) => Value::Null,
         (SqlValue::Int(int), _) => Value::Int(*int),
@@ -212,6 +258,22 @@ fn write_plain(value: &SqlValue, column_type: &SqlType) -> SqlResult<Value> {
         {
             Value::Float(*float)
         }
+        (SqlValue::Numeric(number), SqlType::Numeric(None))
+            if precision == NumberPrecision::Scaled =>
+        {
+            write_digits(number)?
+        }
+        (SqlValue::Numeric(number), _) => match (write_number(number)?, precision) {
+            (Value::Decimal(_), NumberPrecision::Rounded) => {
+                from_sql_json(&value.to_stored(column_type)?)?
+            }
+            // A client would read the exponent of such a float as an approximation.
+            (Value::Float(float), NumberPrecision::Scaled) if float.abs() >= 1e16 => {
+                write_digits(number)?
+            }
+            (stored, _) => stored,
+        },
+        (SqlValue::Json(json), _) => write_json(json, precision, *column_type == SqlType::Json)?,
         (SqlValue::Text(text), _) => Value::from(&**text),
         (SqlValue::Vector(_), _) => Value::String(value.to_string()),
         (SqlValue::TimestampTz(_), _) => match value.to_json()? {
@@ -222,7 +284,7 @@ fn write_plain(value: &SqlValue, column_type: &SqlType) -> SqlResult<Value> {
             // The inner arrays of a multidimensional one arrive with the element's type.
             let element =
                 if let SqlType::Array(element) = column_type { &**element } else { column_type };
-            let items = items.iter().map(|item| write_plain(item, element));
+            let items = items.iter().map(|item| write_plain(item, element, precision));
             Value::Array(items.collect::<SqlResult<_>>()?)
         }
         _ => from_sql_json(&value.to_stored(column_type)?)?,
@@ -234,14 +296,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wide_numeric_is_stored_exactly_or_refused() {
-        let column = SqlType::Numeric(Some((38, 2)));
-        let store = |text: &str| {
-            write_value(&SqlValue::parse(text, &column).unwrap(), &column, StoredForm::Plain)
-        };
-        assert!(matches!(store("12345678901234567"), Ok(Value::Int(12_345_678_901_234_567))));
-        for text in ["12345678901234567.25", "1234567890123456789012"] {
-            assert_eq!(store(text).unwrap_err().code, "22003", "{text}");
+    fn only_exact_columns_store_decimals() {
+        let (free, wide) = (SqlType::Numeric(None), SqlType::Numeric(Some((38, 2))));
+        for (column, text, exact, rounded) in [
+            (&wide, "10", "10.0", "10.0"),
+            (&wide, "12345678901234567", "12345678901234567", "12345678901234567"),
+            (&wide, "12345678901234567.25", "12345678901234567.25", "22003"),
+            (&wide, "99999999999999.99", "99999999999999.99e0", "22003"),
+            (&free, "1.50", "1.50", "1.5"),
+            (&free, "12345678901234.56", "12345678901234.56", "12345678901234.56"),
+            (&free, "0.33333333333333333333", "0.33333333333333333333", "0.333333333333333"),
+        ] {
+            let value = SqlValue::parse(text, column).unwrap();
+            let stored = [true, false].map(|is_exact| {
+                let stored = store_value(&value, column, StoredForm::Plain, is_exact);
+                stored.map_or_else(|error| error.code.clone(), |it| it.to_string())
+            });
+            assert_eq!(stored, [exact, rounded]);
         }
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! doc      collection:u32 id
-//! history  collection:u32 id 0x00 !from:u64          newest first; ids have no control characters, so 0x00 ends one
+//! history  collection:u32 id 0x00 !from:u64          newest first; IDs contain no NUL, so 0x00 ends one
 //! change   collection:u32 revision:u64 position:u32
 //! index    collection:u32 index:u32 values id
 //! index_history  collection:u32 index:u32 values id 0x00 added:u64
@@ -60,8 +60,7 @@ pub(crate) fn doc_parts<'k>(collection: &'k [u8; 4], id: &'k [u8]) -> [&'k [u8];
     [collection, id]
 }
 
-/// Suffix that sorts directly after an id and before any greater one: ids have no control
-/// characters.
+/// The suffix that gives the least possible ID after another one, because IDs contain no NUL.
 pub(crate) const BEHIND_ID: u8 = 1;
 /// Where ids end: no text holds this byte.
 const IDS_END: u8 = u8::MAX;

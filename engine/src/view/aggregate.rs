@@ -123,6 +123,9 @@ impl Aggregate {
                     Value::Int(int) => *whole += i128::from(*int),
                     Value::UInt(int) => *whole += i128::from(*int),
                     Value::Float(number) => float.get_or_insert_with(ExactSum::new).add(*number),
+                    Value::Decimal(number) => {
+                        float.get_or_insert_with(ExactSum::new).add(number.to_float());
+                    }
                     _ => return Ok(0),
                 }
                 *numbers += 1;

@@ -37,8 +37,8 @@ impl BulkPart {
     /// Selects the next `limit` documents after `cursor`, the previous batch's `next_cursor`.
     pub fn new(limit: usize, cursor: Option<&str>) -> Result<Self, Problem> {
         let after = cursor.map(|cursor| match cursor.strip_prefix(CURSOR) {
-            Some(id) if !id.is_empty() => Ok(id.to_owned()),
-            _ => {
+            Some(id) => Ok(id.to_owned()),
+            None => {
                 let detail = "invalid cursor: expected the `next_cursor` of a previous bulk write";
                 Err(Problem::new(Code::InvalidCursor, detail).with_mistake("cursor", detail))
             }

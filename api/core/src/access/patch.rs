@@ -88,7 +88,8 @@ impl CallerWriter<'_> {
         }
         let revision = found.as_ref().map(|stored| stored.revision);
         check_preconditions(conditions, revision).map_err(|problem| problem.at(documents.at()))?;
-        let (patch, limits, id) = (patch.clone(), self.state.limits().clone(), id.to_owned());
+        let (patch, limits, id) =
+            (patch.clone(), self.state.write_limits(collection), id.to_owned());
         // This can take several milliseconds for the largest documents.
         let applying = panics::spawn_blocking(move || {
             let before = found

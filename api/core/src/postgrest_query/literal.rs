@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use aerodb_engine::Catalog;
+use aerodb_engine::ids::{INTEGER_ID_DIGITS, format_integer_id, parse_integer_id};
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::order::list_sql_columns;
 use aerodb_engine::sql::interpreter::SqlType;
@@ -22,8 +23,6 @@ pub(super) enum LiteralType {
     Boolean,
 }
 
-/// The number of digits in a stored integer ID.
-const ID_DIGITS: usize = 16;
 /// The field of a column `id` that is not the whole primary key.
 const ID_COLUMN_FIELD: &str = "id_";
 
@@ -443,7 +442,8 @@ fn spell_offset(timestamp: Value) -> Value {
 
 /// Converts an integer ID to its row form.
 fn number_of(id: Value) -> Value {
-    id.as_str().and_then(|text| text.parse().ok()).map_or(id, Value::Int)
+    let number = id.as_str().and_then(|text| parse_integer_id(text).or_else(|| text.parse().ok()));
+    number.map_or(id, Value::Int)
 }
 
 /// Strips the quotes and padding from the JSON of a stored integer ID. Returns `None` for other
@@ -451,24 +451,23 @@ fn number_of(id: Value) -> Value {
 fn plain_number(text: &[u8]) -> Option<&[u8]> {
     let digits = text.strip_prefix(b"\"")?.strip_suffix(b"\"")?;
     let begin = digits.iter().position(|digit| *digit != b'0')?;
-    (digits.len() == ID_DIGITS && digits.iter().all(u8::is_ascii_digit)).then(|| &digits[begin..])
+    (digits.len() == INTEGER_ID_DIGITS && digits.iter().all(u8::is_ascii_digit))
+        .then(|| &digits[begin..])
 }
 
 /// Converts an integer ID to its stored form. Other values are unchanged.
 fn stored_id(id: Value) -> Value {
     let text = match &id {
         Value::String(text) => id_text(text),
-        Value::Int(number) => id_text(&number.to_string()),
-        Value::UInt(number) => id_text(&number.to_string()),
+        Value::Int(number) => Some(format_integer_id(*number)),
         _ => None,
     };
     text.map_or(id, Value::String)
 }
 
-/// Zero-pads an integer ID for storage.
+/// The stored form of an integer literal.
 fn id_text(number: &str) -> Option<String> {
-    let number: u64 = number.parse().ok()?;
-    Some(format!("{number:0ID_DIGITS$}"))
+    number.parse().ok().map(format_integer_id)
 }
 
 /// Applies `change` to the value at `path`, or to each element of an array.

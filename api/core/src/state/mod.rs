@@ -196,6 +196,37 @@ impl ApiState {
         &self.0.limits
     }
 
+    /// The limits for a native write to `collection`. Its SQL columns decide what is rounded.
+    pub fn write_limits(&self, collection: &str) -> Limits {
+        let catalog = self.catalog();
+        let table = catalog.get(collection).and_then(|found| found.sql_table.as_deref());
+        let mut columns = table.into_iter().flat_map(|table| &table.columns);
+        let keeps_digits = columns.any(|it| it.is_exact || it.sql_type.starts_with("numeric"));
+        Limits { keeps_digits, ..self.limits().clone() }
+    }
+
+    /// Prepares a transaction, whose operations keep digits as [`Self::write_limits`] says.
+    pub fn prepare_transaction(
+        &self,
+        body: &[u8],
+        limits: &Limits,
+    ) -> Result<proto::Transaction, Problem> {
+        let prepare = |limits: &Limits| {
+            aerodb_engine::prepare::transaction(body, &mut crate::access::new_id, limits)
+        };
+        let keeps_digits = |it: &proto::Operation| self.write_limits(&it.collection).keeps_digits;
+        let mut transaction = prepare(limits)?;
+        if !limits.keeps_digits && transaction.operations.iter().any(keeps_digits) {
+            let exact = prepare(&Limits { keeps_digits: true, ..limits.clone() })?;
+            for (operation, exact) in transaction.operations.iter_mut().zip(exact.operations) {
+                if keeps_digits(&exact) {
+                    *operation = exact;
+                }
+            }
+        }
+        Ok(transaction)
+    }
+
     /// The engine limits for a query that starts now.
     pub fn query_limits(&self) -> Limits {
         Limits { query_ms_max: self.live_limits().query_ms_max(), ..self.0.limits.clone() }

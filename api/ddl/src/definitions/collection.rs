@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::checks::add_check;
-use super::columns::{CollectionColumn, ColumnKind, columns_with, json_schema};
+use super::columns::{CollectionColumn, columns_with, json_schema};
 use super::defaults::{DefaultValue, default_value};
 use super::indexes::indexes;
 use super::names::{RowKey, base_type, id_name};
@@ -11,9 +11,6 @@ use super::policies::{DatabaseFacts, open_table, policies, restricted_access};
 use super::sql::readable;
 use crate::plan::{CollectionPlan, NoteKind, PlanNote};
 use crate::{TableCheck, TableColumn, TableSchema};
-
-/// Digits that any number has exactly.
-const EXACT_DIGITS: u32 = 15;
 
 fn define_fields<'f>(
     facts: &'f DatabaseFacts<'f>,
@@ -147,7 +144,7 @@ impl<'s> FieldDefinitions<'s> {
             );
         }
         self.add_default(column, field, is_required);
-        self.about_type(column, &field.kind);
+        self.about_type(column);
     }
 
     fn add_default(&mut self, column: &TableColumn, field: &CollectionColumn, is_required: bool) {
@@ -195,7 +192,7 @@ impl<'s> FieldDefinitions<'s> {
     }
 
     /// Notes what values of a type no longer do.
-    fn about_type(&mut self, column: &TableColumn, kind: &ColumnKind) {
+    fn about_type(&mut self, column: &TableColumn) {
         let base = base_type(&column.sql_type, self.facts.schema);
         let name = base.rsplit('.').next().unwrap_or(base);
         let (text, advice) = match name.split('(').next().unwrap_or_default() {
@@ -214,19 +211,6 @@ impl<'s> FieldDefinitions<'s> {
                 "the column is stored as a string, which a geospatial index cannot read",
                 "store points as `[longitude, latitude]`, and create an index with `--geo`",
             ),
-            "numeric" if *kind == ColumnKind::Number => {
-                let digits = base
-                    .split(['(', ',', ')'])
-                    .nth(1)
-                    .and_then(|digits| digits.parse::<u32>().ok());
-                if digits.is_none_or(|digits| digits <= EXACT_DIGITS) {
-                    return;
-                }
-                (
-                    "numbers are stored in 64 bits, so values with higher precision are rounded",
-                    "store such numbers as strings",
-                )
-            }
             _ => return,
         };
         self.note(column, NoteKind::Differs, text, advice);

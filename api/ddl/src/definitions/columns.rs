@@ -22,7 +22,7 @@ pub enum ColumnKind {
     Text,
     /// An integer of up to 64 bits.
     Integer,
-    /// The id of a document whose collection has integer ids: a text of 16 digits, such as
+    /// The id of a document whose collection has integer ids: a string, such as
     /// `"0000000000000042"`.
     IntegerId,
     /// Any other number. What JSON lacks (`NaN`, `Infinity`) becomes null.

@@ -1,5 +1,6 @@
 //! Defaults of columns.
 
+use aerodb_engine::ids::format_integer_id;
 use serde_json::{Value, json};
 use sqlparser::ast::{Expr, UnaryOperator, Value as Literal};
 
@@ -83,7 +84,7 @@ fn constant(value: &Expr, kind: &ColumnKind) -> Option<Value> {
     match kind {
         ColumnKind::Text => Some(escaped(json!(text))),
         ColumnKind::Integer | ColumnKind::Number => number(&text),
-        ColumnKind::IntegerId => text.parse::<u64>().ok().map(|id| json!(format!("{id:016}"))),
+        ColumnKind::IntegerId => text.parse().ok().map(|id| json!(format_integer_id(id))),
         ColumnKind::Boolean => boolean(&text).map(Value::from),
         ColumnKind::Json => serde_json::from_str(&text).ok().map(escaped),
         ColumnKind::Date if text.len() == 10 => {

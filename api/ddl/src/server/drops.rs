@@ -216,6 +216,7 @@ impl DefinitionReader {
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         table.columns.retain(|column| column.name != name);
         table.column_grants.rename_column(name, None);
+        table.inexact_columns.remove(name);
         table.rewritten_columns.insert(name.to_owned());
         table.checks.retain(|check| !mentions(&check.expression, name));
         table.foreign_keys.retain(|key| key.columns.iter().all(|column| column != name));

@@ -3,6 +3,7 @@
 use super::cursor::refuse;
 use super::model::{DefinitionModel, name_collection};
 use super::reader::DefinitionReader;
+use super::records::holds_decimals;
 use super::render::render_table_head;
 use super::row_constraints::is_generated;
 use super::script::{ScriptStatement, classify_script};
@@ -139,7 +140,20 @@ pub(super) fn load_stored(stored: &StoredCatalog) -> Result<DefinitionModel, Def
     for table in model.tables.values_mut() {
         table.is_new = false;
     }
+    mark_inexact_columns(&mut model, stored);
     Ok(model)
+}
+
+/// Keeps the stored form of the numbers in existing columns.
+pub(super) fn mark_inexact_columns(model: &mut DefinitionModel, stored: &StoredCatalog) {
+    for (key, table) in &mut model.tables {
+        let name = name_collection(key);
+        let record = stored.collections.iter().find(|it| it.name == name);
+        let columns =
+            record.and_then(|it| it.table.as_ref()).into_iter().flat_map(|it| &it.columns);
+        let inexact = columns.filter(|it| !it.is_exact && holds_decimals(&it.sql_type));
+        table.inexact_columns = inexact.map(|it| it.name.clone()).collect();
+    }
 }
 
 /// Applies rendered `source` fields to `model`.

@@ -202,7 +202,10 @@ pub fn plan_files(
         reader.model.postgres_rules = old.model.postgres_rules;
         (reader.compiled, reader.is_stale) = (Some(old.compiled.clone()), true);
         load::apply_files(&mut reader, &statements)
-            .and_then(|()| plan_changes(&old, reader, false))
+            .and_then(|()| {
+                load::mark_inexact_columns(&mut reader.model, stored);
+                plan_changes(&old, reader, false)
+            })
             .map(|mut plan| {
                 // A rendered function resets all its privileges, whatever its author revoked.
                 plan.notices.retain(|notice| notice.message != grants::SERVICE_ROLE_WARNING);

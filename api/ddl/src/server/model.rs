@@ -128,6 +128,9 @@ pub(super) struct ModelTable {
     pub(super) is_new: bool,
     /// The columns whose stored values the current statements discard or convert.
     pub(super) rewritten_columns: BTreeSet<String>,
+    /// The stored columns that are not exact. `source` does not show this, so that a table which
+    /// is created from it is exact.
+    pub(super) inexact_columns: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug)]

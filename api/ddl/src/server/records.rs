@@ -210,6 +210,11 @@ fn list_service_denials(key: &ObjectKey, table: &ModelTable) -> Vec<&'static str
     denials
 }
 
+/// Whether a value of this type can contain a number that exceeds 64 bits.
+pub(super) fn holds_decimals(sql_type: &str) -> bool {
+    matches!(sql_type.split(['(', '[']).next(), Some("numeric" | "json" | "jsonb"))
+}
+
 fn is_id(table: &ModelTable, column: &str) -> bool {
     table.primary_key == [column]
 }
@@ -253,6 +258,8 @@ fn describe_column(model: &DefinitionModel, table: &ModelTable, column: &ModelCo
         expression,
         field: find_own_field(table, &column.name).unwrap_or_default().to_owned(),
         enum_labels: labels.cloned().unwrap_or_default(),
+        is_exact: holds_decimals(&render_type(base))
+            && !table.inexact_columns.contains(&column.name),
         stores_integer_id: base.is_integer()
             && (is_id || targets.any(|key| has_integer_ids(model, &key.table))),
     }

@@ -82,6 +82,7 @@ impl DefinitionReader {
         self.rename_trigger_column(key, &from, &to)?;
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         table.require_column(&from)?.name.clone_from(&to);
+        table.inexact_columns.remove(from.as_str());
         table.rewritten_columns.extend([from.clone(), to.clone()]);
         table.column_grants.rename_column(&from, Some(&to));
         let rename = |name: &mut String| {

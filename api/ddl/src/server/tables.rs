@@ -387,6 +387,7 @@ impl DefinitionReader {
             Some(_) => {
                 let column_type = self.read_type(cursor)?;
                 self.edit_column(key, &name)?.column_type = column_type;
+                self.edit_table(key, USE_COLLECTION_API)?.inexact_columns.remove(&name);
                 (self.is_stale, self.revalidates_all) = (true, true);
                 read_collation(cursor)?;
                 if cursor.eat("using") {

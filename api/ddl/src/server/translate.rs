@@ -149,6 +149,7 @@ fn describe_table(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) 
         name: column.name.clone(),
         sql_type: describe_type(model.resolve_type(&column.column_type)),
         not_null: column.is_not_null,
+        is_inexact: table.inexact_columns.contains(&column.name),
         ..TableColumn::default()
     });
     let indexes = table.indexes.iter().filter(|index| !lacks_native_form(model, table, index));

@@ -70,7 +70,7 @@ impl<'a> RowWrite<'a> {
         };
         check_size(bytes, action, state.limits())?;
         let text = body.bytes.clone();
-        let body = prepare::body(bytes, state.limits()).map_err(Problem::from)?;
+        let body = prepare::body(bytes, &state.write_limits(collection)).map_err(Problem::from)?;
         let (types, defaults) = columns_of(state, collection, query.columns.is_some())?;
         check_named(collection, query.columns.as_deref().unwrap_or_default(), &types)?;
         let catalog = state.catalog();

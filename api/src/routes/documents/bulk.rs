@@ -78,7 +78,7 @@ pub(super) async fn patch(
     state.acquire_write()?;
     let body =
         body::read_body(&state, &parts.headers, body, state.limits().command_bytes_max).await?;
-    let patch = prepare::patch_many(&body.bytes, state.limits())?;
+    let patch = prepare::patch_many(&body.bytes, &state.write_limits(&name))?;
     write(&state, &caller, &name, &parts, &body, &which, Action::Patch(patch)).await
 }
 

@@ -298,7 +298,7 @@ struct DocumentTrial {
 impl DocumentTrial {
     /// The document, if it could be inserted as far as it and the users can tell.
     fn check(&self, mut json: Vec<u8>) -> Result<Box<RawValue>, String> {
-        let limits = self.state.limits();
+        let limits = &self.state.write_limits(&self.collection);
         let mut faults = Vec::new();
         if may_have_address(&self.user_fields, &json) {
             let json_limits = prepare::json_limits(limits);

@@ -226,7 +226,8 @@ impl InsertContext {
 
     /// The one document of a line, and the line.
     fn read(&self, line: Bytes) -> Result<(Bytes, InsertBody), Problem> {
-        let inserts = prepare::insert(&line, &mut new_id, self.state.limits())?;
+        let inserts =
+            prepare::insert(&line, &mut new_id, &self.state.write_limits(&self.collection))?;
         if inserts.many {
             return Err(Problem::new(Code::NotAnObject, "each line must be a JSON object"));
         }
@@ -243,7 +244,7 @@ impl InsertContext {
             let view = self.state.read(&self.caller, ReadConsistency::Linearizable).await?.0;
             let (user_fields, document_id, fields) =
                 (self.user_fields.clone(), document.id.clone(), document.fields.clone());
-            let limits = prepare::json_limits(self.state.limits());
+            let limits = prepare::json_limits(&self.state.write_limits(&self.collection));
             let search = move || {
                 let id = user_of_id(&view, &user_fields, &document_id);
                 let found = with_user_ids(&view, &user_fields, &fields, &limits);

@@ -1,7 +1,7 @@
 //! `POST /transactions`: operations on documents of any collections, all of them or none, at one
 //! revision.
 
-use aerodb_engine::prepare;
+use aerodb_engine::Limits;
 use aerodb_proto as proto;
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::write::{revision_only, writer};
-use aerodb_api_core::access::{check_revision_tests, new_id};
+use aerodb_api_core::access::check_revision_tests;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body;
 use aerodb_api_core::request::described::IdempotencyParam;
@@ -127,11 +127,14 @@ pub(super) async fn transact(
     state.acquire_write()?;
     let body =
         body::read_body(&state, &parts.headers, body, state.limits().command_bytes_max).await?;
-    // A migration loads the rows of a table before the table has its JSON columns.
+    // A migration loads the rows of a table before the table has its columns.
     let is_migrating = caller.skips_triggers() && state.feature_level() >= proto::FEATURE_LEVEL_8;
-    let migrating = is_migrating.then(|| state.limits().with_any_nested_names());
+    let migrating = is_migrating.then(|| Limits {
+        keeps_digits: state.feature_level() >= proto::FEATURE_LEVEL_9,
+        ..state.limits().with_any_nested_names()
+    });
     let limits = migrating.as_ref().unwrap_or(state.limits());
-    let transaction = prepare::transaction(&body.bytes, &mut new_id, limits)?;
+    let transaction = state.prepare_transaction(&body.bytes, limits)?;
     for proto::Operation { collection, preconditions, .. } in &transaction.operations {
         check_revision_tests(
             &state,

@@ -113,7 +113,7 @@ pub(super) async fn insert(
     state.acquire_write()?;
     let body =
         body::read_body(&state, &parts.headers, body, state.limits().command_bytes_max).await?;
-    let inserts = prepare::insert(&body.bytes, &mut new_id, state.limits())?;
+    let inserts = prepare::insert(&body.bytes, &mut new_id, &state.write_limits(&collection))?;
     let written =
         writer(&state, &caller, &parts, &body)?.insert(collection, inserts, upsert).await?;
     let status = if upsert { StatusCode::OK } else { StatusCode::CREATED };
@@ -158,7 +158,7 @@ pub(super) async fn put(
     )
     .await?;
     let body = one(&state, &parts, body).await?;
-    let document = prepare::put(&path.id, &body.bytes, state.limits())?;
+    let document = prepare::put(&path.id, &body.bytes, &state.write_limits(&path.collection))?;
     let preconditions = parse_conditions(&state, &caller, &path, &parts)?;
     let written = writer(&state, &caller, &parts, &body)?
         .put(path.collection, document, preconditions)
@@ -212,14 +212,15 @@ pub(super) async fn patch(
     let DocumentPath { collection, id } = &path;
     let written = match form {
         BodyFormat::JsonPatch => {
-            let patch = prepare::body(&body.bytes, state.limits())?;
+            let patch = prepare::body(&body.bytes, &state.write_limits(collection))?;
             let conditions = parse_conditions(&state, &caller, &path, &parts)?;
             writer(&state, &caller, &parts, &body)?
                 .json_patch(collection, id, patch, conditions, upsert)
                 .await?
         }
         BodyFormat::Json | BodyFormat::NdJson => {
-            let patch = prepare::patch(id, &body.bytes, state.limits()).map_err(no_patch)?;
+            let patch = prepare::patch(id, &body.bytes, &state.write_limits(collection))
+                .map_err(no_patch)?;
             let preconditions = parse_conditions(&state, &caller, &path, &parts)?;
             writer(&state, &caller, &parts, &body)?
                 .patch(collection, id, patch, preconditions, upsert)

@@ -16,7 +16,7 @@ CLOCK_TOLERANCE_SECONDS = 0.005
 LOAD_TOLERANCE_SECONDS = 86_400.0
 # A number this close to the time of a run is a Unix time.
 RUN_SECONDS_MAX = 600
-# AeroDB stores an unconstrained `numeric` with 15 significant digits.
+# AeroDB computes some `numeric` functions with 15 significant digits.
 NUMBER_TOLERANCE = 1e-14
 
 

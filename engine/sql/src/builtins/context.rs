@@ -21,16 +21,21 @@ fn draw_bytes<const N: usize>(context: &mut CallContext<'_, '_>) -> [u8; N] {
     bytes
 }
 
+/// Charges for parsing a qualified name.
+fn charge_name(context: &mut CallContext<'_, '_>, name: &SqlValue) -> SqlResult<()> {
+    /// Each byte of the name can become a token of this size.
+    const TOKEN_BYTES: usize = 96;
+    context.meter().spend(32 + name.str().len())?;
+    context.meter().check_memory(name.str().len() * TOKEN_BYTES)
+}
+
 /// The sequence on which the caller calls `function`.
 fn find_sequence(
     context: &mut CallContext<'_, '_>,
     function: &str,
     name: &SqlValue,
 ) -> SqlResult<String> {
-    context.meter().spend(32 + name.str().len())?;
-    /// Each byte of the name can become a token of this size.
-    const TOKEN_BYTES: usize = 96;
-    context.meter().check_memory(name.str().len() * TOKEN_BYTES)?;
+    charge_name(context, name)?;
     let catalog = context.session.catalog;
     let key = (catalog.find_sequence(name.str(), context.path)?, function.to_owned());
     if catalog.sequence_grantees.get(&key).is_some_and(|it| !context.session.is_granted(it)) {
@@ -143,6 +148,12 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let mut bytes = vec![0; a[0].int() as usize];
         c.session.host.fill_random(&mut bytes);
         Ok(Bytes(bytes.into()))
+    });
+    add_volatile("pg_get_serial_sequence", "text, text -> text", |c, a| {
+        charge_name(c, &a[0])?;
+        let name = c.session.catalog.find_serial_sequence((a[0].str(), a[1].str()), c.path)?;
+        let parts = name.map(|key| [key.0, key.1].map(|it| super::strings::quote_identifier(&it)));
+        Ok(parts.map_or(SqlValue::Null, |parts| SqlValue::text(parts.join("."))))
     });
     add_volatile("currval", "text -> int8", |c, a| {
         let name = find_sequence(c, "currval", &a[0])?;

@@ -65,9 +65,9 @@ fn require_array(json: &SqlValue) -> SqlResult<&[JsonValue]> {
     }
 }
 
-fn require_object(json: &JsonValue) -> SqlResult<&[(Arc<str>, JsonValue)]> {
-    if let JsonValue::Object(members) = json {
-        Ok(members)
+fn require_object(json: &JsonValue) -> SqlResult<&JsonValue> {
+    if matches!(json, JsonValue::Object(_)) {
+        Ok(json)
     } else {
         Err(error!("22023", "expected a JSON object, not {}", json.kind().1))
     }
@@ -233,7 +233,13 @@ fn build_object(context: &mut CallContext<'_, '_>, pairs: &[SqlValue]) -> SqlRes
             None => bail!("22023", "a key must be a scalar and not null"),
         },
     };
-    Ok(Json(JsonValue::object(pairs.chunks(2).map(build).collect::<SqlResult<_>>()?)))
+    let members = pairs.chunks(2).map(build).collect::<SqlResult<_>>()?;
+    let keeps_order = *context.result == SqlType::Json;
+    Ok(Json(if keeps_order {
+        JsonValue::ordered_object(members)
+    } else {
+        JsonValue::object(members)
+    }))
 }
 
 fn list_entries(
@@ -242,7 +248,7 @@ fn list_entries(
     convert: fn(Option<&JsonValue>) -> SqlResult<SqlValue>,
 ) -> SqlResult<SqlValue> {
     let SqlType::Row(entry) = context.result else { return Ok(Null) };
-    context.collect(require_object(json.json())?.iter().map(|(key, value)| {
+    context.collect(require_object(json.json())?.list_members(true).map(|(key, value)| {
         Ok(SqlValue::row(entry, vec![Text(key.clone()), convert(Some(value))?]))
     }))
 }
@@ -427,7 +433,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         c.collect(require_array(&a[0])?.iter().map(Some).map(as_text))
     });
     r.add("json*_object_keys", "jsonb -> setof text", |c, a| {
-        c.collect(require_object(a[0].json())?.iter().map(|it| Ok(Text(it.0.clone()))))
+        c.collect(require_object(a[0].json())?.list_members(true).map(|it| Ok(Text(it.0.clone()))))
     });
     r.add("json*_each", "jsonb -> setof entry jsonb", |c, a| list_entries(c, &a[0], as_json));
     r.add("json*_each_text", "jsonb -> setof entry text", |c, a| list_entries(c, &a[0], as_text));

@@ -105,6 +105,14 @@ impl SqlValue {
                 Self::from_json(&json?, target)?
             }
             _ if self.is_infinite() => Self::parse(&self.to_string(), target)?,
+            (Json(json), To::Jsonb | To::Text) if *source == To::Json => {
+                charge_formatting(&self, meter)?;
+                if *target == To::Text {
+                    Self::text(format!("{json:#}"))
+                } else {
+                    Json(json.normalize())
+                }
+            }
             (Text(_), To::Text) | (Json(_), To::Json | To::Jsonb) | (Row(..), To::Record) => self,
             (Numeric(_), To::Numeric(None)) | (Float(_), To::Float8) | (Real(_), To::Float4) => {
                 self

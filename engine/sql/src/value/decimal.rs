@@ -125,7 +125,13 @@ impl ExactDecimal {
         weigh_words(if number == 0.0 { 1 } else { exponent / 64 + 1 })
     }
 
-    pub(crate) fn scale(&self) -> i64 {
+    /// About the size for accounting of a decimal with this many digits.
+    pub fn weigh_digits(digits: usize) -> usize {
+        weigh_words(digits / 19 + 1)
+    }
+
+    /// The digits after the point.
+    pub fn scale(&self) -> i64 {
         self.scale.into()
     }
 
@@ -155,7 +161,8 @@ impl ExactDecimal {
         (widen(self), widen(other), scale.into())
     }
 
-    pub(crate) fn add(&self, other: &Self) -> SqlResult<Self> {
+    /// The exact sum.
+    pub fn add(&self, other: &Self) -> SqlResult<Self> {
         let (a, b, scale) = self.align(other);
         Self::new(a + b, scale)
     }

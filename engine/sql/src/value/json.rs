@@ -1,4 +1,5 @@
-//! JSON with exact numbers and the key order of `jsonb`.
+//! JSON with exact numbers and the key order of `jsonb`. An object of type `json` also remembers
+//! the order in which its keys were written.
 
 use std::cmp::Ordering;
 use std::fmt::{self, Write};
@@ -8,7 +9,8 @@ use super::{ITEM_BYTES, SharedList};
 use crate::limits::check_value_depth;
 use crate::{ConversionCharge, ExactDecimal, SqlError, SqlResult, limit_conversion};
 
-/// A JSON value. `Display` writes it as PostgreSQL writes `jsonb`.
+/// A JSON value. `Display` writes it as PostgreSQL writes `jsonb`, and `{:#}` keeps the written
+/// order of keys.
 #[derive(Clone, Debug)]
 pub enum JsonValue {
     /// `null`.
@@ -46,19 +48,66 @@ impl JsonValue {
         }))
     }
 
-    /// Parses JSON text.
-    pub fn parse(text: &str) -> SqlResult<Self> {
-        Self::parse_within(text, &mut limit_conversion())
+    /// Like [`Self::object`], but remembers the order of `members`.
+    pub fn ordered_object(members: Vec<(Arc<str>, Self)>) -> Self {
+        let keys: Vec<_> = members.iter().map(|(key, _)| key.clone()).collect();
+        let mut object = Self::object(members);
+        let mut is_listed = vec![false; keys.len()];
+        let order = keys.iter().filter_map(|key| object.find_member(key));
+        let order: Box<[usize]> =
+            order.filter(|at| !std::mem::replace(&mut is_listed[*at], true)).collect();
+        if let Self::Object(list) = &mut object
+            && let Some(content) = Arc::get_mut(&mut list.0)
+        {
+            content.size.0 += size_of_val(&*order);
+            content.order = order;
+        }
+        object
     }
 
-    /// Parses JSON, and charges for its values.
-    pub fn parse_within(text: &str, charge: ConversionCharge<'_>) -> SqlResult<Self> {
-        JsonReader { rest: text, charge, skips_members: false }.read_all()
+    /// The members of an object. With `keeps_order`, those of a `json` one are as written.
+    pub fn list_members(&self, keeps_order: bool) -> impl Iterator<Item = &(Arc<str>, Self)> {
+        let order: &[usize] = match self {
+            Self::Object(list) if keeps_order => &list.0.order,
+            _ => &[],
+        };
+        let members = self.members();
+        (0..members.len()).map(move |at| &members[order.get(at).copied().unwrap_or(at)])
+    }
+
+    /// The value as `jsonb`, which forgets the written order of keys.
+    pub(crate) fn normalize(&self) -> Self {
+        match self {
+            Self::Array(items) => Self::array(items.iter().map(Self::normalize).collect()),
+            Self::Object(members) => {
+                Self::object(members.iter().map(|it| (it.0.clone(), it.1.normalize())).collect())
+            }
+            scalar => scalar.clone(),
+        }
+    }
+
+    /// Parses JSON text.
+    pub fn parse(text: &str) -> SqlResult<Self> {
+        Self::parse_within(text, false, &mut limit_conversion())
+    }
+
+    /// Parses JSON, and charges for its values. `keeps_order` reads it as `json`, not `jsonb`.
+    pub fn parse_within(
+        text: &str,
+        keeps_order: bool,
+        charge: ConversionCharge<'_>,
+    ) -> SqlResult<Self> {
+        JsonReader { rest: text, charge, skips_members: false, keeps_order }.read_all()
     }
 
     /// The member names of a JSON object. Its values are neither built nor validated.
     pub fn list_member_names(text: &str) -> SqlResult<Vec<Arc<str>>> {
-        let mut reader = JsonReader { rest: text, charge: &mut |_| Ok(()), skips_members: true };
+        let mut reader = JsonReader {
+            rest: text,
+            charge: &mut |_| Ok(()),
+            skips_members: true,
+            keeps_order: false,
+        };
         if !reader.skip_space().starts_with('{') {
             bail!("22023", "expected a JSON object");
         }
@@ -67,8 +116,11 @@ impl JsonValue {
 
     /// The member `key` of an object.
     pub fn get(&self, key: &str) -> Option<&Self> {
-        let members = self.members();
-        members.binary_search_by(|member| compare_keys(&member.0, key)).ok().map(|i| &members[i].1)
+        self.find_member(key).map(|at| &self.members()[at].1)
+    }
+
+    fn find_member(&self, key: &str) -> Option<usize> {
+        self.members().binary_search_by(|member| compare_keys(&member.0, key)).ok()
     }
 
     /// The members of an object. Other values have none.
@@ -163,16 +215,18 @@ impl fmt::Display for JsonValue {
             Self::Array(items) => {
                 f.write_char('[')?;
                 for (index, item) in items.iter().enumerate() {
-                    write!(f, "{}{item}", separator(index))?;
+                    f.write_str(separator(index))?;
+                    fmt::Display::fmt(item, f)?;
                 }
                 f.write_char(']')
             }
-            Self::Object(members) => {
+            Self::Object(_) => {
                 f.write_char('{')?;
-                for (index, (key, value)) in members.iter().enumerate() {
+                for (index, (key, value)) in self.list_members(f.alternate()).enumerate() {
                     f.write_str(separator(index))?;
                     write_string(f, key)?;
-                    write!(f, ": {value}")?;
+                    f.write_str(": ")?;
+                    fmt::Display::fmt(value, f)?;
                 }
                 f.write_char('}')
             }
@@ -189,6 +243,7 @@ struct JsonReader<'a> {
     charge: ConversionCharge<'a>,
     /// Whether the value of each member is read as `null`.
     skips_members: bool,
+    keeps_order: bool,
 }
 
 impl JsonReader<'_> {
@@ -254,7 +309,9 @@ impl JsonReader<'_> {
         } else if self.eat("[") {
             JsonValue::array(self.read_list("]", |reader| reader.read_value(depth + 1))?)
         } else if self.eat("{") {
-            JsonValue::object(self.read_list("}", |reader| {
+            let build =
+                if self.keeps_order { JsonValue::ordered_object } else { JsonValue::object };
+            build(self.read_list("}", |reader| {
                 reader.expect("\"")?;
                 let key = reader.read_string()?;
                 reader.expect(":")?;

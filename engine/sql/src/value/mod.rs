@@ -74,18 +74,27 @@ pub enum SqlValue {
 
 /// An immutable list that knows its size and depth, so that charging for it takes constant time.
 #[derive(Clone, Debug)]
-pub struct SharedList<T>(Arc<(Vec<T>, (usize, usize))>);
+pub struct SharedList<T>(Arc<ListContent<T>>);
+
+#[derive(Debug)]
+struct ListContent<T> {
+    items: Vec<T>,
+    /// The bytes and the depth.
+    size: (usize, usize),
+    /// The positions of the members of a `json` object, in their written order. Otherwise empty.
+    order: Box<[usize]>,
+}
 
 impl<T> SharedList<T> {
     fn measured(items: Vec<T>, measure: impl Fn(&T) -> (usize, usize)) -> Self {
         let size = items.iter().map(measure).fold((ITEM_BYTES, 1), |(bytes, depth), item| {
             (item.0.saturating_add(bytes).saturating_add(ITEM_BYTES), depth.max(item.1 + 1))
         });
-        Self(Arc::new((items, size)))
+        Self(Arc::new(ListContent { items, size, order: Box::default() }))
     }
 
     fn measure(&self) -> (usize, usize) {
-        self.0.1
+        self.0.size
     }
 }
 
@@ -93,7 +102,7 @@ impl<T> Deref for SharedList<T> {
     type Target = [T];
 
     fn deref(&self) -> &[T] {
-        &self.0.0
+        &self.0.items
     }
 }
 
@@ -112,7 +121,7 @@ impl SqlValue {
     pub fn row(row_type: &Arc<RowType>, values: Vec<Self>) -> Self {
         let mut list = SharedList::measured(values, Self::measure);
         // Conversion to JSON copies the names.
-        if let Some((_, (bytes, _))) = Arc::get_mut(&mut list.0) {
+        if let Some(ListContent { size: (bytes, _), .. }) = Arc::get_mut(&mut list.0) {
             *bytes += row_type.name_bytes;
         }
         Self::Row(row_type.clone(), list)

@@ -37,8 +37,8 @@ impl SqlValue {
     }
 
     /// The value as a document stores it in a column of type `column`. Vectors become arrays.
-    /// Documents hold 64-bit numbers: an unconstrained `numeric` is rounded to fit, and any other
-    /// number that does not fit is refused.
+    /// This is for columns with 64-bit numbers: an unconstrained `numeric` is rounded to fit, and
+    /// any other number that does not fit is refused.
     pub fn to_stored(&self, column: &SqlType) -> SqlResult<JsonValue> {
         Ok(match self {
             Self::Numeric(number) if !number.is_integer() || number.to_integer().is_none() => {

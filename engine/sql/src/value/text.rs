@@ -292,7 +292,8 @@ impl SqlValue {
             }
             SqlType::Interval => Self::Interval(TimeInterval::parse(text)?),
             SqlType::Json | SqlType::Jsonb => {
-                return JsonValue::parse_within(text, charge).map(Self::Json);
+                let keeps_order = *target == SqlType::Json;
+                return JsonValue::parse_within(text, keeps_order, charge).map(Self::Json);
             }
             SqlType::Vector(dimensions) => {
                 let inner = trimmed.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));

@@ -59,7 +59,7 @@ pub enum SqlType {
     },
     /// `interval`.
     Interval,
-    /// `json`, which is normalized like `jsonb`.
+    /// `json`, which is normalized like `jsonb` but keeps the order of its keys.
     Json,
     /// `jsonb`.
     Jsonb,

@@ -277,6 +277,9 @@ impl OverlayHost<'_, '_> {
                 id
             }
         };
+        for message in table.describe_rounding(values) {
+            aerodb_sql::SqlHost::report_notice(self, "warning", &message);
+        }
         let mut fields = table.write_fields(values, old.map(|(_, old)| &old.body[..]))?;
         let definition = &table.table.definition;
         if self.writer.overlay.sql.skips_triggers

@@ -3,9 +3,11 @@
 //! As in PostgreSQL, a caught exception does not give values back. A command that fails changes
 //! nothing, so its values are assigned again.
 
+use aerodb_proto::FEATURE_LEVEL_9;
 use aerodb_sql::SqlError;
 
 use super::host::{HostError, OverlayHost, stage_system_document};
+use crate::decide::NUMBER_MAX;
 use crate::decide::documents::{DecideError, TargetCollection, parse_stored};
 use crate::json::Value;
 use crate::sql::SQL_COLLECTION;
@@ -20,7 +22,13 @@ impl OverlayHost<'_, '_> {
         restart: Option<(i64, bool)>,
     ) -> Result<i64, HostError> {
         let missing = || SqlError::new("42P01", format!("relation \"{name}\" does not exist"));
-        let sequence = self.schema.sequence(name).ok_or_else(missing)?;
+        let Some(sequence) = self.schema.sequence(name) else {
+            let table = self.schema.tables().find(|table| {
+                table.id_sequence().is_some_and(|(schema, own)| format!("{schema}.{own}") == name)
+            });
+            let collection = table.ok_or_else(missing)?.collection.clone();
+            return self.change_counter(&collection, name, restart);
+        };
         let last = match restart {
             Some((value, true)) => Some(value),
             Some((value, false)) => value.checked_sub(sequence.increment),
@@ -32,6 +40,34 @@ impl OverlayHost<'_, '_> {
         let exhausted = || format!("sequence \"{name}\" has reached the limit of its values");
         let last = last.ok_or_else(|| SqlError::new("2200H", exhausted()))?;
         self.sequences.insert(name.to_owned(), last);
+        Ok(last)
+    }
+
+    /// Like [`Self::change_sequence`], for the counter of a collection's integer IDs.
+    fn change_counter(
+        &mut self,
+        collection: &str,
+        name: &str,
+        restart: Option<(i64, bool)>,
+    ) -> Result<i64, HostError> {
+        // The counter's name is derived, so the grants of a renamed sequence would not apply.
+        if !self.is_definer && !self.is_privileged() {
+            let message = format!("permission denied for sequence {name}");
+            return Err(SqlError::new("42501", message).into());
+        }
+        self.writer
+            .overlay
+            .require_level(FEATURE_LEVEL_9, "Using the sequence of a primary key")?;
+        let to = TargetCollection::of_any(self.writer.overlay, collection, "nothing was written")?;
+        let Some((value, is_called)) = restart else {
+            return Ok(self.writer.take_number(&to)?.cast_signed());
+        };
+        if !(1..=NUMBER_MAX).contains(&value.cast_unsigned()) {
+            let message = format!("{value} is out of bounds for sequence {name} (1..{NUMBER_MAX})");
+            return Err(SqlError::new("22003", message).into());
+        }
+        let last = value - i64::from(!is_called);
+        self.writer.note_number(&to, last.cast_unsigned())?;
         Ok(last)
     }
 

@@ -46,6 +46,18 @@ fn rows_are_stored_as_a_migration_stores_them() {
 }
 
 #[test]
+fn an_inexact_column_reports_what_it_would_round() {
+    let table = map(Some(table(&[("amount", "numeric")], &[])));
+    for (text, is_rounded) in
+        [("1.50", false), ("0.30000000000000004", false), ("0.30000000000000001", true)]
+    {
+        let (row, fields) = (parse_row(&table, &[text]), crate::json::Value::empty_object());
+        assert_eq!(table.describe_rounding(&row).len(), usize::from(is_rounded), "{text}");
+        assert_eq!(table.check_sent_numbers(&fields, None, &row).is_err(), is_rounded, "{text}");
+    }
+}
+
+#[test]
 fn composite_keys_give_the_ids_of_a_migration() {
     let table = map(Some(table(&[("a", "text"), ("b", "integer")], &["a", "b"])));
     let derive = |a: &str| table.derive_id(&parse_row(&table, &[a, "7"])).unwrap().unwrap();

@@ -264,8 +264,7 @@ impl<'a> FormerVersions<'a> {
         let (mut holds, mut passed) = (false, 0);
         while let Some((key, value)) = self.scan.head()? {
             let Some((id, from)) = keys::history_parts(key) else { return Err(damaged().into()) };
-            // No id is empty.
-            if self.id.is_empty() {
+            if passed == 0 {
                 self.id.extend_from_slice(id);
             }
             if *id != *self.id {

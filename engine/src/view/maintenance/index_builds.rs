@@ -51,7 +51,8 @@ impl StateView {
         (step.read_revision, step.last) = (self.revision(), true);
         let (mut met, mut bytes) = (0, 0);
         while let Some(document) = found.next()? {
-            if met == limit || bytes > STEP_BYTES_MAX {
+            // A step cannot end at the empty ID, which also stands for the start.
+            if (met >= limit || bytes > STEP_BYTES_MAX) && !step.up_to.is_empty() {
                 step.last = false;
                 break;
             }

@@ -47,10 +47,11 @@ impl StateView {
         let (mut found, mut bytes) =
             (self.documents_at(collection_id, self.revision(), &range, false), 0);
         while let Some(document) = found.next()? {
-            if step.documents == documents_max
+            let is_full = step.documents >= documents_max
                 || bytes > bytes_max
-                || step.offenders.len() == OFFENDERS_PER_STEP
-            {
+                || step.offenders.len() >= OFFENDERS_PER_STEP;
+            // A step cannot end at the empty ID, which also stands for the start.
+            if is_full && !step.up_to.is_empty() {
                 return Ok(Some(step));
             }
             let id = String::from_utf8(document.id.to_vec())

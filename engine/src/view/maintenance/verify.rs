@@ -144,7 +144,7 @@ impl StateView {
             self.documents_at(collection.id, self.revision(), &keys::ids_behind(None), false);
         while let Some(document) = documents.next()? {
             let is_there = |after: &Vec<u8>| {
-                document.id <= after.as_slice()
+                (!after.is_empty() && document.id <= after.as_slice())
                     || document.revision > index.definition.created_revision
             };
             if !after.as_ref().is_none_or(is_there) {

@@ -57,7 +57,9 @@ impl StateView {
         let after = Some(&*job.after).filter(|after| !after.is_empty());
         let (mut walk, mut bytes) = (DifferenceWalk::new(self, now, source, after, &|| false), 0);
         while let Some(found) = walk.next()? {
-            if step.documents.len() >= documents_max || bytes > STEP_BYTES_MAX {
+            let is_full = step.documents.len() >= documents_max || bytes > STEP_BYTES_MAX;
+            // A step cannot end at the empty ID, which also stands for the start.
+            if is_full && !step.up_to.is_empty() {
                 step.last = false;
                 break;
             }

@@ -11,9 +11,7 @@ use crate::postgres::documents::{DocumentWriter, changed_values, describe_unchec
 use crate::postgres::dump::DumpContent;
 use crate::postgres::files::{bucket_plans, read_files};
 use crate::postgres::jobs::add_jobs;
-use crate::postgres::large_ids::large_ids_as_texts;
 use crate::postgres::partitions::join_partitions;
-use crate::postgres::refused_ids::refused_ids;
 use crate::postgres::rows::{RowPart, RowSource, TableRows};
 use crate::postgres::sources::read_paths;
 use crate::postgres::table_reader::TableReader;
@@ -112,7 +110,6 @@ impl PostgresProject {
             }
         }
         join_partitions(&content.statements, &mut schema, &mut content.rows);
-        let large_ids = large_ids_as_texts(&mut schema, &content.rows);
         let mut undefined: Vec<_> = content
             .rows
             .iter()
@@ -127,7 +124,6 @@ impl PostgresProject {
         undefined.sort_unstable_by_key(|(table, _)| *table);
         let mut notes = content.describe_limits();
         notes.extend(content.notes);
-        notes.extend(large_ids);
         for ((table_schema, name), parts) in undefined {
             let place = parts.first().map(|part| format!("{}{}", part.place, part.first));
             let place = place.unwrap_or_default();
@@ -235,7 +231,6 @@ impl PostgresProject {
             let parts = self.parts(&table.schema, &table.name);
             collection.documents = parts.iter().map(RowPart::count_rows).sum();
             collection.notes.extend(changed_values(table, &self.schema, parts));
-            collection.notes.extend(refused_ids(table, parts));
         }
         let buckets = bucket_plans(
             self.table("storage", "buckets"),

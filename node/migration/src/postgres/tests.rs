@@ -276,45 +276,23 @@ fn what_differs_in_rows_is_noted() {
     let (documents, notes) = moved(script, "t");
     let json = r#"{"id":"a","j":{"a.b":1},"n":0.12345678901234567890}"#;
     assert_eq!(documents.into_iter().map(Result::unwrap).collect::<Vec<_>>(), [json]);
-    for wanted in [
-        "dump.sql:4 column n: exceeds 64-bit precision",
-        "column g: dumps do not include",
-        "dump.sql:6 an INSERT: the statement's rows",
-    ] {
+    for wanted in ["column g: dumps do not include", "dump.sql:6 an INSERT: the statement's rows"] {
         assert!(notes.iter().any(|note| note.contains(wanted)), "{wanted}: {notes:#?}");
     }
 }
 
 #[test]
-fn large_numbers_are_ids_as_texts() {
+fn large_keys_stay_integers() {
     let script = "CREATE TABLE guilds (id bigint PRIMARY KEY);\n\
                   CREATE TABLE members (id bigint PRIMARY KEY, guild bigint);\n\
                   ALTER TABLE members ADD FOREIGN KEY (guild) REFERENCES guilds (id);\n\
                   COPY guilds (id) FROM stdin;\n175928847299117063\n\\.\n\
                   INSERT INTO members VALUES (1, 175928847299117063);\n";
     for (collection, wanted) in [
-        ("guilds", r#"{"id":"175928847299117063"}"#),
-        ("members", r#"{"id":"0000000000000001","guild":"175928847299117063"}"#),
+        ("guilds", r#"{"id":":0175928847299117063"}"#),
+        ("members", r#"{"id":"0000000000000001","guild":":0175928847299117063"}"#),
     ] {
-        let (documents, notes) = moved(script, collection);
-        assert_eq!(documents[0].as_ref().unwrap(), wanted);
-        assert!(notes.iter().any(|note| note.contains("exceed 53 bits")), "{notes:#?}");
-    }
-}
-
-#[test]
-fn negative_ids_are_counted_before_the_move() {
-    let table = "CREATE TABLE t (n integer, id integer PRIMARY KEY);\n";
-    for (rows, wanted) in [
-        ("COPY t (id, n) FROM stdin;\n-1\t5\n0\t5\n7\t-5\n\\.\n", Some("(1, such as -1)")),
-        ("COPY t (id, n) FROM stdin;\n1\t0\n10\t-5\n\\.\n", None),
-        ("COPY t (n, id) FROM stdin;\n1\t-2\n\\.\n", Some("(1, such as -2)")),
-        ("INSERT INTO t VALUES (0, 4), (0, -4);\n", Some("(1, such as -4)")),
-    ] {
-        let (_, notes) = moved(&format!("{table}{rows}"), "t");
-        let note = notes.iter().find(|note| note.contains("IDs start at 0"));
-        assert_eq!(note.is_some(), wanted.is_some(), "{rows}: {notes:#?}");
-        assert!(wanted.is_none_or(|wanted| note.unwrap().contains(wanted)), "{note:?}");
+        assert_eq!(moved(script, collection).0[0].as_ref().unwrap(), wanted);
     }
 }
 

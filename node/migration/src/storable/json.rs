@@ -84,7 +84,10 @@ fn convert_json(
         _ => {
             let scalar: &RawValue = serde_json::from_str(json)?;
             let text = scalar.get();
-            if text.starts_with(|one: char| one == '-' || one.is_ascii_digit()) && !is_kept(text) {
+            let is_number = text.starts_with(|one: char| one == '-' || one.is_ascii_digit());
+            // A JSON column also stores integers beyond 64 bits.
+            let fits_column = || keeps_names && text.parse::<f64>().is_ok_and(f64::is_normal);
+            if is_number && !is_kept(text) && !fits_column() {
                 let change = "exceed 64-bit precision and are stored as strings";
                 document.changed("numbers", change, "");
                 return Ok(quoted(text));

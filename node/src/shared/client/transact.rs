@@ -80,7 +80,7 @@ pub(crate) async fn transact(
     transact_with(client, reads, retries, |call| call, decide).await
 }
 
-/// Like [`transact`], but `adapt` can change the request that writes, for example to add a header.
+/// Like [`transact`], but `adapt` can change its requests, for example to add a header.
 pub(crate) async fn transact_with(
     client: &ClusterClient,
     reads: &[DocumentAddress],
@@ -91,7 +91,7 @@ pub(crate) async fn transact_with(
     let mut attempts = 0;
     loop {
         attempts += 1;
-        let seen = read(client, reads).await?;
+        let seen: ReadSet = client.send(&adapt(build_read(reads)?)).await?.json()?;
         let operations = decide(&seen).await?;
         if operations.is_empty() {
             return Ok(TransactOutcome { answer: None, attempts, operations: 0 });
@@ -168,15 +168,9 @@ pub(crate) async fn resend(
 }
 
 /// Reads as a transaction does: of any collections, and all at one revision.
-async fn read(client: &ClusterClient, reads: &[DocumentAddress]) -> anyhow::Result<ReadSet> {
+fn build_read(reads: &[DocumentAddress]) -> anyhow::Result<ApiRequest> {
     let operations: Vec<_> = reads.iter().map(get).collect();
-    Ok(client
-        .send(
-            &ApiRequest::read_with_body("/transactions")
-                .json(&json!({ "operations": operations }))?,
-        )
-        .await?
-        .json()?)
+    Ok(ApiRequest::read_with_body("/transactions").json(&json!({ "operations": operations }))?)
 }
 
 fn get(place: &DocumentAddress) -> serde_json::Value {

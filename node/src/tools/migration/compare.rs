@@ -1,5 +1,6 @@
 //! Whether a document here is still what it is at its source.
 
+use aerodb_engine::json::{EXACT, parse};
 use serde_json::{Map, Value};
 
 /// Members that the cluster gives every document.
@@ -24,6 +25,18 @@ pub(super) fn is_same_document(
     let is_computed =
         defaults.iter().all(|(name, it)| it != GENERATED || stored.contains_key(name));
     is_computed && given.keys().filter(own).all(is_kept) && stored.keys().filter(own).all(is_kept)
+}
+
+/// Whether the decimals of two documents are equal. [`is_same_document`] sees them rounded.
+pub(super) fn has_same_digits(given: &str, stored: &str) -> bool {
+    let [Ok(given), Ok(stored)] = [given, stored].map(|it| parse(it.as_bytes(), &EXACT)) else {
+        return true;
+    };
+    given.as_object().unwrap_or_default().iter().all(|(name, one)| {
+        stored.get(name).is_none_or(|other| {
+            one.equals(other) || !(one.has_decimal(|_| true) || other.has_decimal(|_| true))
+        })
+    })
 }
 
 /// Numbers count by their value: `1.0` is stored as it is compared.

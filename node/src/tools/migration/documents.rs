@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
 
-use super::compare::is_same_document;
+use super::compare::{has_same_digits, is_same_document};
 use super::early_keys::EarlyKeys;
 use super::ledger::EarlierMoves;
 use super::result::{RefusedRecord, one_line};
@@ -375,11 +375,12 @@ impl DocumentSender<'_> {
             let was_deleted = self.earlier.have_moved(&document.id) && !self.replaces;
             return Ok(if was_deleted { Decision::KeepDeleted } else { Decision::Create });
         };
+        let has_same_digits = has_same_digits(&document.json, stored.get());
         let given: Map<String, Value> = serde_json::from_str(&document.json)?;
         let stored: Map<String, Value> = serde_json::from_str(stored.get())?;
         let revision = stored.get("_revision").and_then(Value::as_u64).unwrap_or_default();
         let is_ours = self.earlier.have_left(&document.id, revision);
-        Ok(match is_same_document(&given, &stored, self.defaults) {
+        Ok(match has_same_digits && is_same_document(&given, &stored, self.defaults) {
             true if is_ours => Decision::Unchanged,
             true => Decision::Same(revision),
             false if !self.earlier.have_brought(&document.id, revision) => Decision::Refuse,

@@ -1,6 +1,8 @@
 //! Numbers of documents that are made here: far behind those of the source, so that the app can be
 //! tried between two moves, and both sides never give one number to different documents.
 
+use aerodb_engine::decide::NUMBER_MAX;
+use aerodb_engine::ids::{format_integer_id, parse_integer_id};
 use aerodb_migration::{CollectionPlan, IdCounter};
 use serde_json::{Value, json};
 
@@ -8,8 +10,6 @@ use super::documents::MovedDocument;
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::keys::random_key;
 
-/// Digits of a counted id.
-const DIGITS: usize = 16;
 /// The source may come to have so many times its greatest number until the last move.
 const GROWTH: u64 = 10;
 /// The least and the greatest number behind which documents are made here. JavaScript has no number
@@ -22,13 +22,10 @@ pub(super) fn are_counted(planned: &CollectionPlan) -> bool {
     planned.definition.get("ids").is_some_and(|ids| ids == "integer")
 }
 
-/// The greatest number among the ids of documents.
+/// The greatest number among the IDs of documents, within the range of the counter.
 pub(super) fn greatest(documents: &[MovedDocument]) -> u64 {
-    let number = |document: &MovedDocument| {
-        let is_number = document.id.len() == DIGITS;
-        is_number.then(|| document.id.parse::<u64>().ok()).flatten()
-    };
-    documents.iter().filter_map(number).max().unwrap_or_default()
+    let numbers = documents.iter().filter_map(|it| u64::try_from(parse_integer_id(&it.id)?).ok());
+    numbers.filter(|number| *number <= NUMBER_MAX).max().unwrap_or_default()
 }
 
 /// A power of ten far behind the source's greatest number, if there is room.
@@ -56,8 +53,10 @@ pub(super) async fn begin(
     if begin == 0 || begin > BEGIN_MAX {
         return Ok(None);
     }
-    let (name, id) = (&planned.name, format!("{begin:0DIGITS$}"));
+    let (name, id) = (&planned.name, format_integer_id(begin.cast_signed()));
+    let counted = json!({ "id": { "$lte": format_integer_id(NUMBER_MAX.cast_signed()) } });
     let call = ApiRequest::get(format!("/api/{}", segment(name)))
+        .query("filter", counted.to_string())
         .query("order", "id.desc")
         .query("limit", "1");
     let last: Value = client.send(&call).await?.json()?;

@@ -7,7 +7,7 @@ use super::cluster::PlanConflict;
 use super::result::MoveResult;
 
 /// How the notes start that describe no change in the app's behavior. Any other note needs work.
-const HARMLESS_NOTES: [&str; 10] = [
+const HARMLESS_NOTES: [&str; 9] = [
     "ROW-LEVEL SECURITY IS OFF",
     "document IDs are derived from",
     "it is exposed:",
@@ -17,7 +17,6 @@ const HARMLESS_NOTES: [&str; 10] = [
     "the app's callers have no privileges on the table",
     "the cluster's own settings replace",
     "the policies are created as native policies",
-    "whole numbers are exact in the range of bigint",
 ];
 
 /// The conclusion of a report.

@@ -41,6 +41,7 @@ impl Scalar {
             Value::Int(value) => number(*value as f64),
             Value::UInt(value) => number(*value as f64),
             Value::Float(value) => number(*value),
+            Value::Decimal(value) => number(value.to_float()),
             Value::String(text) => Some(Self::Text(text.as_str().into())),
             Value::Null | Value::Array(_) | Value::Object(_) => None,
         }

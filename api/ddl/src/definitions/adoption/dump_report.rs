@@ -10,10 +10,9 @@ use crate::{
 };
 
 /// How the notes about a collection and its fields start that are also true of a SQL table.
-const TRUE_OF_TABLES: [&str; 5] = [
+const TRUE_OF_TABLES: [&str; 4] = [
     "ROW-LEVEL SECURITY IS OFF",
     "document IDs are derived from",
-    "numbers are stored in 64 bits",
     "the column is stored as a string, which a geospatial",
     "the table has no primary key",
 ];
@@ -77,7 +76,6 @@ pub(super) fn describe_dump(
         let notes = translated.remove(&name).map(|it| it.notes).unwrap_or_default().into_iter();
         let notes = notes.filter(|note| is_difference(parts.schema, table, note));
         let notes = notes.map(|note| {
-            let note = describe_whole_numbers(table, note);
             let kind = if closes_access(&note) { NoteKind::Missing } else { note.kind };
             PlanNote { kind, ..note.at(&table.place) }
         });
@@ -95,19 +93,6 @@ pub(super) fn describe_dump(
     plan.file_notes.clear();
     plan.queries.clear();
     Ok(plan)
-}
-
-/// Corrects the note about rounding for a `numeric` without a fraction, which SQL never rounds.
-fn describe_whole_numbers(table: &TableSchema, mut note: PlanNote) -> PlanNote {
-    let name = note.subject.strip_prefix("column ");
-    let column = table.columns.iter().find(|column| Some(column.name.as_str()) == name);
-    let is_whole = column.is_some_and(|column| column.sql_type.ends_with(",0)"));
-    if is_whole && note.text.starts_with("numbers are stored in 64 bits") {
-        "whole numbers are exact in the range of bigint; a larger one that would be rounded is \
-         refused"
-            .clone_into(&mut note.text);
-    }
-    note
 }
 
 /// Whether a note of the server's translation describes how `table` differs from the source.

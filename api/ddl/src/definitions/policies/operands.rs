@@ -1,5 +1,7 @@
 //! What policies compare: columns, constants, and what is known of the caller.
 
+use aerodb_engine::ids::format_integer_id;
+use aerodb_engine::json::EXACT;
 use serde_json::{Value, json};
 use sqlparser::ast::{
     Array, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Query, SelectItem,
@@ -53,6 +55,8 @@ pub(in crate::definitions) struct ColumnOperand {
     pub(super) field: String,
     /// What its values are.
     pub(super) kind: ColumnKind,
+    /// It rounds its numbers to 64 bits.
+    pub(super) is_inexact: bool,
     /// Its type in SQL.
     pub(super) sql_type: String,
     /// It is never null.
@@ -244,10 +248,20 @@ impl RuleScope<'_> {
                 ColumnKind::Text if is_text => Some(json!(self.escaped(text))),
                 ColumnKind::Integer => text.parse::<i64>().ok().map(Value::from),
                 ColumnKind::Number => {
-                    serde_json::from_str::<serde_json::Number>(text).ok().map(Value::from)
+                    let number = serde_json::from_str::<serde_json::Number>(text).ok()?;
+                    // A constant that a filter would round needs a predicate.
+                    let is_exact = !column.is_inexact
+                        && base_type(element_type, self.facts.schema).starts_with("numeric");
+                    let read =
+                        |text: &str| aerodb_engine::json::parse(text.as_bytes(), &EXACT).ok();
+                    (!is_exact || read(text)?.equals(&read(&number.to_string())?))
+                        .then_some(Value::Number(number))
                 }
                 ColumnKind::IntegerId => {
-                    text.parse::<u64>().ok().map(|id| json!(format!("{id:016}")))
+                    // Stored policies are translated again, so a negative constant must remain a
+                    // predicate. `~` sorts after every integer ID.
+                    let id = i64::try_from(text.parse::<u64>().ok()?);
+                    Some(id.map_or_else(|_| json!("~"), |id| json!(format_integer_id(id))))
                 }
                 ColumnKind::Boolean => boolean(text).map(Value::from),
                 ColumnKind::Date => {

@@ -205,6 +205,7 @@ impl<'s> RuleScope<'s> {
             kind: field.kind,
             sql_type: column.sql_type.clone(),
             not_null: column.not_null,
+            is_inexact: column.is_inexact,
         }))
     }
 
@@ -248,5 +249,12 @@ fn object_column(row: usize, name: &str) -> Option<PolicyOperand> {
 
 fn object_field(row: usize, field: String, not_null: bool, sql_type: &str) -> PolicyOperand {
     let sql_type = sql_type.to_owned();
-    PolicyOperand::Column(ColumnOperand { row, field, kind: ColumnKind::Text, sql_type, not_null })
+    PolicyOperand::Column(ColumnOperand {
+        row,
+        field,
+        kind: ColumnKind::Text,
+        sql_type,
+        not_null,
+        is_inexact: false,
+    })
 }

@@ -47,12 +47,13 @@ impl OverlayWriter<'_> {
     }
 
     /// Skips the insert, or gives the document `id` the `prepared` values of the fields that were
-    /// `sent`.
+    /// `sent`, and its ID if the request `has_key`.
     pub(super) fn resolve_conflict(
         &mut self,
         (to, table): (&TargetCollection, &MappedTable),
         id: &str,
         (sent, prepared): (&NewDocument, &NewDocument),
+        has_key: bool,
         on_conflict: &OnConflict,
     ) -> Result<WrittenDocument, DecideError> {
         if on_conflict.ignores_duplicates {
@@ -77,12 +78,17 @@ impl OverlayWriter<'_> {
             );
             return Err(refusal("forbidden", detail).into());
         }
+        let new_id = Some(prepared.id.as_str()).filter(|new| has_key && *new != id);
         let (sent, prepared) = (parse_fields(sent)?, parse_fields(prepared)?);
         let values =
             sent.as_object().unwrap_or_default().iter().map(|(name, _)| {
                 (name.clone(), prepared.get(name).cloned().unwrap_or(Value::Null))
             });
         let mut patch: Vec<_> = values.collect();
+        if let Some(new_id) = new_id {
+            self.find_field_access(to, AccessOperation::Update).check("id")?;
+            patch.push(("id".to_owned(), Value::from(new_id)));
+        }
         if !patch.is_empty() {
             patch = vec![("$set".to_owned(), Value::Object(patch))];
         }

@@ -3,7 +3,7 @@
 
 use aerodb_proto::NewDocument;
 use aerodb_sql::{
-    ColumnSource, ConversionCharge, HostWrite, RowVerdict, SqlError, SqlResult, SqlType, SqlValue,
+    ColumnSource, ConversionCharge, HostWrite, RowVerdict, SqlError, SqlResult, SqlValue,
     StoredRow, TableField, contain_panics, limit_conversion,
 };
 
@@ -19,33 +19,6 @@ use crate::sql::{MappedTable, TableKind};
 use crate::state::record::DocumentRecord;
 use crate::work::estimate_parse_steps;
 use crate::{body, prepare};
-
-/// The least float that may have lost digits of its whole part when it was parsed.
-const INEXACT_FLOAT_MIN: f64 = 1e15;
-
-/// Refuses such a float as the new value of a wide `numeric` column that has no fraction.
-fn check_whole_numbers(
-    table: &MappedTable,
-    fields: &Value,
-    old: Option<&StoredRow>,
-    new: &[SqlValue],
-) -> SqlResult<()> {
-    for (at, column) in table.table.definition.columns.iter().enumerate() {
-        if matches!(column.column_type, SqlType::Numeric(Some((16.., 0))))
-            && let Some(Value::Float(float)) = fields.get(&column.name)
-            && float.abs() >= INEXACT_FLOAT_MIN
-            && old.is_none_or(|old| old.values[at] != new[at])
-        {
-            let message = format!(
-                "the value of column \"{}\" may have been rounded: send it as an integer without \
-                 a fraction or an exponent, or as a string",
-                column.name
-            );
-            return Err(SqlError::new("22003", message));
-        }
-    }
-    Ok(())
-}
 
 impl OverlayWriter<'_> {
     /// Writes `sent` over `existing`, as the SQL of `table` leaves it.
@@ -76,7 +49,8 @@ impl OverlayWriter<'_> {
         let (time_ms, revision) = (self.stamp.time_ms, self.stamp.revision);
         let render = |document: &NewDocument| body::render(document, created_ms, time_ms, revision);
         let (write, document, verdict) = if table.kind == TableKind::Collection {
-            let fields = parse_fields(sent)?;
+            let mut fields = parse_fields(sent)?;
+            table.resolve_relative_times(&mut fields, time_ms);
             let mut write = self.describe_write((to, table), (&sent.id, &fields), old, origin)?;
             let verdict = self.prepare_row(table, &mut write)?;
             if matches!(verdict, RowVerdict::Skipped) {
@@ -108,7 +82,9 @@ impl OverlayWriter<'_> {
             && let Some(on_conflict) = options.on_conflict
             && let Some(id) = self.find_duplicate(table, &write, on_conflict)?
         {
-            return self.resolve_conflict((to, table), &id, (sent, &document), on_conflict);
+            let has_key = !options.is_id_generated && table.id_column().is_some();
+            let documents = (sent, &document);
+            return self.resolve_conflict((to, table), &id, documents, has_key, on_conflict);
         }
         let is_created = existing.is_none();
         let is_moved = !is_created && document.id != sent.id;
@@ -229,8 +205,8 @@ impl OverlayWriter<'_> {
             // An integer ID may come from the counter, and `check_number` checks the others.
             let checked = assigned.iter().chain(sent_id.as_ref().filter(|_| !to.integer_ids));
             check_assignable(table, checked, old.as_ref(), &new).map_err(refuse_sql)?;
-            check_whole_numbers(table, fields, old.as_ref(), &new).map_err(refuse_sql)?;
         }
+        table.check_sent_numbers(fields, old.as_ref(), &new).map_err(refuse_sql)?;
         assigned.extend(sent_id);
         if let Some(old) = &old {
             assigned.extend(list_changes(table, &old.values, &new));

@@ -9,8 +9,6 @@ use crate::postgres::{DatabaseSchema, TableSchema};
 use crate::storable::ConversionLog;
 use crate::{NoteKind, PlanNote};
 
-/// Digits that every number keeps.
-const EXACT_DIGITS: u32 = 15;
 /// What `infinity`, `Infinity` and `NaN` have in them.
 const INFINITE_WORDS: [&[u8]; 2] = [b"nfinity", b"NaN"];
 
@@ -65,8 +63,7 @@ pub(crate) fn describe_unchecked_values(
     table: &TableSchema,
     schema: &DatabaseSchema,
 ) -> Vec<PlanNote> {
-    let text = "the values are not checked in a running database: JSON `null` can become `NULL`, \
-                and numbers are rounded to 64 bits";
+    let text = "the values are not checked in a running database: JSON `null` can become `NULL`";
     let columns = table.columns.iter();
     let columns = columns.filter(|it| may_change(it.sql_type.trim_end_matches("[]"), schema));
     let notes = columns.map(|column| {
@@ -99,17 +96,9 @@ fn unknown_columns(table: &TableSchema, parts: &[RowPart]) -> Vec<PlanNote> {
     unknown.into_iter().map(note).collect()
 }
 
-/// Whether values of a type are often others in a document: names in JSON, or digits of a number.
+/// Whether values of a type often change in a document, as JSON `null` and duplicate keys do.
 fn may_change(sql_type: &str, schema: &DatabaseSchema) -> bool {
-    let mut parts = sql_type.split(['(', ',', ')']);
-    match parts.next() {
-        Some("json" | "jsonb") => true,
-        Some("numeric") => {
-            let digits = parts.next().and_then(|digits| digits.trim().parse::<u32>().ok());
-            digits.is_none_or(|digits| digits > EXACT_DIGITS)
-        }
-        _ => schema.domains.iter().any(|domain| domain.name == sql_type),
-    }
+    matches!(sql_type, "json" | "jsonb") || schema.domains.iter().any(|it| it.name == sql_type)
 }
 
 /// Whether a type has values such as `infinity`, which are rare.
@@ -130,6 +119,6 @@ mod tests {
         let schema = read_schema(&[SqlStatement { text, place: String::new() }]);
         let notes = describe_unchecked_values(&schema.tables[0], &schema);
         let subjects: Vec<_> = notes.iter().map(|note| note.subject.as_str()).collect();
-        assert_eq!(subjects, ["column a", "column c"]);
+        assert_eq!(subjects, ["column a"]);
     }
 }

@@ -2,16 +2,13 @@
 
 use std::io::Write;
 
+use aerodb_ddl::format_integer_id;
+
 use crate::postgres::ColumnKind;
 use crate::postgres::documents::array::{ArrayItem, split_array};
 use crate::postgres::documents::time::{check_date, date_time, local_date_time};
 use crate::storable::{DocumentConversion, column_json};
 
-/// Every decimal number of so many digits is one that a 64-bit float can hold apart from others.
-const FLOAT_DIGITS: usize = 15;
-
-/// What becomes of a number with more digits than a float holds.
-const ROUNDED: &str = "exceeds 64-bit precision and is rounded";
 /// What becomes of `NaN` and `Infinity`.
 const NO_NUMBER: &str = "is infinite or `NaN`, which JSON cannot represent, and becomes null";
 /// What becomes of `infinity` as a time.
@@ -40,9 +37,8 @@ pub(super) fn write_value(
             }
         }
         ColumnKind::IntegerId => {
-            let id = text.parse::<u64>().ok().filter(|id| *id < 10_u64.pow(16));
-            let id = id.ok_or("an ID must be a non-negative integer of at most 16 digits")?;
-            let _ = write!(into, "\"{id:016}\"");
+            let id = text.parse().map_err(|_| "expected a 64-bit integer")?;
+            write_text(&format_integer_id(id), into);
         }
         ColumnKind::Number => return write_number(text, into),
         ColumnKind::Boolean => {
@@ -110,52 +106,22 @@ fn write_integer(text: &str, into: &mut Vec<u8>) -> bool {
     text.parse::<u64>().is_ok_and(|number| write!(into, "{number}").is_ok())
 }
 
-/// Appends a number, and returns what is different. It is rounded to what a float holds, as every
-/// client of PostgREST does that reads JSON; whole numbers of 64 bits are not.
+/// Appends a number with all of its digits, and returns what is different.
 fn write_number(text: &str, into: &mut Vec<u8>) -> Result<Option<&'static str>, String> {
     if matches!(text, "NaN" | "Infinity" | "-Infinity") {
         into.extend_from_slice(b"null");
         return Ok(Some(NO_NUMBER));
     }
-    let is_whole = !text.contains(['.', 'e', 'E']);
-    if is_whole && write_integer(text, into) {
-        return Ok(None);
+    if !text.parse::<f64>().is_ok_and(f64::is_finite) {
+        return Err("expected a number below 1e308".to_owned());
     }
-    let float = text.parse::<f64>().ok().filter(|float| float.is_finite());
-    let float = float.ok_or("expected a number that fits in 64 bits")?;
-    let digits = text.bytes().take_while(|byte| !matches!(byte, b'e' | b'E'));
-    let digits = digits.filter(u8::is_ascii_digit).skip_while(|digit| *digit == b'0').count();
-    let is_rounded = digits > FLOAT_DIGITS && !is_exact(text, float);
-    let becomes_zero = digits > 0 && float == 0.0;
-    if becomes_zero || !is_json_number(text) {
-        let _ = write!(into, "{float:?}");
-        return Ok((is_rounded || becomes_zero).then_some(ROUNDED));
-    }
-    into.extend_from_slice(text.as_bytes());
-    if is_whole {
-        // Otherwise it would be read as an integer, and those have 64 bits.
-        into.extend_from_slice(b".0");
-    }
-    Ok(is_rounded.then_some(ROUNDED))
-}
-
-/// Whether JSON has a number in this form. People also write `.5`, `5.` and `+5`.
-fn is_json_number(text: &str) -> bool {
-    let begins_with_digit = |text: &str| text.starts_with(|one: char| one.is_ascii_digit());
-    let text = text.strip_prefix('-').unwrap_or(text);
-    let has_zeros = text.strip_prefix('0').is_some_and(begins_with_digit);
-    let fraction = text.split_once('.').map(|(_, fraction)| fraction);
-    begins_with_digit(text) && !has_zeros && fraction.is_none_or(begins_with_digit)
-}
-
-/// Whether the float's own digits are those of the text.
-fn is_exact(text: &str, float: f64) -> bool {
-    let significant = |text: &str| {
-        let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
-        let digits: String = mantissa.chars().filter(char::is_ascii_digit).collect();
-        digits.trim_matches('0').to_owned()
-    };
-    significant(text) == significant(&float.to_string())
+    // SQL also allows `.5`, `5.`, `+5` and `05`.
+    let (mantissa, exponent) = text.split_at(text.find(['e', 'E']).unwrap_or(text.len()));
+    let digits = mantissa.trim_start_matches(['-', '+', '0']).trim_end_matches('.');
+    let sign = if text.starts_with('-') { "-" } else { "" };
+    let zero = if digits.is_empty() || digits.starts_with('.') { "0" } else { "" };
+    let _ = write!(into, "{sign}{zero}{digits}{exponent}");
+    Ok(None)
 }
 
 fn write_array(
@@ -217,17 +183,17 @@ mod tests {
         for (kind, text, wanted, differs) in [
             (Json, r#"{"a.b": 1, "$c": [2.50]}"#, r#"{"a.b":1,"$c":[2.50]}"#, false),
             (Json, r#"{"a": 1, "a": 2}"#, r#"{"a":2}"#, true),
-            (Json, "[100000000000000000000]", r#"["100000000000000000000"]"#, true),
+            (Json, "[100000000000000000000]", "[100000000000000000000]", false),
             (Json, "{\n \"_a\": \"x\"}", r#"{"_a":"x"}"#, false),
             (Array(Box::new(Json)), r#"{"{\"a.b\": 1}",NULL}"#, r#"[{"a.b":1},null]"#, false),
-            (Number, "0.12345678901234567890", "0.12345678901234567890", true),
+            (Number, "0.12345678901234567890", "0.12345678901234567890", false),
             (Number, "0.10000000000000000000", "0.10000000000000000000", false),
-            (Array(Box::new(Number)), "{1.0000000000000000001}", "[1.0000000000000000001]", true),
-            (Number, &tiny[..], "0.0", true),
-            (Number, "12345678901234567.89", "12345678901234567.89", true),
-            (Number, "123456789012345678901", "123456789012345678901.0", true),
+            (Array(Box::new(Number)), "{1.0000000000000000001}", "[1.0000000000000000001]", false),
+            (Number, &tiny[..], &tiny[..], false),
+            (Number, "12345678901234567.89", "12345678901234567.89", false),
+            (Number, "123456789012345678901", "123456789012345678901", false),
             (Number, "-.5", "-0.5", false),
-            (Number, "+5.", "5.0", false),
+            (Number, "+5.", "5", false),
             (Number, "007", "7", false),
             (Integer, "+007", "7", false),
             (Number, "NaN", "null", true),
@@ -257,7 +223,7 @@ mod tests {
             (Number, "12345678901234567890", "12345678901234567890"),
             (Number, "0.33333333333333333333", "0.33333333333333333333"),
             (Number, "9007199254740992.0000", "9007199254740992.0000"),
-            (Number, "100000000000000000000", "100000000000000000000.0"),
+            (Number, "100000000000000000000", "100000000000000000000"),
             (Number, "NaN", "null"),
             (Boolean, "t", "true"),
             (Json, "{\"a\":\n [1.0]}", "{\"a\":[1.0]}"),
@@ -271,7 +237,7 @@ mod tests {
         }
         for (kind, text) in [
             (Integer, "18446744073709551616"),
-            (IntegerId, "-1"),
+            (IntegerId, "1.5"),
             (Number, "1e400"),
             (Boolean, "maybe"),
             (DateTime, "0044-03-15 12:00:00+00 BC"),

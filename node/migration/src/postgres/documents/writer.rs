@@ -14,6 +14,13 @@ const SHOWN_CHARACTERS: usize = 60;
 /// A document has one `null` for both, which a nullable column reads as `NULL`.
 const JSON_NULL: &str = "is the JSON value `null`, which becomes `NULL`";
 
+/// Removes trailing zeros from the fraction of `number`, but leaves it one digit.
+fn trim_zeros(number: &str) -> &str {
+    let point = number.find('.').filter(|_| !number.contains(['e', 'E']));
+    let end = point.map(|point| number.trim_end_matches('0').len().max(point + 2));
+    end.and_then(|end| number.get(..end)).unwrap_or(number)
+}
+
 /// Makes documents of the rows of one table.
 pub(crate) struct DocumentWriter {
     table: TableSchema,
@@ -100,6 +107,9 @@ impl DocumentWriter {
                 self.json.extend_from_slice(b"null");
                 continue;
             };
+            // The column restores its scale, and indexes hold the value of a float but no decimal.
+            let has_scale = column.kind == ColumnKind::Number && defined.sql_type.contains(',');
+            let text = if has_scale { trim_zeros(text) } else { text };
             let written = write_value(&column.kind, text, 2, &mut document, &mut self.json);
             let change = written.map_err(|problem| {
                 let mut shown: String = text.chars().take(SHOWN_CHARACTERS).collect();

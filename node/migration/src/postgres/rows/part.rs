@@ -86,22 +86,6 @@ impl RowPart {
         count.trim().parse().ok()
     }
 
-    /// The same part; a running database sends only so many of its rows.
-    pub(crate) fn beginning(&self, rows_max: usize) -> Self {
-        self.narrowed(&format!("LIMIT {rows_max}"))
-    }
-
-    /// The same part; a running database sends only what this clause leaves of its rows.
-    pub(crate) fn narrowed(&self, clause: &str) -> Self {
-        let mut part = self.clone();
-        if let RowSource::Query { sql, .. } = &mut part.source
-            && let Some(query) = sql.strip_suffix(") TO STDOUT")
-        {
-            *sql = format!("{query} {clause}) TO STDOUT");
-        }
-        part
-    }
-
     /// Whether the text of the rows, behind the end of a line, has one of these words. Searching is
     /// much faster than reading rows.
     pub(crate) fn has_words(&self, words: &[&[u8]]) -> Result<bool, SourceError> {

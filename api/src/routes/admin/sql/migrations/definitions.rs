@@ -132,6 +132,7 @@ fn add_temporary_column(table: &mut proto::SqlTableSchema, column: &TemporaryCol
         name: column.name.clone(),
         sql_type: column.sql_type.clone(),
         stores_integer_id: column.stores_integer_id,
+        is_exact: true,
         ..Default::default()
     });
 }

@@ -189,6 +189,9 @@ async function systemFieldsAreHidden() {
   assert.equal((await send()).get("etag"), null)
   const unchanged = await send({ method: "PATCH", body: "{}" })
   assert.equal(unchanged.get("etag"), `"${unchanged.get("aerodb-revision")}"`)
+  const changes = [{ key: "k", operations: [{ op: "delete", id: "a", if_revision: 1 }] }]
+  const pushed = await request("/offline/v1/ballots/push", { body: { client: "c", changes } })
+  assert.match(pushed.text, /cannot use the revisions/)
   const paths = [
     "/api/ballots?order=_created_at",
     "/rest/v1/ballots?select=_updated_at",

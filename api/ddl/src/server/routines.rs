@@ -235,16 +235,21 @@ fn read_option<'t>(cursor: &mut StatementCursor<'t>) -> Option<(&'static str, &'
         .is_some()
     {
         "strictness"
-    } else if ahead.eat_any(&["reset search_path", "reset all"]).is_some() {
+    } else if ahead.eat("reset") {
+        let setting = ahead.eat_any(&["search_path", "timezone", "all"])?;
         *cursor = ahead;
-        return Some(("search_path", ""));
+        return Some((setting, ""));
     } else if ahead.eat("set") {
         let name = ahead.read_key().ok()?.1;
         if !ahead.eat("from current") {
             ahead.eat_any(&["to", "="])?;
             ahead.read_list(read_value).ok()?;
         }
-        if name == "search_path" { "search_path" } else { ADDED_OPTION }
+        match name.as_str() {
+            "search_path" => "search_path",
+            other if other.eq_ignore_ascii_case("timezone") => "timezone",
+            _ => ADDED_OPTION,
+        }
     } else if ahead.eat_any(&["cost", "rows", "parallel"]).is_some() {
         read_value(&mut ahead).ok()?;
         ADDED_OPTION
@@ -262,11 +267,15 @@ fn replace_option(source: &str, kind: &str, option: &str) -> SqlResult<String> {
     let verb = cursor.eat_any(&CREATE_VERBS).unwrap_or_default();
     let object = verb.rsplit(' ').next().unwrap_or_default();
     let (mut replaced, mut copied) = (format!("create or replace {object} "), cursor.offset());
+    let is_replaced = |found: &str| match kind {
+        "all" => matches!(found, "search_path" | "timezone"),
+        _ => found == kind && kind != ADDED_OPTION,
+    };
     read_signature(&mut cursor)?;
     while !cursor.is_done() && !cursor.is_at("return") && !cursor.is_at("begin atomic") {
         let start = cursor.offset();
         match read_option(&mut cursor) {
-            Some((found, _)) if found == kind && kind != ADDED_OPTION => {
+            Some((found, _)) if is_replaced(found) => {
                 replaced.push_str(&source[copied..start]);
                 copied = cursor.offset();
             }

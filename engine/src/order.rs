@@ -189,6 +189,10 @@ impl SortOrder {
         }
     }
 
+    pub(crate) fn from_keys(keys: Vec<SortKey>) -> Self {
+        Self { keys }
+    }
+
     /// Its keys, the most significant first.
     pub fn keys(&self) -> &[SortKey] {
         &self.keys
@@ -250,6 +254,12 @@ impl SortOrder {
             }
         }
         Ok(id.cmp(other_id))
+    }
+
+    /// Whether `document` ties in the first `keys` keys with a [`SortOrder::key`].
+    pub(crate) fn is_tied(&self, document: &Value, other: &[Value], keys: usize) -> bool {
+        let mut pairs = self.keys.iter().zip(other).take(keys);
+        pairs.all(|(key, other)| key.value(document).is_ok_and(|it| it.equals(other)))
     }
 
     /// Which of two documents comes first, each given by its [`SortOrder::key`] and its id.
@@ -348,7 +358,7 @@ impl SortKey {
         matches!(self.path.segments(), [only] if only.name() == RELEVANCE)
     }
 
-    fn is_id(&self) -> bool {
+    pub(crate) fn is_id(&self) -> bool {
         matches!(self.path.segments(), [only] if only.name() == "id")
             && !self.path.is_linguistic_id()
     }

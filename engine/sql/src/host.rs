@@ -181,6 +181,9 @@ pub enum SearchKind {
     },
 }
 
+/// The host's state of an unfinished scan, including its access path. It resumes the scan once.
+pub type ScanCursor = std::rc::Rc<dyn std::any::Any>;
+
 /// A request for one page of a table's rows.
 #[derive(Debug)]
 pub struct ScanRequest<'a> {
@@ -202,7 +205,7 @@ pub struct ScanRequest<'a> {
     /// How many rows to put into this page. The page can have more or fewer.
     pub rows_wanted: usize,
     /// [`ScanPage::next`] of the previous page.
-    pub cursor: Option<Vec<u8>>,
+    pub cursor: Option<ScanCursor>,
 }
 
 impl<'a> ScanRequest<'a> {
@@ -228,7 +231,7 @@ pub struct ScanPage {
     /// The rows.
     pub rows: Vec<StoredRow>,
     /// Where the scan continues, unless it is complete.
-    pub next: Option<Vec<u8>>,
+    pub next: Option<ScanCursor>,
     /// How many leading keys of the requested order the whole scan is sorted by, with SQL's
     /// comparison of values and nulls. Only the first page's value counts.
     pub ordered_keys: usize,

@@ -7,10 +7,13 @@
 //! long for an entry is stored as null; no query looks up arrays or objects.
 
 pub(crate) mod bounds;
+mod coverage;
 mod decode;
 pub(crate) mod encode;
 mod expiry;
 mod functions;
+mod implication;
+mod order;
 mod place;
 pub(crate) mod reference;
 mod role;
@@ -21,6 +24,7 @@ mod vector;
 
 pub(crate) use decode::EntryDecoder;
 pub(crate) use functions::{has_key_function, split_key_functions};
+pub(crate) use implication::Premises;
 pub(crate) use place::{
     PlaceField, entries_of_area, number as read_number, read_coordinates, read_place,
 };

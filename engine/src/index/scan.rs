@@ -1,4 +1,4 @@
-//! Index scan: the key ranges that a filter needs, and whether their order is the requested one.
+//! Index scan: the key ranges that a filter needs.
 
 use std::sync::Arc;
 
@@ -6,14 +6,16 @@ use aerodb_proto::IndexState;
 use aerodb_search::places::{DISTANCE_MAX, PlaceArea};
 
 use super::bounds::{self, KeyInterval};
+use super::implication::Premises;
+use super::order::EntrySequence;
 use super::{
     CompiledIndex, EntryRoles, IndexedField, PlaceField, SearchIndex, TextFields, entries_of_area,
     entries_of_terms,
 };
 use crate::filter::{FieldTest, Filter, FilterCondition, NearTest};
-use crate::json::{FieldPath, Value};
+use crate::json::FieldPath;
 use crate::kv::prefix_end;
-use crate::order::{SortKey, SortOrder};
+use crate::order::SortOrder;
 
 /// Key ranges of one plan, at most; beyond it, further fields do not narrow the scan.
 const RANGES_MAX: usize = 1_000;
@@ -31,6 +33,8 @@ pub(crate) struct IndexScan {
     pub(crate) reverse: bool,
     /// Documents come in the requested order.
     pub(crate) ordered: bool,
+    /// How the ranges are read for that order, or for a prefix of it.
+    pub(crate) sequence: EntrySequence,
     /// A document may occur more than once.
     pub(crate) repeats: bool,
     /// The roles that occur among the entries.
@@ -99,7 +103,7 @@ impl IndexScan {
             });
         }
         if let Some(needed) = &index.filter
-            && !filter.is_some_and(|filter| implies(filter, needed))
+            && !filter.is_some_and(|filter| Premises::of(filter).imply_filter(needed))
         {
             return Err("the index is partial, and the filter does not imply its conditions");
         }
@@ -164,6 +168,7 @@ impl IndexScan {
             ranges,
             reverse: false,
             ordered: false,
+            sequence: EntrySequence::default(),
             repeats: true,
             roles: EntryRoles::default(),
             sort_keys_only: false,
@@ -263,6 +268,7 @@ impl IndexScan {
             ranges,
             reverse: false,
             ordered: false,
+            sequence: EntrySequence::default(),
             repeats: roles.members && !exactly_one,
             roles,
             sort_keys_only: false,
@@ -328,45 +334,6 @@ impl IndexScan {
         self.index.fields[..self.bounded].iter().flat_map(of_field).collect()
     }
 
-    /// Decides whether a forward or backward scan yields this order.
-    pub(crate) fn order(&mut self, order: &SortOrder) {
-        if self.search.is_some() {
-            self.ordered = !self.repeats && order.is_by_id();
-            return;
-        }
-        let (equal, fields) = self.index.fields.split_at(self.equal_fields);
-        if order.is_by_id() {
-            self.ordered = fields.is_empty();
-            return;
-        }
-        // A document that cannot be sorted must be found, since the query then fails. A document
-        // with several values is found by any value within the bounds, and sorted by none of them.
-        if self.roles.unsortable || (self.roles.members && self.bounded > 0) {
-            return;
-        }
-        // Fields with an equality condition do not affect the order.
-        let keys =
-            || order.keys().iter().filter(|key| equal.iter().all(|field| field.path != key.path));
-        if keys().count() != fields.len()
-            || !fields.iter().zip(keys()).all(|(field, key)| field.path == key.path)
-        {
-            return;
-        }
-        if !keys().all(SortKey::has_nulls_in_place) {
-            return;
-        }
-        let same_way = |wanted: bool| {
-            fields
-                .iter()
-                .zip(keys())
-                .all(|(field, key)| (field.direction == key.direction) == wanted)
-        };
-        let (forward, backward) = (same_way(true), same_way(false));
-        (self.ordered, self.reverse) = (forward || backward, backward && !forward);
-        self.sort_keys_only = self.ordered && self.roles.members;
-        self.repeats &= !self.sort_keys_only;
-    }
-
     /// A scan of the whole index in this order, for a filter whose key ranges are not in it because
     /// documents have several values.
     pub(crate) fn all_in_order(&self, order: &SortOrder) -> Option<Self> {
@@ -377,42 +344,13 @@ impl IndexScan {
         all.order(order);
         all.ordered.then_some(all)
     }
-
-    /// This scan, from behind the document with these sort values and this id.
-    pub(crate) fn behind(mut self, order: &SortOrder, values: &[Value], id: &str) -> Self {
-        let mut key = self.prefix.clone();
-        for field in &self.index.fields[self.equal_fields..] {
-            let at = order.keys().iter().position(|key| key.path == field.path);
-            field.encode(at.and_then(|at| values.get(at)).unwrap_or(&Value::Null), &mut key);
-        }
-        let group_end = prefix_end(&key).unwrap_or_else(|| vec![u8::MAX]);
-        // Behind the entry and its former versions, which have a 0 behind the id; ids hold neither
-        // byte.
-        let next = [&key[..], id.as_bytes(), &[1]].concat();
-        match self.reverse {
-            false => {
-                self.ranges.retain(|(_, to)| *to > next);
-                self.ranges
-                    .iter_mut()
-                    .for_each(|(from, _)| *from = std::mem::take(from).max(next.clone()));
-            }
-            true => {
-                self.ranges.retain(|(from, _)| *from < key);
-                self.ranges
-                    .iter_mut()
-                    .for_each(|(_, to)| *to = std::mem::take(to).min(key.clone()));
-                self.ranges.push((next, group_end));
-            }
-        }
-        self
-    }
 }
 
 /// Whether the key ranges decide the filter: each condition is either exactly a bound of the first
 /// `bounded` fields, or a condition of the partial index.
-fn covers(filter: &Filter, index: &CompiledIndex, bounded: usize) -> bool {
+pub(super) fn covers(filter: &Filter, index: &CompiledIndex, bounded: usize) -> bool {
     let met = |condition: &FilterCondition| {
-        index.filter.as_ref().is_some_and(|filter| repeats(filter, condition))
+        index.filter.as_ref().is_some_and(|filter| Premises::of(filter).imply(condition))
     };
     filter.conditions.iter().all(|condition| match condition {
         FilterCondition::Field { path, tests } => {
@@ -423,21 +361,5 @@ fn covers(filter: &Filter, index: &CompiledIndex, bounded: usize) -> bool {
             filters.iter().all(|filter| covers(filter, index, bounded))
         }
         _ => met(condition),
-    })
-}
-
-/// Whether `filter` implies `needed`. Recognised only if it repeats the same conditions.
-fn implies(filter: &Filter, needed: &Filter) -> bool {
-    needed.conditions.iter().all(|condition| repeats(filter, condition))
-}
-
-fn repeats(filter: &Filter, needed: &FilterCondition) -> bool {
-    filter.conditions.iter().any(|condition| match (condition, needed) {
-        (FilterCondition::And(filters), _) => filters.iter().any(|filter| repeats(filter, needed)),
-        (
-            FilterCondition::Field { path, tests },
-            FilterCondition::Field { path: other, tests: wanted },
-        ) => path == other && wanted.iter().all(|test| tests.contains(test)),
-        (condition, needed) => condition == needed,
     })
 }

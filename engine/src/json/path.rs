@@ -137,6 +137,11 @@ impl FieldPath {
         self.is_date_time
     }
 
+    /// How its strings sort, if not by code point.
+    pub(crate) fn string_order(&self) -> Option<&StringOrder> {
+        self.string_order.as_deref()
+    }
+
     pub(crate) fn set_string_order(&mut self, order: StringOrder) {
         self.string_order = Some(Arc::new(order));
     }

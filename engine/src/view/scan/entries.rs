@@ -272,6 +272,8 @@ pub(in crate::view) struct IndexWalk<'a> {
     /// Remaining ranges, the next one last.
     ranges: Vec<EntryRange>,
     reverse: bool,
+    /// Entries with equal values come in descending order of IDs instead.
+    reverses_ties: bool,
     wholes: bool,
     /// All ranges are read by one scan.
     in_one: bool,
@@ -296,7 +298,7 @@ struct ReverseRange<'a> {
 const GROUP_MAX: usize = if cfg!(test) { 2 } else { 64 };
 
 impl<'a> IndexWalk<'a> {
-    /// Scans `ranges`, which are in the order of the index.
+    /// Scans `ranges`, beginning with the last one if `reverse`.
     pub(in crate::view) fn new(
         view: &'a StateView,
         collection: u32,
@@ -318,6 +320,7 @@ impl<'a> IndexWalk<'a> {
             expired,
             ranges,
             reverse,
+            reverses_ties: false,
             wholes,
             in_one,
             running,
@@ -329,7 +332,12 @@ impl<'a> IndexWalk<'a> {
 
     /// Reads all ranges by one scan, which is cheaper; then [`IndexWalk::pass_to`] is not possible.
     pub(super) fn in_one(self) -> Self {
-        Self { in_one: true, ..self }
+        Self { in_one: !self.reverse && self.ranges.iter().rev().is_sorted(), ..self }
+    }
+
+    /// With `reverses_ties`, a backward scan returns all keys in descending order.
+    pub(super) fn reversing_ties(self, reverses_ties: bool) -> Self {
+        Self { reverses_ties, ..self }
     }
 
     /// With `wholes`, returns only sort keys.
@@ -350,7 +358,8 @@ impl<'a> IndexWalk<'a> {
                 break;
             }
             self.running = None;
-            let more = if self.reverse { self.previous_group()? } else { self.next_range() };
+            let is_grouped = self.reverse && !self.reverses_ties;
+            let more = if is_grouped { self.previous_group()? } else { self.next_range() };
             if !more {
                 return Ok(false);
             }
@@ -407,7 +416,7 @@ impl<'a> IndexWalk<'a> {
             return true;
         }
         let Some(range) = self.ranges.pop() else { return false };
-        self.running = Some(self.entries(&range, false));
+        self.running = Some(self.entries(&range, self.reverse));
         self.end = range.1;
         true
     }

@@ -27,10 +27,10 @@ pub(super) struct IndexOnlyScan<'a> {
 
 impl<'a> IndexOnlyScan<'a> {
     pub(super) fn new<'r: 'a>(run: &QueryRun<'r>, scan: &'a IndexScan) -> Self {
-        let IndexScan { index, ranges, distinct, .. } = scan;
+        let IndexScan { index, distinct, .. } = scan;
         let view: &'r StateView = run.view;
         let walk =
-            IndexWalk::new(view, run.collection.id, index, run.revision, ranges.clone(), false)
+            IndexWalk::new(view, run.collection.id, index, run.revision, scan.list_ranges(), false)
                 .until(run.expired);
         Self {
             walk,

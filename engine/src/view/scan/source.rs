@@ -10,7 +10,7 @@ use super::entries::IndexWalk;
 use super::gather::GatheredIds;
 use super::index_only::IndexOnlyScan;
 use super::run::QueryRun;
-use crate::index::{EntryRange, IndexScan};
+use crate::index::EntryRange;
 use crate::json::Value;
 use crate::packed_keys::PackedKeys;
 use crate::state::keys;
@@ -87,22 +87,17 @@ impl<'a> DocumentSource<'a> {
             PlannedAccess::Index(scan) if scan.index_only => {
                 return Self::IndexOnly(Box::new(IndexOnlyScan::new(run, scan)));
             }
-            PlannedAccess::Index(IndexScan {
-                index,
-                ranges,
-                reverse,
-                sort_keys_only: wholes,
-                ..
-            }) => {
+            PlannedAccess::Index(scan) => {
                 let walk = IndexWalk::new(
                     run.view,
                     run.collection.id,
-                    index,
+                    &scan.index,
                     run.revision,
-                    ranges.clone(),
-                    *reverse,
+                    scan.list_ranges(),
+                    scan.reverse,
                 );
-                IdSource::Walked(Box::new(walk.in_one().of_wholes(*wholes).until(run.expired)))
+                let walk = walk.in_one().reversing_ties(scan.sequence.reverses_ties);
+                IdSource::Walked(Box::new(walk.of_wholes(scan.sort_keys_only).until(run.expired)))
             }
             PlannedAccess::Merged(merged) => {
                 IdSource::Gathered(Box::new(GatheredIds::new(run, merged)))

@@ -321,6 +321,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn change_rows_have_a_composite_key_instead_of_the_id() {
+        use aerodb_proto::{Collection, SqlColumn, SqlTableSchema};
+        let key = ["a", "b"].map(str::to_owned);
+        let columns = key.clone().map(|name| SqlColumn { name, ..Default::default() }).to_vec();
+        let table = SqlTableSchema { columns, primary_key: key.to_vec(), ..Default::default() };
+        let types =
+            TableSchema::of(&Collection { sql_table: Some(Box::new(table)), ..Default::default() });
+        for selected in [None, Some(&key[..1])] {
+            let document = json::parse(br#"{"id":"1:2","a":1,"b":2}"#, &json::STORED).ok();
+            let row = project_row(document, ("1:2", &key[..]), &types, selected);
+            assert_eq!(row.to_string(), r#"{"a":1,"b":2}"#);
+        }
+    }
+
+    #[test]
     fn change_rows_have_the_selected_columns() {
         let document =
             json::parse(br#"{"id":"a","n":1.5,"t":"x","_revision":7}"#, &json::STORED).unwrap();

@@ -239,6 +239,11 @@ fn write_form(
     match (form, value) {
         (StoredForm::IntegerId, _) => plain().map(format_integer_ids),
         (StoredForm::TextId, SqlValue::Null | SqlValue::Json(_)) => plain(),
+        // The plain form refuses an infinite date, which no query could return.
+        (
+            StoredForm::TextId,
+            SqlValue::Date(_) | SqlValue::Timestamp(_) | SqlValue::TimestampTz(_),
+        ) => plain().map(|_| Value::String(value.to_string())),
         (StoredForm::TextId, _) => Ok(Value::String(value.to_string())),
         (StoredForm::Plain | StoredForm::Computed, _) => plain(),
     }

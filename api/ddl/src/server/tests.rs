@@ -80,6 +80,22 @@ fn list_policies(plan: &DefinitionPlan, name: &str) -> String {
 }
 
 #[test]
+fn a_stored_column_becomes_exact_only_when_its_type_is_altered() {
+    let mut stored = StoredCatalog::default();
+    apply(&mut stored, "create table t (a numeric)");
+    stored.collections[0].table.as_mut().unwrap().columns[0].is_exact = false;
+    for (change, expected) in
+        [("add b numeric", [false, true]), ("alter a type numeric", [true, true])]
+    {
+        let plan = apply(&mut stored, &format!("alter table t {change}"));
+        let planned = find_change(&plan, "t");
+        let columns = &planned.table.as_ref().unwrap().columns;
+        assert_eq!([columns[0].is_exact, columns[1].is_exact], expected, "{change}");
+        assert_eq!(planned.requires_empty, None);
+    }
+}
+
+#[test]
 fn statements_are_classified_and_located() {
     let script = "begin;\n  create or replace function f() returns int language sql as 'select 1';
         with a as (select 1) delete from t; do $$ begin perform 1; end $$;

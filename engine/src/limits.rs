@@ -31,6 +31,9 @@ pub struct Limits {
     /// Entries that one command may add to indexes and remove from them: each is looked for and
     /// written by itself.
     pub command_entries_max: usize,
+    /// The same for substring indexes, whose entries count toward neither of those limits. One
+    /// index cannot exceed it with `bulk_documents_max` documents.
+    pub command_substring_entries_max: usize,
     /// Work that one command may spend on filters, policies, patches and schemas, in the steps of
     /// [`crate::work`].
     pub command_steps_max: u64,
@@ -119,6 +122,7 @@ impl Default for Limits {
             bulk_documents_max: 2_000,
             command_entries_bytes_max: 6 << 20,
             command_entries_max: 50_000,
+            command_substring_entries_max: 600_000,
             command_steps_max: crate::work::WORK_STEPS_MAX,
             catalog_changes_max: 50_000,
             catalog_change_bytes_max: 16 << 20,

@@ -48,7 +48,7 @@ pub use syntax::tree::SortDirection;
 pub use table::{
     ColumnDefinition, ColumnSource, IndexDefinition, IndexKind, SqlTable, TableDefinition,
 };
-pub use value::collation::collate_text;
+pub use value::collation::{build_sort_key, collate_text};
 pub use value::decimal::ExactDecimal;
 pub use value::json::JsonValue;
 pub use value::structured::{StructuredType, StructuredValue};

@@ -254,8 +254,8 @@ pub(super) fn create(
     if new.text.is_some() || new.place.is_some() || new.vector.is_some() {
         overlay.require_level(proto::FEATURE_LEVEL_7, "A search index")?;
     }
-    if new.fields.iter().any(|field| crate::index::has_key_function(&field.path)) {
-        overlay.require_level(proto::FEATURE_LEVEL_8, "An index with a function")?;
+    if let Some(level) = crate::index::find_function_level(&new) {
+        overlay.require_level(level, "An index with a function")?;
     }
     let date_time_fields = date_times::read_by(&new, collection.date_time_fields())?;
     collection.next_index_id += 1;

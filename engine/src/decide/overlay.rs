@@ -406,15 +406,27 @@ impl Overlay {
         let mut reading = indexes::IndexFieldReader::default();
         let (mut bytes, bytes_max) = (0, limits.command_entries_bytes_max);
         let (mut entries, entries_max) = (0, limits.command_entries_max);
+        let (mut substrings, substrings_max) = (0, limits.command_substring_entries_max);
         for ((collection, id), staged) in &self.staged {
             let (base, now) = (staged.base.as_ref(), staged.now.as_ref());
             let changes = indexes::changes(self, &mut reading, *collection, base, now);
             let mut changes = changes.map_err(|stop| stop.of_document(id))?;
             let indexes = std::mem::take(&mut changes.indexes);
             referring.extend(references::referring(self.catalog(), *collection, id, &indexes));
-            bytes += indexes.iter().map(indexes::bytes).sum::<usize>();
-            entries += indexes.iter().map(indexes::weight).sum::<usize>();
-            if entries > entries_max {
+            let compiled = self.catalog().indexes(*collection);
+            for change in &indexes {
+                if compiled
+                    .iter()
+                    .any(|it| it.is_for_substrings() && it.definition.id == change.index_id)
+                {
+                    substrings += change.removed.len() + change.added.len();
+                } else {
+                    bytes += indexes::bytes(change);
+                    entries += indexes::weight(change);
+                }
+            }
+            if entries > entries_max || substrings > substrings_max {
+                let entries_max = if entries > entries_max { entries_max } else { substrings_max };
                 let detail = format!(
                     "the write produces more than {entries_max} index entries: write fewer \
                      documents per request"

@@ -88,6 +88,7 @@ fn compare(test: &mut FieldTest) {
         | FieldTest::Regex(_)
         | FieldTest::Text(_)
         | FieldTest::Typed(_)
+        | FieldTest::Hint(_)
         | FieldTest::Near(_)
         | FieldTest::Within(_) => {}
     }

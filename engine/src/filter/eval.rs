@@ -242,6 +242,7 @@ fn holds(test: &FieldTest, subject: FilterOperand<'_, impl Metering>) -> bool {
         FieldTest::Regex(pattern) => subject.any_string(|text| pattern.search(text, meter)),
         FieldTest::Text(test) => has_words(test, subject.texts(), meter),
         FieldTest::Typed(test) => test.holds(subject.read_whole(), meter),
+        FieldTest::Hint(hint) => hint.admits(subject.read_whole(), meter),
         FieldTest::Near(test) => subject.any(|value| test.holds(value)),
         FieldTest::Within(area) => {
             let edges = area.count_edges();

@@ -10,6 +10,7 @@ mod column_types;
 mod date_times;
 mod eval;
 mod feature_level;
+mod hint;
 mod near;
 mod parse;
 mod pattern;
@@ -18,10 +19,13 @@ mod print;
 mod text;
 mod times;
 mod typed;
+mod typed_shortcut;
 
 #[cfg(test)]
 mod tests;
 
+pub use hint::KeyHint;
+pub(crate) use hint::{HintKind, split_like};
 pub(crate) use near::add_vectors;
 pub use near::{NearTest, NearVector};
 pub use parse::{
@@ -38,6 +42,7 @@ pub use text::{TextCondition, TextTest};
 pub(crate) use typed::TypedComparison;
 pub use typed::TypedTest;
 
+use crate::index::SubstringSet;
 use crate::json::{FieldPath, JsonType, Value};
 use aerodb_search::places::PlaceArea;
 
@@ -202,6 +207,8 @@ pub enum FieldTest {
     Within(PlaceArea),
     /// `$typed`: the whole field, read as a SQL type, passes this comparison.
     Typed(TypedTest),
+    /// The whole field may meet the SQL condition that a scan is for.
+    Hint(KeyHint),
 }
 
 fn too_slow_reason(has_pattern: bool, tests: usize) -> Option<String> {
@@ -214,6 +221,25 @@ fn too_slow_reason(has_pattern: bool, tests: usize) -> Option<String> {
 }
 
 impl FieldTest {
+    /// What an index can look up for a SQL condition.
+    pub(crate) fn hints(&self) -> &[KeyHint] {
+        match self {
+            FieldTest::Hint(hint) => std::slice::from_ref(hint),
+            FieldTest::Typed(test) => &test.bound.hints,
+            _ => &[],
+        }
+    }
+
+    /// What every string that passes contains.
+    pub(crate) fn find_substrings(&self) -> Option<SubstringSet> {
+        match self {
+            FieldTest::Hint(KeyHint(HintKind::Substrings(all))) => Some(all.clone()),
+            FieldTest::Regex(pattern) => pattern.substrings().cloned(),
+            FieldTest::Contains(part) => SubstringSet::from_literals(std::slice::from_ref(part)),
+            _ => None,
+        }
+    }
+
     fn tests(&self) -> usize {
         match self {
             FieldTest::In(values) | FieldTest::Nin(values) | FieldTest::All(values) => {

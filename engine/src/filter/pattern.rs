@@ -21,6 +21,7 @@ use regex_syntax::ast::{self, Ast};
 use regex_syntax::hir::translate::Translator;
 use regex_syntax::hir::{Hir, HirKind, Look};
 
+use crate::index::SubstringSet;
 use crate::work::{Metering, Unmetered};
 pub(crate) use simulation::is_match as simulate_nfa;
 
@@ -61,6 +62,7 @@ pub struct FilterRegex(Arc<CompiledPattern>);
 struct CompiledPattern {
     pattern: String,
     prefix: Option<String>,
+    substrings: Option<SubstringSet>,
     dfa: DFA,
     /// One for each thread that searches.
     caches: Pool<Cache, CacheFactory>,
@@ -134,7 +136,8 @@ impl FilterRegex {
         let for_caches = dfa.clone();
         let caches = Pool::new(Box::new(move || for_caches.create_cache()) as CacheFactory);
         let (pattern, prefix) = (parsed.pattern.to_owned(), find_literal_prefix(&hir));
-        Ok(Self(Arc::new(CompiledPattern { pattern, prefix, dfa, caches })))
+        let substrings = SubstringSet::from_regex(&hir);
+        Ok(Self(Arc::new(CompiledPattern { pattern, prefix, substrings, dfa, caches })))
     }
 
     /// The steps that building its NFA took.
@@ -175,6 +178,10 @@ impl FilterRegex {
                 simulation::is_match(dfa.get_nfa(), text, meter)
             }
         }
+    }
+
+    pub(super) fn substrings(&self) -> Option<&SubstringSet> {
+        self.0.substrings.as_ref()
     }
 
     /// Literal prefix of all matching texts, if the pattern has one: `^Os[lt]` has `Os`.

@@ -56,6 +56,8 @@ impl FieldTest {
             FieldTest::Regex(pattern) => ("$regex", Value::from(pattern.as_str())),
             FieldTest::Text(test) => ("$text", test.to_value()),
             FieldTest::Typed(test) => ("$typed", test.bound.to_value()),
+            // It appears only in plans.
+            FieldTest::Hint(hint) => ("$hint", hint.to_value()),
             FieldTest::Near(test) => ("$near", test.to_value()),
             FieldTest::Within(area) => ("$within", area_to_value(area)),
         };

@@ -8,11 +8,12 @@
 use std::sync::Arc;
 
 use aerodb_sql::{
-    EnumType, JsonValue, ScalarExpression, SqlCatalog, SqlError, SqlLimits, SqlResult, SqlType,
-    SqlValue, StructuredType, limit_conversion, translate_regex,
+    EnumType, JsonValue, ScalarExpression, ScanOperator, SqlCatalog, SqlError, SqlLimits,
+    SqlResult, SqlType, SqlValue, StructuredType, limit_conversion, translate_regex,
 };
 
-use super::FilterRegex;
+use super::typed_shortcut::TypedShortcut;
+use super::{FilterRegex, KeyHint};
 use crate::json::Value;
 use crate::sql::{ColumnComparison, JsonStep, read_plain_value};
 use crate::work::Metering;
@@ -36,6 +37,9 @@ pub(crate) struct TypedComparison {
     expression: ScalarExpression,
     /// The regular expression of `~` and `~*`, in the syntax of `$regex`.
     pub(super) pattern: Option<String>,
+    /// What every passing field meets.
+    pub(super) hints: Vec<KeyHint>,
+    shortcut: Option<TypedShortcut>,
 }
 
 /// The operand of `$typed`.
@@ -58,6 +62,19 @@ fn find_element(column_type: &SqlType) -> &SqlType {
 
 fn ignores_dimensions(comparison: &ColumnComparison) -> bool {
     comparison.steps.is_empty() && matches!(&*comparison.operator, "@>" | "<@" | "&&")
+}
+
+fn derive_hints(column_type: &SqlType, comparison: &ColumnComparison) -> Vec<KeyHint> {
+    let (operator, literal_type) = match (comparison.operator.as_str(), column_type) {
+        _ if !comparison.steps.is_empty() => return Vec::new(),
+        ("=", SqlType::Citext | SqlType::Array(_)) => (ScanOperator::Equal, column_type.clone()),
+        ("in", SqlType::Citext) => (ScanOperator::In, SqlType::Citext.to_array()),
+        ("@>", SqlType::Array(_)) => (ScanOperator::Contains, column_type.clone()),
+        ("&&", SqlType::Array(_)) => (ScanOperator::Overlaps, column_type.clone()),
+        _ => return Vec::new(),
+    };
+    let value = SqlValue::parse(&comparison.literal, &literal_type);
+    value.map(|value| KeyHint::derive(column_type, &[], operator, &value)).unwrap_or_default()
 }
 
 impl TypedComparison {
@@ -86,7 +103,18 @@ impl TypedComparison {
             expression = bind(comparison.render_subject("$1", &column_type) + "::text")?;
         }
         let has_json_null = is_not_null && matches!(column_type, SqlType::Json | SqlType::Jsonb);
-        Ok(Self { column_type, has_json_null, comparison, is_negated, expression, pattern })
+        let hints = if is_negated { Vec::new() } else { derive_hints(&column_type, &comparison) };
+        let shortcut = TypedShortcut::find(&column_type, &comparison);
+        Ok(Self {
+            column_type,
+            has_json_null,
+            comparison,
+            is_negated,
+            expression,
+            pattern,
+            hints,
+            shortcut,
+        })
     }
 
     /// Reads what [`Self::to_value`] writes.
@@ -192,6 +220,16 @@ impl TypedTest {
             let is_null = stored.is_null() && !bound.has_json_null;
             return (is_null == (literal == "null")) != bound.is_negated;
         }
+        // This also keeps the result independent of indexes if the field has another type.
+        if !bound.hints.iter().all(|hint| hint.admits(stored, meter)) {
+            return false;
+        }
+        if let Some(shortcut) = &bound.shortcut
+            && let Some(result) =
+                shortcut.decide(stored, &bound.comparison, !bound.is_negated, meter)
+        {
+            return result;
+        }
         let Some(input) = bound.read(stored, meter) else { return false };
         let mut steps = SQL_STEPS_MIN;
         // The interpreter cannot consult `meter`, so each attempt is paid for in advance.
@@ -222,9 +260,10 @@ impl TypedTest {
 mod tests {
     use aerodb_proto::{Collection, FEATURE_LEVEL_8, FEATURE_LEVEL_9};
 
+    use super::{TypedComparison, TypedTest};
     use crate::filter::Filter;
     use crate::json::tests::value;
-    use crate::work::WorkMeter;
+    use crate::work::{Unmetered, WorkMeter};
 
     fn parse(operand: &str) -> Result<Filter, crate::filter::Error> {
         Filter::parse(&value(&format!(r#"{{"a":{{"$typed":{{{operand}}}}}}}"#)))
@@ -241,6 +280,40 @@ mod tests {
         for (level, is_known) in [(FEATURE_LEVEL_8, false), (FEATURE_LEVEL_9, true)] {
             assert_eq!(filter.check_bulk_level(&Collection::default(), level).is_ok(), is_known);
             assert_eq!(Filter::check_syntax_level(&filter.to_value(), level).is_ok(), is_known);
+        }
+    }
+
+    #[test]
+    fn hints_and_shortcuts_agree_with_the_interpreter() {
+        let arrays = r#"null [] ["a"] ["b","a"] ["a",null] [["a"],["c"]] ["c"]"#;
+        let json = r#"null 1 "a" [] [1,"a"] [[1]] {} {"k":1} {"k":1.0} {"k":"a"} {"k":null}
+            {"k":true} {"k":[1,{"k":2}]} {"k":{"k":"B"}} [{"k":1},2]"#;
+        let groups = [
+            (r#""type":"text[]""#, "@> <@ && =", "{} {a} {b,a} {a,NULL}", arrays),
+            (r#""type":"citext""#, "= in", "{A}", r#"null "a" "{a}""#),
+            (r#""type":"jsonb""#, "@> = <", json, json),
+            (r#""type":"jsonb","path":["k"]"#, "@> = >=", json, json),
+            (r#""type":"jsonb","path":["k"],"text":true"#, "= < ilike", "1 a A% true", json),
+            (r#""type":"jsonb","path":[0],"text":true"#, "in", "{} {1,a} {2,NULL}", json),
+            (r#""type":"jsonb","path":["k","k"],"text":true"#, "is", "null", json),
+        ];
+        let check = |operand: &str, fields: &str| {
+            let bind = || TypedComparison::parse(&value(operand)).unwrap();
+            let tests = [bind(), TypedComparison { hints: Vec::new(), shortcut: None, ..bind() }];
+            let [fast, slow] = tests.map(|it| TypedTest { bound: it.into(), regex: None });
+            for field in fields.split_whitespace().map(value) {
+                let expected = slow.holds(&field, Unmetered);
+                assert_eq!(fast.holds(&field, Unmetered), expected, "{operand} on {field}");
+            }
+        };
+        for (subject, operators, literals, fields) in groups {
+            for operator in operators.split(' ') {
+                for literal in literals.split_whitespace() {
+                    let test = format!(r#"{subject},"operator":"{operator}","value":{literal:?}"#);
+                    check(&format!("{{{test}}}"), fields);
+                    check(&format!(r#"{{{test},"not":true}}"#), fields);
+                }
+            }
         }
     }
 

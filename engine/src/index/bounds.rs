@@ -61,8 +61,12 @@ pub(crate) struct KeyInterval {
 
 impl KeyInterval {
     /// All values that are equal to this one.
-    fn point(value: &Value) -> Self {
-        let bytes = encoded(value);
+    pub(super) fn point(value: &Value) -> Self {
+        Self::with_prefix(encoded(value))
+    }
+
+    /// All values whose encoding starts with `bytes`.
+    pub(super) fn with_prefix(bytes: Vec<u8>) -> Self {
         Self { from: KeyBound::before(bytes.clone()), to: KeyBound::behind(bytes) }
     }
 
@@ -135,7 +139,14 @@ fn asks_of_entries(test: &FieldTest, path: &FieldPath) -> bool {
 /// that an index can use. `single`: no document has several values, so one value must pass all
 /// tests.
 pub(crate) fn intervals(tests: &[&FieldTest], single: bool) -> Option<IntervalSet> {
-    let known = tests.iter().filter_map(|test| of_test(test));
+    combine(tests.iter().filter_map(|test| of_test(test)), single)
+}
+
+/// As [`intervals`], given those of each test.
+pub(super) fn combine(
+    known: impl Iterator<Item = IntervalSet>,
+    single: bool,
+) -> Option<IntervalSet> {
     match single {
         true => known.reduce(|a, b| intersection(&a, &b)),
         // Different values may pass different tests: the narrowest one counts alone.
@@ -145,7 +156,14 @@ pub(crate) fn intervals(tests: &[&FieldTest], single: bool) -> Option<IntervalSe
 
 /// The tests that [`intervals`] uses.
 pub(crate) fn used<'f>(tests: &[&'f FieldTest], single: bool) -> Vec<&'f FieldTest> {
-    let known = tests.iter().filter_map(|test| Some((*test, of_test(test)?)));
+    select(tests.iter().filter_map(|test| Some((*test, of_test(test)?))), single)
+}
+
+/// The tests whose intervals [`combine`] uses.
+pub(super) fn select<'f>(
+    known: impl Iterator<Item = (&'f FieldTest, IntervalSet)>,
+    single: bool,
+) -> Vec<&'f FieldTest> {
     match single {
         true => known.map(|(test, _)| test).collect(),
         false => known
@@ -161,7 +179,7 @@ fn width(intervals: &IntervalSet) -> (bool, usize) {
     (!intervals.iter().all(|one| one.as_point(false).is_some()), intervals.len())
 }
 
-fn of_test(test: &FieldTest) -> Option<IntervalSet> {
+pub(super) fn of_test(test: &FieldTest) -> Option<IntervalSet> {
     let operands = match test {
         FieldTest::Eq(value)
         | FieldTest::Gt(value)
@@ -217,10 +235,22 @@ pub(crate) fn is_exact(test: &FieldTest, path: &FieldPath) -> bool {
 }
 
 /// The strings that begin with `start`.
-fn beginning_with(start: &str) -> KeyInterval {
+pub(super) fn beginning_with(start: &str) -> KeyInterval {
     let mut bytes = Vec::new();
     encode::string_start(start, &mut bytes);
-    KeyInterval { from: KeyBound::before(bytes.clone()), to: KeyBound::behind(bytes) }
+    KeyInterval::with_prefix(bytes)
+}
+
+/// The union of intervals that each come from [`KeyInterval::with_prefix`].
+pub(super) fn unite(mut prefixes: Vec<KeyInterval>) -> IntervalSet {
+    prefixes.sort_by(|a, b| a.from.bytes.cmp(&b.from.bytes));
+    prefixes.dedup_by(|later, earlier| later.from.bytes.starts_with(&earlier.from.bytes));
+    prefixes
+}
+
+/// The values of the same type as `value` between two encodings, inclusively.
+pub(super) fn between(value: &Value, first: Option<Vec<u8>>, last: Option<Vec<u8>>) -> IntervalSet {
+    of_kind(value, first.map(KeyBound::before), last.map(KeyBound::behind))
 }
 
 /// The strings up to `last`, and that one.

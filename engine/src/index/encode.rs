@@ -33,6 +33,8 @@ const DECIMAL_REST: u16 = u16::MAX;
 pub(crate) const FLOAT_END: usize = 9;
 /// How the encoding of a string ends.
 pub(crate) const STRING_END: &[u8] = &[0, END];
+/// How the encoding of a multidimensional array starts.
+pub(super) const NESTED_ARRAY_START: &[u8] = &[ARRAY, ARRAY];
 
 /// Appends `value`.
 pub(crate) fn encode(value: &Value, out: &mut Vec<u8>) {
@@ -103,6 +105,16 @@ fn number(float: f64, rest: u16, out: &mut Vec<u8>) {
 
 fn string(text: &str, out: &mut Vec<u8>) {
     string_start(text, out);
+    out.extend_from_slice(STRING_END);
+}
+
+/// Appends a string that sorts as `text` does linguistically. It cannot be decoded.
+pub(super) fn encode_collated(text: &str, out: &mut Vec<u8>) {
+    out.push(STRING);
+    for byte in aerodb_sql::build_sort_key(text) {
+        out.push(byte);
+        out.extend((byte == 0).then_some(u8::MAX));
+    }
     out.extend_from_slice(STRING_END);
 }
 

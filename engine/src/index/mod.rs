@@ -13,17 +13,22 @@ pub(crate) mod encode;
 mod expiry;
 mod functions;
 mod implication;
+mod lookup;
 mod order;
 mod place;
 pub(crate) mod reference;
 mod role;
 mod scan;
 mod search;
+mod substring;
 mod text;
 mod vector;
 
 pub(crate) use decode::EntryDecoder;
-pub(crate) use functions::{has_key_function, split_key_functions};
+pub(crate) use functions::{
+    KeyFunction, TextTransform, find_function_level, find_function_problem, has_key_function,
+    split_key_functions,
+};
 pub(crate) use implication::Premises;
 pub(crate) use place::{
     PlaceField, entries_of_area, number as read_number, read_coordinates, read_place,
@@ -31,6 +36,7 @@ pub(crate) use place::{
 pub(crate) use role::{EntryRole, EntryRoles};
 pub(crate) use scan::{EntryRange, IndexScan};
 pub(crate) use search::SearchIndex;
+pub(crate) use substring::SubstringSet;
 pub(crate) use text::{TextFields, analysis, entries_of_terms, texts_at};
 pub(crate) use vector::{VectorField, entries_of_group, read_vector, vector_mistake};
 
@@ -44,7 +50,7 @@ use crate::date_time::{InCollection, comparable, is_among};
 use crate::error::Error;
 use crate::filter::Filter;
 use crate::json::{self, FieldPath, JsonType, MemberNames, PathMatch, Value};
-use crate::order::SortDirection;
+use crate::order::{SortDirection, StringOrder};
 
 /// Fields of an index at most.
 pub const INDEX_FIELDS_MAX: usize = 8;
@@ -54,6 +60,9 @@ pub const INDEX_FIELDS_MAX: usize = 8;
 pub const INDEX_ENTRIES_MAX: usize = 1_000;
 /// Bytes of an entry's values at most.
 pub const INDEX_ENTRY_BYTES_MAX: usize = 1_024;
+/// The same for scalars in an index with functions that is not unique. A sort key can be many times
+/// as long as its string.
+const FUNCTION_ENTRY_BYTES_MAX: usize = 32 << 10;
 
 /// Different words that one document may have in a text index.
 pub const TEXT_WORDS_MAX: usize = 40_000;
@@ -86,7 +95,7 @@ pub struct CompiledIndex {
 pub(crate) struct IndexedField {
     pub(crate) path: FieldPath,
     pub(crate) direction: SortDirection,
-    functions: Vec<functions::KeyFunction>,
+    functions: Vec<KeyFunction>,
 }
 
 /// A field's encoded values, and the one that the document is sorted by.
@@ -128,13 +137,19 @@ impl CompiledIndex {
         let field = |field: &proto::IndexField| {
             let direction =
                 if field.descending { SortDirection::Descending } else { SortDirection::Ascending };
-            let (path, functions) = split_key_functions(&field.path);
+            let (path, mut functions) = split_key_functions(&field.path);
             let path = FieldPath::parse(path).map_err(|error| damaged(&error))?;
             let is_date_time = is_among(&definition.date_time_fields, "", &path);
-            let path = if is_date_time { path.into_date_time() } else { path };
+            let mut path = if is_date_time { path.into_date_time() } else { path };
+            if functions.contains(&KeyFunction::Collate) {
+                path.set_string_order(StringOrder::Linguistic);
+            }
+            if !definition.unique && functions.iter().any(KeyFunction::is_lossy) {
+                functions.push(KeyFunction::Shorten);
+            }
             Ok::<_, Error>(IndexedField { path, direction, functions })
         };
-        let fields =
+        let mut fields =
             definition.fields.iter().map(field).collect::<Result<Vec<IndexedField>, _>>()?;
         let filter = match definition.filter.is_empty() {
             true => None,
@@ -146,7 +161,10 @@ impl CompiledIndex {
                 Some(filter.comparing_date_times(&definition.date_time_fields))
             }
         };
-        let search = SearchIndex::compile(&definition)?;
+        let search = match fields.pop_if(|it| it.functions.contains(&KeyFunction::Substrings)) {
+            Some(field) => Some(SearchIndex::Substring(field.path)),
+            None => SearchIndex::compile(&definition)?,
+        };
         let mut members = MemberNames::default();
         fields.iter().for_each(|field| members.add(&field.path));
         search.iter().for_each(|search| search.each_path(&mut |path| members.add(path)));
@@ -173,6 +191,10 @@ impl CompiledIndex {
     /// Whether documents may lack entries in it.
     pub(crate) fn is_incomplete(&self) -> bool {
         self.is_building() || self.definition.lacks_entries
+    }
+
+    pub(crate) fn is_for_substrings(&self) -> bool {
+        matches!(self.search, Some(SearchIndex::Substring(_)))
     }
 
     /// Whether writes maintain it.
@@ -287,7 +309,10 @@ impl CompiledIndex {
                 role = field.role(role, at, value);
             }
         }
-        (values.len() - begin <= INDEX_ENTRY_BYTES_MAX).then_some(role)
+        let has_functions = self.fields.iter().any(|field| !field.functions.is_empty());
+        let is_extended = has_functions && !self.definition.unique;
+        let bytes_max = if is_extended { FUNCTION_ENTRY_BYTES_MAX } else { INDEX_ENTRY_BYTES_MAX };
+        (values.len() - begin <= bytes_max).then_some(role)
     }
 
     /// Refuses a document that a unique index cannot compare, because a value is too long and
@@ -336,7 +361,7 @@ impl CompiledIndex {
             let starts_with_null = rest.starts_with(&null(field));
             let length = encode::length(rest, field.is_descending()).unwrap_or(rest.len());
             rest = &rest[length..];
-            !starts_with_null || field.functions.contains(&functions::KeyFunction::Nulls)
+            !starts_with_null || field.functions.contains(&KeyFunction::Nulls)
         })
     }
 
@@ -364,13 +389,17 @@ impl IndexedField {
     /// Appends the encoded `value`, inverted if the field is descending.
     pub(crate) fn encode(&self, value: &Value, out: &mut Vec<u8>) {
         let from = out.len();
-        let result = functions::apply_key_functions(&self.functions, value);
-        let value = result.as_ref().unwrap_or(value);
-        match self.path.is_date_time() {
-            true => encode::encode(&comparable(value), out),
-            false => encode::encode(value, out),
-        }
+        self.encode_ascending(value, out);
         self.invert(&mut out[from..]);
+    }
+
+    fn encode_ascending(&self, value: &Value, out: &mut Vec<u8>) {
+        let result = functions::apply_key_functions(&self.functions, value);
+        match result.as_ref().unwrap_or(value) {
+            value if self.path.is_date_time() => encode::encode(&comparable(value), out),
+            Value::String(text) if self.is_collated() => encode::encode_collated(text, out),
+            value => encode::encode(value, out),
+        }
     }
 
     /// The role of an entry after adding `value` at the position `at`.

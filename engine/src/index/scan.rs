@@ -12,7 +12,7 @@ use super::{
     CompiledIndex, EntryRoles, IndexedField, PlaceField, SearchIndex, TextFields, entries_of_area,
     entries_of_terms,
 };
-use crate::filter::{FieldTest, Filter, FilterCondition, NearTest};
+use crate::filter::{FieldTest, Filter, FilterCondition, HintKind, KeyHint, NearTest};
 use crate::json::FieldPath;
 use crate::kv::prefix_end;
 use crate::order::SortOrder;
@@ -89,9 +89,6 @@ impl IndexScan {
         filter: Option<&Filter>,
         revision: u64,
     ) -> Result<(), &'static str> {
-        if index.has_key_functions() {
-            return Err("the index has a function, so it only enforces uniqueness");
-        }
         if !index.serves(revision) {
             return Err(match index.definition.state() {
                 _ if index.definition.lacks_entries => {
@@ -121,11 +118,36 @@ impl IndexScan {
         match (&index.search, filter) {
             (Some(SearchIndex::Text(text)), Some(filter)) => Self::of_words(index, text, filter),
             (Some(SearchIndex::Place(place)), Some(filter)) => Self::of_areas(index, place, filter),
+            (Some(SearchIndex::Substring(path)), Some(filter)) => {
+                Self::find_substrings(index, path, filter)
+            }
             (Some(SearchIndex::Vector(_)), _) => {
                 Err("the index supports only ordering by `_distance`")
             }
             _ => Err("the query has no filter"),
         }
+    }
+
+    /// A scan for each of a few substrings that all documents must contain.
+    fn find_substrings(
+        index: &Arc<CompiledIndex>,
+        path: &FieldPath,
+        filter: &Filter,
+    ) -> Result<Vec<Self>, &'static str> {
+        let tests = bounds::tests_of(filter, path).into_iter();
+        let lookups = tests.filter_map(FieldTest::find_substrings).flat_map(|it| it.list_lookups());
+        let mut scans = Vec::new();
+        for (part, ranges) in lookups.take(super::substring::LOOKUPS_MAX) {
+            let tests = vec![FieldTest::Hint(KeyHint(HintKind::Substrings(part)))];
+            let conditions = vec![FilterCondition::Field { path: path.clone(), tests }];
+            let text = format!("documents whose `{path}` contains a part of the pattern");
+            let bound = SearchBound { text, filter: Filter { conditions } };
+            scans.push(Self::searching(index, ranges, bound));
+        }
+        if scans.is_empty() {
+            return Err("the filter has no pattern with three consecutive literal characters");
+        }
+        Ok(scans)
     }
 
     /// A scan for each area in which the places of all documents must lie.
@@ -222,9 +244,8 @@ impl IndexScan {
         let mut ranges: Option<Vec<EntryRange>> = None;
         let (mut bounded, mut equal, mut prefix) = (0, 0, Vec::new());
         for field in &index.fields {
-            let tests =
-                filter.map(|filter| bounds::tests_of(filter, &field.path)).unwrap_or_default();
-            let Some(mut intervals) = bounds::intervals(&tests, !roles.members) else { break };
+            let intervals = filter.and_then(|filter| field.find_intervals(filter, roles));
+            let Some(mut intervals) = intervals else { break };
             if prefixes.len() * intervals.len() > RANGES_MAX {
                 break;
             }
@@ -318,7 +339,7 @@ impl IndexScan {
     /// The conditions of `filter` that bound the key ranges, each as a filter of its own.
     pub(crate) fn bounds(&self, filter: &Filter) -> Vec<Filter> {
         let of_field = |field: &IndexedField| {
-            let tests = bounds::used(&bounds::tests_of(filter, &field.path), !self.roles.members);
+            let tests = field.list_used(filter, self.roles);
             let alone = |test: &FieldTest| FilterCondition::Field {
                 path: field.path.clone(),
                 tests: vec![test.clone()],
@@ -354,7 +375,8 @@ pub(super) fn covers(filter: &Filter, index: &CompiledIndex, bounded: usize) -> 
     };
     filter.conditions.iter().all(|condition| match condition {
         FilterCondition::Field { path, tests } => {
-            let said = index.fields[..bounded].iter().any(|field| field.path == *path);
+            let is_exact = |field: &IndexedField| field.path == *path && field.functions.is_empty();
+            let said = index.fields[..bounded].iter().any(is_exact);
             (said && tests.iter().all(|test| bounds::is_exact(test, path))) || met(condition)
         }
         FilterCondition::And(filters) => {

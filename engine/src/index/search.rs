@@ -5,6 +5,7 @@ use aerodb_proto as proto;
 
 use super::{
     INDEX_ENTRIES_MAX, IndexEntries, IndexingError, PlaceField, TextFields, VectorField, encode,
+    substring,
 };
 use crate::error::Error;
 use crate::json::{FieldPath, Value};
@@ -15,6 +16,7 @@ pub(crate) enum SearchIndex {
     Text(TextFields),
     Place(PlaceField),
     Vector(VectorField),
+    Substring(FieldPath),
 }
 
 impl SearchIndex {
@@ -34,6 +36,7 @@ impl SearchIndex {
             SearchIndex::Text(text) => text.paths().for_each(visit),
             SearchIndex::Place(place) => visit(&place.path),
             SearchIndex::Vector(vector) => visit(&vector.path),
+            SearchIndex::Substring(path) => visit(path),
         }
     }
 
@@ -50,6 +53,7 @@ impl SearchIndex {
             }
             SearchIndex::Place(place) => place.entries(name, document)?,
             SearchIndex::Vector(vector) => vector.entries(name, document)?,
+            SearchIndex::Substring(path) => substring::list_entries(path, document),
         };
         match entries.len() > INDEX_ENTRIES_MAX {
             true => Err(IndexingError::TooMany(name.to_owned())),
@@ -63,6 +67,7 @@ impl SearchIndex {
             SearchIndex::Text(_) => return encode::length(key, false),
             SearchIndex::Place(_) => PlaceField::ENTRY_BYTES,
             SearchIndex::Vector(vector) => vector.entry_bytes(),
+            SearchIndex::Substring(_) => substring::ENTRY_BYTES,
         };
         (key.len() >= length).then_some(length)
     }

@@ -146,6 +146,10 @@ impl FieldPath {
         self.string_order = Some(Arc::new(order));
     }
 
+    pub(crate) fn without_string_order(&self) -> Self {
+        Self { string_order: None, ..self.clone() }
+    }
+
     /// Whether it leads to the ID, which then does not sort as documents are stored.
     pub(crate) fn is_linguistic_id(&self) -> bool {
         self.string_order.is_some() && matches!(self.segments(), [only] if only.name() == "id")

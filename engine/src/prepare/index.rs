@@ -7,7 +7,7 @@ use aerodb_proto as proto;
 
 use super::{Error, InputErrorKind, body, check_collection_name};
 use crate::filter::Filter;
-use crate::index::{INDEX_FIELDS_MAX, has_key_function, split_key_functions};
+use crate::index::{INDEX_FIELDS_MAX, find_function_problem, split_key_functions};
 use crate::json::{FieldPath, Value};
 use crate::limits::Limits;
 use crate::order::{SortDirection, SortKey};
@@ -113,10 +113,7 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
         return Err(invalid("/fields/0", problem));
     }
     check_name(&index)?;
-    if index.fields.iter().any(|field| has_key_function(&field.path))
-        && (!index.unique || index.ttl_seconds.is_some())
-    {
-        let problem = "functions such as `$lower` require a unique index without `ttl_seconds`";
+    if let Some(problem) = find_function_problem(&index) {
         return Err(invalid("/fields", problem));
     }
     if index.ttl_seconds.is_some() && index.fields.len() > 1 {

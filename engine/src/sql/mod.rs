@@ -41,6 +41,7 @@ pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTE
 pub use explain::{ExplainMode, SqlInspection};
 pub(crate) use explain::{ScanMethod, ScanReport, ScanWork};
 pub(crate) use field_privileges::authorize_fields;
+pub use narrowing::is_indexable;
 pub(crate) use narrowing::narrow_conditions;
 pub use random::SqlRandom;
 pub(crate) use scan::{

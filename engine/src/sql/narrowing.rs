@@ -3,15 +3,16 @@
 
 use aerodb_proto::Collection;
 use aerodb_sql::{
-    JsonValue, ScanCondition, ScanOperator, SqlType, SqlValue, StructuredType, TableField,
+    JsonValue, ScanCondition, ScanOperator, ScanTest, SqlType, SqlValue, StructuredType, TableField,
 };
 
 use super::tables::{ID_FIELD, MappedTable};
 use super::values::{StoredForm, write_value};
 use crate::date_time::InCollection;
-use crate::filter::{FieldTest, Filter, FilterCondition, ValueSet};
+use crate::filter::{FieldTest, Filter, FilterCondition, KeyHint, ValueSet, split_like};
 use crate::ids::format_integer_id;
 use crate::json::{FieldPath, Value};
+use crate::order::StringOrder;
 
 /// Below this magnitude, stored integers and floats compare like the decimals they are read as.
 const EXACT_FLOAT_MAX: f64 = 9_007_199_254_740_992.0;
@@ -137,27 +138,127 @@ impl<'t> StoredField<'t> {
         bound.ok().filter(|bound| bound.as_str().and_then(crate::time::ParsedTime::parse).is_some())
     }
 
-    /// Bounds are inclusive, because encoding can round.
+    /// The stored form of `value`, if a stored value has it exactly when SQL finds the two equal.
+    fn encode_exact(&self, value: &SqlValue) -> Option<Value> {
+        use SqlValue::*;
+        let is_exact = matches!(value, Bool(_) | Int(_) | Text(_) | Uuid(_) | Date(_) | Enum(..));
+        self.encode(value).filter(|_| is_exact && self.is_scalar() && !self.is_date_time)
+    }
+
+    /// Whether it never stores an array, whose elements a negated test would compare.
+    fn is_scalar(&self) -> bool {
+        use SqlType::*;
+        !matches!(self.column_type, Dynamic | Json | Jsonb | Array(_) | Vector(_) | Row(_) | Record)
+    }
+
     fn build_tests(&self, operator: ScanOperator, value: &SqlValue) -> Option<Vec<FieldTest>> {
+        use ScanOperator::*;
         let lower = || self.encode_bound(value, -1).map(FieldTest::Gte);
         let upper = || self.encode_bound(value, 1).map(FieldTest::Lte);
-        Some(match (operator, value) {
-            (ScanOperator::Equal, _) => match self.encode(value) {
-                Some(stored) => vec![FieldTest::Eq(stored)],
-                None => vec![lower()?, upper()?],
+        // Other bounds are inclusive, because encoding can round.
+        let strict = || self.encode_exact(value).filter(|_| self.preserves_order());
+        let test = match (operator, value) {
+            (IsNull, _) => FieldTest::Eq(Value::Null),
+            (IsNotNull, _) if self.is_scalar() => FieldTest::Ne(Value::Null),
+            (Equal, _) => match self.encode(value) {
+                Some(stored) => FieldTest::Eq(stored),
+                None => return Some(vec![lower()?, upper()?]),
             },
-            (ScanOperator::In, SqlValue::Array(items)) => {
+            (NotEqual, _) => {
+                FieldTest::Nin(ValueSet::new(vec![self.encode_exact(value)?, Value::Null]))
+            }
+            (In, SqlValue::Array(items)) => {
                 let items = items.iter().filter(|item| !item.is_null());
                 let stored = items.map(|item| self.encode(item)).collect::<Option<_>>()?;
-                vec![FieldTest::In(ValueSet::new(stored))]
+                FieldTest::In(ValueSet::new(stored))
             }
-            (ScanOperator::In, _) => return None,
+            (Like, SqlValue::Text(pattern)) if self.is_plain_text() => {
+                let prefix = split_like(pattern).into_iter().next();
+                FieldTest::StartsWith(prefix.filter(|prefix| !prefix.is_empty())?)
+            }
+            (IsNotNull | In | Contains | Overlaps | Like | ILike, _) => return None,
+            (_, SqlValue::Enum(enum_type, at)) => {
+                let split = *at + usize::from(matches!(operator, Greater | LessOrEqual));
+                let (below, above) = enum_type.labels.split_at_checked(split)?;
+                let labels = if matches!(operator, Less | LessOrEqual) { below } else { above };
+                FieldTest::In(ValueSet::new(labels.iter().cloned().map(Value::String).collect()))
+            }
             // In `jsonb`, values of other types are less or greater than every string.
             (_, SqlValue::Json(json)) if !matches!(json, JsonValue::String(_)) => return None,
-            (ScanOperator::Greater | ScanOperator::GreaterOrEqual, _) => vec![lower()?],
-            (ScanOperator::Less | ScanOperator::LessOrEqual, _) => vec![upper()?],
-        })
+            (Greater, _) => strict().map(FieldTest::Gt).or_else(lower)?,
+            (GreaterOrEqual, _) => lower()?,
+            (Less, _) => strict().map(FieldTest::Lt).or_else(upper)?,
+            (LessOrEqual, _) => upper()?,
+        };
+        Some(vec![test])
     }
+
+    /// The bound of a text column in its linguistic order.
+    fn build_text_bound(&self, operator: ScanOperator, value: &SqlValue) -> Option<FieldTest> {
+        let SqlValue::Text(text) = value else { return None };
+        let bound = || Value::from(&**text);
+        match operator {
+            _ if !self.is_plain_text() || self.name == ID_FIELD => None,
+            ScanOperator::Greater | ScanOperator::GreaterOrEqual => Some(FieldTest::Gte(bound())),
+            ScanOperator::Less | ScanOperator::LessOrEqual => Some(FieldTest::Lte(bound())),
+            _ => None,
+        }
+    }
+
+    fn narrow_test(&self, test: &ScanTest<'_>) -> Option<FilterCondition> {
+        let ScanTest { functions, operator, value, .. } = test;
+        let mut path = FieldPath::parse(self.name).ok()?;
+        if self.form == StoredForm::Computed || path.segments().len() > 1 {
+            return None;
+        }
+        let mut tests = Vec::new();
+        if functions.is_empty() {
+            tests = self.build_tests(*operator, value).unwrap_or_default();
+            if let Some(bound) = self.build_text_bound(*operator, value) {
+                path.set_string_order(StringOrder::Linguistic);
+                tests.push(bound);
+            }
+        }
+        if self.form != StoredForm::IntegerId {
+            let hints = KeyHint::derive(self.column_type, functions, *operator, value);
+            tests.extend(hints.into_iter().map(FieldTest::Hint));
+        }
+        (!tests.is_empty()).then_some(FilterCondition::Field { path, tests })
+    }
+}
+
+/// Whether an index on a column of this type can serve any condition besides `IS NULL`.
+pub fn is_indexable(column_type: &SqlType) -> bool {
+    use SqlType::*;
+    match column_type.base() {
+        Array(element) => {
+            matches!(*element, Bool | Int2 | Int4 | Int8 | Text | Uuid | Date | Enum(_))
+        }
+        Structured(kind) => {
+            use StructuredType::*;
+            matches!(kind, Char(_) | Inet | Cidr | MacAddress)
+        }
+        other => !matches!(other, Interval | Json | Jsonb | Vector(_) | Row(_) | Record),
+    }
+}
+
+fn narrow_all(
+    table: &MappedTable,
+    collection: &Collection,
+    conditions: &[ScanCondition<'_>],
+) -> Filter {
+    let translate = |condition: &ScanCondition<'_>| match condition {
+        ScanCondition::Test(test) => {
+            StoredField::new(table, collection, test.field).narrow_test(test)
+        }
+        ScanCondition::AnyOf(branches) => {
+            let filters: Vec<_> =
+                branches.iter().map(|it| narrow_all(table, collection, it)).collect();
+            let narrows = filters.iter().all(|filter| !filter.conditions.is_empty());
+            narrows.then_some(FilterCondition::Or(filters))
+        }
+    };
+    Filter { conditions: conditions.iter().filter_map(translate).collect() }
 }
 
 /// A filter that matches at least the documents whose rows meet `conditions`.
@@ -166,12 +267,5 @@ pub(crate) fn narrow_conditions(
     collection: &Collection,
     conditions: &[ScanCondition<'_>],
 ) -> Filter {
-    let translate = |condition: &ScanCondition<'_>| {
-        let field = StoredField::new(table, collection, condition.field);
-        let tests = field.build_tests(condition.operator, &condition.value)?;
-        let path = FieldPath::parse(field.name).ok().filter(|path| path.segments().len() == 1)?;
-        Some(FilterCondition::Field { path, tests })
-    };
-    let filter = Filter { conditions: conditions.iter().filter_map(translate).collect() };
-    filter.comparing_date_times(collection.date_time_fields())
+    narrow_all(table, collection, conditions).comparing_date_times(collection.date_time_fields())
 }

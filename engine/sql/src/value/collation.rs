@@ -1,6 +1,7 @@
 //! The linguistic order of text: the CLDR root collation, which is also that of English.
 //!
-//! Nothing stored depends on this order, so the collation data can change between releases.
+//! Indexes with `$collate1` store sort keys, which ICU does not keep stable. The crate is therefore
+//! pinned. An update that changes a key needs a new index function, and a rebuild of those indexes.
 
 use std::cmp::Ordering;
 
@@ -29,6 +30,17 @@ pub fn collate_text(a: &str, b: &str) -> Ordering {
     }
     let collated = ROOT_COLLATOR.with(|collator| collator.compare(take_prefix(a), take_prefix(b)));
     collated.then_with(|| a.cmp(b))
+}
+
+/// Bytes that compare as [`collate_text`] compares the strings.
+pub fn build_sort_key(text: &str) -> Vec<u8> {
+    let mut key: Vec<u8> = Vec::new();
+    let Ok(()) =
+        ROOT_COLLATOR.with(|collator| collator.write_sort_key_to(take_prefix(text), &mut key));
+    // ICU's keys contain no zero.
+    key.push(0);
+    key.extend_from_slice(text.as_bytes());
+    key
 }
 
 impl SqlValue {
@@ -78,6 +90,32 @@ mod tests {
                 assert_eq!(collate_text(a, b), at.cmp(&other), "{a} and {b}");
             }
         }
+    }
+
+    #[test]
+    fn sort_keys_have_the_order_of_their_strings() {
+        let long = "x".repeat(COLLATED_BYTES_MAX - 1);
+        let parts =
+            "|a|A|é|e|\u{301}|ß|ss| |-|9|l·|И|\u{306}|Σ|中|한|ᄒ|か|カ|เ|ก|😀|\u{1}|\u{fdfa}";
+        let parts: Vec<&str> = parts.split('|').chain([long.as_str()]).collect();
+        let mut texts = vec![String::new()];
+        for _ in 0..3 {
+            let extend =
+                |text: &String| parts.iter().map(|it| format!("{text}{it}")).collect::<Vec<_>>();
+            texts = texts.iter().flat_map(extend).collect();
+        }
+        texts.sort_by_cached_key(|text| build_sort_key(text));
+        for pair in texts.windows(2) {
+            assert!(collate_text(&pair[0], &pair[1]).is_le(), "{pair:?}");
+        }
+    }
+
+    #[test]
+    fn stored_sort_keys_never_change() {
+        let text = "aZ é9-ßЯ中😀";
+        let key = build_sort_key(text);
+        let key = key.strip_suffix(text.as_bytes()).unwrap();
+        assert_eq!(key.escape_ascii().to_string(), "");
     }
 
     #[test]

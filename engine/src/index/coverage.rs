@@ -59,7 +59,8 @@ impl IndexScan {
     /// Whether its entries have the fields to evaluate `filter` and to return `columns`.
     pub(crate) fn holds_columns(&self, filter: &Filter, columns: &[&str]) -> bool {
         let fields = &self.index.fields;
-        let is_column = |it: &IndexedField| it.stores(&it.path) && it.path.segments().len() == 1;
+        let is_column =
+            |it: &IndexedField| it.functions.is_empty() && it.path.segments().len() == 1;
         let has_field = |name: &str| fields.iter().any(|it| it.path.segments()[0].name() == name);
         let mut holds_all = self.search.is_none()
             && !self.roles.members

@@ -57,7 +57,8 @@ impl IndexScan {
         let (mut sequence, mut reverse, mut is_total) = (EntrySequence::default(), None, false);
         let mut ascends_in_ties = false;
         for (at, key) in keys.iter().chain([&tie_breaker]).enumerate() {
-            if !key.is_id() && equal.iter().any(|field| field.stores(&key.path)) {
+            let is_fixed = |it: &IndexedField| it.stores(&key.path) || it.sorts_as(&key.path);
+            if !key.is_id() && equal.iter().any(is_fixed) {
                 sequence.sorted_keys = at + 1;
                 continue;
             }
@@ -151,14 +152,12 @@ impl IndexScan {
 impl IndexedField {
     /// Whether its keys are the unchanged values at `path`.
     pub(super) fn stores(&self, path: &FieldPath) -> bool {
-        self.functions.is_empty()
-            && self.path.string_order().is_none()
-            && self.path.has_place_of(path)
+        !self.is_transformed() && self.path.string_order().is_none() && self.path.has_place_of(path)
     }
 
     /// Whether its keys sort as the values at `path` do, apart from null.
     fn sorts_as(&self, path: &FieldPath) -> bool {
-        self.functions.is_empty() && self.path == *path
+        !self.is_transformed() && self.path == *path
     }
 }
 

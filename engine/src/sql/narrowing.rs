@@ -24,6 +24,8 @@ pub(super) struct StoredField<'t> {
     form: StoredForm,
     /// Filters and indexes compare its strings as timestamps.
     is_date_time: bool,
+    /// It stores decimals without rounding.
+    is_exact: bool,
 }
 
 impl<'t> StoredField<'t> {
@@ -44,7 +46,9 @@ impl<'t> StoredField<'t> {
             TableField::Undeclared(_) => (&SqlType::Dynamic, StoredForm::Plain),
         };
         let is_date_time = collection.date_time_fields().iter().any(|path| path == name);
-        Self { name, column_type, form, is_date_time }
+        let is_exact =
+            matches!(field, TableField::Column(at) if table.layout.columns[*at].is_exact);
+        Self { name, column_type, form, is_date_time, is_exact }
     }
 
     /// Whether stored values sort as SQL sorts the column.
@@ -93,8 +97,8 @@ impl<'t> StoredField<'t> {
                 StoredForm::Plain,
                 SqlValue::Numeric(number) | SqlValue::Json(JsonValue::Number(number)),
             ) => Value::from_decimal(number).filter(|_| {
-                // A large float of a schemaless field does not compare like its shortest digits.
-                matches!(self.column_type, SqlType::Numeric(_))
+                // A large stored float does not compare like its shortest digits.
+                (self.is_exact && matches!(self.column_type, SqlType::Numeric(_)))
                     || number.to_float().abs() < EXACT_FLOAT_MAX
             }),
             (StoredForm::Plain, SqlValue::Float(number)) => float(*number),

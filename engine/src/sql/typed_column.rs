@@ -12,7 +12,7 @@ use super::values::{StoredForm, write_value};
 use crate::filter::{FILTER_LIST_LEN_MAX, TypedComparison};
 use crate::json::{self, FieldPath, Value};
 
-/// A column of a SQL table or of a function's result.
+/// A column of a SQL table.
 #[derive(Clone, Copy, Debug)]
 pub struct TypedColumn<'t> {
     field: &'t str,
@@ -21,7 +21,7 @@ pub struct TypedColumn<'t> {
     form: StoredForm,
     is_not_null: bool,
     is_exact: bool,
-    collection: Option<&'t Collection>,
+    collection: &'t Collection,
 }
 
 impl MappedTable {
@@ -39,7 +39,7 @@ impl MappedTable {
             form: storage.form,
             is_not_null: column.is_not_null,
             is_exact: storage.is_exact,
-            collection: Some(collection),
+            collection,
         })
     }
 }
@@ -69,18 +69,6 @@ pub fn translate_like(pattern: &str, ignores_case: bool) -> String {
 }
 
 impl<'t> TypedColumn<'t> {
-    /// A column of rows that the interpreter has rendered as JSON.
-    pub fn of_result(field: &'t str, column_type: &'t SqlType) -> Self {
-        Self {
-            field,
-            column_type,
-            form: StoredForm::Computed,
-            is_not_null: false,
-            is_exact: false,
-            collection: None,
-        }
-    }
-
     /// The filter for the rows in which `comparison` is true or, if `is_negated`, false.
     ///
     /// # Errors
@@ -157,13 +145,12 @@ impl<'t> TypedColumn<'t> {
     /// Whether filters order the stored values as SQL orders the column.
     fn is_ordered(&self) -> bool {
         use SqlType::*;
-        let is_date_time =
-            |it: &Collection| it.date_time_fields().iter().any(|it| it == self.field);
+        let is_date_time = || self.collection.date_time_fields().iter().any(|it| it == self.field);
         match self.column_type.base() {
             Uuid | Date | Time | Timestamp => true,
-            TimestampTz => self.field == ID_FIELD || self.collection.is_some_and(is_date_time),
+            TimestampTz => self.field == ID_FIELD || is_date_time(),
             // `Filter::with_column_types` gives all fields but the ID their SQL order.
-            Text | Enum(_) => self.field != ID_FIELD && self.collection.is_some(),
+            Text | Enum(_) => self.field != ID_FIELD,
             Bool | Int2 | Int4 | Int8 | Numeric(_) | Float4 | Float8 => {
                 self.form != StoredForm::TextId
             }
@@ -174,11 +161,6 @@ impl<'t> TypedColumn<'t> {
     /// The stored value that equals `value`, if there is exactly one.
     fn encode(&self, value: &SqlValue) -> Option<Value> {
         let stored = match value {
-            SqlValue::Int(_) | SqlValue::Text(_) | SqlValue::Uuid(_) => {
-                write_value(value, self.column_type, self.form).ok()?
-            }
-            // A function's result spells some of the other types differently from a table.
-            _ if self.form == StoredForm::Computed => return None,
             // Equal values of these types can have different stored forms.
             SqlValue::Null | SqlValue::Citext(_) | SqlValue::Interval(_) => return None,
             SqlValue::Numeric(_) | SqlValue::Real(_) | SqlValue::Float(_)
@@ -220,7 +202,7 @@ impl<'t> TypedColumn<'t> {
             let JsonStep::Key(key) = step else { return None };
             path.extend([".", key]);
         }
-        let mut fields = self.collection?.indexes.iter().flat_map(|index| &index.fields);
+        let mut fields = self.collection.indexes.iter().flat_map(|index| &index.fields);
         if !fields.any(|field| field.path == path) || FieldPath::parse(&path).is_err() {
             return None;
         }

@@ -130,6 +130,10 @@ fn outcome(
             Some(name) if !column.starts_with('(') => (name, "desc"),
             _ => (column.as_str(), "asc"),
         };
+        // The server appends the functions of a native path to a column.
+        let start =
+            name.find(".$").filter(|_| facts.schema.runs_in_server && !name.starts_with('('));
+        let (name, functions) = name.split_at(start.unwrap_or(name.len()));
         let computed = || find_computed_path(name, table, columns).filter(|_| index.unique);
         let Some(path) = path_of(name, table, columns).or_else(computed) else {
             return lost_expression(index, column);
@@ -137,8 +141,11 @@ fn outcome(
         let mut declared = table.columns.iter().filter(|column| column.name == name);
         let ignores_case = declared
             .any(|it| base_type(&it.sql_type, facts.schema).rsplit('.').next() == Some("citext"));
-        let path =
-            if index.unique && ignores_case && path != "id" { path + ".$lower" } else { path };
+        let path = if index.unique && ignores_case && path != "id" {
+            path + ".$lower"
+        } else {
+            path + functions
+        };
         if !paths.contains(&path) {
             fields.push(json!({ "path": path, "order": order }));
             paths.push(path);
@@ -219,11 +226,7 @@ fn find_computed_path(
     columns: &[CollectionColumn],
 ) -> Option<String> {
     let expression = parse_expression(text).ok()?;
-    let (mut operand, mut functions) = (uncast(&expression), Vec::new());
-    while let Some((function, argument)) = split_key_function(operand) {
-        functions.insert(0, function);
-        operand = uncast(argument);
-    }
+    let (operand, functions) = split_key_functions(&expression);
     let path = path_of(&format!("({operand})"), table, columns)?;
     // The string functions would not apply to the stored value of another type.
     let is_string =
@@ -231,6 +234,24 @@ fn find_computed_path(
     let is_supported =
         (1..=KEY_FUNCTIONS_MAX).contains(&functions.len()) && columns.iter().all(is_string);
     is_supported.then(|| format!("{path}.{}", functions.join(".")))
+}
+
+/// The column inside `lower`, `upper` and `trim`, and their native names, innermost first.
+pub(crate) fn split_computed_column(text: &str) -> Option<(String, Vec<&'static str>)> {
+    let expression = parse_expression(text).ok()?;
+    let (Expr::Identifier(column), functions) = split_key_functions(&expression) else {
+        return None;
+    };
+    (functions.len() <= KEY_FUNCTIONS_MAX).then(|| (name_of(column), functions))
+}
+
+fn split_key_functions(expression: &Expr) -> (&Expr, Vec<&'static str>) {
+    let (mut operand, mut functions) = (uncast(expression), Vec::new());
+    while let Some((function, argument)) = split_key_function(operand) {
+        functions.insert(0, function);
+        operand = uncast(argument);
+    }
+    (operand, functions)
 }
 
 /// The native name of a call's function, and its argument.

@@ -27,6 +27,7 @@ pub use adoption::{AdoptionPlan, IdCounter, KeyCheck, plan_adoption};
 pub use columns::{CollectionColumn, ColumnKind, collection_columns};
 pub use custom_settings::describe_custom_settings;
 pub use ids::document_id;
+pub(crate) use indexes::split_computed_column;
 pub use names::is_app_schema;
 pub use omitted_settings::close_unknown_access;
 pub(crate) use policies::is_policy_role;

@@ -8,6 +8,7 @@ use aerodb_sql::SqlError;
 
 use super::cursor::{advise, exceed, refuse};
 use super::foreign_keys::check_key_targets;
+use super::index_forms::{SERVES_NO_QUERY, choose_forms};
 use super::load::{load_native, read_sources};
 use super::model::{
     API_ROLES, DefinitionModel, ModelTable, ObjectKey, StatementOrigin, describe_key,
@@ -62,6 +63,7 @@ pub(super) fn plan_changes(
     mut reader: DefinitionReader,
     is_incremental: bool,
 ) -> Result<DefinitionPlan, DefinitionError> {
+    choose_forms(old, &mut reader.model, is_incremental);
     let mut wanted = describe_wanted(old, &mut reader)?;
     let plan = translate_model(&reader.model, &wanted.compiled);
     review_notes(&old.plan, &plan, &mut reader)?;
@@ -276,7 +278,8 @@ fn review_notes(
         let (subject, text) = (format!("{}{place}", note.subject), &note.text);
         if note.kind != NoteKind::Missing {
             if !is_known {
-                reader.notify("notice", format!("{subject}: {text}"));
+                let level = if text.starts_with(SERVES_NO_QUERY) { "warning" } else { "notice" };
+                reader.notify(level, format!("{subject}: {text}"));
             }
         } else if note.subject.starts_with("index ") {
             // An index that is not unique cannot change a result.

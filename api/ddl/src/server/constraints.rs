@@ -5,7 +5,7 @@ use aerodb_sql::{SqlError, SqlResult};
 use super::cursor::{StatementCursor, exceed};
 use super::model::{IndexKey, ModelCheck, ModelIndex, ObjectKey, choose_name, describe_key};
 use super::reader::{DefinitionReader, report_duplicate_relation, report_missing_relation};
-use super::tables::{USE_COLLECTION_API, read_row_expression};
+use super::tables::{USE_COLLECTION_API, is_linguistic, read_row_expression};
 use crate::ForeignKey;
 use crate::definitions::tokens::{TokenKind, tokenize};
 
@@ -425,9 +425,7 @@ fn read_index_key(cursor: &mut StatementCursor<'_>) -> SqlResult<IndexKey> {
     } else {
         (cursor.read_name()?, false)
     };
-    if cursor.eat("collate") {
-        cursor.read_key()?;
-    }
+    let is_collated = cursor.eat("collate") && is_linguistic(&cursor.read_key()?.1);
     let mut operator_class = String::new();
     // Collations, operator classes and the order of nulls only decide which queries use the index.
     if ![",", ")", "asc", "desc", "nulls", "with"].iter().any(|word| cursor.is_at(word)) {
@@ -436,7 +434,7 @@ fn read_index_key(cursor: &mut StatementCursor<'_>) -> SqlResult<IndexKey> {
     }
     let is_descending = cursor.eat_any(&["asc", "desc"]) == Some("desc");
     cursor.eat_any(&["nulls first", "nulls last"]);
-    Ok(IndexKey { source, is_expression, is_descending, operator_class })
+    Ok(IndexKey { source, is_expression, is_descending, operator_class, is_collated })
 }
 
 /// Returns whether nulls are equal to each other.

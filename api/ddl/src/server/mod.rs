@@ -16,6 +16,7 @@ mod dependents;
 mod drops;
 mod foreign_keys;
 mod grants;
+mod index_forms;
 mod load;
 mod migration;
 mod model;
@@ -84,6 +85,8 @@ pub struct StoredCatalog {
     pub definitions: SqlDefinitions,
     /// All user collections, including those that SQL did not create.
     pub collections: Vec<StoredCollection>,
+    /// Whether new indexes must have forms that nodes at feature level 8 can maintain.
+    pub is_below_level_9: bool,
 }
 
 /// A user collection.

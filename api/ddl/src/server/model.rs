@@ -179,14 +179,16 @@ pub(super) struct ModelIndex {
     pub(super) origin: StatementOrigin,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct IndexKey {
     /// A column's name, or an expression.
     pub(super) source: String,
     pub(super) is_expression: bool,
     pub(super) is_descending: bool,
-    /// Without its schema. It gives the distance of a vector index.
+    /// Without its schema. It gives the distance of a vector index, or marks a native form.
     pub(super) operator_class: String,
+    /// It has a `COLLATE` clause with the linguistic order.
+    pub(super) is_collated: bool,
 }
 
 impl DefinitionModel {

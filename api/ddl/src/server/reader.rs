@@ -174,6 +174,7 @@ impl DefinitionReader {
             Some("alter") => self.alter_object(cursor)?,
             Some("drop") => self.drop_objects(cursor)?,
             Some("comment on") => self.accept_comment(cursor)?,
+            Some("reindex") => self.reindex(cursor)?,
             Some("set") => accept_setting(cursor)?,
             Some(verb @ ("grant" | "revoke")) => self.change_privileges(cursor, verb == "grant")?,
             Some(_) => drop(cursor.take_until(&[])),

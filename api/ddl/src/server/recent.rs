@@ -53,7 +53,9 @@ fn is_same_catalog(left: &StoredCatalog, right: &StoredCatalog) -> bool {
             catalog.collections.iter().map(|it| (&it.name, (&it.table, it.has_integer_ids)));
         tables.collect::<BTreeMap<_, _>>()
     });
-    left_tables == right_tables && left.definitions == right.definitions
+    left_tables == right_tables
+        && left.definitions == right.definitions
+        && left.is_below_level_9 == right.is_below_level_9
 }
 
 /// Reads, compiles and translates the stored definitions.

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use aerodb_proto::{SqlDefinitions, SqlTableSchema, SqlViewSource};
 
+use super::index_forms::FORM_CLASSES;
 use super::model::{
     API_ROLES, ColumnType, DefinitionModel, ElementType, IndexKey, ModelCheck, ModelColumn,
     ModelIndex, ModelSequence, ModelTable, ObjectKey, ValueSource,
@@ -256,13 +257,14 @@ fn render_check(check: &ModelCheck) -> String {
 fn render_keys(keys: &[IndexKey]) -> String {
     let render = |key: &IndexKey| {
         let order = if key.is_descending { " desc" } else { "" };
-        if key.is_expression {
-            format!("({}){order}", key.source)
-        } else if key.operator_class.starts_with("vector_") {
-            format!("{} {}{order}", quote_name(&key.source), quote_name(&key.operator_class))
-        } else {
-            quote_name(&key.source) + order
+        let mut sql =
+            if key.is_expression { format!("({})", key.source) } else { quote_name(&key.source) };
+        sql.extend(key.is_collated.then_some(" collate \"default\""));
+        let class = key.operator_class.as_str();
+        if FORM_CLASSES.contains(&class) || (class.starts_with("vector_") && !key.is_expression) {
+            sql += &format!(" {}", quote_name(class));
         }
+        sql + order
     };
     keys.iter().map(render).collect::<Vec<_>>().join(", ")
 }

@@ -407,6 +407,11 @@ fn report_duplicate_column(name: &str, table: &ObjectKey) -> SqlError {
     SqlError::new("42701", format!("column \"{name}\" of relation \"{table}\" already exists"))
 }
 
+/// Whether the collation `name` has the order of all text.
+pub(super) fn is_linguistic(name: &str) -> bool {
+    matches!(name.split(['-', '_', '.']).next(), Some("default" | "en" | "und" | "unicode"))
+}
+
 /// Reads a `COLLATE` clause, if there is one. It must name the order that all text has.
 fn read_collation(cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
     let start = *cursor;
@@ -414,7 +419,7 @@ fn read_collation(cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
         return Ok(false);
     }
     let name = cursor.read_key()?.1;
-    if matches!(name.split(['-', '_', '.']).next(), Some("default" | "en" | "und" | "unicode")) {
+    if is_linguistic(&name) {
         return Ok(true);
     }
     let alternative = "Remove it: text sorts by the Unicode root collation, as English does.";

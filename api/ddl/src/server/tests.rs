@@ -5,6 +5,7 @@ use serde_json::json;
 use super::*;
 
 mod alterations;
+mod indexes;
 mod settings;
 mod views;
 
@@ -234,7 +235,7 @@ fn the_statements_of_a_dump_are_accepted() {
         ALTER TABLE ONLY items ALTER COLUMN "id" SET DEFAULT "nextval"('"items_id_seq"'::"regclass");
         CREATE UNIQUE INDEX items_pkey ON public.items USING btree (id);
         ALTER TABLE items ADD CONSTRAINT "items_pkey" PRIMARY KEY USING INDEX "items_pkey";
-        CREATE INDEX items_label ON items (lower(label));
+        CREATE INDEX items_label ON items (md5(label));
         ALTER TABLE items REPLICA IDENTITY FULL;
         ALTER PUBLICATION supabase_realtime ADD TABLE ONLY public.items;
         GRANT ALL ON SEQUENCE "public"."items_id_seq" TO "anon";

@@ -7,6 +7,7 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::SqlFunction;
 use serde_json::Value;
 
+use super::index_forms::{apply_forms, note_unused};
 use super::model::{
     ColumnType, DefinitionModel, ElementType, IndexKey, ModelIndex, ModelTable, ObjectKey,
     format_origin,
@@ -35,6 +36,7 @@ pub(super) fn translate_model(model: &DefinitionModel, compiled: &SqlSchema) -> 
     plan.closed_access.retain(|it| !model.native_collections.contains_key(&it.collection));
     super::search_indexes::add_search_indexes(model, &mut plan);
     adapt_constraints(model, &mut plan);
+    note_unused(model, compiled.catalog(), &mut plan);
     for collection in &mut plan.collections {
         // The interpreter checks `NOT NULL`, after BEFORE triggers and with its SQLSTATE.
         if let Some(Value::Object(schema)) = collection.definition.get_mut("schema") {
@@ -159,7 +161,9 @@ fn describe_table(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) 
         columns: columns.collect(),
         primary_key: table.primary_key.clone(),
         foreign_keys: table.foreign_keys.clone(),
-        indexes: indexes.map(|index| describe_index(table, index)).collect(),
+        indexes: indexes
+            .flat_map(|index| apply_forms(model, table, index, describe_index(table, index)))
+            .collect(),
         row_security: table.has_row_security,
         policies: table.policies.clone(),
         place: format_origin(table.origin),

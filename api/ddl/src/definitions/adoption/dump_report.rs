@@ -62,6 +62,7 @@ pub(super) fn describe_dump(
     let mut translated = translate_stored(&StoredCatalog {
         definitions: defined.definitions.clone().unwrap_or_default(),
         collections: collections.collect(),
+        ..StoredCatalog::default()
     })?;
     let mut plan = base.clone();
     for collection in &mut plan.collections {

@@ -116,10 +116,11 @@ impl PartSelection<'_> {
                 || (self.schema.has_all_grants
                     && note.text.starts_with("row-level security is disabled and nothing"))
                 || (is_qualified && note.text.starts_with("renamed to"));
-            let is_searchable = note.subject.strip_prefix("index ").is_some_and(|name| {
-                defined.indexes.iter().any(|it| it["name"] == name && it.get("fields").is_none())
-            });
-            !is_installed && !is_outdated && !is_searchable
+            let is_built = note
+                .subject
+                .strip_prefix("index ")
+                .is_some_and(|name| defined.indexes.iter().any(|it| it["name"] == name));
+            !is_installed && !is_outdated && !is_built
         });
         if !self.has(&name_part(table, ACCESS)) {
             let text = "the policies are created as native policies, which SQL statements cannot \

@@ -117,7 +117,7 @@ fn render_index(table: &TableSchema, index: &TableIndex) -> String {
         None => quote_name(key),
     };
     let mut keys = index.columns.iter().map(render_key).collect::<Vec<_>>().join(", ");
-    if index.operator_class.starts_with("vector_") {
+    if index.operator_class.starts_with("vector_") || index.operator_class.ends_with("_trgm_ops") {
         keys = format!("{keys} {}", quote_name(&index.operator_class));
     }
     let name = if index.name.is_empty() { String::new() } else { quote_name(&index.name) };

@@ -93,6 +93,7 @@ impl SqlAdoption {
         let native = catalog.collections.iter().filter(|found| found.table.is_none());
         let collections = native.cloned().collect();
         let mut empty = StoredCatalog { collections, ..StoredCatalog::default() };
+        empty.is_below_level_9 = catalog.is_below_level_9;
         if catalog.definitions.postgres_rules {
             // The setting changes how policies are translated.
             empty.definitions.source = aerodb_ddl::POSTGRES_RULES_ON.to_owned();

@@ -41,7 +41,11 @@ pub(in crate::routes::admin) fn read_catalog(view: &StateView) -> StoredCatalog 
         table: collection.sql_table.as_deref().cloned(),
         has_integer_ids: collection.integer_ids,
     });
-    StoredCatalog { definitions: view.sql_definitions(), collections: collections.collect() }
+    StoredCatalog {
+        definitions: view.sql_definitions(),
+        collections: collections.collect(),
+        is_below_level_9: view.feature_level() < proto::FEATURE_LEVEL_9,
+    }
 }
 
 /// Whether `change` drops its collection for good.
@@ -69,7 +73,7 @@ pub(in crate::routes::admin) fn apply_plan(
         collections.push(StoredCollection { name, table, has_integer_ids });
     }
     let definitions = plan.definitions.as_ref().unwrap_or(&stored.definitions).clone();
-    StoredCatalog { definitions, collections }
+    StoredCatalog { definitions, collections, is_below_level_9: stored.is_below_level_9 }
 }
 
 /// Compiles `stored` for the interpreter, reusing the parsed statements of `view`.

@@ -101,6 +101,16 @@ pub enum ScanFunction {
     Trim,
 }
 
+impl ScanFunction {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Lower => "lower",
+            Self::Upper => "upper",
+            Self::Trim => "trim",
+        }
+    }
+}
+
 /// A test of one field.
 #[derive(Clone, Debug)]
 pub struct ScanTest<'a> {
@@ -365,7 +375,7 @@ pub trait SqlHost {
     }
 
     /// About how many rows a scan for `request` would examine under the caller's policies, or
-    /// `None` if that is unknown. Counting can stop at `rows_max`.
+    /// `None` if that is unknown or the scan would be refused. Counting can stop at `rows_max`.
     fn estimate_rows(
         &mut self,
         _request: &ScanRequest<'_>,
@@ -383,6 +393,11 @@ pub trait SqlHost {
     /// Reads rows that the policies allow. Calls [`SqlMeter::report_path`] before it reads, and
     /// [`SqlMeter::count_read`] for each row examined.
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage>;
+
+    /// Where to record scans, joins and sorts, if the call is being explained.
+    fn profile(&mut self) -> Option<&mut crate::QueryProfile> {
+        None
+    }
 
     /// Fails if the request was cancelled or its deadline has passed. It is called periodically.
     fn check_interrupt(&self) -> SqlResult<()> {

@@ -1,7 +1,7 @@
 //! Limits, and the meter that enforces them. Work is counted, never timed, so a call meets the
 //! same limit on every machine.
 
-use crate::{MemoryLease, ScanPath, SessionZone, SqlError, SqlResult, SqlValue};
+use crate::{MemoryLease, QueryProfile, ScanPath, SessionZone, SqlError, SqlResult, SqlValue};
 
 /// The size of one script.
 pub(crate) const SCRIPT_BYTES_MAX: usize = 4 << 20;
@@ -39,6 +39,12 @@ pub(crate) const CACHED_REGEXES_MAX: usize = 128;
 pub(crate) const VIEW_DEPTH_MAX: usize = 16;
 /// Computed values in the conditions that enter one definer view. Further conditions stay outside.
 pub(crate) const BARRIER_OPERANDS_MAX: usize = 16;
+/// Inner-joined relations that are reordered. Larger joins run in their written order.
+pub(crate) const REORDERED_RELATIONS_MAX: usize = 12;
+/// Orders of one join that a plan keeps.
+pub(crate) const JOIN_ORDERS_MAX: usize = 4;
+/// Nodes and expressions of a join or subquery that is planned in several ways.
+pub(crate) const COPIED_NODES_MAX: usize = 300;
 /// Rows that are first taken from a vector index.
 pub(crate) const NEAREST_ROWS_MIN: usize = 40;
 /// Rows that are taken from a vector index if too few of the first ones meet the conditions.
@@ -130,6 +136,8 @@ pub struct SqlMeter {
     lease: MemoryLease,
     /// The path of the running scan.
     pub(crate) path: Option<ScanPath>,
+    /// The scans so far.
+    pub(crate) profile: QueryProfile,
 }
 
 impl SqlMeter {
@@ -145,6 +153,7 @@ impl SqlMeter {
             session_bytes: 0,
             lease: MemoryLease::default(),
             path: None,
+            profile: QueryProfile::default(),
         }
     }
 
@@ -258,6 +267,11 @@ impl SqlMeter {
         self.reserve(bytes)?;
         self.statement_bytes += bytes;
         Ok(())
+    }
+
+    /// Stops counting memory that was retained.
+    pub(crate) fn release(&mut self, bytes: usize) {
+        self.statement_bytes = self.statement_bytes.saturating_sub(bytes);
     }
 
     /// Charges for a newly computed value.

@@ -3,7 +3,7 @@
 //! A statement has one array of slots. Each relation and each computed column has its own, so a
 //! correlated subquery or the inner side of a join reads outer values directly.
 
-use std::cmp::Ordering;
+use std::cmp::{Ordering, Reverse};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use crate::builtins::BuiltInFunction;
 use crate::limits::with_stack;
 use crate::syntax::tree::{JoinKind, SetOperator, SubqueryKind, WindowFrame};
 use crate::{
-    RowOperation, RowType, ScanOperator, ScanOrder, SortDirection, SqlFunction, SqlTable, SqlType,
-    SqlValue, SqlView, TableField,
+    RowOperation, RowType, ScanFunction, ScanOperator, ScanOrder, SortDirection, SqlFunction,
+    SqlTable, SqlType, SqlValue, SqlView, TableField,
 };
 
 /// A shared value that is equal only to itself.
@@ -75,6 +75,21 @@ pub(crate) enum ExprKind {
     Array,
     Row(Arc<RowType>),
     Subquery(ByIdentity<BoundSubquery>),
+    /// Whether the subquery has the operand among its rows. The result is never null.
+    Exists(ByIdentity<BoundSubquery>),
+    /// The operand, whose value is kept for the statement. Copies share that value.
+    Once(ByIdentity<()>),
+}
+
+impl ExprKind {
+    pub(crate) fn is_volatile(&self) -> bool {
+        match self {
+            Self::BuiltIn(function) => function.is_volatile,
+            Self::Subquery(subquery) => subquery.0.is_volatile,
+            Self::Call(function, _) => !function.0.syntax.options.is_stable,
+            _ => false,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -175,12 +190,13 @@ impl BoundExpr {
     }
 
     pub(crate) fn is_volatile(&self) -> bool {
-        self.any(&mut |kind| match kind {
-            ExprKind::BuiltIn(function) => function.is_volatile,
-            ExprKind::Subquery(subquery) => subquery.0.is_volatile,
-            ExprKind::Call(function, _) => !function.0.syntax.options.is_stable,
-            _ => false,
-        })
+        self.any(&mut ExprKind::is_volatile)
+    }
+
+    /// The subquery that it is, if that can be probed.
+    pub(crate) fn as_probed(&self) -> Option<(&BoundSubquery, &ProbePlan)> {
+        let ExprKind::Subquery(subquery) = &self.kind else { return None };
+        Some((&*subquery.0, subquery.0.probe.as_ref()?))
     }
 }
 
@@ -195,6 +211,16 @@ pub(crate) struct BoundSubquery {
     pub(crate) is_volatile: bool,
     /// The buffer that keeps the result, if it is not correlated.
     pub(crate) buffer: usize,
+    pub(crate) probe: Option<ProbePlan>,
+}
+
+/// Finds the rows of a subquery whose value is the one in `slot`.
+#[derive(Debug)]
+pub(crate) struct ProbePlan {
+    pub(crate) plan: PlanNode,
+    pub(crate) slot: usize,
+    /// Whether the subquery was written with `EXISTS`, as opposed to `IN`.
+    pub(crate) is_exists: bool,
 }
 
 /// A statement or expression that is ready to run.
@@ -209,6 +235,8 @@ pub(crate) struct BoundQuery {
     /// Whether a function or CTE can write while a scan is open.
     pub(crate) writes_while_reading: bool,
     pub(crate) slot_count: usize,
+    /// Whether each slot is read.
+    pub(crate) used_slots: Vec<bool>,
     pub(crate) buffer_count: usize,
     /// The types of record variables that the plan assumes.
     pub(crate) assumptions: Vec<(usize, SqlType)>,
@@ -228,7 +256,7 @@ pub(crate) struct ViewUse {
 }
 
 /// A definer view. Only leakproof conditions pass from the statement to its rows.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct BarrierPlan {
     pub(crate) input: PlanNode,
     /// The name of the view.
@@ -240,14 +268,14 @@ pub(crate) struct BarrierPlan {
 }
 
 /// A search for a `tsquery`, or for the nearest vectors by a `distance`.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct SearchPlan {
     pub(crate) field: TableField,
     pub(crate) distance: Option<&'static str>,
     pub(crate) operand: BoundExpr,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum PlanNode {
     /// One row without columns.
     Unit,
@@ -263,6 +291,8 @@ pub(crate) enum PlanNode {
         ordinal_slot: usize,
     },
     Join(Box<JoinPlan>),
+    /// Several orders of one join. The first is preferred.
+    Choice(Vec<JoinCandidate>),
     /// `carried` are the input slots that are still needed. They come from a group's first row.
     Aggregate {
         input: Box<PlanNode>,
@@ -301,6 +331,69 @@ pub(crate) enum PlanNode {
     Barrier(Box<BarrierPlan>),
 }
 
+impl PlanNode {
+    /// The scan, if it only scans and filters.
+    pub(crate) fn as_scan(&self) -> Option<&ScanPlan> {
+        match self {
+            Self::Scan(scan) => Some(scan),
+            Self::Filter(input, _) => input.as_scan(),
+            _ => None,
+        }
+    }
+
+    /// The scan that its joins start with.
+    pub(crate) fn find_first_scan(&self) -> Option<&ScanPlan> {
+        match self {
+            Self::Filter(input, _) | Self::Project(input, ..) => input.find_first_scan(),
+            Self::Join(join) => join.sides[0].find_first_scan(),
+            other => other.as_scan(),
+        }
+    }
+}
+
+/// How many rows a plan is likely to read, judged by the catalog alone. Less is better.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum AccessClass {
+    /// One row, by a unique key.
+    Unique,
+    /// The rows of a function, list, CTE or limit, which no condition makes cheaper.
+    Computed,
+    /// The rows with given values in this many leading fields of an index.
+    Indexed(Reverse<usize>),
+    Full,
+}
+
+impl AccessClass {
+    pub(crate) const INDEXED: Self = Self::Indexed(Reverse(1));
+
+    pub(crate) fn uses_index(self) -> bool {
+        matches!(self, Self::Unique | Self::Indexed(_))
+    }
+
+    /// Prefix lengths say nothing between different tables.
+    pub(crate) fn without_prefix(self) -> Self {
+        if matches!(self, Self::Indexed(_)) { Self::INDEXED } else { self }
+    }
+}
+
+/// A [`crate::ScanTest`] before its value is computed.
+#[derive(Clone, Debug)]
+pub(crate) struct TestPlan {
+    pub(crate) field: TableField,
+    pub(crate) functions: Vec<ScanFunction>,
+    pub(crate) operator: ScanOperator,
+    pub(crate) value: BoundExpr,
+}
+
+/// A [`crate::ScanCondition`] before its values are computed.
+#[derive(Clone, Debug)]
+pub(crate) enum ConditionPlan {
+    Test(TestPlan),
+    /// A condition that does not read the row, as in `$1 is null or status = $1`.
+    Guard(BoundExpr),
+    AnyOf(Vec<Vec<ConditionPlan>>),
+}
+
 #[derive(Debug)]
 pub(crate) struct BoundCte {
     pub(crate) plan: PlanNode,
@@ -310,19 +403,19 @@ pub(crate) struct BoundCte {
 }
 
 /// Writes a table's fields into the slots from `base` on, and the row's key after them.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ScanPlan {
     pub(crate) table: Arc<SqlTable>,
     pub(crate) base: usize,
     pub(crate) purpose: Option<RowOperation>,
-    pub(crate) conditions: Vec<(TableField, ScanOperator, BoundExpr)>,
+    pub(crate) conditions: Vec<ConditionPlan>,
     pub(crate) order: Option<ScanOrder>,
     pub(crate) search: Option<SearchPlan>,
     /// Whether a definer view reads the table, so that policies and privileges do not apply.
     pub(crate) as_owner: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct SetCall {
     /// If it returns a set, its value is an array of the rows.
     pub(crate) call: BoundExpr,
@@ -332,7 +425,7 @@ pub(crate) struct SetCall {
     pub(crate) is_spread: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct JoinPlan {
     /// Never `Right`: the binder swaps the sides.
     pub(crate) kind: JoinKind,
@@ -343,22 +436,75 @@ pub(crate) struct JoinPlan {
     pub(crate) keys: [Vec<BoundExpr>; 2],
     /// Whether the right side runs again for each left row. Otherwise it is buffered by its keys.
     pub(crate) is_lateral: bool,
+    /// Finds the right rows for the keys of one left row, so that buffering is optional.
+    pub(crate) lookup: Option<PlanNode>,
+    /// Whether a left row is expected to have at most one match.
+    pub(crate) is_unique: bool,
+    /// The first slot of the scan in `lookup`, if a sort relies on its order for one left row.
+    pub(crate) ordered_scan: Option<usize>,
 }
 
-#[derive(Debug)]
+impl JoinPlan {
+    /// A join without conditions.
+    pub(crate) fn new(
+        kind: JoinKind,
+        sides: [PlanNode; 2],
+        slots: [Vec<usize>; 2],
+        is_lateral: bool,
+    ) -> Self {
+        Self {
+            kind,
+            sides,
+            slots,
+            conditions: Vec::new(),
+            keys: Default::default(),
+            is_lateral,
+            lookup: None,
+            is_unique: false,
+            ordered_scan: None,
+        }
+    }
+}
+
+/// One order of a join.
+#[derive(Clone, Debug)]
+pub(crate) struct JoinCandidate {
+    pub(crate) plan: PlanNode,
+    /// Whether it starts as selectively as the preferred one, so that a sort can choose it.
+    pub(crate) can_provide_order: bool,
+    /// Whether a small first table is no reason to choose it.
+    pub(crate) is_unselective: bool,
+}
+
+#[derive(Clone, Debug)]
 pub(crate) struct SortPlan {
     pub(crate) input: PlanNode,
     pub(crate) slots: Range<usize>,
     /// Positions in `slots`.
     pub(crate) keys: Vec<(usize, SortDirection)>,
-    /// The order of the scan below that makes sorting unnecessary.
-    pub(crate) scan_order: Option<(Arc<SqlTable>, ScanOrder)>,
+    /// The first slot of the scan below that is asked for the order.
+    pub(crate) ordered_scan: Option<usize>,
+    /// Slots that are computed only for the rows that a limit keeps.
+    pub(crate) deferred: Vec<(usize, BoundExpr)>,
+    /// The slots that `deferred` reads.
+    pub(crate) carried: Vec<usize>,
     /// Whether the first key is a distance by which the scan below can search.
     pub(crate) is_by_distance: bool,
 }
 
+impl SortPlan {
+    pub(crate) fn new(
+        input: PlanNode,
+        slots: Range<usize>,
+        keys: Vec<(usize, SortDirection)>,
+    ) -> Self {
+        let (deferred, carried) = (Vec::new(), Vec::new());
+        Self { input, slots, keys, ordered_scan: None, deferred, carried, is_by_distance: false }
+    }
+}
+
 /// A call of an aggregate or window function.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AggregateCall {
     pub(crate) function: &'static BuiltInFunction,
     pub(crate) arguments: Vec<BoundExpr>,
@@ -377,7 +523,7 @@ pub(crate) struct AggregateCall {
 pub(crate) type FieldAssignments = Vec<(TableField, Option<BoundExpr>)>;
 
 /// Writes rows, and leaves each in the slots from `base` on.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ModifyPlan {
     pub(crate) table: Arc<SqlTable>,
     pub(crate) operation: RowOperation,
@@ -391,7 +537,7 @@ pub(crate) struct ModifyPlan {
     pub(crate) is_returned: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ConflictPlan {
     pub(crate) indexes: Vec<usize>,
     /// What both rows must meet for a conflict in a partial index to count.

@@ -207,12 +207,15 @@ impl<'a> SqlSession<'a> {
     }
 
     pub(crate) fn enter<T>(&mut self, run: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
-        let result = contain_panics(|| {
+        let mut result = contain_panics(|| {
             self.with_savepoint(|session| {
                 let value = run(session)?;
                 session.fire_deferred().map(|()| value)
             })
         });
+        if let Err(error) = &mut result {
+            self.meter.profile.explain_limit(error, self.meter.steps());
+        }
         // Only a panic leaves any of this behind.
         for _ in 0..std::mem::take(&mut self.open_savepoints) {
             self.host.close_savepoint(false);

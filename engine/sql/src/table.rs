@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::syntax::definitions::parse_standalone;
 use crate::syntax::program::ProgramSyntax;
 use crate::syntax::tokens::tokenize;
-use crate::{RowType, SqlResult, SqlType, TableField, UNDECLARED_FIELDS};
+use crate::{RowType, ScanFunction, SqlResult, SqlType, TableField, UNDECLARED_FIELDS};
 
 /// What the host declares about a collection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -131,6 +131,29 @@ impl SqlTable {
                 self.definition.name
             ),
         }
+    }
+
+    /// `schema.name`.
+    pub fn qualified_name(&self) -> String {
+        format!("{}.{}", self.definition.schema, self.definition.name)
+    }
+
+    pub(crate) fn name_field<'t>(&'t self, field: &'t TableField) -> &'t str {
+        match field {
+            TableField::Column(at) => &self.definition.columns[*at].name,
+            TableField::Undeclared(name) => name,
+        }
+    }
+
+    /// How an [`IndexDefinition`] lists the result of `functions` on `field`.
+    pub(crate) fn find_index_field(
+        &self,
+        field: &TableField,
+        functions: &[ScanFunction],
+    ) -> TableField {
+        functions.iter().fold(field.clone(), |key, function| {
+            TableField::Undeclared(format!("{}.${}", self.name_field(&key), function.name()))
+        })
     }
 
     /// Fails if a statement cannot give a value for `field`.

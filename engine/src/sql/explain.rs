@@ -1,17 +1,14 @@
 //! `EXPLAIN`: reports how a query read each table. The interpreter chooses a scan when it has the
 //! values of the conditions, so the report is recorded while the query runs.
 
-use std::sync::Arc;
+use std::cell::RefCell;
 
 use aerodb_proto::{SqlResultColumn, SqlResultSet};
-use aerodb_sql::{SearchKind, SqlMeter, SqlResult, SqlValue};
+use aerodb_sql::{OperatorWork, ProfileEntry, QueryProfile, SqlResult, SqlValue};
 
 use super::execute::{READ_RESULT_BYTES_MAX, SqlOutput};
 use super::render::ResultWriter;
-use super::scan_plan::KeyScan;
-use super::tables::MappedTable;
 use crate::credential::Principal;
-use crate::index::CompiledIndex;
 
 /// The names and types of the columns of `EXPLAIN ANALYZE`.
 const COLUMNS: [(&str, &str); 7] = [
@@ -51,94 +48,68 @@ pub enum ExplainMode {
     Analyze,
 }
 
-/// How a scan finds its rows.
-pub(crate) struct ScanMethod {
+/// A row of the report.
+struct ReportRow {
+    table: Option<String>,
     access: &'static str,
-    index: Option<Arc<CompiledIndex>>,
+    index: Option<String>,
+    work: OperatorWork,
 }
 
-impl ScanMethod {
-    /// Nothing is read, because the caller's policies admit no row.
-    pub(crate) const SKIPPED: Self = Self { access: "not read", index: None };
-
-    pub(super) fn of_keys(scan: &KeyScan) -> Self {
-        let access = match (&scan.index, scan.is_bounded()) {
-            _ if scan.is_lookup() => "ID lookup",
-            (Some(_), true) => "index scan",
-            (Some(_), false) => "full index scan",
-            (None, true) => "ID range scan",
-            (None, false) => "full scan",
-        };
-        Self { access, index: scan.index.clone() }
+impl ReportRow {
+    fn from_entry(entry: &ProfileEntry) -> Self {
+        let table = entry.table.as_ref().map(|table| table.qualified_name());
+        Self { table, access: entry.path.access, index: entry.path.index.clone(), work: entry.work }
     }
 
-    /// A read that the document query planner serves.
-    pub(crate) fn of_query(search: Option<&SearchKind>) -> Self {
-        let access = match search {
-            Some(SearchKind::Text(_)) => "text index search",
-            Some(SearchKind::Nearest { .. }) => "vector index search",
-            None => "document query",
-        };
-        Self { access, index: None }
+    fn into_values(self, has_steps: bool) -> Vec<SqlValue> {
+        let OperatorWork { runs, rows_read, rows_returned, steps } = self.work;
+        let names = [self.table, Some(self.access.to_owned()), self.index];
+        let counts = [Some(runs), Some(rows_read), Some(rows_returned), has_steps.then_some(steps)];
+        let counts = counts.map(|count| count.map(|count| SqlValue::Int(count.cast_signed())));
+        let names = names.map(|name| name.map(SqlValue::text));
+        names.into_iter().chain(counts).map(Option::unwrap_or_default).collect()
     }
 }
 
-/// The work of one or more pages of scans.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct ScanWork {
-    scans: u64,
-    rows_read: u64,
-    rows_returned: u64,
-    steps: u64,
+thread_local! {
+    /// The lookups of policies while a [`ScanReport`] exists. They run deep inside filters, which
+    /// know nothing of the query.
+    static POLICY_LOOKUPS: RefCell<Option<Vec<ReportRow>>> = const { RefCell::new(None) };
 }
 
-impl ScanWork {
-    /// The reading of `meter` before a page.
-    pub(crate) fn start_page(meter: &SqlMeter, is_first_page: bool) -> Self {
-        let (rows_read, steps) = (meter.read_rows(), meter.steps());
-        Self { scans: is_first_page.into(), rows_read, rows_returned: 0, steps }
-    }
-
-    /// The work since [`Self::start_page`].
-    pub(crate) fn finish_page(self, meter: &SqlMeter, rows_returned: usize) -> Self {
-        Self {
-            scans: self.scans,
-            rows_read: meter.read_rows() - self.rows_read,
-            rows_returned: rows_returned as u64,
-            steps: meter.steps() - self.steps,
+/// Records a read for a policy, if a query is being explained. `describe` returns the table, the
+/// index and the work.
+pub(crate) fn record_policy_lookup(
+    describe: impl FnOnce() -> (String, Option<String>, OperatorWork),
+) {
+    POLICY_LOOKUPS.with_borrow_mut(|rows| {
+        let Some(rows) = rows else { return };
+        let (table, index, work) = describe();
+        let table = Some(table);
+        match rows.iter_mut().find(|row| row.table == table && row.index == index) {
+            Some(row) => row.work += work,
+            None => rows.push(ReportRow { table, access: "policy lookup", index, work }),
         }
-    }
-
-    fn add_work(&mut self, other: Self) {
-        self.scans += other.scans;
-        self.rows_read += other.rows_read;
-        self.rows_returned += other.rows_returned;
-        self.steps += other.steps;
-    }
+    });
 }
 
-/// A table, the kind of access and the name of the index.
-type ScanKey = (String, &'static str, Option<String>);
-
-/// The scans of one query, in the order of their first use.
+/// The work of one query.
 pub(crate) struct ScanReport {
     mode: ExplainMode,
-    entries: Vec<(ScanKey, ScanWork)>,
+    pub(crate) profile: QueryProfile,
+}
+
+impl Drop for ScanReport {
+    fn drop(&mut self) {
+        POLICY_LOOKUPS.set(None);
+    }
 }
 
 impl ScanReport {
     pub(crate) fn new(mode: ExplainMode) -> Self {
-        Self { mode, entries: Vec::new() }
-    }
-
-    pub(crate) fn record_page(&mut self, table: &MappedTable, method: ScanMethod, work: ScanWork) {
-        let definition = &table.table.definition;
-        let index = method.index.map(|index| index.definition.name.clone());
-        let key = (format!("{}.{}", definition.schema, definition.name), method.access, index);
-        match self.entries.iter_mut().find(|(known, _)| *known == key) {
-            Some((_, total)) => total.add_work(work),
-            None => self.entries.push((key, work)),
-        }
+        POLICY_LOOKUPS.set(Some(Vec::new()));
+        Self { mode, profile: QueryProfile::default() }
     }
 
     /// Replaces the results of a query that succeeded with the report.
@@ -152,22 +123,21 @@ impl ScanReport {
 
     fn render_rows(self, rows_returned: u64, steps: u64) -> SqlResult<SqlResultSet> {
         let width = if self.mode == ExplainMode::Analyze { COLUMNS.len() } else { PLAN_COLUMNS };
-        let build_row = |table: Option<String>, access: &str, index: Option<String>, work| {
-            let ScanWork { scans, rows_read, rows_returned, steps } = work;
-            let names = [table, Some(access.to_owned()), index];
-            let names = names.map(|name| name.map_or(SqlValue::Null, SqlValue::text));
-            let counts = [scans, rows_read, rows_returned, steps];
-            let counts = counts.map(|count| SqlValue::Int(count.cast_signed()));
-            names.into_iter().chain(counts).take(width).collect::<Vec<_>>()
-        };
-        let (mut rows, mut total) = (Vec::new(), ScanWork::default());
-        for ((table, access, index), work) in self.entries {
-            total.add_work(work);
-            rows.push(build_row(Some(table), access, index, work));
+        let (mut rows, mut total) = (Vec::new(), OperatorWork::default());
+        for scan in &self.profile.scans {
+            total += scan.work;
+            rows.push(ReportRow::from_entry(scan).into_values(true));
         }
         if self.mode == ExplainMode::Analyze {
-            rows.push(build_row(None, "total", None, ScanWork { rows_returned, steps, ..total }));
+            let lookups = POLICY_LOOKUPS.take().into_iter().flatten();
+            let operators = self.profile.operators.iter().map(ReportRow::from_entry);
+            rows.extend(lookups.chain(operators).map(|row| row.into_values(false)));
+            let work = OperatorWork { rows_returned, steps, ..total };
+            rows.push(
+                ReportRow { table: None, access: "total", index: None, work }.into_values(true),
+            );
         }
+        rows.iter_mut().for_each(|row| row.truncate(width));
         let mut writer = ResultWriter::new(READ_RESULT_BYTES_MAX);
         writer.write_rows(&rows)?;
         let columns = COLUMNS[..width].iter().map(|(name, sql_type)| SqlResultColumn {

@@ -1,8 +1,6 @@
 //! Binds expressions: conversions, comparisons, conditionals and subqueries.
 
-use std::sync::Arc;
-
-use super::{QueryBinder, describe_columns, optimize::optimize, read_member};
+use super::{QueryBinder, describe_columns, read_member};
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::rewrite::ALL_FIELDS;
@@ -304,11 +302,7 @@ impl QueryBinder<'_> {
                         make_array_type(&subquery.output.result)?
                     }
                 };
-                Ok(BoundExpr::new(
-                    ExprKind::Subquery(ByIdentity(Arc::new(subquery))),
-                    Vec::new(),
-                    result,
-                ))
+                self.finish_subquery(subquery, result)
             }
         }
     }
@@ -378,7 +372,8 @@ impl QueryBinder<'_> {
         };
         Ok(BoundSubquery {
             kind,
-            plan: optimize(bound.plan, Vec::new()),
+            plan: bound.plan,
+            probe: None,
             output,
             outer_slots,
             is_volatile,
@@ -406,12 +401,11 @@ impl QueryBinder<'_> {
             let mut subquery = self.bind_subquery(SubqueryKind::Rows, query)?;
             let (test, common) = choose_test(&subquery.output.result)?;
             subquery.output = convert(subquery.output, &common)?;
-            let array = BoundExpr::new(
-                ExprKind::Subquery(ByIdentity(Arc::new(subquery))),
-                Vec::new(),
-                common.to_array(),
-            );
             let is_search = !is_all && test == ElementTest::Compare(ValueComparison::EQUAL);
+            if is_search {
+                subquery.probe = self.plan_probe(&subquery)?;
+            }
+            let array = self.finish_subquery(subquery, common.to_array())?;
             (if is_search { ElementTest::Search } else { test }, common, array)
         } else {
             let array = self.bind_expr(right)?;

@@ -84,17 +84,7 @@ pub(super) fn join(
     scope.relations.extend(other.relations);
     scope.columns.extend(other.columns);
     let kind = if kind == JoinKind::Right { JoinKind::Left } else { kind };
-    Ok((
-        JoinPlan {
-            kind,
-            sides,
-            slots,
-            conditions: Vec::new(),
-            keys: Default::default(),
-            is_lateral,
-        },
-        scope,
-    ))
+    Ok((JoinPlan::new(kind, sides, slots, is_lateral), scope))
 }
 
 impl QueryBinder<'_> {

@@ -5,13 +5,19 @@ mod call;
 mod expr;
 mod field_uses;
 mod from;
+mod joins;
 mod modify;
+mod narrow;
 mod optimize;
+mod order;
 mod pinning;
 mod query;
 mod search;
+mod semi_join;
+mod stable;
 mod system_columns;
 mod view;
+mod walk;
 
 use std::sync::Arc;
 
@@ -128,6 +134,7 @@ fn finish_query(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlResult
         plan => (plan, columns.into_iter().map(|(_, column)| column).collect()),
     };
     Ok(BoundQuery {
+        used_slots: walk::find_used_slots(&plan, &outputs, binder.slot_count),
         plan,
         outputs,
         row_type,

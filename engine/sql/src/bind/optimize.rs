@@ -1,20 +1,21 @@
-//! Moves conditions and orders down to the scans, and chooses how to join. The rules use no
-//! statistics, so a plan depends only on the catalog.
+//! Moves conditions down to the scans. The rules use no statistics, so a plan depends only on the
+//! catalog.
 
-use super::search::request_nearest;
+use super::joins::optimize_join;
+use super::order::limit_to_extreme;
+use super::stable::cache_stable_parts;
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::tree::JoinKind;
-use crate::{ScanOperator, ScanOrder, SortDirection, SqlTable, TableField};
 
-fn split_conjunction(conditions: Vec<BoundExpr>) -> Vec<BoundExpr> {
+pub(super) fn split_conjunction(conditions: Vec<BoundExpr>) -> Vec<BoundExpr> {
     let split = |it: BoundExpr| {
         if it.kind == ExprKind::And { split_conjunction(it.operands) } else { vec![it] }
     };
     conditions.into_iter().flat_map(split).collect()
 }
 
-fn filter(plan: PlanNode, conditions: Vec<BoundExpr>) -> PlanNode {
+pub(super) fn filter(plan: PlanNode, conditions: Vec<BoundExpr>) -> PlanNode {
     if conditions.is_empty() { plan } else { PlanNode::Filter(Box::new(plan), conditions) }
 }
 
@@ -42,105 +43,72 @@ pub(super) fn substitute(
     Some(BoundExpr::new(kind, operands, expr.result.clone()))
 }
 
-/// The string in `convert_to(string, 'UTF8')`. Its bytes sort as indexes sort the string.
-fn find_encoded(expr: &BoundExpr) -> Option<&BoundExpr> {
-    let ExprKind::BuiltIn(function) = &expr.kind else { return None };
-    let is_encoding = crate::builtins::find_overloads("convert_to").first() == Some(*function);
-    expr.operands.first().filter(|_| is_encoding)
-}
-
-impl ScanPlan {
-    pub(super) fn find_field(&self, expr: &BoundExpr) -> Option<TableField> {
-        let find = |expr: &BoundExpr| expr.as_slot()?.checked_sub(self.base);
-        let columns = self.table.definition.columns.len();
-        match &expr.kind {
-            ExprKind::Member(name)
-                if self.table.definition.is_schemaless
-                    && find(&expr.operands[0]) == Some(columns) =>
-            {
-                Some(TableField::Undeclared(name.clone()))
-            }
-            _ => find(expr).filter(|at| *at < columns).map(TableField::Column),
-        }
-    }
-
-    /// Whether `value` can be computed before the scan.
-    pub(super) fn is_known(&self, value: &BoundExpr) -> bool {
-        !value.is_volatile()
-            && !value.reads(|slot| (self.base..=self.base + self.table.width()).contains(&slot))
-    }
-
-    /// `condition` as a comparison of a field with a value that is known before the scan.
-    fn narrow_by(&self, condition: &BoundExpr) -> Option<(TableField, ScanOperator, BoundExpr)> {
-        let [a, b] = &condition.operands[..] else { return None };
-        let (field, value, is_swapped) =
-            [(a, b, false), (b, a, true)].into_iter().find_map(|(field, value, is_swapped)| {
-                let field = find_encoded(field).unwrap_or(field);
-                Some((self.find_field(field).filter(|_| self.is_known(value))?, value, is_swapped))
-            })?;
-        let operator = match condition.kind {
-            ExprKind::Compare(ValueComparison::EQUAL) => ScanOperator::Equal,
-            ExprKind::Quantified {
-                test: ElementTest::Search | ElementTest::Compare(ValueComparison::EQUAL),
-                is_all: false,
-            } if !is_swapped => ScanOperator::In,
-            ExprKind::Compare(ValueComparison {
-                accepts: [less, equal, greater],
-                nulls: NullHandling::Strict,
-            }) if less != greater => {
-                let operators = [
-                    [ScanOperator::Greater, ScanOperator::GreaterOrEqual],
-                    [ScanOperator::Less, ScanOperator::LessOrEqual],
-                ];
-                operators[usize::from(less != is_swapped)][usize::from(equal)]
-            }
-            _ => return None,
-        };
-        Some((field, operator, value.clone()))
-    }
-}
-
-/// Whether `condition`, pushed into `plan`, becomes a lookup in an index.
-fn reaches_index(plan: &PlanNode, condition: &BoundExpr) -> bool {
+/// How `plan` would be read if it were optimized for `conditions`, and `with_filters` also for its
+/// own.
+pub(super) fn rate_plan(
+    plan: &PlanNode,
+    conditions: &[&BoundExpr],
+    with_filters: bool,
+) -> AccessClass {
+    let rate_passing = |input: &PlanNode, passes: &dyn Fn(&BoundExpr) -> bool| {
+        let passing: Vec<_> = conditions.iter().copied().filter(|it| passes(it)).collect();
+        rate_plan(input, &passing, with_filters)
+    };
+    let rate_rewritten = |input: &PlanNode, rewrite: &dyn Fn(&BoundExpr) -> Option<BoundExpr>| {
+        let rewritten: Vec<_> = conditions.iter().copied().filter_map(rewrite).collect();
+        rate_plan(input, &rewritten.iter().collect::<Vec<_>>(), with_filters)
+    };
     with_stack(|| match plan {
-        PlanNode::Scan(scan) => scan.narrow_by(condition).is_some_and(|(field, operator, _)| {
-            matches!(operator, ScanOperator::Equal | ScanOperator::In)
-                && scan
-                    .table
-                    .definition
-                    .indexes
-                    .iter()
-                    .any(|it| !it.is_partial && it.fields.first() == Some(&field))
-        }),
-        PlanNode::Filter(input, _) => reaches_index(input, condition),
-        PlanNode::Project(input, outputs, base) => {
-            substitute(condition, outputs, *base).is_some_and(|it| reaches_index(input, &it))
+        PlanNode::Scan(scan) => scan.rate_access(&scan.narrow_by(conditions.iter().copied())),
+        PlanNode::Filter(input, own) => {
+            let mut all = conditions.to_vec();
+            let mut rest: Vec<_> = own.iter().filter(|_| with_filters).collect();
+            while let Some(condition) = rest.pop() {
+                if condition.kind == ExprKind::And {
+                    rest.extend(&condition.operands);
+                } else {
+                    all.push(condition);
+                }
+            }
+            rate_plan(input, &all, with_filters)
         }
+        PlanNode::Project(input, outputs, base) => {
+            let is_stable = !outputs.iter().any(BoundExpr::is_volatile);
+            rate_rewritten(input, &|it| substitute(it, outputs, *base).filter(|_| is_stable))
+        }
+        PlanNode::Aggregate { keys, .. } if keys.is_empty() => AccessClass::Computed,
         PlanNode::Aggregate { input, keys, calls, .. } => {
-            passes_groups(condition, keys, calls) && reaches_index(input, condition)
+            rate_passing(input, &|it| passes_groups(it, keys, calls))
         }
         PlanNode::Window { input, calls, carried } => {
-            passes_windows(condition, calls, carried) && reaches_index(input, condition)
+            rate_passing(input, &|it| passes_windows(it, calls, carried))
         }
         PlanNode::Distinct(input, keys) => {
-            passes_distinct(condition, input, keys) && reaches_index(input, condition)
+            rate_passing(input, &|it| passes_distinct(it, input, keys))
         }
-        PlanNode::Sort(sort) => reaches_index(&sort.input, condition),
-        PlanNode::Barrier(barrier) => barrier
-            .admit(condition, &mut Vec::new())
-            .is_some_and(|it| reaches_index(&barrier.input, &it)),
+        PlanNode::Sort(sort) => rate_plan(&sort.input, conditions, with_filters),
+        PlanNode::Barrier(barrier) => {
+            rate_rewritten(&barrier.input, &|it| barrier.admit(it, &mut Vec::new()))
+        }
         PlanNode::SetOperation { sides, work_buffer: None, .. } => {
-            sides.iter().all(|side| reaches_index(side, condition))
+            let [a, b] =
+                [0, 1].map(|side: usize| rate_plan(&sides[side], conditions, with_filters));
+            if a.uses_index() == b.uses_index() { a.max(b) } else { AccessClass::Full }
         }
-        PlanNode::Join(join) => {
-            let reaches = |side: usize| {
-                !reads_any(condition, &join.slots[1 - side])
-                    && reaches_index(&join.sides[side], condition)
+        PlanNode::Join(join) if join.kind != JoinKind::Full => {
+            let starts = if join.kind == JoinKind::Inner && !join.is_lateral { 0..2 } else { 0..1 };
+            let rate = |side: usize| {
+                rate_passing(&join.sides[side], &|it| !reads_any(it, &join.slots[1 - side]))
             };
-            let can_swap = join.kind == JoinKind::Inner && !join.is_lateral;
-            join.kind != JoinKind::Full && (reaches(0) || can_swap && reaches(1))
+            // One row of a side can have many matches.
+            if starts.map(rate).any(AccessClass::uses_index) {
+                AccessClass::INDEXED
+            } else {
+                AccessClass::Full
+            }
         }
-        _ => false,
+        PlanNode::Join(_) | PlanNode::With(..) => AccessClass::Full,
+        _ => AccessClass::Computed,
     })
 }
 
@@ -170,159 +138,55 @@ fn passes_distinct(condition: &BoundExpr, input: &PlanNode, keys: &[usize]) -> b
     !condition.reads(|slot| columns.contains(&slot) && !keys.contains(&slot))
 }
 
-/// Asks the scan below `plan` for an order, if nothing in between reorders rows.
-fn request_order(
-    plan: &mut PlanNode,
-    keys: Vec<(BoundExpr, SortDirection)>,
-) -> Option<(std::sync::Arc<SqlTable>, ScanOrder)> {
-    with_stack(|| match plan {
-        PlanNode::Filter(input, _) => request_order(input, keys),
-        PlanNode::Project(input, outputs, base) => {
-            let rewrite = |key: &BoundExpr| {
-                let output = key.as_slot().and_then(|slot| outputs.get(slot.checked_sub(*base)?));
-                let encoded = output.filter(|output| find_encoded(output).is_some());
-                encoded.cloned().or_else(|| substitute(key, outputs, *base))
-            };
-            let keys = keys.iter().map(|(key, direction)| Some((rewrite(key)?, *direction)));
-            request_order(input, keys.collect::<Option<_>>()?)
-        }
-        PlanNode::Join(join) if join.kind != JoinKind::Full => {
-            request_order(&mut join.sides[0], keys)
-        }
-        PlanNode::Barrier(barrier) => request_order(&mut barrier.input, keys),
-        PlanNode::Scan(scan) if scan.search.is_none() => {
-            let to_column = |field: &TableField| {
-                if let TableField::Column(at) = field { Some(*at) } else { None }
-            };
-            let find_column = |key: &BoundExpr| to_column(&scan.find_field(key)?);
-            let encoded = keys.iter().filter_map(|(key, _)| find_column(find_encoded(key)?));
-            let encoded_columns: Vec<usize> = encoded.collect();
-            let keys = keys
-                .iter()
-                .map(|(key, way)| Some((find_column(find_encoded(key).unwrap_or(key))?, *way)))
-                .collect::<Option<_>>()?;
-            let fixed = scan.conditions.iter().filter(|it| it.1 == ScanOperator::Equal);
-            scan.order = Some(ScanOrder {
-                fixed_columns: fixed.filter_map(|it| to_column(&it.0)).collect(),
-                encoded_columns,
-                keys,
-            });
-            Some(scan.table.clone()).zip(scan.order.clone())
-        }
-        _ => None,
-    })
-}
-
-/// Whether `condition` removes the rows in which all of `slots` are null.
-fn rejects_nulls(condition: &BoundExpr, slots: &[usize]) -> bool {
-    matches!(condition.kind, ExprKind::Compare(ValueComparison { nulls: NullHandling::Strict, .. }))
-        && condition
-            .operands
-            .iter()
-            .filter_map(BoundExpr::as_slot)
-            .any(|slot| slots.contains(&slot))
-}
-
-fn optimize_join(mut join: JoinPlan, mut above: Vec<BoundExpr>) -> PlanNode {
-    let mut on = split_conjunction(std::mem::take(&mut join.conditions));
-    let mut to_left = Vec::new();
-    // Only an inner join can start from its right side.
-    if join.kind == JoinKind::Left && above.iter().any(|it| rejects_nulls(it, &join.slots[1])) {
-        join.kind = JoinKind::Inner;
-    }
-    if join.kind == JoinKind::Inner {
-        on.append(&mut above);
-        let is_selective = |side: usize| {
-            on.iter().any(|it| {
-                !reads_any(it, &join.slots[1 - side]) && reaches_index(&join.sides[side], it)
-            })
-        };
-        if !join.is_lateral && !is_selective(0) && is_selective(1) {
-            join.sides.reverse();
-            join.slots.reverse();
-        }
-    }
-    let [left_slots, right_slots] = &join.slots;
-    if join.kind != JoinKind::Full {
-        let movable = if join.kind == JoinKind::Inner { &mut on } else { &mut above };
-        to_left
-            .extend(movable.extract_if(.., |it| !it.is_volatile() && !reads_any(it, right_slots)));
-        join.is_lateral |=
-            on.iter().any(|it| reads_any(it, left_slots) && reaches_index(&join.sides[1], it));
-    }
-    let mut to_right = Vec::new();
-    for condition in on {
-        let is_stable = !condition.is_volatile();
-        if is_stable
-            && join.kind != JoinKind::Full
-            && (join.is_lateral || !reads_any(&condition, left_slots))
-        {
-            to_right.push(condition);
-            continue;
-        }
-        let is_key = |at: &usize| {
-            !reads_any(&condition.operands[*at], right_slots)
-                && !reads_any(&condition.operands[1 - at], left_slots)
-        };
-        match (0..2)
-            .filter(|_| is_stable && condition.kind == ExprKind::Compare(ValueComparison::EQUAL))
-            .find(is_key)
-        {
-            Some(left) => (0..2)
-                .for_each(|side| join.keys[side].push(condition.operands[side ^ left].clone())),
-            None => join.conditions.push(condition),
-        }
-    }
-    let [left, right] = join.sides;
-    join.sides = [optimize(left, to_left), optimize(right, to_right)];
-    filter(PlanNode::Join(Box::new(join)), above)
-}
-
 /// Returns a plan for the rows of `plan` that meet `conditions`.
 pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNode {
     let descend = |input: Box<PlanNode>, conditions| Box::new(optimize(*input, conditions));
     with_stack(|| {
         let plan = match plan {
             PlanNode::Filter(input, own) => {
+                let mut own = split_conjunction(own);
+                cache_stable_parts(&mut own);
                 let (volatile, mut stable): (Vec<_>, Vec<_>) =
-                    split_conjunction(own).into_iter().partition(BoundExpr::is_volatile);
+                    own.into_iter().partition(BoundExpr::is_volatile);
                 stable.append(&mut conditions);
                 filter(optimize(*input, stable), volatile)
             }
             PlanNode::Join(join) => optimize_join(*join, std::mem::take(&mut conditions)),
             PlanNode::Scan(mut scan) => {
-                scan.conditions =
-                    conditions.iter().filter_map(|condition| scan.narrow_by(condition)).collect();
+                scan.conditions = scan.narrow_by(&conditions);
                 scan.search = conditions.iter().find_map(|it| scan.find_text_search(it));
                 PlanNode::Scan(scan)
             }
-            PlanNode::Project(input, outputs, base) => {
+            PlanNode::Project(input, mut outputs, base) => {
                 let mut pushed = Vec::new();
                 if !outputs.iter().any(BoundExpr::is_volatile) {
                     conditions.retain(|it| {
                         substitute(it, &outputs, base).map(|it| pushed.push(it)).is_none()
                     });
                 }
-                PlanNode::Project(descend(input, pushed), outputs, base)
+                let input = descend(input, pushed);
+                if !matches!(*input, PlanNode::Unit | PlanNode::Modify(_)) {
+                    cache_stable_parts(&mut outputs);
+                }
+                PlanNode::Project(input, outputs, base)
             }
-            PlanNode::Aggregate { input, keys, calls, carried } => {
+            PlanNode::Aggregate { input, mut keys, mut calls, carried } => {
                 let pushed =
                     conditions.extract_if(.., |it| passes_groups(it, &keys, &calls)).collect();
-                PlanNode::Aggregate { input: descend(input, pushed), keys, calls, carried }
+                let mut input = optimize(*input, pushed);
+                if keys.is_empty() {
+                    input = limit_to_extreme(input, &calls);
+                }
+                cache_stable_parts(&mut keys);
+                for call in &mut calls {
+                    cache_stable_parts(&mut call.arguments);
+                    cache_stable_parts(call.filter.as_mut_slice());
+                }
+                PlanNode::Aggregate { input: Box::new(input), keys, calls, carried }
             }
             PlanNode::Sort(mut sort) => {
                 sort.input = optimize(sort.input, std::mem::take(&mut conditions));
-                let keys = sort.keys.iter().map(|(at, direction)| {
-                    (BoundExpr::slot(sort.slots.start + at, crate::SqlType::Unknown), *direction)
-                });
-                sort.scan_order = request_order(&mut sort.input, keys.collect());
-                if let Some(&(at, direction)) = sort.keys.first()
-                    && !direction.is_descending
-                    && !direction.nulls_first
-                {
-                    let key = BoundExpr::slot(sort.slots.start + at, crate::SqlType::Unknown);
-                    sort.is_by_distance = request_nearest(&mut sort.input, &key);
-                }
+                sort.request_order(false);
                 PlanNode::Sort(sort)
             }
             PlanNode::Barrier(mut barrier) => {
@@ -351,7 +215,12 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
                 PlanNode::Distinct(descend(input, pushed), slots)
             }
             PlanNode::Limit { input, limit, offset } => {
-                PlanNode::Limit { input: descend(input, Vec::new()), limit, offset }
+                let mut input = descend(input, Vec::new());
+                if let (PlanNode::Sort(sort), Some(_)) = (&mut *input, &limit) {
+                    sort.request_order(true);
+                    sort.defer_outputs();
+                }
+                PlanNode::Limit { input, limit, offset }
             }
             PlanNode::SetOperation { operator, is_all, sides, slots, work_buffer } => {
                 let pushed = if work_buffer.is_none() {
@@ -369,9 +238,17 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
             }
             PlanNode::Modify(mut modify) => {
                 modify.input = optimize(modify.input, Vec::new());
+                if modify.operation == crate::RowOperation::Update {
+                    for (_, value) in modify.rows.iter_mut().flatten() {
+                        cache_stable_parts(value.as_mut_slice());
+                    }
+                }
                 PlanNode::Modify(modify)
             }
-            leaf @ (PlanNode::Unit | PlanNode::Values(..) | PlanNode::Buffered { .. }) => leaf,
+            leaf @ (PlanNode::Unit
+            | PlanNode::Choice(_)
+            | PlanNode::Values(..)
+            | PlanNode::Buffered { .. }) => leaf,
         };
         filter(plan, conditions)
     })

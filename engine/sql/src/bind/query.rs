@@ -106,13 +106,7 @@ fn sort_rows(
     if keys.is_empty() {
         input
     } else {
-        PlanNode::Sort(Box::new(SortPlan {
-            input,
-            slots,
-            keys,
-            scan_order: None,
-            is_by_distance: false,
-        }))
+        PlanNode::Sort(Box::new(SortPlan::new(input, slots, keys)))
     }
 }
 

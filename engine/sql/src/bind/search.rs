@@ -49,6 +49,14 @@ impl ScanPlan {
 /// Asks the scan below `plan` for the rows with the smallest `key`, if that is a vector distance.
 /// A barrier stops this, because hidden rows would take the place of candidates.
 pub(super) fn request_nearest(plan: &mut PlanNode, key: &BoundExpr) -> bool {
+    if let PlanNode::Choice(candidates) = plan {
+        let found = candidates
+            .iter_mut()
+            .position(|it| it.can_provide_order && request_nearest(&mut it.plan, key));
+        let Some(at) = found else { return false };
+        *plan = candidates.swap_remove(at).plan;
+        return true;
+    }
     with_stack(|| match plan {
         PlanNode::Filter(input, _) => request_nearest(input, key),
         PlanNode::Project(input, outputs, base) => {

@@ -38,6 +38,7 @@ fn match_like(
         context.meter().spend(1)?;
         context.session.poll_interrupt()?;
         let is_match = match pattern.next() {
+            Some('%') if pattern.as_str().is_empty() => return Ok(true),
             Some('%') => {
                 resume = Some((text.clone(), pattern.clone()));
                 true
@@ -57,6 +58,15 @@ fn match_like(
             let Some((later, after_wildcard)) = &mut resume else { return Ok(false) };
             if later.next().is_none() {
                 return Ok(false);
+            }
+            // Skip the ASCII characters at which the rest of the pattern cannot start.
+            let first = after_wildcard.as_str().bytes().next();
+            if let Some(first) = first.filter(u8::is_ascii_alphanumeric) {
+                let rest = later.as_str();
+                let is_other = |it: &u8| it.is_ascii() && !it.eq_ignore_ascii_case(&first);
+                let skipped = rest.bytes().take_while(is_other).count();
+                context.meter().spend(skipped / VISITS_PER_STEP)?;
+                *later = rest[skipped..].chars();
             }
             (text, pattern) = (later.clone(), after_wildcard.clone());
         }

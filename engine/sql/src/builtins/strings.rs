@@ -50,6 +50,13 @@ fn substring(value: &SqlValue, from: i64, count: Option<i64>) -> SqlResult<Strin
 
 /// Maps case one character at a time, as PostgreSQL does.
 pub(super) fn change_case(character: char, is_upper: bool) -> char {
+    if character.is_ascii() {
+        return if is_upper {
+            character.to_ascii_uppercase()
+        } else {
+            character.to_ascii_lowercase()
+        };
+    }
     let mut upper = character.to_uppercase();
     let mapped = if is_upper {
         upper.next().filter(|_| upper.next().is_none())

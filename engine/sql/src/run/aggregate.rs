@@ -17,6 +17,8 @@ struct AggregateState {
     collected: Vec<SqlValue>,
     /// Inputs that wait for `DISTINCT` or `ORDER BY`.
     deferred: RowList,
+    /// The arguments so far, for `DISTINCT`.
+    seen: BTreeSet<Vec<SqlValue>>,
 }
 
 /// The result of `ntile` for one of `count` rows. The first tiles have one more row than the rest.
@@ -29,22 +31,49 @@ fn find_tile(row: i64, count: i64, tiles: i64) -> SqlResult<i64> {
 }
 
 impl<'a> SqlSession<'a> {
-    /// The call's sort keys, then whether the row passes `FILTER`, then its arguments.
+    /// Sets `input` to the call's sort keys, whether the row passes `FILTER`, and its arguments.
     fn read_input(
         &mut self,
         frame: &mut QueryFrame<'_>,
         call: &AggregateCall,
-    ) -> SqlResult<Vec<SqlValue>> {
+        input: &mut Vec<SqlValue>,
+    ) -> SqlResult<()> {
+        input.clear();
         let is_included = self.test_all(frame, call.filter.as_slice())?;
         if !is_included && call.window.is_none() {
-            return Ok(Vec::new());
+            return Ok(());
         }
-        let mut input = self.eval_all(frame, &call.order)?;
+        self.eval_into(frame, &call.order, input)?;
         input.push(SqlValue::Bool(is_included));
         if is_included {
-            input.extend(self.eval_all(frame, &call.arguments)?);
+            self.eval_into(frame, &call.arguments, input)?;
         }
-        Ok(input)
+        Ok(())
+    }
+
+    fn add_input(
+        &mut self,
+        call: &AggregateCall,
+        state: &mut AggregateState,
+        input: &[SqlValue],
+    ) -> SqlResult<()> {
+        if input.is_empty() {
+            return Ok(());
+        }
+        if call.is_distinct {
+            let arguments = &input[call.order.len() + 1..];
+            self.charge_lookup(arguments)?;
+            if state.seen.contains(arguments) {
+                return Ok(());
+            }
+            state.seen.insert(self.retain_row(arguments.to_vec())?);
+        }
+        let is_count = matches!(call.function.body, FunctionBody::Aggregate(AggregateKind::Count));
+        if is_count || !call.is_distinct && call.order.is_empty() {
+            return self.accumulate(call, state, input);
+        }
+        state.deferred.push(self.retain_row(input.to_vec())?);
+        Ok(())
     }
 
     fn accumulate(
@@ -94,11 +123,8 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<SqlValue> {
         let mut inputs = std::mem::take(&mut state.deferred);
         self.charge_sort(inputs.len(), inputs.iter().map(|input| count_row_bytes(input)).sum())?;
-        let arguments = call.order.len()..;
         if call.is_distinct {
-            let mut seen = BTreeSet::new();
-            inputs.retain(|input| seen.insert(input[arguments.clone()].to_vec()));
-            let first = arguments.start;
+            let first = call.order.len();
             self.charge_collation(&[(first + 1, Default::default())], &inputs)?;
             inputs.sort_by(|a, b| SqlValue::collate_lists(&a[first..], &b[first..]));
         }
@@ -136,38 +162,34 @@ impl<'a> SqlSession<'a> {
         carried: &[usize],
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
-        let mut groups = BTreeMap::new();
+        let mut positions = BTreeMap::<Vec<SqlValue>, usize>::new();
+        let mut groups: Vec<(Vec<SqlValue>, Vec<AggregateState>)> = Vec::new();
         let new_states = || vec![AggregateState::default(); calls.len()];
+        let (mut key, mut values) = (Vec::new(), Vec::new());
         frame.rows_wanted = None;
         self.run_plan(frame, input, &mut |session, frame| {
-            let key = session.eval_all(frame, keys)?;
+            key.clear();
+            session.eval_into(frame, keys, &mut key)?;
             session.charge_lookup(&key)?;
-            let (_, states) = match groups.entry(key) {
-                std::collections::btree_map::Entry::Occupied(group) => group.into_mut(),
-                std::collections::btree_map::Entry::Vacant(group) => {
-                    session.meter.retain(
-                        count_row_bytes(group.key()) + calls.len() * size_of::<AggregateState>(),
-                    )?;
-                    group.insert((
-                        session.retain_row(frame.save(carried.iter().copied()))?,
-                        new_states(),
-                    ))
-                }
-            };
-            for (call, state) in calls.iter().zip(states) {
-                let input = session.read_input(frame, call)?;
-                if !input.is_empty() && (call.is_distinct || !call.order.is_empty()) {
-                    state.deferred.push(session.retain_row(input)?);
-                } else {
-                    session.accumulate(call, state, &input)?;
-                }
+            let at = positions.get(&key).copied().unwrap_or(groups.len());
+            if at == groups.len() {
+                session.meter.retain(calls.len() * size_of::<AggregateState>())?;
+                positions.insert(session.retain_row(key.clone())?, at);
+                groups
+                    .push((session.retain_row(frame.save(carried.iter().copied()))?, new_states()));
+            }
+            for (call, state) in calls.iter().zip(&mut groups[at].1) {
+                session.read_input(frame, call, &mut values)?;
+                session.add_input(call, state, &values)?;
             }
             Ok(true)
         })?;
         if keys.is_empty() && groups.is_empty() {
-            groups.insert(Vec::new(), (Vec::new(), new_states()));
+            positions.insert(Vec::new(), 0);
+            groups.push((Vec::new(), new_states()));
         }
-        for (row, states) in groups.into_values() {
+        for at in positions.into_values() {
+            let (row, states) = std::mem::take(&mut groups[at]);
             for (call, mut state) in calls.iter().zip(states) {
                 frame.slots[call.slot] = self.finish_aggregate(call, &mut state)?;
             }
@@ -189,7 +211,8 @@ impl<'a> SqlSession<'a> {
         let mut inputs = vec![RowList::new(); calls.len()];
         let mut rows = self.collect_rows(frame, input, |session, frame| {
             for (call, inputs) in calls.iter().zip(&mut inputs) {
-                let input = session.read_input(frame, call)?;
+                let mut input = Vec::with_capacity(call.order.len() + 1 + call.arguments.len());
+                session.read_input(frame, call, &mut input)?;
                 inputs.push(session.retain_row(input)?);
             }
             Ok(frame.save(carried.iter().copied()))

@@ -209,11 +209,9 @@ impl SqlSession<'_> {
                 variables: &variables,
                 path: None,
                 slots: vec![SqlValue::Null; condition.query.slot_count],
-                subject: SqlValue::Null,
+                used_slots: &condition.query.used_slots,
                 buffers: vec![None; condition.query.buffer_count],
-                drains_scans: false,
-                rows_wanted: None,
-                events: Vec::new(),
+                ..QueryFrame::default()
             };
             if !row.is_empty() {
                 frame.restore(condition.row_slots.clone(), row);

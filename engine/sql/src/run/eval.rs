@@ -56,10 +56,21 @@ impl SqlSession<'_> {
         exprs: &[BoundExpr],
     ) -> SqlResult<Vec<SqlValue>> {
         let mut values = Vec::with_capacity(exprs.len());
+        self.eval_into(frame, exprs, &mut values)?;
+        Ok(values)
+    }
+
+    /// Appends the values of `exprs` to `values`.
+    pub(super) fn eval_into(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        exprs: &[BoundExpr],
+        values: &mut Vec<SqlValue>,
+    ) -> SqlResult<()> {
         for expr in exprs {
             values.push(self.eval(frame, expr)?);
         }
-        Ok(values)
+        Ok(())
     }
 
     pub(super) fn test_all(
@@ -99,6 +110,15 @@ impl SqlSession<'_> {
                 self.eval(frame, expr)?
             }
             ExprKind::Subject => frame.subject.clone(),
+            ExprKind::Once(identity) => {
+                let identity = std::sync::Arc::as_ptr(&identity.0).addr();
+                if let Some(value) = frame.stable_values.get(&identity) {
+                    return Ok(value.clone());
+                }
+                let value = self.eval(frame, &operands[0])?;
+                frame.stable_values.insert(identity, value.clone());
+                value
+            }
             ExprKind::Let => {
                 let subject = self.eval(frame, &operands[0])?;
                 let outer = std::mem::replace(&mut frame.subject, subject);
@@ -148,8 +168,13 @@ impl SqlSession<'_> {
                 from_truth(self.compare(*comparison, &a, &b)?)
             }
             ExprKind::Quantified { test, is_all } => {
-                let (subject, array) =
-                    (self.eval(frame, &operands[0])?, self.eval(frame, &operands[1])?);
+                let subject = self.eval(frame, &operands[0])?;
+                if let Some((keys, _)) = operands[1].as_probed().filter(|_| !subject.is_null())
+                    && let Some(is_found) = self.probe_key(frame, keys, &subject)?
+                {
+                    return Ok(SqlValue::Bool(is_found));
+                }
+                let array = self.eval(frame, &operands[1])?;
                 self.eval_quantified(frame, *test, *is_all, &subject, &array)?
             }
             ExprKind::And | ExprKind::Or => fold_truths(
@@ -190,8 +215,30 @@ impl SqlSession<'_> {
                 self.meter.admit(row)?
             }
             ExprKind::Subquery(subquery) => self.eval_subquery(frame, &subquery.0)?,
+            ExprKind::Exists(keys) => {
+                let key = self.eval(frame, &operands[0])?;
+                SqlValue::Bool(!key.is_null() && self.find_key(frame, &keys.0, &key)?)
+            }
         };
+        // A volatile function can change the settings and the data that stable ones read.
+        if expr.kind.is_volatile() {
+            frame.stable_values.clear();
+        }
         Ok(value)
+    }
+
+    fn find_key(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        keys: &BoundSubquery,
+        key: &SqlValue,
+    ) -> SqlResult<bool> {
+        if let Some(is_found) = self.probe_key(frame, keys, key)? {
+            return Ok(is_found);
+        }
+        let all = self.eval_subquery(frame, keys)?;
+        self.charge_lookup(std::slice::from_ref(key))?;
+        Ok(all.items().binary_search(key).is_ok())
     }
 
     fn eval_quantified(
@@ -268,7 +315,7 @@ impl SqlSession<'_> {
         }
     }
 
-    fn eval_subquery(
+    pub(super) fn eval_subquery(
         &mut self,
         frame: &mut QueryFrame<'_>,
         subquery: &BoundSubquery,
@@ -291,6 +338,7 @@ impl SqlSession<'_> {
                 if subquery.kind == SubqueryKind::Rows {
                     self.charge_sort(items.len(), SqlValue::count_bytes(&items))?;
                     items.sort();
+                    items.dedup();
                 }
                 self.meter.admit(SqlValue::array(items))?
             }

@@ -4,15 +4,21 @@ mod aggregate;
 pub(crate) mod condition;
 mod domain;
 pub(crate) mod dynamic;
+mod estimate;
 mod eval;
 mod function;
+mod join;
 mod program;
 mod rows;
 pub(crate) mod scalar;
+mod scan;
 mod search;
+mod semi_join;
+mod sort;
 mod view;
 pub(crate) mod write;
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 pub(crate) use rows::compare_rows;
@@ -44,21 +50,36 @@ pub(crate) struct QuerySite<'p> {
 }
 
 /// The state of one running statement.
+#[derive(Default)]
 struct QueryFrame<'p> {
     variables: &'p [SqlValue],
     path: SearchPath<'p>,
     slots: Vec<SqlValue>,
+    /// Whether each slot is read. If it is empty, all are.
+    used_slots: &'p [bool],
     subject: SqlValue,
+    /// The values of stable expressions, by their identity.
+    stable_values: BTreeMap<usize, SqlValue>,
+    /// The chosen candidate of each join, by its identity.
+    join_orders: BTreeMap<usize, usize>,
+    /// The cost of the probes into each subquery, by its buffer.
+    probe_costs: BTreeMap<usize, estimate::LookupCost>,
+    /// For each scan that a sort asks for an order, by its first slot: how many keys it provides.
+    ordered_keys: BTreeMap<usize, usize>,
     buffers: Vec<Option<Rc<RowList>>>,
     /// Whether scans must finish before their rows are used, so that they see no later writes.
     drains_scans: bool,
-    /// A hint for the first page of the next scan.
+    /// The rows after which the next scan is likely to stop.
     rows_wanted: Option<usize>,
     /// The writes whose AFTER triggers fire when the statement ends.
     events: Vec<write::RowEvent>,
 }
 
 impl QueryFrame<'_> {
+    fn is_used(&self, slot: usize) -> bool {
+        self.used_slots.get(slot) != Some(&false)
+    }
+
     fn save(&self, slots: impl IntoIterator<Item = usize>) -> Vec<SqlValue> {
         slots.into_iter().map(|slot| self.slots[slot].clone()).collect()
     }
@@ -121,11 +142,10 @@ impl SqlSession<'_> {
             variables: site.values,
             path: site.path,
             slots: vec![SqlValue::Null; query.slot_count],
-            subject: SqlValue::Null,
+            used_slots: &query.used_slots,
             buffers: vec![None; query.buffer_count],
             drains_scans: query.writes_while_reading,
-            rows_wanted: None,
-            events: Vec::new(),
+            ..QueryFrame::default()
         };
         let (held, mark) =
             (self.meter.statement_bytes, query.is_write.then(|| self.host.mark_writes()));

@@ -1,19 +1,15 @@
-//! Runs plans: scans, joins, sorting, set operations and CTEs.
+//! Runs plans: projections, limits, set operations and CTEs.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::{QueryFrame, RowList, RowSink, count_row_bytes};
-use crate::limits::{
-    BYTES_PER_STEP, NEAREST_ROWS_MAX, NEAREST_ROWS_MIN, PAGE_ROWS_MAX, with_stack,
-};
+use super::{QueryFrame, RowList, RowSink};
+use crate::limits::{BYTES_PER_STEP, with_stack};
 use crate::plan::*;
-use crate::syntax::tree::{JoinKind, SetOperator};
+use crate::syntax::tree::SetOperator;
 use crate::value::collation::COLLATED_BYTES_MAX;
-use crate::{
-    ScanCondition, ScanRequest, SearchKind, SortDirection, SqlResult, SqlSession, SqlType, SqlValue,
-};
+use crate::{SortDirection, SqlResult, SqlSession, SqlType, SqlValue};
 
 pub(crate) fn compare_rows(
     keys: &[(usize, SortDirection)],
@@ -42,14 +38,6 @@ pub(super) fn count_collation_steps(value: &SqlValue) -> usize {
     }
 }
 
-/// The rows of a join's right side.
-#[derive(Default)]
-struct JoinBuffer {
-    rows: RowList,
-    by_key: BTreeMap<Vec<SqlValue>, Vec<usize>>,
-    is_matched: Vec<bool>,
-}
-
 impl<'a> SqlSession<'a> {
     /// Sends the rows of `plan` to `sink`. Returns false if the sink stopped it.
     pub(super) fn run_plan(
@@ -73,7 +61,13 @@ impl<'a> SqlSession<'a> {
             }
             PlanNode::Project(input, outputs, base) => {
                 self.run_plan(frame, input, &mut |session, frame| {
-                    session.fill_slots(frame, outputs, *base)?;
+                    for (output, slot) in outputs.iter().zip(*base..) {
+                        if frame.is_used(slot) {
+                            frame.slots[slot] = session.eval(frame, output)?;
+                        } else {
+                            session.meter.spend(1)?;
+                        }
+                    }
                     sink(session, frame)
                 })
             }
@@ -92,6 +86,10 @@ impl<'a> SqlSession<'a> {
                 })
             }
             PlanNode::Join(join) => self.run_join(frame, join, sink),
+            PlanNode::Choice(candidates) => {
+                let chosen = self.choose_join(frame, candidates)?;
+                self.run_plan(frame, chosen, sink)
+            }
             PlanNode::Aggregate { input, keys, calls, carried } => {
                 self.run_aggregate(frame, input, keys, calls, carried, sink)
             }
@@ -233,73 +231,6 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
-    fn run_scan(
-        &mut self,
-        frame: &mut QueryFrame<'_>,
-        scan: &ScanPlan,
-        sink: RowSink<'_, 'a>,
-    ) -> SqlResult<bool> {
-        let limit = frame.rows_wanted.take();
-        let rows_wanted = limit.unwrap_or(PAGE_ROWS_MAX).clamp(1, PAGE_ROWS_MAX);
-        let mut conditions = Vec::with_capacity(scan.conditions.len());
-        for (field, operator, value) in &scan.conditions {
-            let value = self.eval(frame, value)?;
-            if value.is_null() {
-                return Ok(true);
-            }
-            conditions.push(ScanCondition { field, operator: *operator, value });
-        }
-        let order = scan.order.as_ref().filter(|order| self.host.can_order(&scan.table, order));
-        let search = self.prepare_search(frame, scan, limit.is_some())?;
-        let is_nearest =
-            matches!(&search, Some(it) if matches!(it.kind, SearchKind::Nearest { .. }));
-        let mut candidates_left = limit.filter(|_| is_nearest);
-        let mut request = ScanRequest {
-            table: &scan.table,
-            purpose: scan.purpose,
-            conditions: &conditions,
-            order,
-            search: search.as_ref(),
-            rows_wanted,
-            cursor: None,
-        };
-        let (mut rows, page_lease) = (Vec::new(), crate::MemoryLease::default());
-        loop {
-            self.meter.spend(16)?;
-            // Only the scan runs as the owner. A view's functions run as the caller.
-            let was_definer = self.set_definer(self.is_definer || scan.as_owner);
-            let page = self.host.scan(&request, &mut self.meter);
-            self.set_definer(was_definer);
-            let mut page = page?;
-            page_lease
-                .cover(page.rows.iter().map(|row| SqlValue::count_bytes(&row.values)).sum())?;
-            if let Some(left) = &mut candidates_left {
-                *left = left.saturating_sub(page.rows.len());
-                if *left == 0 && page.next.take().is_some() {
-                    self.truncated_searches += 1;
-                }
-            }
-            for mut row in page.rows {
-                row.values.push(SqlValue::Text(row.key));
-                rows.push(if frame.drains_scans {
-                    self.retain_row(row.values)?
-                } else {
-                    row.values
-                });
-            }
-            if (!frame.drains_scans || page.next.is_none())
-                && !self.emit_rows(frame, rows.drain(..), scan.base.., sink)?
-            {
-                return Ok(false);
-            }
-            if page.next.is_none() {
-                return Ok(true);
-            }
-            (request.cursor, request.rows_wanted) =
-                (page.next, PAGE_ROWS_MAX.min(request.rows_wanted * 4));
-        }
-    }
-
     fn run_calls(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -333,128 +264,6 @@ impl<'a> SqlSession<'a> {
             }
         }
         Ok(true)
-    }
-
-    fn buffer_join(
-        &mut self,
-        frame: &mut QueryFrame<'_>,
-        join: &JoinPlan,
-    ) -> SqlResult<JoinBuffer> {
-        let mut buffer = JoinBuffer::default();
-        buffer.rows = self.collect_rows(frame, &join.sides[1], |session, frame| {
-            let key = session.eval_all(frame, &join.keys[1])?;
-            if !key.iter().any(SqlValue::is_null) {
-                buffer
-                    .by_key
-                    .entry(session.retain_row(key)?)
-                    .or_default()
-                    .push(buffer.is_matched.len());
-            }
-            buffer.is_matched.push(false);
-            Ok(frame.save(join.slots[1].iter().copied()))
-        })?;
-        Ok(buffer)
-    }
-
-    fn run_join(
-        &mut self,
-        frame: &mut QueryFrame<'_>,
-        join: &JoinPlan,
-        sink: RowSink<'_, 'a>,
-    ) -> SqlResult<bool> {
-        let slots = |side: usize| join.slots[side].iter().copied();
-        let mut buffer = None;
-        let is_complete = self.run_plan(frame, &join.sides[0], &mut |session, frame| {
-            let mut has_match = false;
-            if join.is_lateral {
-                let is_complete =
-                    session.run_plan(frame, &join.sides[1], &mut |session, frame| {
-                        let is_match = session.test_all(frame, &join.conditions)?;
-                        has_match |= is_match;
-                        if is_match { sink(session, frame) } else { Ok(true) }
-                    })?;
-                if !is_complete {
-                    return Ok(false);
-                }
-            } else {
-                let JoinBuffer { rows, by_key, is_matched } = match &mut buffer {
-                    Some(buffer) => buffer,
-                    None => buffer.insert(session.buffer_join(frame, join)?),
-                };
-                let key = session.eval_all(frame, &join.keys[0])?;
-                session.charge_lookup(&key)?;
-                for &at in by_key.get(&key).into_iter().flatten() {
-                    session.meter.spend(1 + rows[at].len() / 2)?;
-                    frame.restore(slots(1), rows[at].iter().cloned());
-                    if session.test_all(frame, &join.conditions)? {
-                        (has_match, is_matched[at]) = (true, true);
-                        if !sink(session, frame)? {
-                            return Ok(false);
-                        }
-                    }
-                }
-            }
-            let padding = (!has_match && join.kind != JoinKind::Inner)
-                .then(|| vec![SqlValue::Null; join.slots[1].len()]);
-            session.emit_rows(frame, padding, slots(1), sink)
-        })?;
-        if !is_complete || join.kind != JoinKind::Full {
-            return Ok(is_complete);
-        }
-        let buffer = buffer.map_or_else(|| self.buffer_join(frame, join), Ok)?;
-        frame.restore(slots(0), std::iter::repeat(SqlValue::Null));
-        let unmatched =
-            buffer.rows.into_iter().zip(buffer.is_matched).filter(|(_, is_matched)| !is_matched);
-        self.emit_rows(frame, unmatched.map(|(row, _)| row), slots(1), sink)
-    }
-
-    /// Sorts, and keeps little more than `rows_max` rows while it does.
-    fn run_sort(
-        &mut self,
-        frame: &mut QueryFrame<'_>,
-        sort: &SortPlan,
-        rows_max: Option<usize>,
-        sink: RowSink<'_, 'a>,
-    ) -> SqlResult<bool> {
-        if sort.scan_order.as_ref().is_some_and(|(table, order)| self.host.can_order(table, order))
-        {
-            return self.run_plan(frame, &sort.input, sink);
-        }
-        let (mut rows, rows_max) = (RowList::new(), rows_max.unwrap_or(usize::MAX));
-        let shrink = |session: &mut Self, rows: &mut RowList| {
-            session.charge_sort(rows.len(), rows.iter().map(|row| count_row_bytes(row)).sum())?;
-            session.charge_collation(&sort.keys, rows)?;
-            rows.sort_by(|a, b| compare_rows(&sort.keys, a, b));
-            let dropped: usize =
-                rows.drain(rows_max.min(rows.len())..).map(|row| count_row_bytes(&row)).sum();
-            session.meter.statement_bytes -= dropped;
-            Ok(true)
-        };
-        let mut candidates = (sort.is_by_distance && rows_max <= NEAREST_ROWS_MAX)
-            .then(|| (2 * rows_max).clamp(NEAREST_ROWS_MIN, NEAREST_ROWS_MAX));
-        loop {
-            let truncated = self.truncated_searches;
-            frame.rows_wanted = candidates;
-            self.run_plan(frame, &sort.input, &mut |session, frame| {
-                rows.push(session.retain_row(frame.save(sort.slots.clone()))?);
-                if rows.len() / 2 > rows_max.max(16) {
-                    shrink(session, &mut rows)
-                } else {
-                    Ok(true)
-                }
-            })?;
-            if rows.len() >= rows_max
-                || truncated == self.truncated_searches
-                || candidates.is_none_or(|count| count == NEAREST_ROWS_MAX)
-            {
-                break;
-            }
-            // Conditions that the index cannot apply have removed too many candidates.
-            rows.clear();
-            candidates = Some(NEAREST_ROWS_MAX);
-        }
-        shrink(self, &mut rows)?;
-        self.emit_rows(frame, rows, sort.slots.clone(), sink)
     }
 
     fn run_limit(

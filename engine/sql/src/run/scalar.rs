@@ -38,16 +38,8 @@ impl ScalarExpression {
     pub fn evaluate(&self, input: &SqlValue, steps_max: u64) -> SqlResult<SqlValue> {
         let mut host = EmptyHost(SqlCaller::default());
         let limits = SqlLimits { steps_max, ..SqlLimits::READING };
-        let mut frame = QueryFrame {
-            variables: std::slice::from_ref(input),
-            path: None,
-            slots: Vec::new(),
-            subject: SqlValue::Null,
-            buffers: Vec::new(),
-            drains_scans: false,
-            rows_wanted: None,
-            events: Vec::new(),
-        };
+        let mut frame =
+            QueryFrame { variables: std::slice::from_ref(input), ..QueryFrame::default() };
         let mut session = SqlSession::new(&EMPTY_CATALOG, &mut host, limits);
         contain_panics(|| session.eval(&mut frame, &self.0))
     }

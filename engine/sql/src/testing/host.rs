@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use crate::{
     CascadeAction, HttpRequest, IndexKind, JsonValue, RowOperation, ScanCondition, ScanOperator,
-    ScanPage, ScanRequest, SqlCaller, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow,
-    TableField,
+    ScanPage, ScanRequest, ScanTest, SqlCaller, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue,
+    StoredRow, TableField,
 };
 
 /// Decides whether the caller can read (no operation) or write a row.
@@ -88,8 +88,11 @@ fn read_field(row: &[SqlValue], field: &TableField) -> SqlValue {
     }
 }
 
-fn meets(row: &[SqlValue], ScanCondition { field, operator, value }: &ScanCondition<'_>) -> bool {
+fn meets(row: &[SqlValue], ScanTest { field, operator, value, .. }: &ScanTest<'_>) -> bool {
     let field = read_field(row, field);
+    if *operator == ScanOperator::IsNull {
+        return field.is_null();
+    }
     !field.is_null()
         && match operator {
             ScanOperator::Equal => field == *value,
@@ -98,7 +101,24 @@ fn meets(row: &[SqlValue], ScanCondition { field, operator, value }: &ScanCondit
             ScanOperator::Greater => field.collate(value).is_gt(),
             ScanOperator::GreaterOrEqual => field.collate(value).is_ge(),
             ScanOperator::In => value.items().contains(&field),
+            ScanOperator::NotEqual => field != *value,
+            _ => true,
         }
+}
+
+/// Whether `row` meets the conditions on indexed fields.
+fn is_candidate(table: &SqlTable, row: &[SqlValue], conditions: &[ScanCondition<'_>]) -> bool {
+    conditions.iter().all(|condition| match condition {
+        ScanCondition::AnyOf(branches) => branches.iter().any(|it| is_candidate(table, row, it)),
+        ScanCondition::Test(test) => {
+            let is_plain = test.functions.is_empty() && !matches!(test.value, SqlValue::Bytes(_));
+            !is_plain || !is_indexed(table, test.field) || meets(row, test)
+        }
+    })
+}
+
+fn is_indexed(table: &SqlTable, field: &TableField) -> bool {
+    table.definition.indexes.iter().any(|index| index.fields.contains(field))
 }
 
 fn copy_row((key, values): (&Arc<str>, &Vec<SqlValue>)) -> StoredRow {
@@ -206,33 +226,33 @@ impl SqlHost for MemoryHost {
 
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
         let table = request.table;
-        let is_indexed = |it: &&ScanCondition<'_>| {
-            !matches!(it.value, SqlValue::Bytes(_))
-                && table.definition.indexes.iter().any(|index| index.fields.contains(it.field))
-        };
         let mut rows: Vec<_> = self
             .list_rows(table.definition.id)
-            .filter(|(_, row)| {
-                request.conditions.iter().filter(is_indexed).all(|it| meets(row, it))
-            })
+            .filter(|(_, row)| is_candidate(table, row, request.conditions))
             .collect();
-        if let Some(order) = request.order {
-            rows.sort_by(|a, b| crate::run::compare_rows(&order.keys, a.1, b.1));
-        }
-        let start = request
-            .cursor
-            .as_deref()
-            .and_then(|it| it.try_into().ok())
-            .map_or(0, usize::from_le_bytes);
+        let order = request.order.filter(|order| order.encoded_columns.is_empty());
+        let keys = order.into_iter().flat_map(|order| order.keys.iter().copied());
+        let keys: Vec<_> =
+            keys.take_while(|key| is_indexed(table, &TableField::Column(key.0))).collect();
+        rows.sort_by(|a, b| crate::run::compare_rows(&keys, a.1, b.1));
+        let start =
+            request.cursor.as_deref().and_then(|it| it.downcast_ref::<usize>()).map_or(0, |it| *it);
         let end = rows.len().min(start + request.rows_wanted);
         let mut page = ScanPage {
+            ordered_keys: keys.len(),
             rows: Vec::new(),
-            next: (end < rows.len()).then(|| end.to_le_bytes().to_vec()),
+            next: (end < rows.len()).then(|| std::rc::Rc::new(end) as crate::ScanCursor),
         };
         for &row in &rows[start..end] {
             meter.count_read(SqlValue::count_bytes(row.1))?;
             if self.allows(table, None, row.1) && self.allows(table, request.purpose, row.1) {
-                page.rows.push(copy_row(row));
+                let mut row = copy_row(row);
+                for (value, is_read) in row.values.iter_mut().zip(request.columns.unwrap_or(&[])) {
+                    if !is_read {
+                        *value = SqlValue::Null;
+                    }
+                }
+                page.rows.push(row);
             }
         }
         self.examined_rows += end - start;

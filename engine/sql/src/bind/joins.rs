@@ -1,0 +1,258 @@
+//! Orders joins. Plans are cached and know no statistics, so orders are ranked by the indexes that
+//! they can use. If the best one can still be slow, others are kept for the run to choose from.
+
+use super::optimize::{filter, optimize, rate_plan, reads_any, split_conjunction};
+use super::stable::cache_stable_parts;
+use crate::limits::{JOIN_ORDERS_MAX, REORDERED_RELATIONS_MAX, with_stack};
+use crate::plan::*;
+use crate::syntax::tree::JoinKind;
+
+/// An input of a [`JoinGroup`].
+#[derive(Clone)]
+struct JoinInput {
+    plan: PlanNode,
+    slots: Vec<usize>,
+    /// The `ON` conditions, if it is the right side of a left join.
+    outer_on: Option<Vec<BoundExpr>>,
+    /// Whether it reads the inputs that were written before it.
+    is_lateral: bool,
+}
+
+impl JoinInput {
+    /// Whether it can precede inputs that were written before it.
+    fn is_movable(&self) -> bool {
+        self.outer_on.is_none() && !self.is_lateral
+    }
+}
+
+/// A tree of inner and left joins, as a list in the written order.
+#[derive(Clone, Default)]
+struct JoinGroup {
+    inputs: Vec<JoinInput>,
+    /// The conditions of `WHERE` and of inner joins, each with the inputs that it needs.
+    conditions: Vec<(BoundExpr, Vec<usize>)>,
+}
+
+/// An order of the inputs. The derived comparison ranks the better order first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct JoinOrder {
+    full_scans: usize,
+    start: AccessClass,
+    positions: Vec<usize>,
+    /// Whether it looks up all children of all rows of a table, which excludes nothing.
+    is_unselective: bool,
+}
+
+/// Whether `condition` removes the rows in which all of `slots` are null.
+fn rejects_nulls(condition: &BoundExpr, slots: &[usize]) -> bool {
+    let is_strict = matches!(
+        condition.kind,
+        ExprKind::Compare(ValueComparison { nulls: NullHandling::Strict, .. })
+            | ExprKind::Quantified {
+                test: ElementTest::Search | ElementTest::Compare(ValueComparison::EQUAL),
+                is_all: false,
+            }
+    );
+    let mut operands = condition.operands.iter().filter_map(BoundExpr::as_slot);
+    is_strict && operands.any(|slot| slots.contains(&slot))
+}
+
+/// The access to `plan` under its `own` conditions, or with the `linked` ones that read earlier
+/// inputs if an index serves those. The flag says that it does.
+fn rate_input(plan: &PlanNode, own: &[&BoundExpr], linked: &[&BoundExpr]) -> (AccessClass, bool) {
+    let alone = rate_plan(plan, own, true);
+    if linked.is_empty() || alone == AccessClass::Unique {
+        return (alone, false);
+    }
+    let joined = rate_plan(plan, &[own, linked].concat(), true);
+    let is_lookup = joined < alone || rate_plan(plan, linked, false).uses_index();
+    (joined, is_lookup)
+}
+
+impl JoinGroup {
+    fn add_plan(&mut self, plan: PlanNode, slots: Vec<usize>) {
+        match plan {
+            PlanNode::Join(join) if join.kind != JoinKind::Full => {
+                with_stack(|| self.add_join(*join));
+            }
+            plan => self.inputs.push(JoinInput { plan, slots, outer_on: None, is_lateral: false }),
+        }
+    }
+
+    fn add_join(&mut self, join: JoinPlan) {
+        let JoinPlan { kind, sides, slots, conditions, is_lateral, .. } = join;
+        let ([left, right], [left_slots, slots]) = (sides, slots);
+        let mut on = split_conjunction(conditions);
+        cache_stable_parts(&mut on);
+        let is_outer = kind == JoinKind::Left
+            && !self.conditions.iter().any(|(it, _)| rejects_nulls(it, &slots));
+        let outer_on = is_outer.then(|| std::mem::take(&mut on));
+        let (volatile, stable): (Vec<_>, Vec<_>) = on.into_iter().partition(BoundExpr::is_volatile);
+        self.conditions.splice(0..0, stable.into_iter().map(|it| (it, Vec::new())));
+        let first = self.inputs.len();
+        self.add_plan(left, left_slots);
+        if is_outer || is_lateral {
+            self.inputs.push(JoinInput { plan: right, slots, outer_on, is_lateral });
+        } else {
+            self.add_plan(right, slots);
+        }
+        // A volatile condition runs for each pair of rows, whatever it reads.
+        let joined: Vec<usize> = (first..self.inputs.len()).collect();
+        self.conditions.extend(volatile.into_iter().map(|it| (it, joined.clone())));
+    }
+
+    /// The conditions on the input `at` alone, and those that link it to `placed` inputs.
+    fn list_conditions(&self, at: usize, placed: &[usize]) -> [Vec<&BoundExpr>; 2] {
+        let mut lists = [Vec::new(), Vec::new()];
+        for (condition, needs) in &self.conditions {
+            if needs.contains(&at) && needs.iter().all(|it| *it == at || placed.contains(it)) {
+                lists[usize::from(needs.len() > 1)].push(condition);
+            }
+        }
+        lists
+    }
+
+    /// Starts with the input `first`, and always continues with the best linked input.
+    fn order_from(&self, first: usize) -> JoinOrder {
+        let rate = |at: usize, placed: &[usize]| {
+            let [own, linked] = self.list_conditions(at, placed);
+            rate_input(&self.inputs[at].plan, &own, &linked).0.without_prefix()
+        };
+        let (start, mut positions) = (rate(first, &[]), vec![first]);
+        let (mut full_scans, mut fans_out) = (usize::from(start == AccessClass::Full), false);
+        let mut rest: Vec<usize> = (0..self.inputs.len()).filter(|at| *at != first).collect();
+        while let Some(&written) = rest.first() {
+            let linked = rest.iter().copied().filter(|at| {
+                self.inputs[*at].is_movable()
+                    && !self.list_conditions(*at, &positions)[1].is_empty()
+            });
+            let next = linked.min_by_key(|at| rate(*at, &positions)).unwrap_or(written);
+            if self.inputs[next].is_movable() {
+                let access = rate(next, &positions);
+                full_scans += usize::from(access == AccessClass::Full);
+                fans_out |= access == AccessClass::INDEXED;
+            }
+            rest.retain(|at| *at != next);
+            positions.push(next);
+        }
+        let is_unselective = fans_out && self.list_conditions(first, &[])[0].is_empty();
+        JoinOrder { full_scans, start, positions, is_unselective }
+    }
+
+    /// Whether it is small and has no nested join, so that its copies cannot multiply.
+    fn can_copy(&self) -> bool {
+        let on = self.inputs.iter().flat_map(|input| input.outer_on.iter().flatten());
+        let plans = self.inputs.iter().map(|input| &input.plan);
+        let conditions = self.conditions.iter().map(|(it, _)| it).chain(on);
+        super::walk::can_copy(plans.collect(), conditions.collect(), |it| {
+            !matches!(it, PlanNode::Join(_))
+        })
+    }
+
+    fn build_plan(mut self, positions: &[usize]) -> PlanNode {
+        let mut inputs: Vec<_> = self.inputs.into_iter().map(Some).collect();
+        let (mut plan, mut slots) = (PlanNode::Unit, Vec::new());
+        for (step, at) in positions.iter().enumerate() {
+            let Some(input) = inputs[*at].take() else { continue };
+            let ready = self
+                .conditions
+                .extract_if(.., |(_, needs)| needs.iter().all(|it| inputs[*it].is_none()));
+            let ready: Vec<_> = ready.map(|(condition, _)| condition).collect();
+            if step == 0 {
+                (plan, slots) = (optimize(input.plan, ready), input.slots);
+                continue;
+            }
+            let (kind, on, above) = match input.outer_on {
+                Some(on) => (JoinKind::Left, on, ready),
+                None => (JoinKind::Inner, ready, Vec::new()),
+            };
+            let sides = [plan, input.plan];
+            let join = JoinPlan::new(kind, sides, [slots, input.slots], input.is_lateral);
+            slots = join.slots.concat();
+            plan = filter(plan_right_side(join, on), above);
+        }
+        plan
+    }
+}
+
+impl JoinPlan {
+    /// The position of the left side's operand, if `condition` equates values of the two sides.
+    fn find_key(&self, condition: &BoundExpr) -> Option<usize> {
+        if condition.kind != ExprKind::Compare(ValueComparison::EQUAL) || condition.is_volatile() {
+            return None;
+        }
+        (0..2).find(|at: &usize| {
+            !reads_any(&condition.operands[*at], &self.slots[1])
+                && !reads_any(&condition.operands[1 - at], &self.slots[0])
+        })
+    }
+
+    fn add_conditions(&mut self, conditions: Vec<BoundExpr>) {
+        for mut condition in conditions {
+            if let Some(left) = self.find_key(&condition) {
+                self.keys[0].push(condition.operands.remove(left));
+                self.keys[1].append(&mut condition.operands);
+            } else {
+                self.conditions.push(condition);
+            }
+        }
+    }
+}
+
+/// Decides how an inner or left join finds the rows of its right side.
+fn plan_right_side(mut join: JoinPlan, on: Vec<BoundExpr>) -> PlanNode {
+    let right = std::mem::replace(&mut join.sides[1], PlanNode::Unit);
+    let (volatile, stable): (Vec<_>, Vec<_>) = on.into_iter().partition(BoundExpr::is_volatile);
+    let (linked, own): (Vec<&BoundExpr>, Vec<&BoundExpr>) =
+        stable.iter().partition(|it| reads_any(it, &join.slots[0]));
+    let (access, is_lookup) = rate_input(&right, &own, &linked);
+    let can_buffer =
+        matches!(right, PlanNode::Scan(_)) && linked.iter().all(|it| join.find_key(it).is_some());
+    join.is_unique = access == AccessClass::Unique;
+    join.is_lateral |= is_lookup && !can_buffer;
+    if join.is_lateral {
+        join.sides[1] = optimize(right, stable);
+    } else {
+        join.lookup = is_lookup.then(|| optimize(right.clone(), stable.clone()));
+        let (linked, own) = stable.into_iter().partition(|it| reads_any(it, &join.slots[0]));
+        join.sides[1] = optimize(right, own);
+        join.add_conditions(linked);
+    }
+    join.conditions.extend(volatile);
+    PlanNode::Join(Box::new(join))
+}
+
+/// Returns a plan for the rows of `join` that meet the conditions from `above`.
+pub(super) fn optimize_join(mut join: JoinPlan, above: Vec<BoundExpr>) -> PlanNode {
+    if join.kind == JoinKind::Full {
+        let on = split_conjunction(std::mem::take(&mut join.conditions));
+        join.add_conditions(on);
+        join.sides = join.sides.map(|side| optimize(side, Vec::new()));
+        return filter(PlanNode::Join(Box::new(join)), above);
+    }
+    let mut group = JoinGroup::default();
+    group.conditions.extend(above.into_iter().map(|it| (it, Vec::new())));
+    group.add_join(join);
+    let count = group.inputs.len();
+    for (condition, needs) in group.conditions.iter_mut().filter(|it| it.1.is_empty()) {
+        needs.extend((0..count).filter(|at| reads_any(condition, &group.inputs[*at].slots)));
+    }
+    let starts: Vec<usize> = (0..count).filter(|at| group.inputs[*at].is_movable()).collect();
+    if !(2..=REORDERED_RELATIONS_MAX).contains(&starts.len()) {
+        return group.build_plan(&(0..count).collect::<Vec<_>>());
+    }
+    let mut others: Vec<_> = starts.into_iter().map(|first| group.order_from(first)).collect();
+    others.sort();
+    let best = others.remove(0);
+    if best.start < AccessClass::INDEXED || !group.can_copy() {
+        return group.build_plan(&best.positions);
+    }
+    let start = best.start;
+    let orders = std::iter::once(best).chain(others).take(JOIN_ORDERS_MAX);
+    let candidates = orders.map(|order| JoinCandidate {
+        plan: group.clone().build_plan(&order.positions),
+        can_provide_order: order.start <= start,
+        is_unselective: order.is_unselective,
+    });
+    PlanNode::Choice(candidates.collect())
+}

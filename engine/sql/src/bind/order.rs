@@ -1,0 +1,147 @@
+//! Makes sorts cheaper: asks a scan for the order, and computes costly columns after a limit.
+
+use std::cmp::Ordering;
+
+use super::narrow::find_encoded;
+use super::optimize::substitute;
+use super::search::request_nearest;
+use crate::builtins::{AggregateKind, FunctionBody};
+use crate::limits::with_stack;
+use crate::plan::*;
+use crate::syntax::tree::JoinKind;
+use crate::{ScanOrder, SortDirection, SqlType, SqlValue, TableField};
+
+type SortKeys = [(BoundExpr, SortDirection)];
+
+impl ScanPlan {
+    /// The leading `keys` that are columns of the table.
+    fn find_order(&self, keys: &SortKeys) -> ScanOrder {
+        let mut order = ScanOrder { encoded_columns: Vec::new(), keys: Vec::new() };
+        for (key, direction) in keys {
+            let encoded = find_encoded(key);
+            let Some(TableField::Column(at)) = self.find_field(encoded.unwrap_or(key)) else {
+                break;
+            };
+            if order.keys.iter().any(|key| key.0 == at) {
+                break;
+            }
+            order.encoded_columns.extend(encoded.map(|_| at));
+            order.keys.push((at, *direction));
+        }
+        order
+    }
+
+    fn is_indexed(&self, key: &BoundExpr) -> bool {
+        let indexes = &self.table.definition.indexes;
+        self.find_field(find_encoded(key).unwrap_or(key))
+            .is_some_and(|field| indexes.iter().any(|index| index.fields.contains(&field)))
+    }
+}
+
+/// Asks the scan below `plan` for a prefix of an order, if nothing in between reorders rows.
+/// Returns the first slot of that scan.
+fn request_order(plan: &mut PlanNode, keys: &SortKeys, is_limited: bool) -> Option<usize> {
+    let (first, _) = keys.first()?;
+    if let PlanNode::Choice(candidates) = plan {
+        // A join that can stop early beats one that starts from fewer rows.
+        let at = candidates.iter_mut().position(|it| {
+            let is_unindexed = it
+                .plan
+                .find_first_scan()
+                .is_some_and(|scan| scan.find_field(first).is_some() && !scan.is_indexed(first));
+            is_limited
+                && it.can_provide_order
+                && !is_unindexed
+                && request_order(&mut it.plan, keys, true).is_some()
+        })?;
+        *plan = candidates.swap_remove(at).plan;
+    }
+    with_stack(|| match plan {
+        PlanNode::Filter(input, _) => request_order(input, keys, is_limited),
+        PlanNode::Project(input, outputs, base) => {
+            let rewrite = |key: &BoundExpr| {
+                let output = key.as_slot().and_then(|slot| outputs.get(slot.checked_sub(*base)?));
+                let encoded = output.filter(|output| find_encoded(output).is_some());
+                encoded.cloned().or_else(|| substitute(key, outputs, *base))
+            };
+            let keys = keys.iter().map_while(|(key, direction)| Some((rewrite(key)?, *direction)));
+            request_order(input, &keys.collect::<Vec<_>>(), is_limited)
+        }
+        PlanNode::Join(join) if join.kind != JoinKind::Full => {
+            if let Some(scan) = request_order(&mut join.sides[0], keys, is_limited) {
+                return Some(scan);
+            }
+            let left = join.sides[0].as_scan()?;
+            if left.rate_access(&left.conditions) != AccessClass::Unique {
+                return None;
+            }
+            join.ordered_scan = request_order(join.lookup.as_mut()?, keys, is_limited);
+            join.ordered_scan
+        }
+        PlanNode::Barrier(barrier) => request_order(&mut barrier.input, keys, is_limited),
+        PlanNode::Scan(scan) if scan.search.is_none() => {
+            scan.order = Some(scan.find_order(keys)).filter(|order| !order.keys.is_empty());
+            scan.order.is_some().then_some(scan.base)
+        }
+        _ => None,
+    })
+}
+
+impl SortPlan {
+    /// Asks the optimized input for the order. If the sort `is_limited`, only its first rows count.
+    pub(super) fn request_order(&mut self, is_limited: bool) {
+        let read = |at: usize| BoundExpr::slot(self.slots.start + at, SqlType::Unknown);
+        let keys: Vec<_> =
+            self.keys.iter().map(|(at, direction)| (read(*at), *direction)).collect();
+        self.ordered_scan = request_order(&mut self.input, &keys, is_limited);
+        if is_limited
+            && let Some((key, direction)) = keys.first()
+            && !direction.is_descending
+            && !direction.nulls_first
+        {
+            self.is_by_distance = request_nearest(&mut self.input, key);
+        }
+    }
+
+    /// Moves the subqueries and function calls that are no keys from the input to the output.
+    pub(super) fn defer_outputs(&mut self) {
+        let PlanNode::Project(_, outputs, base) = &mut self.input else { return };
+        if *base != self.slots.start || outputs.iter().any(BoundExpr::is_volatile) {
+            return;
+        }
+        for (at, output) in outputs.iter_mut().enumerate() {
+            let is_costly = output.any(&mut |kind| {
+                matches!(kind, ExprKind::Subquery(_) | ExprKind::Exists(_) | ExprKind::Call(..))
+            });
+            if is_costly && self.keys.iter().all(|key| key.0 != at) {
+                output.reads(|slot| {
+                    self.carried.push(slot);
+                    false
+                });
+                let null = BoundExpr::constant(SqlValue::Null, SqlType::Unknown);
+                self.deferred.push((*base + at, std::mem::replace(output, null)));
+            }
+        }
+        self.carried.sort_unstable();
+        self.carried.dedup();
+    }
+}
+
+/// Reduces the input of a lone `min` or `max` of an indexed column to its first row in that order.
+pub(super) fn limit_to_extreme(input: PlanNode, calls: &[AggregateCall]) -> PlanNode {
+    let [call] = calls else { return input };
+    let FunctionBody::Aggregate(AggregateKind::Extreme(wanted)) = call.function.body else {
+        return input;
+    };
+    let is_indexed = |key: &&BoundExpr| input.as_scan().is_some_and(|scan| scan.is_indexed(key));
+    let slot = call.arguments.first().filter(is_indexed).and_then(BoundExpr::as_slot);
+    let Some(slot) = slot.filter(|_| call.filter.is_none() && call.order.is_empty()) else {
+        return input;
+    };
+    let direction =
+        SortDirection { is_descending: wanted == Ordering::Greater, nulls_first: false };
+    let mut sort = SortPlan::new(input, slot..slot + 1, vec![(0, direction)]);
+    sort.request_order(true);
+    let limit = Some(Box::new(BoundExpr::constant(SqlValue::Int(1), SqlType::Int8)));
+    PlanNode::Limit { input: Box::new(PlanNode::Sort(Box::new(sort))), limit, offset: None }
+}

@@ -1,0 +1,101 @@
+//! Plans `EXISTS` and `IN` in two ways: as the set of all keys, and as a probe for one key. The run
+//! uses whichever reads fewer rows.
+
+use std::sync::Arc;
+
+use super::QueryBinder;
+use super::optimize::{optimize, rate_plan, reads_any, split_conjunction};
+use super::walk::can_copy;
+use crate::plan::*;
+use crate::syntax::tree::SubqueryKind;
+use crate::{SqlResult, SqlType, TableField};
+
+/// The `FROM`, `WHERE` and select list of a small query that only joins and filters tables, and
+/// whose `FROM` is not correlated.
+fn split_select(subquery: &BoundSubquery) -> Option<(&PlanNode, &[BoundExpr], &[BoundExpr])> {
+    let PlanNode::Project(input, outputs, _) = &subquery.plan else { return None };
+    let PlanNode::Filter(from, conditions) = &**input else { return None };
+    let exprs: Vec<_> = conditions.iter().chain(outputs).collect();
+    let is_plain = |it: &PlanNode| {
+        matches!(it, PlanNode::Scan(_) | PlanNode::Join(_)) && !it.reads_any(&subquery.outer_slots)
+    };
+    let is_volatile = subquery.is_volatile || exprs.iter().any(|it| it.is_volatile());
+    (!is_volatile && can_copy(vec![&**from], exprs, is_plain)).then_some((
+        &**from,
+        &conditions[..],
+        &outputs[..],
+    ))
+}
+
+/// The rows of a correlated `EXISTS` without its correlation, and the inner and outer operand of
+/// the one equality that correlates it.
+fn decorrelate(subquery: &BoundSubquery) -> Option<(PlanNode, BoundExpr, BoundExpr)> {
+    let ((from, conditions, _), outer) = (split_select(subquery)?, &subquery.outer_slots);
+    let (linked, own): (Vec<_>, Vec<_>) =
+        split_conjunction(conditions.to_vec()).into_iter().partition(|it| reads_any(it, outer));
+    let [BoundExpr { kind: ExprKind::Compare(ValueComparison::EQUAL), operands, .. }] = &linked[..]
+    else {
+        return None;
+    };
+    let inner = operands.iter().position(|it| !reads_any(it, outer))?;
+    if operands[1 - inner].reads(|slot| !outer.contains(&slot)) {
+        return None;
+    }
+    let rows = PlanNode::Filter(Box::new(from.clone()), own);
+    Some((rows, operands[inner].clone(), operands[1 - inner].clone()))
+}
+
+fn compare_with_slot(key: &BoundExpr, slot: usize) -> BoundExpr {
+    let operands = vec![key.clone(), BoundExpr::slot(slot, key.result.clone())];
+    BoundExpr::new(ExprKind::Compare(ValueComparison::EQUAL), operands, SqlType::Bool)
+}
+
+impl QueryBinder<'_> {
+    /// Optimizes a subquery, and returns the expression for its value.
+    pub(super) fn finish_subquery(
+        &mut self,
+        mut subquery: BoundSubquery,
+        result: SqlType,
+    ) -> SqlResult<BoundExpr> {
+        if subquery.kind == SubqueryKind::Exists
+            && let Some((rows, inner, outer)) = decorrelate(&subquery)
+        {
+            let slot = self.allocate_slots(1)?;
+            let plan = optimize(rows.clone(), vec![compare_with_slot(&inner, slot)]);
+            let keys = BoundSubquery {
+                kind: SubqueryKind::Rows,
+                plan: optimize(rows, Vec::new()),
+                output: inner,
+                outer_slots: Vec::new(),
+                probe: Some(ProbePlan { plan, slot, is_exists: true }),
+                ..subquery
+            };
+            let kind = ExprKind::Exists(ByIdentity(Arc::new(keys)));
+            return Ok(BoundExpr::new(kind, vec![outer], result));
+        }
+        subquery.plan = optimize(subquery.plan, Vec::new());
+        Ok(BoundExpr::new(ExprKind::Subquery(ByIdentity(Arc::new(subquery))), Vec::new(), result))
+    }
+
+    /// A probe for the subquery of `IN`, if it selects an indexed column. The column must be
+    /// `NOT NULL`, because a null would make the result for an absent key null.
+    pub(super) fn plan_probe(&mut self, subquery: &BoundSubquery) -> SqlResult<Option<ProbePlan>> {
+        let Some((from @ PlanNode::Scan(scan), conditions, [key])) = split_select(subquery) else {
+            return Ok(None);
+        };
+        let Some(TableField::Column(at)) = scan.find_field(key) else { return Ok(None) };
+        if !subquery.outer_slots.is_empty()
+            || subquery.output.as_slot().is_none()
+            || !scan.table.definition.columns[at].is_not_null
+        {
+            return Ok(None);
+        }
+        let slot = self.allocate_slots(1)?;
+        let rows = PlanNode::Filter(Box::new(from.clone()), conditions.to_vec());
+        let test = compare_with_slot(key, slot);
+        if rate_plan(&rows, &[&test], true) >= rate_plan(&rows, &[], true) {
+            return Ok(None);
+        }
+        Ok(Some(ProbePlan { plan: optimize(rows, vec![test]), slot, is_exists: false }))
+    }
+}

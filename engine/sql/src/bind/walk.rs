@@ -1,0 +1,170 @@
+//! Walks over whole plans, to measure them and to find the slots that they use.
+
+use std::collections::BTreeSet;
+
+use crate::limits::{COPIED_NODES_MAX, with_stack};
+use crate::plan::*;
+
+fn list_operands(calls: &[AggregateCall]) -> impl Iterator<Item = &BoundExpr> {
+    calls.iter().flat_map(|it| it.arguments.iter().chain(&it.filter).chain(&it.order))
+}
+
+impl PlanNode {
+    /// Its inputs. One that reads the slots of another comes first.
+    fn list_inputs(&self) -> Vec<&Self> {
+        match self {
+            Self::Unit | Self::Scan(_) | Self::Values(..) | Self::Buffered { .. } => Vec::new(),
+            Self::Filter(input, _)
+            | Self::Project(input, ..)
+            | Self::Distinct(input, _)
+            | Self::Expand { input, .. }
+            | Self::Aggregate { input, .. }
+            | Self::Window { input, .. }
+            | Self::Limit { input, .. } => vec![&**input],
+            Self::Join(join) => join.lookup.iter().chain(join.sides.iter().rev()).collect(),
+            Self::Choice(candidates) => candidates.iter().map(|it| &it.plan).collect(),
+            Self::SetOperation { sides, .. } => sides.iter().collect(),
+            Self::With(ctes, input) => {
+                std::iter::once(&**input).chain(ctes.iter().rev().map(|cte| &cte.plan)).collect()
+            }
+            Self::Sort(sort) => vec![&sort.input],
+            Self::Modify(modify) => vec![&modify.input],
+            Self::Barrier(barrier) => vec![&barrier.input],
+        }
+    }
+
+    /// Its own expressions. Those of a scan are copies from the nodes above it.
+    fn list_exprs(&self) -> Vec<&BoundExpr> {
+        match self {
+            Self::Unit
+            | Self::Scan(_)
+            | Self::Choice(_)
+            | Self::Distinct(..)
+            | Self::With(..)
+            | Self::SetOperation { .. }
+            | Self::Buffered { .. } => Vec::new(),
+            Self::Filter(_, exprs) | Self::Project(_, exprs, _) => exprs.iter().collect(),
+            Self::Values(rows, _) => rows.iter().flatten().collect(),
+            Self::Expand { calls, .. } => calls.iter().map(|it| &it.call).collect(),
+            Self::Join(join) => join.keys.iter().flatten().chain(&join.conditions).collect(),
+            Self::Aggregate { keys, calls, .. } => list_operands(calls).chain(keys).collect(),
+            Self::Window { calls, .. } => list_operands(calls).collect(),
+            Self::Sort(sort) => sort.deferred.iter().map(|(_, output)| output).collect(),
+            Self::Limit { limit, offset, .. } => {
+                limit.iter().chain(offset).map(|it| &**it).collect()
+            }
+            Self::Barrier(barrier) => barrier.operands.iter().collect(),
+            Self::Modify(modify) => {
+                let updates = modify.conflict.iter().filter_map(|it| it.assignments.as_ref());
+                let values = modify.rows.iter().chain(updates).flatten();
+                let conditions =
+                    modify.conflict.iter().flat_map(|it| it.predicate.iter().chain(&it.conditions));
+                values.filter_map(|(_, value)| value.as_ref()).chain(conditions).collect()
+            }
+        }
+    }
+
+    /// Whether one of its own expressions reads one of `slots`.
+    pub(super) fn reads_any(&self, slots: &[usize]) -> bool {
+        self.list_exprs().iter().any(|expr| expr.reads(|slot| slots.contains(&slot)))
+    }
+}
+
+/// Whether `plans` and `exprs` are small enough to copy, and all nodes of the plans pass `test`.
+pub(super) fn can_copy<'p>(
+    mut plans: Vec<&'p PlanNode>,
+    mut exprs: Vec<&'p BoundExpr>,
+    test: impl Fn(&PlanNode) -> bool,
+) -> bool {
+    for _ in 0..COPIED_NODES_MAX {
+        if let Some(expr) = exprs.pop() {
+            exprs.extend(&expr.operands);
+            continue;
+        }
+        let Some(plan) = plans.pop() else { return true };
+        if !test(plan) {
+            return false;
+        }
+        plans.extend(plan.list_inputs());
+        exprs.extend(plan.list_exprs());
+    }
+    false
+}
+
+/// For each slot, whether a statement needs its value. Scans and projections skip the others.
+pub(super) fn find_used_slots(plan: &PlanNode, outputs: &[BoundExpr], count: usize) -> Vec<bool> {
+    let mut uses = SlotUses { is_used: vec![false; count], subqueries: BTreeSet::new() };
+    outputs.iter().for_each(|output| uses.add_expr(output));
+    uses.add_plan(plan);
+    uses.is_used
+}
+
+/// Whether `output` may be there for its effect, such as an exception that denies access.
+fn can_have_effect(output: &BoundExpr) -> bool {
+    output.any(&mut |kind| match kind {
+        ExprKind::Call(..) => true,
+        ExprKind::Subquery(subquery) if subquery.0.outer_slots.is_empty() => true,
+        other => other.is_volatile(),
+    })
+}
+
+/// Every reader of a slot is visited before the node that writes it.
+struct SlotUses {
+    is_used: Vec<bool>,
+    /// The buffers of the subqueries that have been visited.
+    subqueries: BTreeSet<usize>,
+}
+
+impl SlotUses {
+    fn add_slots(&mut self, slots: impl IntoIterator<Item = usize>) {
+        slots.into_iter().for_each(|slot| self.is_used[slot] = true);
+    }
+
+    fn add_expr(&mut self, expr: &BoundExpr) {
+        expr.any(&mut |kind| {
+            match kind {
+                ExprKind::Slot(slot) => self.is_used[*slot] = true,
+                ExprKind::Subquery(it) | ExprKind::Exists(it) => self.add_subquery(&it.0),
+                _ => {}
+            }
+            false
+        });
+    }
+
+    fn add_subquery(&mut self, subquery: &BoundSubquery) {
+        if self.subqueries.insert(subquery.buffer) {
+            self.add_expr(&subquery.output);
+            self.add_plan(&subquery.plan);
+            subquery.probe.iter().for_each(|probe| self.add_plan(&probe.plan));
+        }
+    }
+
+    fn add_plan(&mut self, plan: &PlanNode) {
+        let mut exprs = plan.list_exprs();
+        match plan {
+            PlanNode::Project(_, outputs, base) => {
+                exprs.clear();
+                for (output, slot) in outputs.iter().zip(*base..) {
+                    self.is_used[slot] |= can_have_effect(output);
+                    exprs.extend(self.is_used[slot].then_some(output));
+                }
+            }
+            PlanNode::Buffered { cte: Some(cte), base, .. } => {
+                for (source, slot) in cte.slots.iter().zip(*base..) {
+                    self.is_used[*source] |= self.is_used[slot];
+                }
+            }
+            PlanNode::Sort(sort) => {
+                self.add_slots(sort.keys.iter().map(|(at, _)| sort.slots.start + at))
+            }
+            PlanNode::Distinct(_, slots) => self.add_slots(slots.iter().copied()),
+            PlanNode::SetOperation { slots, .. } => self.add_slots(slots.clone()),
+            PlanNode::Modify(it) => self.add_slots(it.base..=it.base + it.table.width()),
+            _ => {}
+        }
+        with_stack(|| {
+            exprs.into_iter().for_each(|expr| self.add_expr(expr));
+            plan.list_inputs().into_iter().for_each(|input| self.add_plan(input));
+        });
+    }
+}

@@ -1,0 +1,187 @@
+//! Chooses between plans by the host's row estimates. The unit of cost is one examined row.
+//!
+//! Counting rows is work too, so it stops at a bound that grows only while the choice is open. The
+//! preferred plan is replaced only by one whose scans were counted to their end.
+
+use super::QueryFrame;
+use crate::limits::with_stack;
+use crate::plan::{JoinCandidate, PlanNode, ScanPlan};
+use crate::{ScanRequest, SqlResult, SqlSession};
+
+/// The bounds of successive estimates.
+const ESTIMATED_ROWS_MAX: [usize; 3] = [64, 512, 4_096];
+/// A plan that is no more costly than this is not worth replacing.
+const SMALL_COST_MAX: usize = 256;
+/// The cost of starting a lookup.
+const LOOKUP_COST: usize = 3;
+/// The rows that are assumed for a lookup that is not unique, and for a function or CTE.
+const ASSUMED_ROWS: usize = 30;
+/// Optional work can examine one row for this many of the remaining steps.
+const STEPS_PER_OPTIONAL_ROW: u64 = 256;
+
+/// The default stands for a plan about which nothing is known.
+#[derive(Clone, Copy, Default)]
+pub(super) struct PlanEstimate {
+    rows: usize,
+    pub(super) cost: usize,
+    /// Otherwise the numbers are lower bounds.
+    pub(super) is_complete: bool,
+}
+
+/// The cost of the lookups so far, which decides when reading all rows once becomes cheaper.
+#[derive(Clone, Copy, Default)]
+pub(super) struct LookupCost {
+    total: usize,
+    /// The total at the last comparison.
+    compared: usize,
+}
+
+impl LookupCost {
+    pub(super) fn add_lookup(&mut self, rows_read: u64) {
+        self.total += LOOKUP_COST + rows_read as usize;
+    }
+
+    pub(super) fn stop_comparing(&mut self) {
+        self.compared = usize::MAX;
+    }
+}
+
+impl SqlSession<'_> {
+    fn count_optional_rows(&self) -> usize {
+        (self.meter.remaining_steps() / STEPS_PER_OPTIONAL_ROW) as usize
+    }
+
+    pub(super) fn list_estimate_bounds(&self) -> Vec<usize> {
+        ESTIMATED_ROWS_MAX.into_iter().filter(|it| *it <= self.count_optional_rows()).collect()
+    }
+
+    pub(super) fn estimate_scan(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        scan: &ScanPlan,
+        rows_max: usize,
+    ) -> SqlResult<PlanEstimate> {
+        if scan.search.is_some() {
+            return Ok(PlanEstimate::default());
+        }
+        let conditions = self.eval_conditions(frame, &scan.conditions)?;
+        if conditions.is_impossible {
+            return Ok(PlanEstimate::default());
+        }
+        let request = ScanRequest {
+            purpose: scan.purpose,
+            ..ScanRequest::new(&scan.table, &conditions.list)
+        };
+        let was_definer = self.set_definer(self.is_definer || scan.as_owner);
+        let rows =
+            self.speculate(frame, |it, _| it.host.estimate_rows(&request, rows_max, &mut it.meter));
+        self.set_definer(was_definer);
+        let describe =
+            |rows: usize| PlanEstimate { rows, cost: rows, is_complete: rows < rows_max };
+        Ok(rows?.flatten().map(describe).unwrap_or_default())
+    }
+
+    pub(super) fn estimate_plan(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        plan: &PlanNode,
+        rows_max: usize,
+    ) -> SqlResult<PlanEstimate> {
+        self.meter.spend(1)?;
+        with_stack(|| match plan {
+            PlanNode::Scan(scan) => self.estimate_scan(frame, scan, rows_max),
+            PlanNode::Filter(input, _)
+            | PlanNode::Project(input, ..)
+            | PlanNode::Expand { input, .. } => self.estimate_plan(frame, input, rows_max),
+            PlanNode::Choice(all) => self.estimate_plan(frame, &all[0].plan, rows_max),
+            PlanNode::Join(join) => {
+                let left = self.estimate_plan(frame, &join.sides[0], rows_max)?;
+                let matches = if join.is_unique { 1 } else { ASSUMED_ROWS };
+                let rows = left.rows.saturating_mul(matches);
+                if join.is_lateral || join.lookup.is_some() {
+                    let lookups = left.rows.saturating_mul(LOOKUP_COST + matches);
+                    return Ok(PlanEstimate {
+                        rows,
+                        cost: left.cost.saturating_add(lookups),
+                        ..left
+                    });
+                }
+                let right = self.estimate_plan(frame, &join.sides[1], rows_max)?;
+                Ok(PlanEstimate {
+                    rows: rows.min(left.rows.max(right.rows)),
+                    cost: left.cost.saturating_add(right.cost).saturating_add(right.rows),
+                    is_complete: left.is_complete && right.is_complete,
+                })
+            }
+            PlanNode::Unit | PlanNode::Values(..) | PlanNode::Buffered { .. } => {
+                Ok(PlanEstimate { rows: ASSUMED_ROWS, cost: 0, is_complete: true })
+            }
+            _ => Ok(PlanEstimate::default()),
+        })
+    }
+
+    /// Whether running `plan` once costs at most half as much as the lookups so far. It is
+    /// estimated each time that their cost has doubled.
+    pub(super) fn compare_with_lookups(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        plan: &PlanNode,
+        lookups: &mut LookupCost,
+    ) -> SqlResult<bool> {
+        if lookups.total < SMALL_COST_MAX.max(lookups.compared.saturating_mul(2)) {
+            return Ok(false);
+        }
+        lookups.compared = lookups.total;
+        let rows_max = (lookups.total / 2).min(self.count_optional_rows());
+        let estimate = self.estimate_plan(frame, plan, rows_max)?;
+        Ok(estimate.is_complete && estimate.cost < rows_max)
+    }
+
+    /// The order in which a join runs. It is chosen once for each statement.
+    pub(super) fn choose_join<'p>(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        candidates: &'p [JoinCandidate],
+    ) -> SqlResult<&'p PlanNode> {
+        let identity = candidates.as_ptr().addr();
+        let at = match frame.join_orders.get(&identity).copied() {
+            Some(at) => at,
+            // Estimates say nothing about a join that stops early.
+            None if frame.rows_wanted.is_some() => 0,
+            None if candidates[1..].iter().all(|it| it.is_unselective) => 0,
+            None => {
+                let at = self.find_cheapest(frame, candidates)?;
+                frame.join_orders.insert(identity, at);
+                frame.rows_wanted = None;
+                at
+            }
+        };
+        Ok(&candidates[at].plan)
+    }
+
+    fn find_cheapest(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        candidates: &[JoinCandidate],
+    ) -> SqlResult<usize> {
+        for rows_max in self.list_estimate_bounds() {
+            let preferred = self.estimate_plan(frame, &candidates[0].plan, rows_max)?;
+            if preferred.cost == 0 || preferred.is_complete && preferred.cost <= SMALL_COST_MAX {
+                break;
+            }
+            let mut best = (preferred.cost / 2, 0);
+            for (at, other) in
+                candidates.iter().enumerate().skip(1).filter(|it| !it.1.is_unselective)
+            {
+                let estimate = self.estimate_plan(frame, &other.plan, rows_max)?;
+                if estimate.is_complete {
+                    best = best.min((estimate.cost, at));
+                }
+            }
+            if best.1 != 0 || preferred.is_complete {
+                return Ok(best.1);
+            }
+        }
+        Ok(0)
+    }
+}

@@ -1,0 +1,221 @@
+//! Runs joins. One that has an index starts with a lookup for each left row, and becomes a hash
+//! join once the lookups have cost more than reading the right side would.
+
+use std::collections::BTreeMap;
+
+use super::estimate::LookupCost;
+use super::{QueryFrame, RowList, RowSink, count_row_bytes};
+use crate::plan::{JoinPlan, PlanNode};
+use crate::syntax::tree::JoinKind;
+use crate::{OperatorWork, SqlResult, SqlSession, SqlValue};
+
+/// Rows of a join's right side, by their keys.
+#[derive(Default)]
+struct JoinBuffer {
+    rows: RowList,
+    by_key: BTreeMap<Vec<SqlValue>, Vec<usize>>,
+    is_matched: Vec<bool>,
+    /// Whether it has all rows. Otherwise it has those of the keys in `by_key`.
+    is_complete: bool,
+    bytes: usize,
+}
+
+impl JoinBuffer {
+    /// Adds a row, and returns its position.
+    fn push_row(&mut self, row: Vec<SqlValue>) -> usize {
+        self.rows.push(row);
+        self.is_matched.push(false);
+        self.rows.len() - 1
+    }
+}
+
+/// The state of one run of a join.
+struct JoinRun<'p> {
+    join: &'p JoinPlan,
+    /// The slots of the right side that the statement uses.
+    slots: Vec<usize>,
+    buffer: JoinBuffer,
+    /// The key of the current left row.
+    key: Vec<SqlValue>,
+    lookups: LookupCost,
+    /// The limit for the lookup of a single left row.
+    rows_wanted: Option<usize>,
+    work: OperatorWork,
+}
+
+impl<'a> SqlSession<'a> {
+    /// Whether there is memory for rows that could also be looked up again.
+    fn can_cache_rows(&self) -> bool {
+        self.meter.statement_bytes < self.meter.limits.memory_bytes_max / 8
+    }
+
+    /// Reads the whole right side. A join that has lookups gives up if that takes much memory.
+    fn fill_buffer(&mut self, frame: &mut QueryFrame<'_>, run: &mut JoinRun<'_>) -> SqlResult<()> {
+        let (join, mut buffer) = (run.join, JoinBuffer::default());
+        frame.rows_wanted = None;
+        let is_complete = self.run_plan(frame, &join.sides[1], &mut |session, frame| {
+            let key = session.eval_all(frame, &join.keys[1])?;
+            let row = frame.save(run.slots.iter().copied());
+            let bytes = count_row_bytes(&key) + count_row_bytes(&row);
+            session.meter.retain(bytes)?;
+            buffer.bytes += bytes;
+            let at = buffer.push_row(row);
+            if !key.iter().any(SqlValue::is_null) {
+                buffer.by_key.entry(key).or_default().push(at);
+            }
+            Ok(join.lookup.is_none() || session.can_cache_rows())
+        })?;
+        if is_complete {
+            buffer.is_complete = true;
+            std::mem::swap(&mut buffer, &mut run.buffer);
+        } else {
+            run.lookups.stop_comparing();
+        }
+        self.meter.release(buffer.bytes);
+        Ok(())
+    }
+
+    /// Runs `right` for the current left row. The result of a unique lookup is cached.
+    fn look_up_matches(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        run: &mut JoinRun<'_>,
+        right: &PlanNode,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let join = run.join;
+        let is_cached = join.is_unique && !join.is_lateral && self.can_cache_rows();
+        let (mut read_elsewhere, mut found) = (self.meter.read_rows(), RowList::new());
+        frame.rows_wanted = run.rows_wanted;
+        let wants_more = self.run_plan(frame, right, &mut |session, frame| {
+            found.extend(is_cached.then(|| frame.save(run.slots.iter().copied())));
+            if !session.test_all(frame, &join.conditions)? {
+                return Ok(true);
+            }
+            run.work.rows_returned += 1;
+            let before = session.meter.read_rows();
+            let wants_more = sink(session, frame)?;
+            read_elsewhere += session.meter.read_rows() - before;
+            Ok(wants_more)
+        })?;
+        run.lookups.add_lookup(self.meter.read_rows() - read_elsewhere);
+        if is_cached {
+            let bytes: usize = found.iter().chain([&run.key]).map(|it| count_row_bytes(it)).sum();
+            self.meter.retain(bytes)?;
+            run.buffer.bytes += bytes;
+            let positions = found.into_iter().map(|row| run.buffer.push_row(row)).collect();
+            run.buffer.by_key.insert(run.key.clone(), positions);
+        }
+        Ok(wants_more)
+    }
+
+    fn emit_matches(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        run: &mut JoinRun<'_>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let join = run.join;
+        if join.is_lateral {
+            return self.look_up_matches(frame, run, &join.sides[1], sink);
+        }
+        if !run.buffer.is_complete {
+            if join.lookup.is_none() {
+                self.fill_buffer(frame, run)?;
+            } else if self.compare_with_lookups(frame, &join.sides[1], &mut run.lookups)? {
+                self.speculate(frame, |it, frame| it.fill_buffer(frame, run))?;
+            }
+        }
+        run.key.clear();
+        self.eval_into(frame, &join.keys[0], &mut run.key)?;
+        self.charge_lookup(&run.key)?;
+        let Some(positions) = run.buffer.by_key.get(&run.key) else {
+            return match join.lookup.as_ref().filter(|_| !run.buffer.is_complete) {
+                Some(lookup) => self.look_up_matches(frame, run, lookup, sink),
+                None => Ok(true),
+            };
+        };
+        for &at in positions {
+            self.meter.spend(1 + run.slots.len() / 2)?;
+            self.poll_interrupt()?;
+            frame.restore(run.slots.iter().copied(), run.buffer.rows[at].iter().cloned());
+            if self.test_all(frame, &join.conditions)? {
+                run.buffer.is_matched[at] = true;
+                run.work.rows_returned += 1;
+                if !sink(self, frame)? {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    fn join_row(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        run: &mut JoinRun<'_>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        run.work.rows_read += 1;
+        let returned = run.work.rows_returned;
+        let wants_more = self.emit_matches(frame, run, sink)?;
+        if run.work.rows_returned > returned || run.join.kind == JoinKind::Inner {
+            return Ok(wants_more);
+        }
+        run.work.rows_returned += 1;
+        let padding = vec![SqlValue::Null; run.slots.len()];
+        self.emit_rows(frame, [padding], run.slots.iter().copied(), sink)
+    }
+
+    pub(super) fn run_join(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        join: &JoinPlan,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let mut run = JoinRun {
+            join,
+            slots: join.slots[1].iter().copied().filter(|slot| frame.is_used(*slot)).collect(),
+            buffer: JoinBuffer::default(),
+            key: Vec::new(),
+            lookups: LookupCost::default(),
+            rows_wanted: None,
+            work: OperatorWork { runs: 1, ..OperatorWork::default() },
+        };
+        let (left, left_slots) = (&join.sides[0], join.slots[0].iter().copied());
+        let mut wants_more = if let Some(scan) = join.ordered_scan {
+            run.rows_wanted = frame.rows_wanted;
+            let rows = self.collect_rows(frame, left, |_, it| Ok(it.save(left_slots.clone())))?;
+            // A unique index has duplicates while it is being built, or until a statement ends.
+            if rows.len() > 1 {
+                frame.ordered_keys.remove(&scan);
+            }
+            self.emit_rows(frame, rows, left_slots.clone(), &mut |it, frame| {
+                it.join_row(frame, &mut run, sink)
+            })?
+        } else {
+            self.run_plan(frame, left, &mut |it, frame| it.join_row(frame, &mut run, sink))?
+        };
+        if wants_more && join.kind == JoinKind::Full {
+            if !run.buffer.is_complete {
+                self.fill_buffer(frame, &mut run)?;
+            }
+            frame.restore(left_slots, std::iter::repeat(SqlValue::Null));
+            let rows = std::mem::take(&mut run.buffer.rows).into_iter().zip(&run.buffer.is_matched);
+            let unmatched: RowList = rows.filter(|it| !*it.1).map(|(row, _)| row).collect();
+            run.work.rows_returned += unmatched.len() as u64;
+            wants_more = self.emit_rows(frame, unmatched, run.slots.iter().copied(), sink)?;
+        }
+        self.meter.release(run.buffer.bytes);
+        if let Some(profile) = self.host.profile() {
+            let is_lookup = join.is_lateral || join.lookup.is_some() && !run.buffer.is_complete;
+            let table = join.sides[1].find_first_scan().map(|scan| &scan.table);
+            profile.record_operator(
+                table,
+                if is_lookup { "lookup join" } else { "hash join" },
+                run.work,
+            );
+        }
+        Ok(wants_more)
+    }
+}

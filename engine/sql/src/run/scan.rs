@@ -1,0 +1,229 @@
+//! Runs scans: computes the values of their conditions, and reads pages from the host.
+
+use super::{QueryFrame, RowSink, count_row_bytes};
+use crate::limits::{PAGE_ROWS_MAX, with_stack};
+use crate::plan::{ConditionPlan, ScanPlan, TestPlan};
+use crate::{
+    ErrorKind, OperatorWork, ScanCondition, ScanOperator, ScanPage, ScanPath, ScanRequest,
+    ScanTest, SearchKind, SqlResult, SqlSession, SqlValue,
+};
+
+/// The conditions of one run of a scan.
+#[derive(Default)]
+pub(super) struct ScanConditions<'p> {
+    pub(super) list: Vec<ScanCondition<'p>>,
+    /// Whether a further condition holds for no row.
+    pub(super) is_impossible: bool,
+}
+
+impl TestPlan {
+    fn with_value(&self, value: SqlValue) -> ScanCondition<'_> {
+        let Self { field, functions, operator, .. } = self;
+        ScanCondition::Test(ScanTest { field, functions, operator: *operator, value })
+    }
+
+    /// Whether it compares a plain column. As for an index condition in PostgreSQL, an invalid
+    /// value then fails the statement even if there is no row.
+    fn is_comparison(&self) -> bool {
+        use ScanOperator::*;
+        matches!(self.operator, Equal | In | Less | LessOrEqual | Greater | GreaterOrEqual)
+            && self.functions.is_empty()
+            && self.value.as_probed().is_none()
+    }
+}
+
+impl<'a> SqlSession<'a> {
+    /// Does work that the result may not need. An error that SQL could catch gives `None`; it is
+    /// raised again if a row reaches its cause.
+    pub(super) fn speculate<T>(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        run: impl FnOnce(&mut Self, &mut QueryFrame<'_>) -> SqlResult<T>,
+    ) -> SqlResult<Option<T>> {
+        let subject = frame.subject.clone();
+        let result = if frame.drains_scans {
+            self.with_savepoint(|session| run(session, frame))
+        } else {
+            run(self, frame)
+        };
+        frame.subject = subject;
+        match result {
+            Err(error) if error.kind == ErrorKind::Ordinary => Ok(None),
+            other => other.map(Some),
+        }
+    }
+
+    pub(super) fn eval_conditions<'p>(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        plans: &'p [ConditionPlan],
+    ) -> SqlResult<ScanConditions<'p>> {
+        let mut conditions = ScanConditions::default();
+        for plan in plans {
+            with_stack(|| self.add_condition(frame, plan, &mut conditions))?;
+        }
+        Ok(conditions)
+    }
+
+    fn add_condition<'p>(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        plan: &'p ConditionPlan,
+        conditions: &mut ScanConditions<'p>,
+    ) -> SqlResult<()> {
+        match plan {
+            _ if conditions.is_impossible => {}
+            ConditionPlan::Guard(guard) => {
+                let value = self.speculate(frame, |it, frame| it.eval(frame, guard))?;
+                conditions.is_impossible = value.is_some_and(|it| !it.is_true());
+            }
+            ConditionPlan::Test(test) => {
+                if let Some((keys, _)) = test.value.as_probed()
+                    && frame.buffers[keys.buffer].is_none()
+                {
+                    return Ok(());
+                }
+                let is_unary =
+                    matches!(test.operator, ScanOperator::IsNull | ScanOperator::IsNotNull);
+                match self.speculate(frame, |it, frame| it.eval(frame, &test.value))? {
+                    Some(SqlValue::Null) if !is_unary => conditions.is_impossible = true,
+                    value => conditions.list.extend(value.map(|it| test.with_value(it))),
+                }
+            }
+            ConditionPlan::AnyOf(plans) => {
+                let mut branches = Vec::new();
+                for plan in plans {
+                    let ScanConditions { mut list, is_impossible } =
+                        self.eval_conditions(frame, plan)?;
+                    match &mut list[..] {
+                        _ if is_impossible => {}
+                        [] => return Ok(()),
+                        [ScanCondition::AnyOf(nested)] => branches.append(nested),
+                        _ => branches.push(list),
+                    }
+                }
+                match &mut branches[..] {
+                    [] => conditions.is_impossible = true,
+                    [only] => conditions.list.append(only),
+                    _ => conditions.list.push(ScanCondition::AnyOf(branches)),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The conditions of `scan`, or `None` if it compares a column with `NULL`.
+    fn prepare_conditions<'p>(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        scan: &'p ScanPlan,
+    ) -> SqlResult<Option<ScanConditions<'p>>> {
+        let mut conditions = ScanConditions::default();
+        for plan in &scan.conditions {
+            match plan {
+                ConditionPlan::Test(test) if test.is_comparison() => {
+                    let value = self.eval(frame, &test.value)?;
+                    if value.is_null() {
+                        return Ok(None);
+                    }
+                    conditions.list.push(test.with_value(value));
+                }
+                _ => self.add_condition(frame, plan, &mut conditions)?,
+            }
+        }
+        Ok(Some(conditions))
+    }
+
+    fn read_page(&mut self, scan: &ScanPlan, request: &ScanRequest<'_>) -> SqlResult<ScanPage> {
+        self.meter.spend(16)?;
+        let (rows_read, steps) = (self.meter.read_rows(), self.meter.steps());
+        self.meter.path = None;
+        // Only the scan runs as the owner. A view's functions run as the caller.
+        let was_definer = self.set_definer(self.is_definer || scan.as_owner);
+        let page = self.host.scan(request, &mut self.meter);
+        self.set_definer(was_definer);
+        let work = OperatorWork {
+            runs: request.cursor.is_none().into(),
+            rows_read: self.meter.read_rows() - rows_read,
+            rows_returned: page.as_ref().map_or(0, |page| page.rows.len() as u64),
+            steps: self.meter.steps() - steps,
+        };
+        let path = self.meter.path.take().unwrap_or(ScanPath { access: "not read", index: None });
+        if let Some(profile) = self.host.profile() {
+            profile.record_page(&scan.table, request, path.clone(), work);
+        }
+        self.meter.profile.record_page(&scan.table, request, path, work);
+        page
+    }
+
+    pub(super) fn run_scan(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        scan: &ScanPlan,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let (limit, used_slots) = (frame.rows_wanted.take(), frame.used_slots);
+        self.load_narrowing_keys(frame, scan, &scan.conditions, limit.is_some())?;
+        let Some(conditions) = self.prepare_conditions(frame, scan)? else { return Ok(true) };
+        let search = self.prepare_search(frame, scan, limit.is_some())?;
+        let is_nearest =
+            matches!(&search, Some(it) if matches!(it.kind, SearchKind::Nearest { .. }));
+        let mut candidates_left = limit.filter(|_| is_nearest);
+        let mut request = ScanRequest {
+            purpose: scan.purpose,
+            order: scan.order.as_ref().filter(|_| frame.ordered_keys.contains_key(&scan.base)),
+            search: search.as_ref(),
+            columns: used_slots
+                .get(scan.base..scan.base + scan.table.width())
+                .filter(|it| it.contains(&false)),
+            limit,
+            rows_wanted: limit.unwrap_or(PAGE_ROWS_MAX).clamp(1, PAGE_ROWS_MAX),
+            ..ScanRequest::new(&scan.table, &conditions.list)
+        };
+        if conditions.is_impossible {
+            // The host still has to check the caller's privileges.
+            (request.order, request.limit, request.rows_wanted) = (None, Some(1), 1);
+            return self.read_page(scan, &request).map(|_| true);
+        }
+        let (mut rows, page_lease) = (Vec::new(), crate::MemoryLease::default());
+        loop {
+            let mut page = self.read_page(scan, &request)?;
+            if let Some(order) = request.order.filter(|_| request.cursor.is_none()) {
+                frame.ordered_keys.insert(scan.base, page.ordered_keys.min(order.keys.len()));
+                if page.ordered_keys == 0 {
+                    request.rows_wanted = PAGE_ROWS_MAX;
+                }
+            }
+            page_lease
+                .cover(page.rows.iter().map(|row| SqlValue::count_bytes(&row.values)).sum())?;
+            if let Some(left) = &mut candidates_left {
+                *left = left.saturating_sub(page.rows.len());
+                if *left == 0 && page.next.take().is_some() {
+                    self.truncated_searches += 1;
+                }
+            }
+            if frame.drains_scans {
+                let bytes =
+                    page.rows.iter().map(|row| count_row_bytes(&row.values) + row.key.len());
+                self.meter.retain(bytes.sum())?;
+            }
+            rows.append(&mut page.rows);
+            if !frame.drains_scans || page.next.is_none() {
+                for row in rows.drain(..) {
+                    self.meter.spend(1 + row.values.len() / 4)?;
+                    self.poll_interrupt()?;
+                    frame.slots[scan.base + row.values.len()] = SqlValue::Text(row.key);
+                    frame.restore(scan.base.., row.values);
+                    if !sink(self, frame)? {
+                        return Ok(false);
+                    }
+                }
+            }
+            if page.next.is_none() {
+                return Ok(true);
+            }
+            (request.cursor, request.rows_wanted) =
+                (page.next, PAGE_ROWS_MAX.min(request.rows_wanted * 4));
+        }
+    }
+}

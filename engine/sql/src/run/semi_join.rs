@@ -1,0 +1,99 @@
+//! Runs `EXISTS` and `IN` subqueries that can either probe for one key or load all keys.
+
+use super::QueryFrame;
+use super::estimate::LookupCost;
+use crate::plan::{BoundSubquery, ConditionPlan, ScanPlan};
+use crate::{SqlResult, SqlSession, SqlValue};
+
+/// How many rows of a subquery cost about as much as one outer row and its probe.
+const KEYS_PER_PROBE: usize = 4;
+
+impl SqlSession<'_> {
+    /// Whether `keys` has `key`, which is not null. Returns `None` if all keys are to be searched.
+    pub(super) fn probe_key(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        keys: &BoundSubquery,
+        key: &SqlValue,
+    ) -> SqlResult<Option<bool>> {
+        let Some(probe) = keys.probe.as_ref().filter(|_| frame.buffers[keys.buffer].is_none())
+        else {
+            return Ok(None);
+        };
+        // `IN` must not see what the functions of its statement write.
+        if frame.drains_scans && !probe.is_exists {
+            return Ok(None);
+        }
+        let mut cost = frame.probe_costs.get(&keys.buffer).copied().unwrap_or_default();
+        if self.compare_with_lookups(frame, &keys.plan, &mut cost)?
+            && self.speculate(frame, |it, frame| it.eval_subquery(frame, keys))?.is_some()
+        {
+            return Ok(None);
+        }
+        let rows_read = self.meter.read_rows();
+        frame.slots[probe.slot] = key.clone();
+        frame.rows_wanted = Some(1);
+        let is_found = !self.run_plan(frame, &probe.plan, &mut |_, _| Ok(false))?;
+        cost.add_lookup(self.meter.read_rows() - rows_read);
+        frame.probe_costs.insert(keys.buffer, cost);
+        Ok(Some(is_found))
+    }
+
+    /// Loads the keys of those subqueries in `conditions` that should narrow `scan`. Each is
+    /// considered once in a statement.
+    pub(super) fn load_narrowing_keys(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        scan: &ScanPlan,
+        conditions: &[ConditionPlan],
+        is_limited: bool,
+    ) -> SqlResult<()> {
+        for condition in conditions {
+            if let ConditionPlan::AnyOf(branches) = condition {
+                for branch in branches {
+                    self.load_narrowing_keys(frame, scan, branch, is_limited)?;
+                }
+            } else if let ConditionPlan::Test(test) = condition
+                && let Some((keys, probe)) = test.value.as_probed()
+                && !frame.probe_costs.contains_key(&keys.buffer)
+            {
+                // Without a clear difference, the subquery runs as it was written.
+                if self
+                    .compare_with_scan(frame, keys, scan, is_limited)?
+                    .unwrap_or(!probe.is_exists)
+                {
+                    self.speculate(frame, |it, frame| it.eval_subquery(frame, keys))?;
+                }
+                frame.probe_costs.insert(keys.buffer, LookupCost::default());
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether loading `keys` is cheaper than a probe for each row of `scan`, if estimates tell.
+    fn compare_with_scan(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        keys: &BoundSubquery,
+        scan: &ScanPlan,
+        is_limited: bool,
+    ) -> SqlResult<Option<bool>> {
+        let rounds = if is_limited { 2 } else { usize::MAX };
+        for rows_max in self.list_estimate_bounds().into_iter().take(rounds) {
+            let outer = self.estimate_scan(frame, scan, rows_max / KEYS_PER_PROBE)?;
+            let probes = outer.cost.saturating_mul(KEYS_PER_PROBE).min(rows_max);
+            if outer.is_complete && outer.cost <= 1 {
+                return Ok(Some(false));
+            }
+            if probes == 0 {
+                break;
+            }
+            let inner = self.estimate_plan(frame, &keys.plan, probes)?;
+            let is_cheaper = inner.is_complete && inner.cost < probes;
+            if is_cheaper || outer.is_complete {
+                return Ok(Some(is_cheaper));
+            }
+        }
+        Ok(None)
+    }
+}

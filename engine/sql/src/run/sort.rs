@@ -1,0 +1,159 @@
+//! Runs sorts. Under a limit only the best rows are kept, and if a scan provides the leading keys,
+//! only rows that are equal in those are sorted together.
+
+use super::rows::{compare_rows, count_collation_steps};
+use super::{QueryFrame, RowList, RowSink, count_row_bytes};
+use crate::limits::{BYTES_PER_STEP, NEAREST_ROWS_MAX, NEAREST_ROWS_MIN};
+use crate::plan::SortPlan;
+use crate::{OperatorWork, SqlResult, SqlSession};
+
+/// The state of one run of a sort.
+struct SortRun<'p> {
+    sort: &'p SortPlan,
+    rows: RowList,
+    /// How many more rows can be needed.
+    rows_max: usize,
+    /// The position in `rows` of a row that every further one must precede to be needed.
+    cutoff: Option<usize>,
+    /// The leading keys that the input is sorted by.
+    ordered_keys: usize,
+    work: OperatorWork,
+}
+
+impl SortPlan {
+    fn list_slots(&self) -> impl Iterator<Item = usize> + Clone {
+        self.slots.clone().chain(self.carried.iter().copied())
+    }
+}
+
+impl<'a> SqlSession<'a> {
+    /// Sorts the collected rows, and drops those beyond the limit.
+    fn trim_rows(&mut self, run: &mut SortRun<'_>) -> SqlResult<()> {
+        let (rows, keys) = (&mut run.rows, &run.sort.keys);
+        self.charge_sort(rows.len(), rows.iter().map(|row| count_row_bytes(row)).sum())?;
+        self.charge_collation(keys, rows)?;
+        rows.sort_by(|a, b| compare_rows(keys, a, b));
+        if rows.len() >= run.rows_max {
+            self.meter.release(rows.drain(run.rows_max..).map(|row| count_row_bytes(&row)).sum());
+            run.cutoff = run.rows_max.checked_sub(1);
+        }
+        Ok(())
+    }
+
+    fn emit_sorted_row(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        run: &mut SortRun<'_>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        for (slot, output) in &run.sort.deferred {
+            frame.slots[*slot] = self.eval(frame, output)?;
+        }
+        run.work.rows_returned += 1;
+        sink(self, frame)
+    }
+
+    fn flush_rows(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        run: &mut SortRun<'_>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        self.trim_rows(run)?;
+        let (sort, rows) = (run.sort, std::mem::take(&mut run.rows));
+        let bytes = rows.iter().map(|row| count_row_bytes(row)).sum();
+        run.rows_max -= rows.len();
+        run.cutoff = None;
+        let wants_more =
+            self.emit_rows(frame, rows, sort.list_slots(), &mut |session, frame| {
+                session.emit_sorted_row(frame, run, sink)
+            })?;
+        self.meter.release(bytes);
+        Ok(wants_more)
+    }
+
+    fn add_sorted_row(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        run: &mut SortRun<'_>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let sort = run.sort;
+        if run.work.rows_read == 0 {
+            let provided = sort.ordered_scan.and_then(|scan| frame.ordered_keys.get(&scan));
+            run.ordered_keys = provided.copied().unwrap_or(0);
+        }
+        run.work.rows_read += 1;
+        if run.ordered_keys == sort.keys.len() {
+            return self.emit_sorted_row(frame, run, sink);
+        }
+        let (row, prefix) = (&frame.slots[sort.slots.clone()], &sort.keys[..run.ordered_keys]);
+        if run.rows.first().is_some_and(|first| prefix.iter().any(|(at, _)| first[*at] != row[*at]))
+        {
+            // The input is still running, and needs its slots back.
+            let current = frame.save(sort.list_slots());
+            if !self.flush_rows(frame, run, sink)? {
+                return Ok(false);
+            }
+            frame.restore(sort.list_slots(), current);
+        } else if let Some(cutoff) = run.cutoff {
+            let keys = sort.keys.iter().map(|(at, _)| &row[*at]);
+            let steps =
+                keys.map(|it| 1 + count_collation_steps(it) + it.measure().0 / BYTES_PER_STEP);
+            self.meter.spend(steps.sum())?;
+            if compare_rows(&sort.keys, row, &run.rows[cutoff]).is_ge() {
+                return Ok(true);
+            }
+        }
+        run.rows.push(self.retain_row(frame.save(sort.list_slots()))?);
+        if run.rows.len() / 2 > run.rows_max.max(16) {
+            self.trim_rows(run)?;
+        }
+        Ok(true)
+    }
+
+    /// Sends the first `limit` rows of `sort` to `sink`.
+    pub(super) fn run_sort(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        sort: &SortPlan,
+        limit: Option<usize>,
+        sink: RowSink<'_, 'a>,
+    ) -> SqlResult<bool> {
+        let (rows_max, work) =
+            (limit.unwrap_or(usize::MAX), OperatorWork { runs: 1, ..OperatorWork::default() });
+        let mut run =
+            SortRun { sort, rows: Vec::new(), rows_max, cutoff: None, ordered_keys: 0, work };
+        let mut candidates = (sort.is_by_distance && rows_max <= NEAREST_ROWS_MAX)
+            .then(|| (2 * rows_max).clamp(NEAREST_ROWS_MIN, NEAREST_ROWS_MAX));
+        let wants_more = loop {
+            let truncated = self.truncated_searches;
+            if let Some(scan) = sort.ordered_scan {
+                frame.ordered_keys.insert(scan, 0);
+            } else {
+                frame.rows_wanted = candidates;
+            }
+            let is_complete = self.run_plan(frame, &sort.input, &mut |session, frame| {
+                session.add_sorted_row(frame, &mut run, sink)
+            })?;
+            if run.rows.len() >= rows_max
+                || truncated == self.truncated_searches
+                || candidates.is_none_or(|count| count == NEAREST_ROWS_MAX)
+            {
+                break is_complete && self.flush_rows(frame, &mut run, sink)?;
+            }
+            // Conditions that the index cannot apply have removed too many candidates.
+            run.rows.clear();
+            candidates = Some(NEAREST_ROWS_MAX);
+        };
+        if let Some(profile) = self.host.profile().filter(|_| run.ordered_keys < sort.keys.len()) {
+            let method = match (run.ordered_keys, limit) {
+                (0, None) => "sort",
+                (0, Some(_)) => "top-k sort",
+                _ => "incremental sort",
+            };
+            profile.record_operator(None, method, run.work);
+        }
+        Ok(wants_more)
+    }
+}

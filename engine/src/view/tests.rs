@@ -19,6 +19,7 @@ mod cached_postings;
 mod cursors;
 mod date_times;
 mod groups;
+mod index_functions;
 mod limits;
 mod memory_reads;
 pub(super) mod model;

@@ -8,6 +8,7 @@ mod execution;
 mod exposed_schemas;
 mod extensions;
 mod filters;
+mod indexes;
 mod oracle;
 mod outbound;
 mod persistence;

@@ -8,7 +8,7 @@ use crate::testing::{replay, show};
 
 const TEXT_INDEX: &str = r#"{"name":"words","text":{"fields":["title"],"language":"simple"}}"#;
 
-fn raise_level(leader: &mut TestLeader, feature_level: u32) {
+pub(super) fn raise_level(leader: &mut TestLeader, feature_level: u32) {
     leader.submit(&command(Op::RaiseFeatureLevel(RaiseFeatureLevel { feature_level })));
 }
 

@@ -14,7 +14,7 @@ use crate::definitions::names::is_app_schema;
 use crate::definitions::routines::inherited_roles;
 use crate::{
     DatabaseSchema, DefinitionPlan, NoteKind, PlanNote, ProjectPlan, ROW_OPERATIONS,
-    ScriptStatement, SqlStatement, StoredCatalog, classify_script, plan_statements,
+    ScriptStatement, SqlStatement, classify_script, plan_statements,
 };
 
 /// A dump lists privileges relative to PostgreSQL's defaults, and a cluster starts with Supabase's.
@@ -120,7 +120,7 @@ impl DumpSelection<'_, '_> {
             parsed.retain(|(at, _)| self.kept.contains(at));
             let own = parsed.iter().map(|(_, statement)| statement);
             let script: Vec<_> = preamble.iter().chain(own).chain(&epilogue).cloned().collect();
-            match plan_statements(&StoredCatalog::default(), &script) {
+            match plan_statements(&super::assume_catalog(self.parts.schema), &script) {
                 Ok(defined) => {
                     if self.review_functions(&defined)? {
                         let script = script.iter().flat_map(|it| [it.text, "\n;\n"]).collect();

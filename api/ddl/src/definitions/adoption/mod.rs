@@ -202,6 +202,11 @@ fn list_rights(schema: &DatabaseSchema) -> BTreeMap<ObjectKey, TableRights> {
     rights.collect()
 }
 
+/// An empty catalog of the target. Only a move under PostgreSQL's rules implies feature level 9.
+fn assume_catalog(schema: &DatabaseSchema) -> StoredCatalog {
+    StoredCatalog { is_below_level_9: !schema.fails_closed, ..StoredCatalog::default() }
+}
+
 impl<'s> PartSelection<'s> {
     fn has(&self, part: &SourcePart) -> bool {
         !self.rejected.contains_key(part)
@@ -444,7 +449,7 @@ impl<'s> PartSelection<'s> {
             ..StoredCollection::default()
         };
         let collections = self.list_native().into_iter().map(describe).collect();
-        let catalog = StoredCatalog { collections, ..StoredCatalog::default() };
+        let catalog = StoredCatalog { collections, ..assume_catalog(self.schema) };
         let failure = match plan_statements(&catalog, &script) {
             Ok(plan) => return Ok(Some(plan)),
             Err(failure) => failure,

@@ -30,4 +30,5 @@ create unique index wide_id on items (wide desc, id desc);
 create index flagged_score on items (score) where flag;
 create index open_due on items (due) where stage <> 'done';
 create index unscored_seen on items (seen) where score is null;
+create index title_sorted on items (title collate "en-x-icu" desc);
 create index title_trigrams on items using gin (title gin_trgm_ops);

@@ -1,0 +1,79 @@
+//! Indexes with functions, under random writes, an online build and a replay of the log.
+
+use super::*;
+use crate::testing::replay;
+
+const PARTS: [&str; 10] = ["a", "aa", "B", "ab", "İ", "Σ", "ς", "é", " ", "Kab"];
+const FUNCTIONS: [&str; 3] = ["substrings", "lower", "collate1"];
+
+fn build_text(dice: &mut SeededRandom) -> String {
+    let parts = *dice.one_of(&[0, 2, 3, 6, 12, 12, 900]);
+    (0..parts).map(|_| *dice.one_of(&PARTS)).collect()
+}
+
+fn define_index(function: &str) -> aerodb_proto::Command {
+    create_index("c", &format!(r#"{{"name":"{function}","fields":[{{"path":"a.${function}"}}]}}"#))
+}
+
+#[test]
+fn indexes_with_functions_are_complete_and_deterministic() {
+    let (mut leader, dice) = (TestLeader::new(), &mut SeededRandom::new(1));
+    for round in 0..150 {
+        let id = format!("d{}", dice.below(40));
+        let body = format!(r#"{{"a":"{}"}}"#, build_text(dice));
+        leader.submit(&if round % 7 == 6 { delete("c", &id) } else { put("c", &id, &body) });
+        if round == 50 {
+            for function in FUNCTIONS {
+                leader.submit(&define_index(function));
+            }
+        } else if round == 70 {
+            leader.build(7);
+        }
+    }
+    let page = list(&leader, "c", &query(100)).unwrap();
+    let documents: Vec<Value> = page.items.iter().map(|body| model::parse(body)).collect();
+    allow_full_scans(&mut leader, false);
+    let view = leader.node.view();
+    let collection = view.collection("c").unwrap();
+    assert_eq!(collection.indexes.iter().filter(|it| it.ready_revision > 0).count(), 3);
+    assert_eq!(view.index_problems(&collection).unwrap(), Vec::<String>::new());
+    for text in documents.iter().filter_map(|document| document.get("a")?.as_str()) {
+        let mut tests = vec![format!(r#""$eq":"{text}""#)];
+        let characters: Vec<char> = text.chars().take(12).collect();
+        for part in [3, 10].into_iter().flat_map(|length| characters.windows(length)) {
+            let part: String = part.iter().collect();
+            tests.push(format!(r#""$contains":"{part}""#));
+            tests.push(format!(r#""$regex":"(?i){}a?""#, part.to_uppercase()));
+        }
+        for test in tests {
+            let asked = ListQuery { filter: filter(&format!(r#"{{"a":{{{test}}}}}"#)), ..query(9) };
+            let found = ids_by_page(&view, &collection, &asked).0;
+            assert_eq!(found, ids_in_order(&documents, &asked), "{test}");
+        }
+    }
+    assert_eq!(replay(&leader.log, dice).digest(), leader.node.digest());
+}
+
+#[test]
+fn a_substring_index_accepts_the_largest_insert() {
+    let mut leader = TestLeader::new();
+    leader.submit(&put("c", "first", "{}"));
+    leader.submit(&define_index("substrings"));
+    let text: String = (100..200).map(|number| number.to_string()).collect();
+    let documents: Vec<_> =
+        (0..1_000).map(|n| format!(r#"{{"id":"d{n}","a":"{text}"}}"#)).collect();
+    let insert = crate::testing::insert("c", &format!("[{}]", documents.join(",")));
+    assert!(leader.submit(&insert).changed);
+}
+
+#[test]
+fn functions_without_uniqueness_require_feature_level_9() {
+    let mut leader = TestLeader::at_first_level();
+    leader.submit(&put("c", "first", "{}"));
+    for level in [8, 9] {
+        super::tokenizers::raise_level(&mut leader, level);
+        for function in FUNCTIONS {
+            assert_eq!(leader.submit(&define_index(function)).changed, level == 9, "{function}");
+        }
+    }
+}

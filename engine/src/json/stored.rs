@@ -24,6 +24,17 @@ pub struct RawMember<'b> {
     pub text: &'b [u8],
 }
 
+impl RawMember<'_> {
+    /// Parses its value into `target`, whose memory a string reuses. `None` if it is invalid.
+    pub(crate) fn parse_into(&self, target: &mut Value) -> Option<()> {
+        match plain_text(self.value) {
+            Some(text) => target.set_string(text),
+            None => *target = value(self.value).ok()?,
+        }
+        Some(())
+    }
+}
+
 /// The members of a document as it is stored, each with its name and its value as JSON. `None`
 /// where a name has an escape, or the text is not of the stored form: then [`parse`] reads it.
 pub fn members_as_text(document: &[u8]) -> Option<Vec<(&str, &[u8])>> {

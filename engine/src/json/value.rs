@@ -83,6 +83,14 @@ impl JsonType {
 }
 
 impl Value {
+    /// Makes this the string `text`, in the memory of the string that it was.
+    pub(crate) fn set_string(&mut self, text: &str) {
+        match self {
+            Value::String(own) => text.clone_into(own),
+            other => *other = Value::from(text),
+        }
+    }
+
     /// An empty object.
     pub const fn empty_object() -> Self {
         Value::Object(Vec::new())

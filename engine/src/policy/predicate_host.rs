@@ -5,8 +5,8 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 
 use aerodb_sql::{
-    ErrorKind, FieldUse, ScanOrder, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlMeter,
-    SqlResult, SqlTable,
+    ErrorKind, FieldUse, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult,
+    SqlTable,
 };
 
 use super::predicates::{PredicateRun, PredicateScope, fail_policy};
@@ -56,6 +56,13 @@ impl<'a> LookupHost<'a> {
     fn fail(&self, cause: QueryError) -> SqlError {
         let cause = self.failure.get_or_init(|| cause);
         SqlError::new("58000", cause.to_string()).with_kind(ErrorKind::Host)
+    }
+
+    fn convert_error(&self, error: ScanError) -> SqlError {
+        match error {
+            ScanError::Sql(error) => error,
+            ScanError::Storage(cause) => self.fail(cause.into()),
+        }
     }
 
     fn refuse(&self, what: &str) {
@@ -167,9 +174,16 @@ impl SqlHost for LookupHost<'_> {
         std::mem::replace(&mut self.is_volatile, is_volatile)
     }
 
-    fn can_order(&self, table: &SqlTable, order: &ScanOrder) -> bool {
-        let table = self.scope.schema.mapped(table);
-        table.is_ok_and(|table| sql::can_order(self.run.scans, table, order))
+    fn estimate_rows(
+        &mut self,
+        request: &ScanRequest<'_>,
+        rows_max: usize,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<usize>> {
+        let table: &MappedTable = self.scope.schema.mapped(request.table)?;
+        let (access, source) = (self.find_access(table, meter)?, self.open_source(table));
+        let rows = sql::estimate_rows(source, table, (request, rows_max), &access.widened, meter);
+        rows.map(Some).map_err(|error| self.convert_error(error))
     }
 
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
@@ -179,10 +193,7 @@ impl SqlHost for LookupHost<'_> {
         let table: &MappedTable = self.scope.schema.mapped(request.table)?;
         let access = self.find_access(table, meter)?;
         let page = sql::scan_page(self.open_source(table), table, request, &access.widened, meter);
-        let mut page = page.map_err(|error| match error {
-            ScanError::Sql(error) => error,
-            ScanError::Storage(cause) => self.fail(cause.into()),
-        })?;
+        let mut page = page.map_err(|error| self.convert_error(error))?;
         if let Some(filter) = &access.exact {
             for row in std::mem::take(&mut page.rows) {
                 if self.is_visible((table, &*row.key), filter, meter)? {

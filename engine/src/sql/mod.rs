@@ -18,7 +18,6 @@ mod random;
 mod render;
 mod rows;
 mod scan;
-mod scan_plan;
 mod schema;
 mod service_views;
 mod tables;
@@ -44,9 +43,7 @@ pub(crate) use field_privileges::authorize_fields;
 pub use narrowing::is_indexable;
 pub(crate) use narrowing::narrow_conditions;
 pub use random::SqlRandom;
-pub(crate) use scan::{
-    ScanError, ScanSource, can_order, decode_row, scan_page, scan_page_observed,
-};
+pub(crate) use scan::{ScanError, ScanSource, decode_row, estimate_rows, scan_page};
 pub use schema::{DefinitionProblem, SqlSchema};
 pub use tables::{MappedTable, TableKind};
 pub use typed_column::{TypedColumn, translate_like};

@@ -378,9 +378,9 @@ impl StateView {
         let new = || GroupTable::new(grouping);
         let parts = match grouping.only_counts() && run.count_is_kept() {
             true => vec![GroupTable::of_count(grouping, self.counts(run.collection)?.documents)],
-            false => {
-                run.each_in_parts(access, memory, new, |groups, _, found| groups.add(found))?
-            }
+            false => run.each_in_parts(access, memory, new, |groups, _, found| {
+                groups.add(found).map(|()| true)
+            })?,
         };
         let mut parts = parts.into_iter();
         let mut groups = parts.next().unwrap_or_else(new);

@@ -10,7 +10,7 @@ mod history;
 mod list;
 mod maintenance;
 mod memory_reads;
-mod plan;
+pub(crate) mod plan;
 mod policies;
 mod predicates;
 mod scan;

@@ -1,12 +1,13 @@
 //! Runs SQL that cannot write against a view, on any node.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use aerodb_proto::{AuditScope, Collection, Refusal, RunSql, SqlDefinitions, SqlResults};
 use aerodb_sql::{
-    ErrorKind, RowOperation, ScanOrder, ScanPage, ScanRequest, ScanSearch, SqlCaller, SqlError,
-    SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable,
+    ErrorKind, RowOperation, ScanCursor, ScanPage, ScanPath, ScanRequest, ScanSearch, SearchKind,
+    SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable,
 };
 use bytes::Bytes;
 
@@ -17,12 +18,13 @@ use crate::credential::{AccessOperation, Principal};
 use crate::error::Error;
 use crate::json::{self, Value};
 use crate::kv::KvSnapshot;
+use crate::packed_keys::PackedKeys;
 use crate::policy::{AccessPath, DocumentAccess, PolicySide};
 use crate::sql::{
     self, MappedTable, NoticeLog, READ_RESULT_BYTES_MAX, SQL_COLLECTION, ScanError, ScanSource,
     SqlRandom, SqlSchema,
 };
-use crate::sql::{ScanMethod, ScanReport, ScanWork, SqlInspection};
+use crate::sql::{ScanReport, SqlInspection};
 
 /// The request that SQL runs for.
 pub struct SqlReadContext<'a> {
@@ -136,6 +138,13 @@ impl StateView {
     }
 }
 
+fn to_storage_error(error: QueryError) -> Error {
+    match error {
+        QueryError::Storage(error) => error,
+        other => Error::malformed("a document", other),
+    }
+}
+
 impl ScanSource for StateView {
     fn catalog(&self) -> &Catalog {
         &self.catalog
@@ -146,11 +155,17 @@ impl ScanSource for StateView {
     }
 
     fn read_document(&self, collection: u32, id: &str) -> Result<Option<Bytes>, Error> {
-        match self.document(collection, id.as_bytes()) {
-            Ok(document) => Ok(document.map(|document| document.body)),
-            Err(QueryError::Storage(error)) => Err(error),
-            Err(other) => Err(Error::malformed("a document", other)),
-        }
+        let document = self.document(collection, id.as_bytes()).map_err(to_storage_error)?;
+        Ok(document.map(|document| document.body))
+    }
+
+    fn read_documents(&self, _: u32, batch: &PackedKeys) -> Result<Vec<Option<Bytes>>, Error> {
+        let documents = self.documents(batch).map_err(to_storage_error)?;
+        Ok(documents.into_iter().map(|found| found.map(|document| document.body)).collect())
+    }
+
+    fn as_view(&self) -> Option<&StateView> {
+        Some(self)
     }
 
     fn is_changed(&self, _: u32, _: &str) -> bool {
@@ -179,7 +194,7 @@ struct ReadingHost<'a> {
     random: SqlRandom,
     is_definer: bool,
     /// What the caller's policies allow, by collection and operation.
-    policies: BTreeMap<(u32, &'static str), DocumentAccess>,
+    policies: BTreeMap<(u32, &'static str), Rc<DocumentAccess>>,
     audited: BTreeMap<u32, Arc<Collection>>,
     notices: NoticeLog,
     /// The cause of an error of the kind [`ErrorKind::Host`].
@@ -195,10 +210,10 @@ impl ReadingHost<'_> {
         error
     }
 
-    /// Adds a page to the report of `EXPLAIN`.
-    fn record_page(&mut self, table: &MappedTable, method: ScanMethod, work: ScanWork) {
-        if let Some(report) = &mut self.report {
-            report.record_page(table, method, work);
+    fn convert_error(&mut self, error: ScanError, access: &DocumentAccess) -> SqlError {
+        match error {
+            ScanError::Sql(error) => access.find_failure().map_or(error, |cause| self.fail(cause)),
+            ScanError::Storage(cause) => self.fail(cause.into()),
         }
     }
 
@@ -206,13 +221,13 @@ impl ReadingHost<'_> {
         &mut self,
         table: &MappedTable,
         operation: AccessOperation,
-    ) -> SqlResult<DocumentAccess> {
+    ) -> SqlResult<Rc<DocumentAccess>> {
         let (view, SqlReadContext { who, now_ms, .. }) = (self.view, self.context);
         if let Some(access) = sql::decide_access(table, who, operation, self.is_definer)? {
-            return Ok(access);
+            return Ok(Rc::new(access));
         }
         let Some(collection) = view.catalog.get(&table.collection) else {
-            return Ok(DocumentAccess::Closed);
+            return Ok(Rc::new(DocumentAccess::Closed));
         };
         let key = (collection.id, operation.name());
         if let Some(access) = self.policies.get(&key) {
@@ -221,7 +236,7 @@ impl ReadingHost<'_> {
         sql::check_privilege(&view.catalog, &table.collection, who, operation)?;
         let (path, checked) = (AccessPath::of(table), (operation, PolicySide::Before));
         let access = view.resolve_access(path, collection, who, checked, *now_ms);
-        let access = access.map_err(|cause| self.fail(cause))?;
+        let access = Rc::new(access.map_err(|cause| self.fail(cause))?);
         self.policies.insert(key, access.clone());
         Ok(access)
     }
@@ -239,12 +254,18 @@ impl ReadingHost<'_> {
         let filter = sql::narrow_conditions(table, collection, request.conditions);
         let mut query = ListQuery {
             filter: Some(filter).filter(|filter| !filter.conditions.is_empty()),
-            cursor: request.cursor.as_deref().map(|it| String::from_utf8_lossy(it).into_owned()),
+            cursor: request.cursor.as_deref().and_then(|it| it.downcast_ref::<String>()).cloned(),
             ..ListQuery::of(request.rows_wanted)
         };
         if let Some(search) = request.search {
             add_search(&mut query, table.field_name(search.field), search)?;
         }
+        let kind = match request.search.map(|search| &search.kind) {
+            Some(SearchKind::Text(_)) => "text index search",
+            Some(SearchKind::Nearest { .. }) => "vector index search",
+            None => "document query",
+        };
+        meter.report_path(ScanPath { access: kind, index: None });
         let page = self.view.list(collection, &query.within(access), self.context.is_cancelled);
         let page = page.map_err(|cause| self.fail(cause))?;
         let rows = page.items.iter().map(|body| {
@@ -252,7 +273,8 @@ impl ReadingHost<'_> {
             sql::decode_row(table, body, meter)
         });
         let rows = rows.collect::<SqlResult<_>>()?;
-        Ok(ScanPage { rows, next: page.next_cursor.map(String::into_bytes) })
+        let next = page.next_cursor.map(|cursor| Rc::new(cursor) as ScanCursor);
+        Ok(ScanPage { rows, next, ordered_keys: 0 })
     }
 }
 
@@ -284,8 +306,20 @@ impl SqlHost for ReadingHost<'_> {
         self.is_definer = is_definer;
     }
 
-    fn can_order(&self, table: &SqlTable, order: &ScanOrder) -> bool {
-        self.schema.mapped(table).is_ok_and(|table| sql::can_order(self.view, table, order))
+    fn profile(&mut self) -> Option<&mut aerodb_sql::QueryProfile> {
+        self.report.as_mut().map(|it| &mut it.profile)
+    }
+
+    fn estimate_rows(
+        &mut self,
+        request: &ScanRequest<'_>,
+        rows_max: usize,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<usize>> {
+        let table = self.schema.mapped(request.table)?;
+        let access = self.find_access(table, AccessOperation::Select)?;
+        let rows = sql::estimate_rows(self.view, table, (request, rows_max), &access, meter);
+        rows.map(Some).map_err(|error| self.convert_error(error, &access))
     }
 
     fn can_search(&self, table: &SqlTable, search: &ScanSearch<'_>) -> bool {
@@ -304,29 +338,19 @@ impl SqlHost for ReadingHost<'_> {
             let is_delete = purpose == RowOperation::Delete;
             let operation =
                 if is_delete { AccessOperation::Delete } else { AccessOperation::Update };
-            access = access.and(self.find_access(table, operation)?);
+            let writable = Rc::unwrap_or_clone(self.find_access(table, operation)?);
+            access = Rc::new(Rc::unwrap_or_clone(access).and(writable));
         }
-        let work = ScanWork::start_page(meter, request.cursor.is_none());
         if let Some(collection) = view.catalog.get(&table.collection) {
             if collection.audit() == AuditScope::ReadsAndWrites {
                 self.audited.entry(collection.id).or_insert_with(|| collection.clone());
             }
             if request.search.is_some() || view.catalog.is_restoring(collection.id) {
-                let page = self.scan_by_query((table, collection), request, &access, meter)?;
-                let method = ScanMethod::of_query(request.search.map(|search| &search.kind));
-                self.record_page(table, method, work.finish_page(meter, page.rows.len()));
-                return Ok(page);
+                return self.scan_by_query((table, collection), request, &access, meter);
             }
         }
-        let mut method = ScanMethod::SKIPPED;
-        let observed = self.report.is_some().then_some(&mut method);
-        let page = sql::scan_page_observed(view, table, request, &access, meter, observed);
-        let page = page.map_err(|error| match error {
-            ScanError::Sql(error) => access.find_failure().map_or(error, |cause| self.fail(cause)),
-            ScanError::Storage(cause) => self.fail(cause.into()),
-        })?;
-        self.record_page(table, method, work.finish_page(meter, page.rows.len()));
-        Ok(page)
+        let page = sql::scan_page(view, table, request, &access, meter);
+        page.map_err(|error| self.convert_error(error, &access))
     }
 
     fn check_interrupt(&self) -> SqlResult<()> {

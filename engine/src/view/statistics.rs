@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use aerodb_proto::{Collection, CollectionCounts, IndexCounts};
 use parking_lot::Mutex;
 
+use super::plan::{CountLimits, EstimatedEntries};
 use super::{QueryError, StateView};
 use crate::index::{CompiledIndex, EntryRange};
 use crate::kv;
@@ -32,22 +33,7 @@ pub(super) struct ScanToEstimate {
     pub(super) collection: u32,
     pub(super) index: u32,
     pub(super) ranges: Vec<EntryRange>,
-    /// The filter bounds it.
-    pub(super) is_bounded: bool,
-    /// Ranges that are looked at.
-    pub(super) ranges_max: usize,
-    /// Entries that are counted.
-    pub(super) entries_max: u64,
-    /// So many are read however many there are.
-    pub(super) is_enough: bool,
-}
-
-/// How many entries a scan has, about.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct EstimatedEntries {
-    pub(super) entries: f64,
-    /// The number is based on statistics.
-    pub(super) known: bool,
+    pub(super) limits: CountLimits,
 }
 
 impl StateView {
@@ -68,19 +54,21 @@ impl StateView {
     pub(super) fn estimate_once(
         &self,
         scan: ScanToEstimate,
-        estimate: impl FnOnce(&ScanToEstimate) -> Result<EstimatedEntries, QueryError>,
+        estimate: impl FnOnce() -> Result<EstimatedEntries, QueryError>,
     ) -> Result<EstimatedEntries, QueryError> {
         if scan.ranges.len() > CACHED_RANGES_MAX {
-            return estimate(&scan);
+            return estimate();
         }
         if let Some(known) = self.statistics.estimates.lock().get(&scan) {
             return Ok(*known);
         }
-        let found = estimate(&scan)?;
+        let found = estimate()?;
         let mut known = self.statistics.estimates.lock();
-        if known.len() < ESTIMATES_MAX {
-            known.insert(scan, found);
+        // Without writes a view lives long, and its first queries are not the frequent ones.
+        if known.len() >= ESTIMATES_MAX {
+            known.clear();
         }
+        known.insert(scan, found);
         Ok(found)
     }
 

@@ -303,6 +303,13 @@ impl TableSchema {
 
     /// Whether every document has a value other than null at `path`.
     pub(crate) fn is_never_null(&self, path: &str) -> bool {
+        if let Some((table, _)) = &self.sql_types
+            && let Some(aerodb_engine::sql::interpreter::TableField::Column(at)) =
+                table.find_column(path)
+            && table.table.definition.columns[at].is_not_null
+        {
+            return true;
+        }
         let is_required = |name: &serde_json::Value| name.as_str() == Some(path);
         let required = self
             .schema

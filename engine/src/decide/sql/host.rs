@@ -6,18 +6,20 @@ use std::sync::LazyLock;
 
 use aerodb_proto::{NewDocument, Refusal, RunSql};
 use aerodb_sql::{
-    CascadeAction, ErrorKind, HttpRequest, RowOperation, ScanOrder, ScanPage, ScanRequest,
-    SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow,
+    CascadeAction, ErrorKind, HttpRequest, RowOperation, ScanPage, ScanRequest, SqlCaller,
+    SqlError, SqlHost, SqlMeter, SqlResult, SqlTable, SqlValue, StoredRow,
 };
 
 use super::constraints::StatementWrites;
 use super::shares::{ACCESS_STEPS_MAX, SCAN_STEPS_MAX};
 use super::source::AppliedState;
 use crate::body;
+use crate::credential::AccessOperation;
 use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection};
 use crate::decide::overlay::OverlaySavepoint;
 use crate::decide::refusal;
 use crate::error::Error;
+use crate::policy::PolicySide;
 use crate::prepare::{SystemCollection, SystemWrite};
 use crate::sql::{self, NoticeLog, ScanError, SqlSchema};
 use crate::state::record::DocumentRecord;
@@ -182,6 +184,21 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
         Err(SqlError::new("58000", "the host ended the call").with_kind(ErrorKind::Host))
     }
 
+    /// Like [`Self::attempt`], and raises the step limit by the cost of `read`. Otherwise a loop
+    /// that inserts missing rows would succeed once and fail when repeated.
+    fn attempt_read<T>(
+        &mut self,
+        meter: &mut SqlMeter,
+        read: impl FnOnce(&mut Self, &mut SqlMeter) -> Result<T, HostError>,
+    ) -> SqlResult<T> {
+        let earlier_steps = meter.steps();
+        let result = self.attempt(|host| read(host, meter))?;
+        let available = SCAN_STEPS_MAX - self.writer.overlay.sql.budget.scan_steps;
+        let added = self.extend_budget((meter.steps() - earlier_steps).min(available), meter);
+        self.writer.overlay.sql.budget.scan_steps += added;
+        Ok(result)
+    }
+
     /// Raises the step limit by up to `steps`, as the budget allows. Returns the increase.
     fn extend_budget(&mut self, steps: u64, meter: &mut SqlMeter) -> u64 {
         let ceiling = self.writer.meter.remaining() / super::WORK_STEPS_PER_SQL_STEP;
@@ -248,18 +265,27 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.is_definer = is_definer;
     }
 
-    fn can_order(&self, table: &SqlTable, order: &ScanOrder) -> bool {
-        self.schema.mapped(table).is_ok_and(|table| sql::can_order(&self.source(), table, order))
+    fn estimate_rows(
+        &mut self,
+        request: &ScanRequest<'_>,
+        rows_max: usize,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<usize>> {
+        let table = self.schema.mapped(request.table)?;
+        self.attempt_read(meter, |host, meter| {
+            let access = host.find_access(table, AccessOperation::Select, PolicySide::Before)?;
+            Ok(Some(sql::estimate_rows(
+                &host.source(),
+                table,
+                (request, rows_max),
+                &access,
+                meter,
+            )?))
+        })
     }
 
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
-        let earlier_steps = meter.steps();
-        let page = self.attempt(|host| host.scan_rows(request, meter))?;
-        // Otherwise a loop that inserts missing rows would succeed once and fail when repeated.
-        let available = SCAN_STEPS_MAX - self.writer.overlay.sql.budget.scan_steps;
-        let added = self.extend_budget((meter.steps() - earlier_steps).min(available), meter);
-        self.writer.overlay.sql.budget.scan_steps += added;
-        Ok(page)
+        self.attempt_read(meter, |host, meter| host.scan_rows(request, meter))
     }
 
     fn read_setting(&self, name: &str) -> Option<String> {

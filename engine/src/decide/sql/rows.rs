@@ -55,7 +55,7 @@ impl OverlayHost<'_, '_> {
     }
 
     /// The rows that the running code may apply `operation` to.
-    fn find_access(
+    pub(super) fn find_access(
         &self,
         table: &MappedTable,
         operation: AccessOperation,

@@ -10,22 +10,22 @@ use crate::state::keys;
 
 /// A scan by id.
 #[derive(Clone, Debug)]
-pub(in crate::view) struct IdRangeScan {
+pub(crate) struct IdRangeScan {
     /// Ranges of ids: from the first up to, not including, the second; in order.
-    pub(in crate::view) ranges: Vec<EntryRange>,
+    pub(crate) ranges: Vec<EntryRange>,
     /// Scans backwards.
-    pub(in crate::view) reverse: bool,
+    pub(crate) reverse: bool,
     /// Documents come in the requested order.
-    pub(in crate::view) ordered: bool,
+    pub(crate) ordered: bool,
     /// The filter bounds the ids.
-    pub(in crate::view) bounded: bool,
+    pub(crate) bounded: bool,
     /// The filter has no other conditions.
     pub(super) alone: bool,
 }
 
 impl IdRangeScan {
     /// The scan of the ids that `filter` allows.
-    pub(super) fn bounded(filter: Option<&Filter>, order: &SortOrder) -> Self {
+    pub(crate) fn bounded(filter: Option<&Filter>, order: &SortOrder) -> Self {
         let tests =
             filter.map(|filter| bounds::tests_of(filter, &FieldPath::id())).unwrap_or_default();
         let intervals = bounds::intervals(&tests, true);
@@ -43,7 +43,7 @@ impl IdRangeScan {
     }
 
     /// The ids, if every range is a single one.
-    pub(in crate::view) fn points(&self) -> Option<impl Iterator<Item = &[u8]>> {
+    pub(crate) fn points(&self) -> Option<impl Iterator<Item = &[u8]>> {
         let is_point =
             |(from, to): &EntryRange| to.strip_prefix(&from[..]) == Some(&[keys::BEHIND_ID]);
         self.ranges.iter().all(is_point).then(|| self.ranges.iter().map(|(from, _)| &from[..]))

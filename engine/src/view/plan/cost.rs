@@ -4,10 +4,10 @@ use super::{EstimatedAccess, IdRangeScan, MergeKind, MergedAccess, PlanCandidate
 use crate::index::IndexScan;
 use crate::view::list::{CountMode, ListQuery};
 
-/// Entries counted to estimate the size of an index scan.
-pub(super) const ESTIMATE_ENTRIES_MAX: u64 = 1_000;
-/// Key ranges sampled to estimate the size of an index scan.
-pub(super) const ESTIMATE_RANGES_MAX: usize = 128;
+/// The longest page, with its offset, that is read from an ordered index without an estimate.
+const PAGE_ENTRIES_MAX: u64 = 1_000;
+/// How many times as many documents a page reads if an index provides only a prefix of its order.
+const TIES_FACTOR: f64 = 2.0;
 /// The cost of fetching a document by id; reading the next one of a scan costs 1.
 const FETCH_COST: f64 = 4.0;
 /// The cost of counting an entry.
@@ -21,7 +21,7 @@ const SORT_COST: f64 = 0.5;
 /// Ids gathered in one pass, about. A larger intersection is not worth it.
 const GATHERED_MAX: f64 = 200_000.0;
 /// A page size that stands for all documents.
-pub(in crate::view) const ALL: usize = usize::MAX / 2;
+pub(crate) const ALL: usize = usize::MAX / 2;
 /// The reason why a full scan is impossible.
 const FORBIDDEN: &str = "requires a full scan, which the collection forbids (`full_scans`)";
 
@@ -68,21 +68,20 @@ fn merge_factor() -> f64 {
 /// The number of entries that are read however many there are: the first ones, if only this index
 /// has the requested order.
 pub(super) fn met_anyway(scan: &IndexScan, query: &ListQuery) -> Option<u64> {
-    let first_ones = scan.ordered && !query.order.is_by_id() && query.count == CountMode::None;
-    first_ones
-        .then_some((query.offset + query.limit + 1) as u64)
-        .filter(|enough| *enough <= ESTIMATE_ENTRIES_MAX)
+    count_page_entries(query).filter(|_| scan.ordered && !query.order.is_by_id())
+}
+
+/// The matches that a short page without a count reads.
+pub(super) fn count_page_entries(query: &ListQuery) -> Option<u64> {
+    let entries = (query.offset + query.limit + 1) as u64;
+    (query.count == CountMode::None && entries <= PAGE_ENTRIES_MAX).then_some(entries)
 }
 
 /// Whether this index scan is the best path next to the scan by id, however many entries it has:
 /// the first ones are enough, and cost less than all documents.
-pub(super) fn is_surely_best(
-    scan: &IndexScan,
-    by_id: &EstimatedAccess<IdRangeScan>,
-    query: &ListQuery,
-) -> bool {
+pub(super) fn is_surely_best(scan: &IndexScan, documents: f64, query: &ListQuery) -> bool {
     let most = met_anyway(scan, query).map(|enough| enough as f64 * fetch_cost());
-    scan.bounded > 0 && !by_id.access.bounded && most.is_some_and(|most| most < by_id.entries)
+    scan.bounded > 0 && most.is_some_and(|most| most < documents)
 }
 
 /// The requirements on an access path.
@@ -99,7 +98,12 @@ pub(super) struct AccessRequirements<'a> {
     pub(super) counter: Option<&'a EstimatedAccess<IndexScan>>,
 }
 
-impl AccessRequirements<'_> {
+impl<'a> AccessRequirements<'a> {
+    /// The requirements of `query` if all `documents` match.
+    pub(super) fn new(query: &'a ListQuery, documents: f64) -> Self {
+        Self { query, documents, share: 1.0, forbids_scan: false, counter: None }
+    }
+
     /// The number of documents to read until enough match, if they come in order; all of them, if
     /// each is counted.
     fn until_enough(&self, share: f64) -> f64 {
@@ -168,7 +172,9 @@ impl AccessRequirements<'_> {
         // Each pass reads all entries. If several would be needed, for example to count all
         // matches, documents are sorted instead.
         let in_one_pass = || entries.min(self.until_enough(self.share_of(entries))) <= GATHERED_MAX;
-        if scan.repeats || (is_by_id && !scan.ordered && in_one_pass()) {
+        // A scan of the whole index reads all documents, any of which the filter may exclude.
+        let is_full_scan = self.forbids_scan && scan.bounded == 0;
+        if !is_full_scan && (scan.repeats || (is_by_id && !scan.ordered && in_one_pass())) {
             // Its ids are sorted and deduplicated before any document is fetched.
             let access = MergedAccess::new(
                 MergeKind::Intersection,
@@ -179,17 +185,17 @@ impl AccessRequirements<'_> {
             return self.merged(EstimatedAccess { access, entries, known });
         }
         // Conditions beyond the bounds may still exclude documents.
-        let share = match scan.bounded {
-            0 => self.share,
-            _ if is_by_id => self.share_of(entries),
-            _ => 1.0,
-        };
-        let rows = if scan.ordered { entries.min(self.until_enough(share)) } else { entries };
-        let (counting, counted) = self.counting(scan.ordered);
-        // A scan of the whole index reads all documents, any of which the filter may exclude.
-        let forbidden = self.forbids_scan
-            && scan.bounded == 0
-            && (!scan.covers_filter || self.query.limit >= ALL);
+        let share =
+            if known || is_by_id || scan.bounded == 0 { self.share_of(entries) } else { 1.0 };
+        let is_presorted = !scan.ordered && scan.sequence.sorted_keys > 0;
+        let rows = entries.min(match (scan.ordered, is_presorted) {
+            (true, _) => self.until_enough(share),
+            (_, true) => self.until_enough(share) * TIES_FACTOR,
+            _ => entries,
+        });
+        let (counting, counted) = self.counting(scan.ordered || is_presorted);
+        let forbidden =
+            is_full_scan && (!scan.covers_filter || !scan.ordered || self.query.limit >= ALL);
         let is_grouped = self.query.grouping.is_some();
         let each = match scan.ordered || is_grouped {
             _ if scan.index_only => INDEX_ONLY_COST,
@@ -202,6 +208,7 @@ impl AccessRequirements<'_> {
             _ if is_grouped => "results are grouped",
             (true, false) => "the index provides the requested order",
             (true, true) => "the index provides the requested order when scanned backwards",
+            _ if is_presorted => "the index provides a prefix of the order, and ties are sorted",
             (false, _) => "results are sorted",
         };
         let reason = match forbidden {

@@ -4,41 +4,40 @@
 
 use std::cmp::Ordering;
 
-use aerodb_proto::Collection;
-
 use super::cost::ALL;
-use super::{AccessPath, EstimatedAccess, IdRangeScan, PlanCandidate, PlannedAccess};
+use super::{
+    AccessPath, CountLimits, EstimatedAccess, EstimatedEntries, IdRangeScan, PlanCandidate,
+    PlanReader, PlannedAccess, QueryPlanner,
+};
 use crate::filter::{Filter, FilterCondition};
-use crate::index::IndexScan;
 use crate::order::{SortDirection, SortOrder};
+use crate::view::QueryError;
 use crate::view::list::ListQuery;
-use crate::view::{QueryError, StateView};
 
 /// Filters of all `$or`s that are planned; an `$or` with more is not.
 const UNION_WAYS_MAX: usize = 32;
-/// Entries counted, and key ranges sampled, to estimate each of them.
-const ESTIMATE_ENTRIES_MAX: u64 = 200;
+/// Key ranges sampled to estimate each of them.
 const ESTIMATE_RANGES_MAX: usize = 32;
 
 /// A merge of access paths, or a single one whose ids are gathered.
 #[derive(Clone, Debug)]
-pub(in crate::view) struct MergedAccess {
-    pub(in crate::view) kind: MergeKind,
+pub(crate) struct MergedAccess {
+    pub(crate) kind: MergeKind,
     /// The parts: scans by id or of an index. An intersection begins with the smallest.
-    pub(in crate::view) parts: Vec<PlannedAccess>,
+    pub(crate) parts: Vec<PlannedAccess>,
     /// Entries of all parts, about.
     pub(super) entries: f64,
     /// In descending order of ids.
     reverse: bool,
     /// Documents come in the requested order.
-    pub(in crate::view) ordered: bool,
+    pub(crate) ordered: bool,
     /// Begins behind this id.
-    pub(in crate::view) after_id: Option<String>,
+    pub(crate) after_id: Option<String>,
 }
 
 /// The kind of a merge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::view) enum MergeKind {
+pub(crate) enum MergeKind {
     /// Intersection.
     Intersection,
     /// Union.
@@ -59,7 +58,7 @@ impl MergedAccess {
     }
 
     /// The only part, if there is one.
-    pub(in crate::view) fn only(&self) -> Option<&PlannedAccess> {
+    pub(crate) fn only(&self) -> Option<&PlannedAccess> {
         match &self.parts[..] {
             [only] => Some(only),
             _ => None,
@@ -67,12 +66,12 @@ impl MergedAccess {
     }
 
     /// Compares two ids in the direction of the scan.
-    pub(in crate::view) fn compare(&self, a: &[u8], b: &[u8]) -> Ordering {
+    pub(crate) fn compare(&self, a: &[u8], b: &[u8]) -> Ordering {
         if self.reverse { b.cmp(a) } else { a.cmp(b) }
     }
 
     /// Whether a part lists ids of documents that may not exist.
-    pub(in crate::view) fn has_ids(&self) -> bool {
+    pub(crate) fn has_ids(&self) -> bool {
         self.parts.iter().any(|part| matches!(part, PlannedAccess::Ids(_)))
     }
 
@@ -82,105 +81,110 @@ impl MergedAccess {
     }
 }
 
-impl StateView {
-    /// For each `$or` that every document must match: the union of access paths for its filters, or
-    /// why there is none.
-    pub(super) fn unions(
+impl QueryPlanner<'_> {
+    /// For each `$or` that every document must match, the union of the paths for its branches. If
+    /// there is none, the reason is added to `rejected`.
+    pub(super) fn list_unions(
         &self,
-        collection: &Collection,
-        query: &ListQuery,
-        revision: u64,
+        filter: Option<&Filter>,
         documents: f64,
-    ) -> Result<Vec<Result<EstimatedAccess<MergedAccess>, PlanCandidate>>, QueryError> {
+        entries_max: u64,
+        rejected: &mut Vec<PlanCandidate>,
+    ) -> Result<Vec<EstimatedAccess<MergedAccess>>, QueryError> {
         let mut conditions = Vec::new();
-        if let Some(filter) = &query.filter {
+        if let Some(filter) = filter {
             flatten(filter, &mut conditions);
         }
+        let limits = CountLimits { entries_max, ranges_max: ESTIMATE_RANGES_MAX, is_enough: false };
         let (mut unions, mut ways_left) = (Vec::new(), UNION_WAYS_MAX);
-        for (at, condition) in conditions.iter().enumerate() {
+        'conditions: for (at, condition) in conditions.iter().enumerate() {
             let FilterCondition::Or(filters) = condition else { continue };
-            if filters.len() > ways_left {
-                let reason = match filters.len() > UNION_WAYS_MAX {
-                    true => format!("the `$or` has more than {UNION_WAYS_MAX} branches"),
-                    false => format!(
-                        "the `$or` operators have more than {UNION_WAYS_MAX} branches in total"
-                    ),
+            let branches: Vec<&Filter> = filters.iter().flat_map(list_branches).collect();
+            if branches.len() > ways_left {
+                let reason = if branches.len() > UNION_WAYS_MAX {
+                    format!("the `$or` has more than {UNION_WAYS_MAX} branches")
+                } else {
+                    format!("the `$or` operators have more than {UNION_WAYS_MAX} branches in total")
                 };
-                unions.push(Err(PlanCandidate::impossible(AccessPath::Union(Vec::new()), reason)));
+                rejected.push(PlanCandidate::impossible(AccessPath::Union(Vec::new()), reason));
                 continue;
             }
-            // Conditions outside the `$or` bound each of its filters.
-            let others =
-                || conditions[..at].iter().chain(&conditions[at + 1..]).map(|&other| other.clone());
-            let (mut parts, mut entries, mut without) = (Vec::new(), 0.0, None);
-            for one in filters {
-                let filter =
-                    Filter { conditions: one.conditions.iter().cloned().chain(others()).collect() };
-                let Some((access, met)) = self.narrowest(collection, &filter, revision)? else {
-                    without = Some(one);
-                    break;
+            let others = [&conditions[..at], &conditions[at + 1..]].concat();
+            let (mut parts, mut entries, mut known) = (Vec::<PlannedAccess>::new(), 0.0, true);
+            for branch in branches {
+                ways_left -= 1;
+                let Some(part) = self.find_narrowest(branch, &others, limits)? else {
+                    if self.explains {
+                        let path =
+                            AccessPath::Union(parts.iter().map(PlannedAccess::path).collect());
+                        let reason =
+                            format!("no index can narrow the scan for the `$or` branch {branch}");
+                        rejected.push(PlanCandidate::impossible(path, reason));
+                    }
+                    continue 'conditions;
                 };
-                entries += met;
-                parts.push(access);
+                entries += part.entries;
+                known &= part.known;
+                parts.push(part.access);
             }
-            ways_left -= parts.len() + usize::from(without.is_some());
-            unions.push(match without {
-                Some(filter) => {
-                    let path = AccessPath::Union(parts.iter().map(PlannedAccess::path).collect());
-                    Err(PlanCandidate::impossible(
-                        path,
-                        format!("no index can narrow the scan for the `$or` branch {filter}"),
-                    ))
-                }
-                None => {
-                    let access = MergedAccess::new(MergeKind::Union, parts, entries, &query.order);
-                    Ok(EstimatedAccess { access, entries: entries.min(documents), known: false })
-                }
-            });
+            let access = MergedAccess::new(MergeKind::Union, parts, entries, &self.query.order);
+            unions.push(EstimatedAccess { access, entries: documents.min(entries), known });
         }
         Ok(unions)
     }
 
-    /// The most selective access path for `filter`, and its number of entries.
-    fn narrowest(
+    /// The most selective path for `branch` together with the conditions outside its `$or`.
+    fn find_narrowest(
         &self,
-        collection: &Collection,
-        filter: &Filter,
-        revision: u64,
-    ) -> Result<Option<(PlannedAccess, f64)>, QueryError> {
-        // A part is read completely, and its order does not matter.
-        let all = ListQuery::of(ALL);
-        let by_id = IdRangeScan::bounded(Some(filter), &all.order);
-        let mut narrowest = match by_id.bounded {
-            true => {
-                let entries = self.documents_by_id(collection, &by_id)?;
-                Some((PlannedAccess::Ids(by_id), entries))
-            }
-            false => None,
-        };
-        let mut scans = Vec::new();
-        for index in self.catalog.indexes(collection.id) {
-            match index.search.is_some() {
-                true => scans.extend(
-                    IndexScan::of_search(index, Some(filter), revision).unwrap_or_default(),
-                ),
-                false => {
-                    scans.extend(self.scan(collection, index, Some(filter), &all, revision)?)
-                }
-            }
+        branch: &Filter,
+        others: &[&FilterCondition],
+        limits: CountLimits,
+    ) -> Result<Option<EstimatedAccess>, QueryError> {
+        let conditions = branch.conditions.iter().chain(others.iter().copied()).cloned().collect();
+        let filter = Filter { conditions };
+        // A part is read completely, and only for its IDs.
+        let query = &ListQuery::of(ALL);
+        let reader =
+            if self.is_for_sql() { PlanReader::Sql { columns: None } } else { self.reader };
+        let planner = QueryPlanner { query, reader, ..*self };
+        let by_id = IdRangeScan::bounded(Some(&filter), &query.order);
+        let mut narrowest = None;
+        if by_id.bounded {
+            let EstimatedAccess { access, entries, known } = self.estimate_ids(&by_id, limits)?;
+            narrowest =
+                Some(EstimatedAccess { access: PlannedAccess::Ids(access), entries, known });
         }
-        for scan in scans.into_iter().filter(|scan| scan.bounded > 0) {
-            let path = self.estimated(
-                collection,
-                scan,
-                &all,
-                (ESTIMATE_ENTRIES_MAX, ESTIMATE_RANGES_MAX),
-            )?;
-            if narrowest.as_ref().is_none_or(|(_, entries)| path.entries < *entries) {
-                narrowest = Some((PlannedAccess::Index(path.access), path.entries));
+        for scan in planner.list_scans(Some(&filter), &mut |_, _| {})? {
+            // A scan that only the other conditions narrow is better without the union.
+            let mut uses_branch = false;
+            branch.each_path(&mut |path| uses_branch |= scan.is_narrowed_by(path));
+            if !uses_branch || (scan.bounded == 0 && self.collection.full_scans_forbidden) {
+                continue;
+            }
+            let EstimatedEntries { entries, known } =
+                self.statistics.estimate_entries(&scan, limits)?;
+            if narrowest.as_ref().is_none_or(|best| entries < best.entries) {
+                narrowest =
+                    Some(EstimatedAccess { access: PlannedAccess::Index(scan), entries, known });
             }
         }
         Ok(narrowest)
+    }
+}
+
+/// Whether every document must match some `$or` of `filter`.
+pub(super) fn has_disjunction(filter: &Filter) -> bool {
+    filter.conditions.iter().any(|condition| match condition {
+        FilterCondition::And(filters) => filters.iter().any(has_disjunction),
+        other => matches!(other, FilterCondition::Or(_)),
+    })
+}
+
+/// The branches of `filter` if it is one `$or`, as one of several policies can be. Otherwise itself.
+fn list_branches(filter: &Filter) -> Vec<&Filter> {
+    match &filter.conditions[..] {
+        [FilterCondition::Or(branches)] => branches.iter().flat_map(list_branches).collect(),
+        _ => vec![filter],
     }
 }
 

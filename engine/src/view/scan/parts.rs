@@ -53,24 +53,24 @@ impl QueryRun<'_> {
     /// Calls `visit` with each matching document and the members read of it. Several threads may do
     /// so at a time, each with a state of its own; the states are returned in the order of their
     /// parts. The result does not depend on the number of free threads: if their shares of the
-    /// memory are too small, one thread does all the work.
+    /// memory are too small, one thread does all the work. A part ends when `visit` returns false.
     pub(in crate::view) fn each_in_parts<T: Send>(
         &self,
         access: &PlannedAccess,
         memory: MemoryBudget<impl Fn(&T) -> usize + Sync>,
         new: impl Fn() -> T + Sync,
-        visit: impl Fn(&mut T, &SourceDocument<'_>, &Value) -> Result<(), QueryError> + Sync,
+        visit: impl Fn(&mut T, &SourceDocument<'_>, &Value) -> Result<bool, QueryError> + Sync,
     ) -> Result<Vec<T>, QueryError> {
         let MemoryBudget { bytes, bytes_max, problem } = memory;
         let alone = || {
             let (mut state, lease) = (new(), MemoryLease::default());
             self.each(access, None, MemberReads::Always, |met, value| {
-                visit(&mut state, met, value)?;
+                let continues = visit(&mut state, met, value)?;
                 let held = bytes(&state) + met.ids_bytes;
                 if held > bytes_max {
                     return Err(QueryError::TooExpensive(problem.into()));
                 }
-                cover_memory(&lease, held).map(|()| true)
+                cover_memory(&lease, held).map(|()| continues)
             })?;
             Ok(vec![state])
         };
@@ -90,11 +90,11 @@ impl QueryRun<'_> {
             let (mut state, lease) = (new(), MemoryLease::default());
             let mut crowded = false;
             let done = run.each(part, None, MemberReads::Always, |met, value| {
-                visit(&mut state, met, value)?;
+                let continues = visit(&mut state, met, value)?;
                 crowded = bytes(&state) > bytes_max / parts.len();
                 // Only the query's own thread has a pool, so its part stands for all of them.
                 cover_memory(&lease, bytes(&state) * parts.len())?;
-                Ok(!crowded)
+                Ok(continues && !crowded)
             });
             match done {
                 Ok(()) if !crowded => return Some(state),

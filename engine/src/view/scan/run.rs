@@ -15,7 +15,7 @@ use crate::json::{self, MemberNames, Value};
 use crate::order::{self, SortOrder};
 use crate::view::cursor::PagePosition;
 use crate::view::list::{CountMode, ListQuery, QueryCost};
-use crate::view::plan::PlannedAccess;
+use crate::view::plan::{PlannedAccess, remove_implied};
 use crate::view::{QueryError, StateView};
 use crate::work::WorkMeter;
 
@@ -185,7 +185,8 @@ impl QueryRun<'_> {
 
     /// Other orders keep the best `offset + limit` rows behind the cursor in a heap: memory is
     /// bounded by the page. If rows are skipped, only sort keys are kept, and the few documents of
-    /// the page are fetched again.
+    /// the page are fetched again. If an index provides a prefix of the order, the scan ends after
+    /// the ties of the page's last row.
     pub(in crate::view) fn sorted(&self, access: &PlannedAccess) -> Result<ListResult, QueryError> {
         let (skip, order, limits) = (self.skip(), &self.query.order, &self.view.limits);
         // If none are skipped, the page ends once its rows take this much: gathered ids take at
@@ -202,10 +203,17 @@ impl QueryRun<'_> {
             problem: "the sort exceeds the query memory limit: paginate with a cursor instead of \
                  `offset`",
         };
+        let sorted_keys = match access {
+            PlannedAccess::Index(scan) if !self.counts_matches() => scan.sequence.sorted_keys,
+            _ => 0,
+        };
+        let start = self.start.as_ref().filter(|_| sorted_keys > 0);
+        let resumed = start.map(|start| access.clone().behind(order, &start.key, &start.id));
+        let access = resumed.as_ref().unwrap_or(access);
         let parts = self.each_in_parts(access, memory, new, |best, met, value| {
             best.matched += 1;
             if !self.is_behind_start(value, met.id)? {
-                return Ok(());
+                return Ok(true);
             }
             if let Some(last) = best.last_of_enough()
                 && order
@@ -213,20 +221,22 @@ impl QueryRun<'_> {
                     .map_err(unsortable)?
                     .is_gt()
             {
+                let is_tied = order.is_tied(value, &last.key, sorted_keys);
                 best.more = true;
-                return Ok(());
+                return Ok(is_tied);
             }
             let key = order.key(value).map_err(unsortable)?;
             // A copy: documents that were fetched together share a buffer, and one of them would
             // keep it alive.
             let body = (skip == 0).then(|| Bytes::copy_from_slice(&met.body));
             best.add(CandidateRow { key, id: met.id.to_owned(), body });
-            Ok(())
+            Ok(true)
         })?;
         let mut parts = parts.into_iter();
         let mut best = parts.next().unwrap_or_else(new);
         parts.for_each(|part| best.add_all(part));
-        let (count, mut more) = (self.count(best.matched, true)?, best.more);
+        let met_all = sorted_keys == 0 || (start.is_none() && !best.more);
+        let (count, mut more) = (self.count(best.matched, met_all)?, best.more);
         let (mut items, mut last, mut bytes) = (Vec::new(), None, 0);
         let mut reader = body::BodyReader::new(self.members.clone());
         for row in best.into_rows().skip(skip) {
@@ -283,6 +293,13 @@ impl QueryRun<'_> {
         };
         // A filter that the index covers is not evaluated again.
         let filter = self.query.filter.as_ref().filter(|_| !access.covers());
+        let residual = match (access, filter) {
+            (PlannedAccess::Index(scan), Some(filter)) if filter.conditions.len() > 1 => {
+                Some(scan.find_residual(&remove_implied(filter)))
+            }
+            _ => None,
+        };
+        let filter = residual.as_ref().or(filter);
         let reads = filter.is_some() || read == MemberReads::Always;
         let Self { view, collection, .. } = *self;
         let policies_now = self.query.policies_now(view, collection, self.revision);

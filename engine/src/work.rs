@@ -95,7 +95,7 @@ impl<'a> WorkMeter<'a> {
         let result = compute()?;
         // A result that was cut short is meaningless.
         if self.unless_exceeded(()).is_ok() && self.spent() >= before + MEMOIZED_STEPS_MIN {
-            memo.store(input, rule, result.clone());
+            memo.store(input, rule, result.clone(), self.spent() - before);
         }
         Ok(result)
     }

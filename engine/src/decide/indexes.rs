@@ -98,6 +98,18 @@ fn read<'r>(
     read.map_err(|e| Error::malformed("a document", e))
 }
 
+/// Whether a member certainly has the same index entries as before. `==` does not tell `0.0` from
+/// `-0.0`, so values that can contain floats count as changed.
+fn is_unchanged(before: Option<&Value>, after: Option<&Value>) -> bool {
+    let is_plain =
+        |it: &Value| matches!(it, Value::Null | Value::Bool(_) | Value::Int(_) | Value::String(_));
+    before == after
+        && match before {
+            Some(Value::Array(items)) => items.iter().all(is_plain),
+            other => other.is_none_or(is_plain),
+        }
+}
+
 /// Changes to the indexes of `collection` when a document changes from `base` to `now`.
 pub(super) fn changes(
     overlay: &Overlay,
@@ -124,6 +136,13 @@ pub(super) fn changes(
                     building,
                 });
             }
+            continue;
+        }
+        if let (Some(base), Some(now)) = (base, now)
+            && !index.is_incomplete()
+            && !index.is_building()
+            && index.members.names().all(|name| is_unchanged(base.get(name), now.get(name)))
+        {
             continue;
         }
         let entries = |document: Option<&Value>| match document {

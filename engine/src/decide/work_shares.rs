@@ -57,7 +57,7 @@ pub struct SharedVerdict {
 #[derive(Clone, Default)]
 pub struct Rehearsal {
     memo: Option<Arc<WorkMemo>>,
-    /// The steps that the command takes even with the memo.
+    /// The steps that the command takes even with the memo, or up to twice as many.
     steps: u64,
     refusal: Option<Refusal>,
 }
@@ -70,7 +70,9 @@ impl Rehearsal {
     pub fn run(engine: &Arc<Engine>, command: &Command, now_ms: u64, secret: [u8; 32]) -> Self {
         let memo = Arc::new(WorkMemo::default());
         let mut rehearsal = Self::run_once(engine, command, now_ms, secret, &memo, 0);
-        if !memo.is_empty() && rehearsal.as_ref().is_ok_and(|first| first.refusal.is_none()) {
+        // A memo that cannot save half of the work, as with triggers, is not worth measuring.
+        let can_save = |first: &Self| first.refusal.is_none() && memo.steps() > first.steps / 2;
+        if rehearsal.as_ref().is_ok_and(can_save) {
             // Inputs that depend on the time or on randomness are never found again. A second run
             // with other values shows how much the memo really saves.
             rehearsal = Self::run_once(engine, command, now_ms, secret, &memo, 1);

@@ -277,7 +277,8 @@ impl MappedTable {
                     if matches!(
                         values[at],
                         SqlValue::Numeric(_) | SqlValue::Json(_) | SqlValue::Array(_)
-                    ) {
+                    ) && !self.is_stored_verbatim(at, &stored)
+                    {
                         values[at] = self.read_column(at, &stored)?;
                     }
                     stored
@@ -301,6 +302,13 @@ impl MappedTable {
             });
         }
         Ok(Value::Object(members))
+    }
+
+    /// Whether `stored` is a `jsonb` object that reads back as the value that was written.
+    fn is_stored_verbatim(&self, at: usize, stored: &Value) -> bool {
+        self.table.definition.columns[at].column_type == SqlType::Jsonb
+            && matches!(stored, Value::Object(_))
+            && has_only_small_integers(stored)
     }
 
     /// Appends the undeclared fields of a schemaless row, and replaces `rest` by what is stored.
@@ -328,6 +336,17 @@ impl MappedTable {
         }
         *json = JsonValue::object(as_stored);
         Ok(())
+    }
+}
+
+/// Whether storing `value` has changed the digits of none of its numbers.
+fn has_only_small_integers(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(_) | Value::String(_) => true,
+        Value::Int(number) => i32::try_from(*number).is_ok(),
+        Value::UInt(_) | Value::Float(_) | Value::Decimal(_) => false,
+        Value::Array(items) => items.iter().all(has_only_small_integers),
+        Value::Object(members) => members.iter().all(|(_, it)| has_only_small_integers(it)),
     }
 }
 

@@ -28,11 +28,13 @@ struct MemoEntries {
     results: HashMap<Vec<u8>, Vec<(usize, SharedValue)>>,
     rules: Vec<SharedValue>,
     input_bytes: usize,
+    steps: u64,
 }
 
 impl WorkMemo {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.lock().results.is_empty()
+    /// The steps that its results took, which is the most that it can save.
+    pub(crate) fn steps(&self) -> u64 {
+        self.0.lock().steps
     }
 
     pub(super) fn find<R: PartialEq + 'static, T: Clone + 'static>(
@@ -46,12 +48,13 @@ impl WorkMemo {
         found?.1.downcast_ref().cloned()
     }
 
-    /// Stores `result`, unless the memo is full.
+    /// Stores `result`, which took `steps`, unless the memo is full.
     pub(super) fn store<R: PartialEq + Clone + Send + Sync + 'static>(
         &self,
         input: Vec<u8>,
         rule: &R,
         result: impl Any + Send + Sync,
+        steps: u64,
     ) {
         let mut entries = self.0.lock();
         let known = entries.rules.iter().rposition(|known| known.downcast_ref() == Some(rule));
@@ -62,6 +65,7 @@ impl WorkMemo {
         if known.is_none() {
             entries.rules.push(Arc::new(rule.clone()));
         }
+        entries.steps += steps;
         entries.input_bytes += input.len();
         entries.results.entry(input).or_default().push((index, Arc::new(result)));
     }
@@ -74,14 +78,15 @@ mod tests {
     #[test]
     fn a_result_is_found_only_for_its_input_and_rule() {
         let memo = WorkMemo::default();
-        memo.store(b"a".to_vec(), &1_u32, "first");
-        memo.store(b"a".to_vec(), &2_u32, "second");
+        memo.store(b"a".to_vec(), &1_u32, "first", 1);
+        memo.store(b"a".to_vec(), &2_u32, "second", 1);
         assert_eq!(memo.find(b"a", &1_u32), Some("first"));
         assert_eq!(memo.find(b"a", &2_u32), Some("second"));
         assert_eq!(memo.find::<_, &str>(b"b", &1_u32), None);
         assert_eq!(memo.find::<_, &str>(b"a", &1_u64), None);
 
-        memo.store(vec![0; INPUT_BYTES_MAX], &1_u32, "too large");
+        memo.store(vec![0; INPUT_BYTES_MAX], &1_u32, "too large", 1);
         assert_eq!(memo.0.lock().results.len(), 1);
+        assert_eq!(memo.steps(), 2);
     }
 }

@@ -13,9 +13,11 @@ use crate::{
 /// Dimensions of a vector, as in pgvector.
 const VECTOR_DIMENSIONS_MAX: usize = 16_000;
 
+const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
+
 pub(crate) fn encode_hex(bytes: &[u8]) -> String {
     let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
+    digits.map(|digit| char::from(HEX_DIGITS[usize::from(digit)])).collect()
 }
 
 pub(crate) fn decode_hex(text: &str) -> Option<Vec<u8>> {
@@ -84,8 +86,14 @@ impl fmt::Display for SqlValue {
             Self::Text(text) | Self::Citext(text) => f.write_str(text),
             Self::Bytes(bytes) => write!(f, "\\x{}", encode_hex(bytes)),
             Self::Uuid(bytes) => {
-                let groups = [0..4, 4..6, 6..8, 8..10, 10..16].map(|at| encode_hex(&bytes[at]));
-                f.write_str(&groups.join("-"))
+                let mut text = [b'-'; 36];
+                let starts: [usize; 16] =
+                    [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
+                for (byte, at) in bytes.iter().zip(starts) {
+                    text[at] = HEX_DIGITS[usize::from(byte >> 4)];
+                    text[at + 1] = HEX_DIGITS[usize::from(byte & 15)];
+                }
+                f.write_str(str::from_utf8(&text).unwrap_or_default())
             }
             Self::Date(days) => f.write_str(&time::format_date(*days)),
             Self::Time(micros) => f.write_str(&time::format_time(*micros)),

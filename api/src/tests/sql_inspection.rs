@@ -36,6 +36,57 @@ async fn explain_analyze_counts_the_work_of_each_scan() {
     api.end().await;
 }
 
+const PLAYERS: &str = "
+    create table teams (id int primary key, name text);
+    create table players (id int primary key, team int not null, score int);
+    create index on players (team);
+    create table scouts (id uuid primary key, team int);
+    alter table teams enable row level security;
+    create policy scouted on teams using (id in (select team from scouts where id = auth.uid()));
+    insert into teams select g, 't' || g from generate_series(1, 200) g;
+    insert into players select g, g % 200 + 1, g from generate_series(1, 1000) g";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn explain_analyze_lists_joins_sorts_and_policy_lookups() {
+    let api = TestApi::start().await;
+    api.run_sql(PLAYERS).await;
+    let new = json!({ "email": "ann@x.example", "password": "correct horse" });
+    api.done("POST", "/auth/v1/admin/users", Some(KEY), &new).await;
+    for (user, query, expected) in [
+        (
+            None,
+            "select * from players p join teams t on t.id = p.team where t.id = 3",
+            json!(["public.players", "lookup join", null, 1, 1, 5, null]),
+        ),
+        (
+            None,
+            "select * from players p left join teams t on t.id = p.score",
+            json!(["public.teams", "hash join", null, 1, 1000, 1000, null]),
+        ),
+        (
+            None,
+            "select * from players order by score limit 3",
+            json!([null, "top-k sort", null, 1, 1000, 3, null]),
+        ),
+        (
+            None,
+            "select * from players order by team, score limit 3",
+            json!([null, "incremental sort", null, 1, 6, 3, null]),
+        ),
+        (
+            Some("ann@x.example"),
+            "select * from teams",
+            json!(["public.scouts", "policy lookup", null, 1, 0, 0, null]),
+        ),
+    ] {
+        let script = json!({ "sql": format!("explain analyze {query}"), "as_user": user });
+        let response = send_script(&api, KEY, script).await.json();
+        let rows = response["results"][0]["rows"].as_array();
+        assert!(rows.is_some_and(|rows| rows.contains(&expected)), "{query}: {response}");
+    }
+    api.end().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_run_with_the_rights_of_the_chosen_user() {
     let api = TestApi::start().await;

@@ -199,6 +199,11 @@ impl SqlMeter {
         self.path = Some(path);
     }
 
+    /// How the running scan finds its rows.
+    pub fn path(&self) -> Option<&ScanPath> {
+        self.path.as_ref()
+    }
+
     /// Counts a row of `bytes` that the host examined, whether or not it matched.
     pub fn count_read(&mut self, bytes: usize) -> SqlResult<()> {
         self.read_rows += 1;

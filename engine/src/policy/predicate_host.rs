@@ -192,8 +192,18 @@ impl SqlHost for LookupHost<'_> {
         }
         let table: &MappedTable = self.scope.schema.mapped(request.table)?;
         let access = self.find_access(table, meter)?;
+        let read_before = meter.read_rows();
         let page = sql::scan_page(self.open_source(table), table, request, &access.widened, meter);
         let mut page = page.map_err(|error| self.convert_error(error))?;
+        sql::record_policy_lookup(|| {
+            let work = aerodb_sql::OperatorWork {
+                runs: request.cursor.is_none().into(),
+                rows_read: meter.read_rows() - read_before,
+                rows_returned: page.rows.len() as u64,
+                steps: 0,
+            };
+            (request.table.qualified_name(), meter.path().and_then(|it| it.index.clone()), work)
+        });
         if let Some(filter) = &access.exact {
             for row in std::mem::take(&mut page.rows) {
                 if self.is_visible((table, &*row.key), filter, meter)? {

@@ -38,12 +38,14 @@ pub use cron_jobs::{CRON_JOBS, CRON_JOBS_MAX, CRON_RUNS, CronJob, JobSchedule};
 pub use errors::{SQL_ERROR, from_refusal, to_failure, to_refusal};
 pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTES_MAX, execute};
 pub use explain::{ExplainMode, SqlInspection};
-pub(crate) use explain::{ScanMethod, ScanReport, ScanWork};
+pub(crate) use explain::{ScanReport, record_policy_lookup};
 pub(crate) use field_privileges::authorize_fields;
 pub use narrowing::is_indexable;
 pub(crate) use narrowing::narrow_conditions;
 pub use random::SqlRandom;
-pub(crate) use scan::{ScanError, ScanSource, decode_row, estimate_rows, scan_page};
+pub(crate) use scan::{
+    ScanError, ScanSource, decode_row, describe_access, estimate_rows, scan_page,
+};
 pub use schema::{DefinitionProblem, SqlSchema};
 pub use tables::{MappedTable, TableKind};
 pub use typed_column::{TypedColumn, translate_like};

@@ -179,6 +179,13 @@ impl MembershipLookup for StateView {
             crate::policy::add_values(&of.field, document, &mut values);
             Ok(values.len() <= FILTER_LIST_LEN_MAX)
         })?;
+        crate::sql::record_policy_lookup(|| {
+            let table = self.sql_schema().table(collection.id).map(|it| it.table.qualified_name());
+            let (rows_read, rows_returned) = (actual.lock().examined, values.len() as u64);
+            let work = aerodb_sql::OperatorWork { runs: 1, rows_read, rows_returned, steps: 0 };
+            let index = crate::sql::describe_access(&plan.access).index;
+            (table.unwrap_or_else(|| collection.name.clone()), index, work)
+        });
         crate::policy::check_values(of, &values).map_err(QueryError::TooExpensive)?;
         Ok(Some(values))
     }

@@ -18,6 +18,7 @@ use bytes::Bytes;
 pub(crate) use self::columns::decode_row;
 use self::cursor::TableScan;
 use self::planning::ScannedTable;
+pub(crate) use self::planning::describe_access;
 use self::statistics::MeteredStatistics;
 use super::errors::with_hint;
 use super::tables::MappedTable;

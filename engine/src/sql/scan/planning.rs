@@ -104,7 +104,7 @@ impl ScannedTable<'_> {
 }
 
 /// How `EXPLAIN` shows `access`.
-pub(super) fn describe_access(access: &PlannedAccess) -> ScanPath {
+pub(crate) fn describe_access(access: &PlannedAccess) -> ScanPath {
     let kind = match access {
         PlannedAccess::Ids(by_id) if by_id.points().is_some() => "ID lookup",
         PlannedAccess::Ids(by_id) if by_id.bounded => "ID range scan",

@@ -15,6 +15,7 @@ use super::sql::source::OverlaySource;
 use crate::catalog::Catalog;
 use crate::error::Error;
 use crate::filter::MembershipQuery;
+use crate::index::{CompiledIndex, EntryRole};
 use crate::json::Value;
 use crate::kv::KvSnapshot;
 use crate::policy::{CurrentState, MembershipLookup, PredicateRun};
@@ -93,6 +94,14 @@ impl ScanSource for StatementState<'_> {
 
     fn read_document(&self, collection: u32, id: &str) -> Result<Option<Bytes>, Error> {
         Ok(self.overlay().before_statement(collection, id)?.map(|document| document.body))
+    }
+
+    fn list_changed_roles(
+        &self,
+        collection: u32,
+        index: &Arc<CompiledIndex>,
+    ) -> Result<Vec<EntryRole>, Error> {
+        self.overlay().list_changed_roles(collection, index)
     }
 
     fn is_changed(&self, collection: u32, id: &str) -> bool {

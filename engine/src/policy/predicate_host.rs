@@ -183,7 +183,7 @@ impl SqlHost for LookupHost<'_> {
         let table: &MappedTable = self.scope.schema.mapped(request.table)?;
         let (access, source) = (self.find_access(table, meter)?, self.open_source(table));
         let rows = sql::estimate_rows(source, table, (request, rows_max), &access.widened, meter);
-        rows.map(Some).map_err(|error| self.convert_error(error))
+        rows.map_err(|error| self.convert_error(error))
     }
 
     fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {

@@ -319,7 +319,7 @@ impl SqlHost for ReadingHost<'_> {
         let table = self.schema.mapped(request.table)?;
         let access = self.find_access(table, AccessOperation::Select)?;
         let rows = sql::estimate_rows(self.view, table, (request, rows_max), &access, meter);
-        rows.map(Some).map_err(|error| self.convert_error(error, &access))
+        rows.map_err(|error| self.convert_error(error, &access))
     }
 
     fn can_search(&self, table: &SqlTable, search: &ScanSearch<'_>) -> bool {

@@ -1,5 +1,6 @@
 //! SQL values, their order and their size.
 
+mod canonical;
 pub(crate) mod cast;
 pub(crate) mod collation;
 mod date_input;

@@ -207,6 +207,9 @@ impl SqlValue {
         target: &SqlType,
         charge: ConversionCharge<'_>,
     ) -> SqlResult<Self> {
+        if let Some(value) = super::canonical::parse_canonical(text, target) {
+            return Ok(value);
+        }
         let invalid = || error!("22P02", "invalid input syntax for type {target}: \"{text}\"");
         let too_large = || error!("22003", "value \"{text}\" is out of range for type {target}");
         let trimmed = text.trim_ascii();

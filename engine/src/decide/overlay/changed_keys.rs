@@ -11,10 +11,13 @@ use std::sync::Arc;
 use super::Overlay;
 use crate::decide::documents::read;
 use crate::error::Error;
-use crate::index::CompiledIndex;
+use crate::index::{CompiledIndex, EntryRole};
 use crate::maps::{DocRef, HashMap};
 use crate::state::keys;
 use crate::state::record::DocumentRecord;
+
+/// The roles that restrict how an index can be scanned.
+const TRACKED_ROLES: [EntryRole; 2] = [EntryRole::Member, EntryRole::Unsortable];
 
 /// The tracked indexes, by collection.
 #[derive(Default)]
@@ -26,7 +29,9 @@ struct TrackedIndex {
     index: Option<Arc<CompiledIndex>>,
     /// Keys as in the store.
     keys: BTreeSet<Vec<u8>>,
-    by_document: HashMap<String, Vec<Vec<u8>>>,
+    by_document: HashMap<String, Vec<(Vec<u8>, EntryRole)>>,
+    /// The number of keys with each of `TRACKED_ROLES`.
+    role_counts: [usize; 2],
     /// The documents whose keys must be computed.
     stale: hashbrown::HashSet<String>,
 }
@@ -43,8 +48,11 @@ impl ChangedKeys {
         let Some(indexes) = self.0.get_mut(&collection) else { return };
         let is_changed = is_changed();
         for tracked in indexes {
-            for key in tracked.by_document.remove(id).unwrap_or_default() {
+            for (key, role) in tracked.by_document.remove(id).unwrap_or_default() {
                 tracked.keys.remove(&key);
+                if let Some(at) = TRACKED_ROLES.iter().position(|it| *it == role) {
+                    tracked.role_counts[at] -= 1;
+                }
             }
             if is_changed {
                 tracked.stale.insert(id.to_owned());
@@ -63,14 +71,16 @@ fn compute_keys(
     (collection, index): (u32, Option<&CompiledIndex>),
     id: &str,
     document: &DocumentRecord,
-) -> Result<Vec<Vec<u8>>, Error> {
-    let Some(index) = index else { return Ok(vec![keys::doc(collection, id.as_bytes())]) };
+) -> Result<Vec<(Vec<u8>, EntryRole)>, Error> {
+    let Some(index) = index else {
+        return Ok(vec![(keys::doc(collection, id.as_bytes()), EntryRole::WHOLE)]);
+    };
     // A document that does not fit the index is refused when its command ends.
     let entries = index.entries(&read(document, &index.members)?).unwrap_or_default();
     let key = |values: Vec<u8>| {
         keys::index_entry(collection, index.definition.id, &values, id.as_bytes())
     };
-    Ok(entries.into_keys().map(key).collect())
+    Ok(entries.into_iter().map(|(values, role)| (key(values), role)).collect())
 }
 
 impl Overlay {
@@ -91,6 +101,35 @@ impl Overlay {
         if from >= to {
             return Ok(Vec::new());
         }
+        self.inspect_tracked(collection, index, |tracked| {
+            let keys = tracked.keys.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
+            if is_reversed {
+                keys.rev().take(limit).cloned().collect()
+            } else {
+                keys.take(limit).cloned().collect()
+            }
+        })
+    }
+
+    /// Those of `TRACKED_ROLES` that pending and staged documents have in `index`.
+    pub(in crate::decide) fn list_changed_roles(
+        &self,
+        collection: u32,
+        index: &Arc<CompiledIndex>,
+    ) -> Result<Vec<EntryRole>, Error> {
+        self.inspect_tracked(collection, Some(index), |tracked| {
+            let counts = TRACKED_ROLES.into_iter().zip(tracked.role_counts);
+            counts.filter(|(_, count)| *count > 0).map(|(role, _)| role).collect()
+        })
+    }
+
+    /// Brings the keys of an index up to date for `inspect`.
+    fn inspect_tracked<T>(
+        &self,
+        collection: u32,
+        index: Option<&Arc<CompiledIndex>>,
+        inspect: impl FnOnce(&TrackedIndex) -> T,
+    ) -> Result<T, Error> {
         let mut changed = self.changed_keys.borrow_mut();
         let indexes = changed.0.entry(collection).or_default();
         let is_wanted = |tracked: &TrackedIndex| {
@@ -107,16 +146,16 @@ impl Overlay {
             let staged = self.staged.get(&DocRef(collection, &id)).map(|staged| &staged.now);
             if let Some(Some(document)) = staged.or_else(|| self.pending(collection, &id)) {
                 let keys = compute_keys((collection, index.map(Arc::as_ref)), &id, document)?;
-                tracked.keys.extend(keys.iter().cloned());
+                for (key, role) in &keys {
+                    tracked.keys.insert(key.clone());
+                    if let Some(at) = TRACKED_ROLES.iter().position(|it| it == role) {
+                        tracked.role_counts[at] += 1;
+                    }
+                }
                 tracked.by_document.insert(id, keys);
             }
         }
-        let keys = tracked.keys.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
-        Ok(if is_reversed {
-            keys.rev().take(limit).cloned().collect()
-        } else {
-            keys.take(limit).cloned().collect()
-        })
+        Ok(inspect(tracked))
     }
 
     /// Forgets all tracked keys. A panic may have interrupted an update of them.

@@ -274,13 +274,7 @@ impl SqlHost for OverlayHost<'_, '_> {
         let table = self.schema.mapped(request.table)?;
         self.attempt_read(meter, |host, meter| {
             let access = host.find_access(table, AccessOperation::Select, PolicySide::Before)?;
-            Ok(Some(sql::estimate_rows(
-                &host.source(),
-                table,
-                (request, rows_max),
-                &access,
-                meter,
-            )?))
+            Ok(sql::estimate_rows(&host.source(), table, (request, rows_max), &access, meter)?)
         })
     }
 

@@ -9,6 +9,7 @@ use super::host::OverlayHost;
 use crate::catalog::Catalog;
 use crate::decide::overlay::Overlay;
 use crate::error::Error;
+use crate::index::{CompiledIndex, EntryRole};
 use crate::kv::KvSnapshot;
 use crate::sql::ScanSource;
 
@@ -38,6 +39,14 @@ impl ScanSource for OverlaySource<'_> {
 
     fn read_document(&self, collection: u32, id: &str) -> Result<Option<Bytes>, Error> {
         Ok(self.overlay.document(collection, id)?.map(|document| document.body))
+    }
+
+    fn list_changed_roles(
+        &self,
+        collection: u32,
+        index: &Arc<CompiledIndex>,
+    ) -> Result<Vec<EntryRole>, Error> {
+        self.overlay.list_changed_roles(collection, index)
     }
 
     fn is_changed(&self, collection: u32, id: &str) -> bool {

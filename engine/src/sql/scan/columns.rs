@@ -119,8 +119,7 @@ impl ColumnDecoder {
         charge: ConversionCharge<'_>,
     ) -> Option<StoredRow> {
         let width = table.layout.columns.len() + usize::from(table.table.definition.is_schemaless);
-        // The interpreter appends the key.
-        let mut values = Vec::with_capacity(width + 1);
+        let mut values = Vec::with_capacity(width);
         values.resize_with(width, || SqlValue::Null);
         if let Some(at) = self.id_column {
             self.stored.set_string(id);

@@ -55,7 +55,8 @@ impl TableScan {
             query.limit = request.limit.map_or(ALL, |limit| limit.min(ALL));
         }
         let decoder = ColumnDecoder::new(table, request.columns);
-        let columns = request.columns.and(decoder.as_ref()).map(|it| it.list_fields(table));
+        let columns =
+            decoder.as_ref().filter(|_| request.purpose.is_none()).map(|it| it.list_fields(table));
         let mut access = scanned.choose_access(&query, columns.as_deref(), meter)?;
 
         let (lease, mut path) = (MemoryLease::default(), describe_access(&access));
@@ -84,17 +85,15 @@ impl TableScan {
 
         let filter = query.filter.take().unwrap_or_default();
         let by_id_keys = if access.is_ordered() { query.order.keys().len() } else { 0 };
-        let (residual, is_bounded, ordered_keys) = match &access {
-            PlannedAccess::Index(scan) => {
-                (scan.find_residual(&filter), scan.bounded > 0, scan.sequence.sorted_keys)
-            }
-            PlannedAccess::Ids(by_id) => (remove_id_lookups(&filter), by_id.bounded, by_id_keys),
-            PlannedAccess::Merged(_) => (filter.clone(), true, by_id_keys),
+        let (residual, ordered_keys) = match &access {
+            PlannedAccess::Index(scan) => (scan.find_residual(&filter), scan.sequence.sorted_keys),
+            PlannedAccess::Ids(_) => (remove_id_lookups(&filter), by_id_keys),
+            PlannedAccess::Merged(_) => (filter.clone(), by_id_keys),
         };
         let stops_early = residual.conditions.is_empty()
             && query.limit <= LIMITED_ROWS_MAX
             && (wanted_keys == 0 || ordered_keys > 0);
-        let rows_allowed = match (collection.full_scans_forbidden && !is_bounded, stops_early) {
+        let rows_allowed = match (scanned.forbids(&access), stops_early) {
             (false, _) => usize::MAX,
             (true, true) => LIMITED_ROWS_MAX + 1,
             (true, false) => 0,

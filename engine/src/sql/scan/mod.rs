@@ -24,6 +24,7 @@ use super::errors::with_hint;
 use super::tables::MappedTable;
 use crate::catalog::Catalog;
 use crate::error::Error;
+use crate::index::{CompiledIndex, EntryRole};
 use crate::kv::KvSnapshot;
 use crate::packed_keys::PackedKeys;
 use crate::policy::DocumentAccess;
@@ -63,6 +64,15 @@ pub(crate) trait ScanSource {
 
     /// Whether a document is pending or staged, so that its applied keys do not count.
     fn is_changed(&self, collection: u32, id: &str) -> bool;
+
+    /// Which of the roles `Member` and `Unsortable` changed documents have in `index`.
+    fn list_changed_roles(
+        &self,
+        _collection: u32,
+        _index: &Arc<CompiledIndex>,
+    ) -> Result<Vec<EntryRole>, Error> {
+        Ok(Vec::new())
+    }
 
     /// The first `limit` keys that changed documents have in `from..to`, in descending order if
     /// `reverse`. They are document keys, or entries of `index`, in the form of the store.
@@ -157,18 +167,22 @@ pub(crate) fn scan_page(
 }
 
 /// About how many rows a complete scan for `request` examines. Counting can stop at `rows_max`.
+/// `None` if the scan would be refused.
 pub(crate) fn estimate_rows(
     source: &dyn ScanSource,
     table: &MappedTable,
     (request, rows_max): (&ScanRequest<'_>, usize),
     access: &DocumentAccess,
     meter: &mut SqlMeter,
-) -> Result<usize, ScanError> {
-    let Some(scanned) = open_table(source, table, access) else { return Ok(0) };
+) -> Result<Option<usize>, ScanError> {
+    let Some(scanned) = open_table(source, table, access) else { return Ok(Some(0)) };
     let query = scanned.build_query(request, access, meter)?;
     let path = scanned.choose_access(&query, None, meter)?;
+    if scanned.forbids(&path) {
+        return Ok(None);
+    }
     let statistics = MeteredStatistics::new(source, scanned.collection);
     let rows = statistics.estimate_access(&path, rows_max as u64)?;
     meter.spend(statistics.steps.get())?;
-    Ok(rows as usize)
+    Ok(Some(rows as usize))
 }

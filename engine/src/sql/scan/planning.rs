@@ -80,6 +80,16 @@ impl ScannedTable<'_> {
             .comparing_date_times(self.collection.date_time_fields())
     }
 
+    /// Whether reading all of `access` is a full scan that the collection forbids.
+    pub(super) fn forbids(&self, access: &PlannedAccess) -> bool {
+        self.collection.full_scans_forbidden
+            && match access {
+                PlannedAccess::Ids(by_id) => !by_id.bounded,
+                PlannedAccess::Index(scan) => scan.bounded == 0,
+                PlannedAccess::Merged(_) => false,
+            }
+    }
+
     /// The best path for `query`, which reads the fields `columns` or else whole documents.
     pub(super) fn choose_access(
         &self,

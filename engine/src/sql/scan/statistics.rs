@@ -5,12 +5,13 @@
 //! only on the rows, whether they are applied, pending or staged.
 
 use std::cell::Cell;
+use std::sync::Arc;
 
 use aerodb_proto::Collection;
 
 use super::key_walk::KeyWalk;
 use super::{KEY_STEPS, SEEK_STEPS, ScanSource};
-use crate::index::{CompiledIndex, EntryRange, EntryRoles, IndexScan};
+use crate::index::{CompiledIndex, EntryRange, EntryRole, EntryRoles, IndexScan};
 use crate::state::{self, META, keys};
 use crate::view::QueryError;
 use crate::view::plan::{
@@ -65,7 +66,8 @@ impl<'a> MeteredStatistics<'a> {
         access: &PlannedAccess,
         rows_max: u64,
     ) -> Result<f64, QueryError> {
-        let entries_max = rows_max.clamp(1, VIEW_ROUND.scan_max);
+        let counted_max = if self.view.is_some() { VIEW_ROUND.scan_max } else { COUNTED_KEYS_MAX };
+        let entries_max = rows_max.clamp(1, counted_max);
         let limits = CountLimits { entries_max, ranges_max: 32, is_enough: false };
         Ok(match access {
             PlannedAccess::Ids(by_id) if by_id.points().is_some() => by_id.ranges.len() as f64,
@@ -117,14 +119,18 @@ impl PlanStatistics for MeteredStatistics<'_> {
         self.view.map_or(Ok(ASSUMED_DOCUMENTS), |view| view.count_documents())
     }
 
-    fn read_roles(&self, index: &CompiledIndex) -> Result<EntryRoles, QueryError> {
+    fn read_roles(&self, index: &Arc<CompiledIndex>) -> Result<EntryRoles, QueryError> {
         if let Some(view) = &self.view {
             return view.read_roles(index);
         }
         let (revision, snapshot) = self.source.applied();
         let read_meta = |key: &[u8]| snapshot.get(META, key);
         let counts = state::index_counts(&read_meta, self.collection, index.definition.id)?;
-        Ok(EntryRoles::at(&counts, revision))
+        let mut roles = EntryRoles::at(&counts, revision);
+        let changed = self.source.list_changed_roles(self.collection, index)?;
+        roles.members |= changed.contains(&EntryRole::Member);
+        roles.unsortable |= changed.contains(&EntryRole::Unsortable);
+        Ok(roles)
     }
 
     fn estimate_documents(

@@ -118,7 +118,7 @@ impl QueryPlanner<'_> {
             return Ok(scans);
         }
         // A reference may be one of IDs.
-        if matches!(&index.definition.fields[..], [only] if only.path == "id") {
+        if index.path() == "id" {
             return Ok(Err("lookups and sorting by `id` need no index"));
         }
         let find = |roles: EntryRoles| {

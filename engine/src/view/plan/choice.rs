@@ -294,8 +294,9 @@ impl QueryPlanner<'_> {
         let needs_bounds = paths.list_narrowed().any(|(entries, known)| {
             takes_any_rows || !known || entries < VIEW_ROUND.scan_max as f64
         });
-        let saves_sort =
-            |scan: &IndexScan| scan.ordered || (is_limited && scan.sequence.sorted_keys > 0);
+        let saves_sort = |scan: &IndexScan| {
+            (is_limited && scan.sequence.sorted_keys > 0) || (scan.ordered && scan.covers_filter)
+        };
         let needs_order =
             !paths.by_id.access.ordered && paths.scans.iter().any(|path| saves_sort(&path.access));
         (needs_bounds, needs_bounds || needs_order)

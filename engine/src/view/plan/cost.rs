@@ -68,7 +68,7 @@ fn merge_factor() -> f64 {
 /// The number of entries that are read however many there are: the first ones, if only this index
 /// has the requested order.
 pub(super) fn met_anyway(scan: &IndexScan, query: &ListQuery) -> Option<u64> {
-    count_page_entries(query).filter(|_| scan.ordered && !query.order.is_by_id())
+    count_page_entries(query).filter(|_| scan.ordered && query.order.by_id().is_none())
 }
 
 /// The matches that a short page without a count reads.

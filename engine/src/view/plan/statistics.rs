@@ -1,5 +1,7 @@
 //! The counts that the planner asks for, and those of a view.
 
+use std::sync::Arc;
+
 use aerodb_proto::Collection;
 
 use crate::index::{CompiledIndex, EntryRange, EntryRoles, IndexScan};
@@ -44,7 +46,7 @@ pub(crate) trait PlanStatistics {
     /// The number of documents that estimates are relative to.
     fn count_documents(&self) -> Result<f64, QueryError>;
 
-    fn read_roles(&self, index: &CompiledIndex) -> Result<EntryRoles, QueryError>;
+    fn read_roles(&self, index: &Arc<CompiledIndex>) -> Result<EntryRoles, QueryError>;
 
     /// Estimates the documents in ranges of IDs.
     fn estimate_documents(
@@ -77,7 +79,7 @@ impl PlanStatistics for ViewStatistics<'_> {
         Ok(self.view.counts(self.collection)?.documents as f64)
     }
 
-    fn read_roles(&self, index: &CompiledIndex) -> Result<EntryRoles, QueryError> {
+    fn read_roles(&self, index: &Arc<CompiledIndex>) -> Result<EntryRoles, QueryError> {
         Ok(EntryRoles::at(&self.view.index_counts(self.collection, index)?, self.revision))
     }
 

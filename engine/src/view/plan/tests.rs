@@ -5,4 +5,5 @@ use crate::view::tests::*;
 mod access_paths;
 mod covers;
 mod estimates;
+mod orders;
 mod scans;

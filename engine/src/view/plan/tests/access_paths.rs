@@ -74,7 +74,16 @@ fn access_paths_return_equal_results() {
         r#"{"name":"nm","fields":["n","m"]}"#,
         r#"{"name":"p","fields":["m"],"filter":{"n":1}}"#,
     ];
-    const ORDERS: [&str; 5] = ["", "id.desc", "n", "n.desc,id.desc", "m,n"];
+    const ORDERS: [&str; 8] = [
+        "",
+        "id.desc",
+        "n",
+        "n.desc,id.desc",
+        "m,n",
+        "n.asc.nullslast",
+        "m.asc.nullslast,n",
+        "m.desc.nullsfirst",
+    ];
     // By way: how many queries took it.
     let mut taken: BTreeMap<&str, usize> = BTreeMap::new();
     for seed in seeds(80) {

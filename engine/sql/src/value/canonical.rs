@@ -1,0 +1,98 @@
+//! Fast parsers for the forms in which tables store UUIDs, dates and timestamps. Scans call them
+//! for every row. Other input, including all invalid input, is left to the general parser.
+
+use super::time::{DAY, join_date};
+use crate::{SqlType, SqlValue};
+
+/// Where the two digits of each byte of a UUID start.
+const UUID_OFFSETS: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
+/// The value of each lowercase hexadecimal digit, and 255 for other bytes.
+static HEX_VALUES: [u8; 256] = {
+    let (mut values, mut digit) = ([u8::MAX; 256], 0);
+    while digit < 16 {
+        values[b"0123456789abcdef"[digit] as usize] = digit as u8;
+        digit += 1;
+    }
+    values
+};
+
+pub(super) fn parse_canonical(text: &str, target: &SqlType) -> Option<SqlValue> {
+    let text = text.as_bytes();
+    match target {
+        SqlType::Uuid => parse_uuid(text.try_into().ok()?).map(SqlValue::Uuid),
+        SqlType::Date => parse_date(text).map(SqlValue::Date),
+        SqlType::Timestamp => parse_timestamp(text).map(SqlValue::Timestamp),
+        SqlType::TimestampTz => {
+            parse_timestamp(text.strip_suffix(b"Z")?).map(SqlValue::TimestampTz)
+        }
+        _ => None,
+    }
+}
+
+fn parse_uuid(text: &[u8; 36]) -> Option<[u8; 16]> {
+    let (mut bytes, mut all_bits) = ([0; 16], 0);
+    for (byte, &at) in bytes.iter_mut().zip(&UUID_OFFSETS) {
+        let (high, low) =
+            (HEX_VALUES[usize::from(text[at])], HEX_VALUES[usize::from(text[at + 1])]);
+        all_bits |= high | low;
+        *byte = (high << 4) | low;
+    }
+    (all_bits < 16 && [text[8], text[13], text[18], text[23]] == *b"----").then_some(bytes)
+}
+
+fn parse_number(digits: &[u8]) -> Option<i64> {
+    digits.iter().try_fold(0_i64, |number, digit| {
+        digit.is_ascii_digit().then(|| number * 10 + i64::from(digit - b'0'))
+    })
+}
+
+fn parse_date(text: &[u8]) -> Option<i64> {
+    if text.len() != 10 || [text[4], text[7]] != *b"--" {
+        return None;
+    }
+    join_date(parse_number(&text[..4])?, parse_number(&text[5..7])?, parse_number(&text[8..])?).ok()
+}
+
+fn parse_timestamp(text: &[u8]) -> Option<i64> {
+    let micros = match text.get(19..)? {
+        _ if [text[10], text[13], text[16]] != *b"T::" => return None,
+        [] => 0,
+        [b'.', digits @ ..] if digits.len() <= 6 => {
+            parse_number(digits)? * 10_i64.pow(6 - digits.len() as u32)
+        }
+        _ => return None,
+    };
+    let read = |at: usize, end: i64| parse_number(&text[at..at + 2]).filter(|it| *it < end);
+    let seconds = read(11, 24)? * 3_600 + read(14, 60)? * 60 + read(17, 60)?;
+    Some(parse_date(&text[..10])? * DAY + seconds * 1_000_000 + micros)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn results_equal_those_of_the_general_parser() {
+        for (text, target) in [
+            ("01234567-89ab-cdef-0123-456789abcdef", SqlType::Uuid),
+            ("2024-02-29", SqlType::Date),
+            ("1969-12-31T23:59:59", SqlType::Timestamp),
+            ("2026-03-01T10:20:30.0456Z", SqlType::TimestampTz),
+        ] {
+            assert!(parse_canonical(text, &target).is_some(), "{text}");
+            for (at, other) in (0..text.len()).flat_map(|at| ["", "0", "9", "g"].map(|it| (at, it)))
+            {
+                let text = [&text[..at], other, &text[at + 1..]].concat();
+                // Braces and spaces bypass the fast path.
+                let wrapped = if target == SqlType::Uuid {
+                    format!("{{{text}}}")
+                } else {
+                    format!(" {text}")
+                };
+                if let Some(value) = parse_canonical(&text, &target) {
+                    assert_eq!(SqlValue::parse(&wrapped, &target).unwrap(), value, "{text}");
+                }
+            }
+        }
+    }
+}

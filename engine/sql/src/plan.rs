@@ -472,6 +472,10 @@ pub(crate) struct JoinCandidate {
     pub(crate) plan: PlanNode,
     /// Whether it starts as selectively as the preferred one, so that a sort can choose it.
     pub(crate) can_provide_order: bool,
+    /// Whether a sort has asked it for an order, so that it can stop at a limit.
+    pub(crate) is_ordered: bool,
+    /// Whether it has lookups that can each find any number of rows.
+    pub(crate) fans_out: bool,
     /// Whether a small first table is no reason to choose it.
     pub(crate) is_unselective: bool,
 }

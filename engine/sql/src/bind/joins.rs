@@ -39,6 +39,7 @@ struct JoinOrder {
     full_scans: usize,
     start: AccessClass,
     positions: Vec<usize>,
+    fans_out: bool,
     /// Whether it looks up all children of all rows of a table, which excludes nothing.
     is_unselective: bool,
 }
@@ -136,7 +137,7 @@ impl JoinGroup {
             positions.push(next);
         }
         let is_unselective = fans_out && self.list_conditions(first, &[])[0].is_empty();
-        JoinOrder { full_scans, start, positions, is_unselective }
+        JoinOrder { full_scans, start, positions, fans_out, is_unselective }
     }
 
     /// Whether it is small and has no nested join, so that its copies cannot multiply.
@@ -252,6 +253,8 @@ pub(super) fn optimize_join(mut join: JoinPlan, above: Vec<BoundExpr>) -> PlanNo
     let candidates = orders.map(|order| JoinCandidate {
         plan: group.clone().build_plan(&order.positions),
         can_provide_order: order.start <= start,
+        is_ordered: false,
+        fans_out: order.fans_out,
         is_unselective: order.is_unselective,
     });
     PlanNode::Choice(candidates.collect())

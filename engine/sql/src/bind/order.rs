@@ -40,24 +40,21 @@ impl ScanPlan {
 
 /// Asks the scan below `plan` for a prefix of an order, if nothing in between reorders rows.
 /// Returns the first slot of that scan.
-fn request_order(plan: &mut PlanNode, keys: &SortKeys, is_limited: bool) -> Option<usize> {
+fn request_order(plan: &mut PlanNode, keys: &SortKeys) -> Option<usize> {
     let (first, _) = keys.first()?;
-    if let PlanNode::Choice(candidates) = plan {
-        // A join that can stop early beats one that starts from fewer rows.
-        let at = candidates.iter_mut().position(|it| {
-            let is_unindexed = it
-                .plan
-                .find_first_scan()
-                .is_some_and(|scan| scan.find_field(first).is_some() && !scan.is_indexed(first));
-            is_limited
-                && it.can_provide_order
-                && !is_unindexed
-                && request_order(&mut it.plan, keys, true).is_some()
-        })?;
-        *plan = candidates.swap_remove(at).plan;
-    }
     with_stack(|| match plan {
-        PlanNode::Filter(input, _) => request_order(input, keys, is_limited),
+        PlanNode::Choice(candidates) => {
+            candidates.iter_mut().filter(|it| it.can_provide_order).find_map(|candidate| {
+                let start = candidate.plan.find_first_scan();
+                if start.is_some_and(|it| it.find_field(first).is_some() && !it.is_indexed(first)) {
+                    return None;
+                }
+                let scan = request_order(&mut candidate.plan, keys)?;
+                candidate.is_ordered = true;
+                Some(scan)
+            })
+        }
+        PlanNode::Filter(input, _) => request_order(input, keys),
         PlanNode::Project(input, outputs, base) => {
             let rewrite = |key: &BoundExpr| {
                 let output = key.as_slot().and_then(|slot| outputs.get(slot.checked_sub(*base)?));
@@ -65,20 +62,20 @@ fn request_order(plan: &mut PlanNode, keys: &SortKeys, is_limited: bool) -> Opti
                 encoded.cloned().or_else(|| substitute(key, outputs, *base))
             };
             let keys = keys.iter().map_while(|(key, direction)| Some((rewrite(key)?, *direction)));
-            request_order(input, &keys.collect::<Vec<_>>(), is_limited)
+            request_order(input, &keys.collect::<Vec<_>>())
         }
         PlanNode::Join(join) if join.kind != JoinKind::Full => {
-            if let Some(scan) = request_order(&mut join.sides[0], keys, is_limited) {
+            if let Some(scan) = request_order(&mut join.sides[0], keys) {
                 return Some(scan);
             }
             let left = join.sides[0].as_scan()?;
             if left.rate_access(&left.conditions) != AccessClass::Unique {
                 return None;
             }
-            join.ordered_scan = request_order(join.lookup.as_mut()?, keys, is_limited);
+            join.ordered_scan = request_order(join.lookup.as_mut()?, keys);
             join.ordered_scan
         }
-        PlanNode::Barrier(barrier) => request_order(&mut barrier.input, keys, is_limited),
+        PlanNode::Barrier(barrier) => request_order(&mut barrier.input, keys),
         PlanNode::Scan(scan) if scan.search.is_none() => {
             scan.order = Some(scan.find_order(keys)).filter(|order| !order.keys.is_empty());
             scan.order.is_some().then_some(scan.base)
@@ -93,7 +90,7 @@ impl SortPlan {
         let read = |at: usize| BoundExpr::slot(self.slots.start + at, SqlType::Unknown);
         let keys: Vec<_> =
             self.keys.iter().map(|(at, direction)| (read(*at), *direction)).collect();
-        self.ordered_scan = request_order(&mut self.input, &keys, is_limited);
+        self.ordered_scan = request_order(&mut self.input, &keys);
         if is_limited
             && let Some((key, direction)) = keys.first()
             && !direction.is_descending

@@ -12,6 +12,8 @@ use crate::{ScanRequest, SqlResult, SqlSession};
 const ESTIMATED_ROWS_MAX: [usize; 3] = [64, 512, 4_096];
 /// A plan that is no more costly than this is not worth replacing.
 const SMALL_COST_MAX: usize = 256;
+/// A join that starts from fewer rows is sorted, even if another order could stop at the limit.
+const SORTED_ROWS_MAX: usize = 512;
 /// The cost of starting a lookup.
 const LOOKUP_COST: usize = 3;
 /// The rows that are assumed for a lookup that is not unique, and for a function or CTE.
@@ -76,9 +78,11 @@ impl SqlSession<'_> {
         let rows =
             self.speculate(frame, |it, _| it.host.estimate_rows(&request, rows_max, &mut it.meter));
         self.set_definer(was_definer);
-        let describe =
-            |rows: usize| PlanEstimate { rows, cost: rows, is_complete: rows < rows_max };
-        Ok(rows?.flatten().map(describe).unwrap_or_default())
+        // Beyond the bound, the host may be guessing.
+        let Some(rows) = rows?.flatten().map(|rows| rows.min(rows_max)) else {
+            return Ok(PlanEstimate::default());
+        };
+        Ok(PlanEstimate { rows, cost: rows, is_complete: rows < rows_max })
     }
 
     pub(super) fn estimate_plan(
@@ -144,19 +148,36 @@ impl SqlSession<'_> {
         candidates: &'p [JoinCandidate],
     ) -> SqlResult<&'p PlanNode> {
         let identity = candidates.as_ptr().addr();
-        let at = match frame.join_orders.get(&identity).copied() {
-            Some(at) => at,
-            // Estimates say nothing about a join that stops early.
-            None if frame.rows_wanted.is_some() => 0,
-            None if candidates[1..].iter().all(|it| it.is_unselective) => 0,
-            None => {
-                let at = self.find_cheapest(frame, candidates)?;
-                frame.join_orders.insert(identity, at);
-                frame.rows_wanted = None;
-                at
-            }
+        if let Some(at) = frame.join_orders.get(&identity) {
+            return Ok(&candidates[*at].plan);
+        }
+        let (limit, ordered) = (frame.rows_wanted, candidates.iter().position(|it| it.is_ordered));
+        let at = match (limit, ordered) {
+            (Some(_), Some(ordered)) => self.find_short(frame, candidates)?.unwrap_or(ordered),
+            // Estimates say nothing about a join that stops at any rows.
+            (Some(_), None) => 0,
+            _ if candidates[1..].iter().all(|it| it.is_unselective) => 0,
+            _ => self.find_cheapest(frame, candidates)?,
         };
+        frame.join_orders.insert(identity, at);
+        frame.rows_wanted = limit.filter(|_| ordered.is_none_or(|ordered| ordered == at));
         Ok(&candidates[at].plan)
+    }
+
+    /// A candidate with so few rows that sorting them is safer than searching for them in order.
+    fn find_short(
+        &mut self,
+        frame: &mut QueryFrame<'_>,
+        candidates: &[JoinCandidate],
+    ) -> SqlResult<Option<usize>> {
+        let rows_max = SORTED_ROWS_MAX.min(self.count_optional_rows());
+        for (at, candidate) in candidates.iter().enumerate().filter(|it| !it.1.is_ordered) {
+            let is_risky = if at == 0 { candidate.is_unselective } else { candidate.fans_out };
+            if !is_risky && self.estimate_plan(frame, &candidate.plan, rows_max)?.is_complete {
+                return Ok(Some(at));
+            }
+        }
+        Ok(None)
     }
 
     fn find_cheapest(

@@ -3,12 +3,32 @@
 
 use super::bounds::{self, IntervalSet, KeyInterval};
 use super::functions::{KeyFunction, TextTransform, shorten};
-use super::{EntryRoles, IndexedField, encode};
-use crate::filter::{FieldTest, Filter, HintKind};
+use super::{CompiledIndex, EntryRoles, IndexedField, encode};
+use crate::filter::{FieldTest, Filter, FilterCondition, HintKind};
 use crate::json::{JsonType, Value};
 
 /// The characters of a string whose other lowercase form gets an interval of its own.
 const SPELLINGS_MAX: usize = 8;
+/// The elements of an array, besides the first, whose scans the planner compares.
+const OTHER_ELEMENTS_MAX: usize = 3;
+
+impl CompiledIndex {
+    /// A scan looks up the first element that an array must contain. These filters are equivalent
+    /// to `filter` but start with another element, so that the planner can find the rarest.
+    pub(crate) fn list_element_filters(&self, filter: &Filter) -> Vec<Filter> {
+        let Some(field) = self.fields.last() else { return Vec::new() };
+        let hints = field.list_tests(filter).into_iter().flat_map(FieldTest::hints);
+        let elements = hints.filter(|hint| matches!(hint.0, HintKind::Elements(_)));
+        let mut filters = Vec::new();
+        for hint in elements.skip(1).take(OTHER_ELEMENTS_MAX) {
+            let tests = vec![FieldTest::Hint(hint.clone())];
+            let mut conditions = vec![FilterCondition::Field { path: field.path.clone(), tests }];
+            conditions.extend_from_slice(&filter.conditions);
+            filters.push(Filter { conditions });
+        }
+        filters
+    }
+}
 
 impl IndexedField {
     /// The values that the documents matching `filter` have here, unless that can be any.

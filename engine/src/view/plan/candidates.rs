@@ -71,9 +71,13 @@ impl QueryPlanner<'_> {
         let mut scans = Vec::new();
         for index in self.indexes {
             let extended = filter.and_then(|filter| self.add_index_condition(filter, index));
-            match self.find_scans(index, extended.as_ref().or(filter))? {
+            let filter = extended.as_ref().or(filter);
+            match self.find_scans(index, filter)? {
                 Ok(found) => scans.extend(found),
                 Err(reason) => reject(index, reason),
+            }
+            for other in filter.map(|it| index.list_element_filters(it)).unwrap_or_default() {
+                scans.extend(self.find_scans(index, Some(&other))?.unwrap_or_default());
             }
         }
         if !self.is_relational() {

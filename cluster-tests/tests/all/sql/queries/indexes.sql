@@ -18,6 +18,8 @@ create index by_due on items (due);
 create index by_seen on items (seen);
 create index account_item on accounts (item);
 create index label_item on labels (item);
+create index draft_tags on drafts using gin (tags);
+create index draft_amount on drafts (amount);
 
 -- set: compound
 create index team_score on items (team, score desc);
@@ -31,4 +33,5 @@ create index flagged_score on items (score) where flag;
 create index open_due on items (due) where stage <> 'done';
 create index unscored_seen on items (seen) where score is null;
 create index title_sorted on items (title collate "en-x-icu" desc);
+create index collated on items (title collate "default" desc);
 create index title_trigrams on items using gin (title gin_trgm_ops);

@@ -12,6 +12,8 @@ create table items (
   seen timestamptz);
 create table accounts (id bigint primary key, item int);
 create table labels (id text primary key, item int);
+-- It has only staged rows, so its indexes have never held an array or a decimal.
+create table drafts (id int primary key, tags text[], amount numeric);
 
 create function person(n int) returns uuid language sql immutable as
   $$ select ('00000000-0000-4000-8000-0000000000' || (10 + n))::uuid $$;

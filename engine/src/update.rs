@@ -164,6 +164,14 @@ impl DocumentUpdate {
         reading.map(|edit| &edit.path)
     }
 
+    /// The operand of the `$inc` of a top-level field.
+    pub(crate) fn find_increment(&self, field: &str) -> Option<&Value> {
+        self.edits.iter().find_map(|edit| match (&edit.operation, edit.path.segments()) {
+            (UpdateOperator::Inc(by), [only]) if only.name() == field => Some(by),
+            _ => None,
+        })
+    }
+
     /// The most tests that a `$pull` evaluates for one element. Edits never share a path, so this
     /// bounds the passes over a document.
     pub(crate) fn pull_tests_max(&self) -> usize {

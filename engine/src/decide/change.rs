@@ -47,6 +47,11 @@ impl DocumentPatch {
         self.json.len() * PATCH_BYTE_STEPS + document_bytes * passes
     }
 
+    /// Its operators, unless it is a merge patch.
+    pub(super) fn as_update(&self) -> Option<&DocumentUpdate> {
+        if let PatchKind::Update(update) = &self.kind { Some(update) } else { None }
+    }
+
     /// Whether it assigns the primary key of a SQL table.
     pub(super) fn assigns_id(&self) -> bool {
         let PatchKind::Update(update) = &self.kind else { return false };

@@ -20,7 +20,10 @@ use crate::prepare::check_id;
 use crate::view::{QueryError, StateView};
 
 /// Steps for skipping an ID that is taken.
-const SKIP_STEPS: usize = 1_000;
+const SKIP_STEPS: usize = 500;
+/// The stride grows slowly, to pass a long run of taken IDs without letting a few chosen ones
+/// exhaust the counter.
+const SKIPS_PER_STRIDE: u64 = 8;
 /// The greatest number that JavaScript has exactly.
 pub const NUMBER_MAX: u64 = (1 << 53) - 1;
 /// The last number of each collection with integer ids, by the collection's id.
@@ -111,11 +114,12 @@ impl OverlayWriter<'_> {
 
     /// Takes the next integer ID of a collection.
     pub(super) fn take_number(&mut self, to: &TargetCollection) -> Result<u64, DecideError> {
-        let mut next = self.last_number(to)? + 1;
+        let (mut next, mut skips) = (self.last_number(to)? + 1, 0);
         // A failed command returns its number, so a key that a user chose would block all inserts.
         while to.may_run_sql && self.overlay.document(to.id, &number_text(next))?.is_some() {
             self.meter.spend(SKIP_STEPS)?;
-            next += 1;
+            skips += 1;
+            next += 1 + skips / SKIPS_PER_STRIDE;
         }
         if next > NUMBER_MAX {
             return Err(refusal(

@@ -5,6 +5,7 @@ use aerodb_sql::{SqlError, SqlResult, SqlType, SqlValue, StoredRow};
 use super::tables::MappedTable;
 use super::values::write_value;
 use crate::json::Value;
+use crate::update::DocumentUpdate;
 
 /// The least float that may have lost digits of its whole part when it was parsed.
 const INEXACT_FLOAT_MIN: f64 = 1e15;
@@ -35,6 +36,24 @@ impl MappedTable {
                 resolve_times(value, &column.column_type, now_micros);
             }
         }
+    }
+
+    /// Repeats each `$inc` of a `numeric` column in decimal, because `update` has added floats.
+    pub(crate) fn add_exactly(
+        &self,
+        update: &DocumentUpdate,
+        old: &[SqlValue],
+        new: &mut [SqlValue],
+    ) -> SqlResult<()> {
+        let columns = self.table.definition.columns.iter().zip(&self.layout.columns);
+        for (at, (column, storage)) in columns.enumerate() {
+            if let SqlValue::Numeric(before) = &old[at]
+                && let Some(by) = update.find_increment(&storage.field).and_then(Value::to_decimal)
+            {
+                new[at] = SqlValue::parse(&before.add(&by)?.to_string(), &column.column_type)?;
+            }
+        }
+        Ok(())
     }
 
     /// A message for each `numeric` value of a row that its column would round.

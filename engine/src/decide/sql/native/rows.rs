@@ -209,6 +209,11 @@ impl OverlayWriter<'_> {
         table.check_sent_numbers(fields, old.as_ref(), &new).map_err(refuse_sql)?;
         assigned.extend(sent_id);
         if let Some(old) = &old {
+            if let WriteOrigin::Patch(patch) = origin
+                && let Some(update) = patch.as_update()
+            {
+                table.add_exactly(update, &old.values, &mut new).map_err(refuse_sql)?;
+            }
             assigned.extend(list_changes(table, &old.values, &new));
         }
         Ok(HostWrite { table: table.table.clone(), old, new: Some(new), assigned })

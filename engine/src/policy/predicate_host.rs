@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use aerodb_sql::{
     ErrorKind, FieldUse, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult,
-    SqlTable,
 };
 
 use super::predicates::{PredicateRun, PredicateScope, fail_policy};

@@ -1,7 +1,5 @@
 //! JSON functions and operators.
 
-use std::sync::Arc;
-
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, Bool, Int, Json, Null, Text};
 use crate::limits::BYTES_PER_STEP;

@@ -8,7 +8,7 @@ use crate::plan::{BoundExpr, PlanNode};
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::{
     FieldUse, ScanPage, ScanRequest, SqlCaller, SqlCatalog, SqlHost, SqlLimits, SqlMeter,
-    SqlResult, SqlSession, SqlStatement, SqlTable, SqlType, SqlValue, contain_panics,
+    SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, contain_panics,
 };
 
 static EMPTY_CATALOG: LazyLock<SqlCatalog> = LazyLock::new(SqlCatalog::default);

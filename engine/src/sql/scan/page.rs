@@ -9,6 +9,7 @@ use super::columns::{ColumnDecoder, DECODED_BYTES_PER_STEP, decode_row, has_exac
 use super::key_walk::{KeyWalk, WalkedKey, parse_id};
 use super::planning::ScannedTable;
 use super::{SEEK_STEPS, ScanError};
+use crate::error::Error;
 use crate::filter::Filter;
 use crate::index::{EntryDecoder, EntryRole};
 use crate::matcher::FilterMatcher;
@@ -119,12 +120,19 @@ impl<'a> PageReader<'a> {
                 (None, _) => self.fetch_alone(key.id)?,
                 (Some(stored), _) if index.is_none() => {
                     self.examined += 1;
-                    self.visit_document(key.id, DocumentRecord::split(stored)?.1, false)?;
+                    self.visit_document(
+                        key.id,
+                        DocumentRecord::split(stored).map_err(Error::from)?.1,
+                        false,
+                    )?;
                 }
                 (Some(_), None) => self.queue_document(key.id.as_bytes())?,
                 (Some(stored), Some(entries)) => {
-                    let role =
-                        if is_exact { EntryRole::WHOLE } else { IndexEntry::decode(stored)?.role };
+                    let role = if is_exact {
+                        EntryRole::WHOLE
+                    } else {
+                        IndexEntry::decode(stored).map_err(Error::from)?.role
+                    };
                     if !self.visit_entry(entries, key, role)? {
                         self.fetch_alone(key.id)?;
                     }

@@ -191,7 +191,19 @@ impl<'a> QueryBuilder<'a> {
     /// The query for the rows of `name`, followed by one for their number if it `is_counted`.
     pub(super) fn build(&mut self, name: &str, is_counted: bool) -> Result<Vec<String>, RestError> {
         let (source, asked) = (find_source(self.catalog, name, self.may_suggest)?, self.asked);
-        Ok(self.build_select(&source, name, &asked.items, "")?.render_statements(is_counted))
+        let mut clauses = self.build_select(&source, name, &asked.items, "")?;
+        self.break_ties(&mut clauses, &source, name);
+        Ok(clauses.render_statements(is_counted))
+    }
+
+    fn break_ties(&self, clauses: &mut SelectClauses<'_>, source: &RowSource, alias: &str) {
+        if !clauses.is_grouped() {
+            let mut keys = source.list_tie_breakers(self.catalog, alias, !clauses.order.is_empty());
+            keys.retain(|key| {
+                !clauses.order.iter().any(|it| it.starts_with(&format!("{key} ")) || it == key)
+            });
+            clauses.order.extend(keys);
+        }
     }
 
     /// Like [`Self::build`] for the rows of the function `name`, which are in `$1`. Also returns
@@ -346,6 +358,9 @@ impl<'a> QueryBuilder<'a> {
             clauses.from = format!("{} {}", parent.render_call(function), quote_name(&alias));
         } else {
             clauses.conditions.insert(0, render_link(self.catalog, parent, &link, &alias));
+            if !link.is_to_one {
+                self.break_ties(&mut clauses, &link.target, &alias);
+            }
         }
         Ok(EmbeddedSelect { wanted, link, alias, clauses })
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aerodb_engine::Catalog;
+use aerodb_engine::field_access::has_field_policies;
 use aerodb_engine::sql::TableKind;
 use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType, UNDECLARED_FIELDS};
 
@@ -90,6 +91,28 @@ impl RowSource {
             origins: Vec::new(),
             functions: Vec::new(),
         })
+    }
+
+    /// The sort keys that make the pages of a table stable, as those of documents are. Rows that
+    /// are not sorted anyway get only a key in whose order they are stored.
+    pub(super) fn list_tie_breakers(
+        &self,
+        catalog: &Catalog,
+        alias: &str,
+        is_sorted: bool,
+    ) -> Vec<String> {
+        use SqlType::{Int2, Int4, Int8, Uuid};
+        let Some(collection) = catalog.get(&self.name) else { return Vec::new() };
+        let Some(table) = &collection.sql_table else { return Vec::new() };
+        let is_usable = match &table.primary_key[..] {
+            [only] => self.row_type.find(only).is_some_and(|at| {
+                is_sorted || matches!(self.row_type.fields()[at].1, Int2 | Int4 | Int8 | Uuid)
+            }),
+            // Only a key of one column is readable without a privilege.
+            _ => is_sorted && !has_field_policies(collection),
+        };
+        let key = table.primary_key.iter().filter(|_| is_usable);
+        key.map(|name| format!("{}.{}", quote_name(alias), quote_name(name))).collect()
     }
 
     pub(super) fn to_relation<'r>(

@@ -4,7 +4,7 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlColumnSource, SqlTableSchema};
 use aerodb_sql::{
     QueryResult, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter,
-    SqlResult, SqlSession, SqlStatement, SqlTable,
+    SqlResult, SqlSession, SqlStatement,
 };
 
 use super::cursor::refuse;

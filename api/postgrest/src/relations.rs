@@ -5,6 +5,7 @@
 //! can say which one it means: `users!author_id(name)`.
 
 use aerodb_engine::Catalog;
+use aerodb_engine::order::list_sql_columns;
 use aerodb_proto::{self as proto, IndexState};
 use serde_json::{Value, json};
 
@@ -309,6 +310,7 @@ pub(super) fn not_related(
         Some(near) if near != target => {
             refused.hint(format!("Perhaps you meant '{near}' instead of '{target}'."))
         }
+        _ if catalog.get(collection).is_some_and(|it| !list_sql_columns(it).is_empty()) => refused,
         _ => refused.hint("declare a reference between the two collections"),
     }
 }

@@ -296,7 +296,7 @@ fn split_alias(text: &str) -> (Option<&str>, &str) {
 /// Parses `total:amount.sum()::int` or `count()`. Returns `None` if the item is not an aggregate.
 fn parse_aggregate(item: &str) -> Result<Option<SelectedAggregate>, QuerySyntaxError> {
     let (call, cast) = match item.rsplit_once("::") {
-        Some((call, cast)) if call.ends_with("()") => (call, Some(cast)),
+        Some((call, cast)) if call.ends_with("()") && !cast.ends_with(')') => (call, Some(cast)),
         _ => (item, None),
     };
     let Some(call) = call.strip_suffix("()") else { return Ok(None) };

@@ -33,7 +33,7 @@ pub(crate) fn choose_route(catalog: &Catalog, name: &str, asked: &UrlQuery) -> Q
     if embeds_by_sql_key(catalog, name, &asked.items) {
         return QueryRoute::SqlOnly;
     }
-    route_relation(catalog, name, asked, &asked.items, "")
+    route_relation(catalog, name, asked, &asked.items, "", false)
 }
 
 /// `place` is the path of an embedded resource, and is empty for the top level.
@@ -43,7 +43,9 @@ fn route_relation(
     asked: &UrlQuery,
     items: &[SelectItem],
     place: &str,
+    is_parent_grouped: bool,
 ) -> QueryRoute {
+    let is_grouped = is_parent_grouped || has_aggregates(items);
     let Some(collection) = catalog.get(name) else {
         return if is_view(catalog, name) { QueryRoute::SqlOnly } else { QueryRoute::Documents };
     };
@@ -55,7 +57,7 @@ fn route_relation(
                 if collection.id_name.is_empty() { "id" } else { collection.id_name.as_str() };
             let table = RoutedTable { catalog, name, row_type: &table.table.row_type, id_name };
             let selected = rows.map(|rows| table.route_rows(rows, items));
-            table.route_items(items).max(selected.unwrap_or(QueryRoute::Either))
+            table.route_items(items, is_grouped).max(selected.unwrap_or(QueryRoute::Either))
         }
         // Filters and orders on a collection without SQL types keep the meaning of documents.
         None if rows.is_some() => QueryRoute::Documents,
@@ -73,7 +75,8 @@ fn route_relation(
         };
         let place =
             if place.is_empty() { wanted.name.clone() } else { format!("{place}.{}", wanted.name) };
-        route = route.max(route_relation(catalog, &target, asked, &wanted.items, &place));
+        route =
+            route.max(route_relation(catalog, &target, asked, &wanted.items, &place, is_grouped));
     }
     route
 }
@@ -134,17 +137,19 @@ impl RoutedTable<'_> {
         matches!(key, Some(Bool | Numeric(_) | Float4 | Float8 | Timestamp | TimestampTz))
     }
 
-    fn route_items(&self, items: &[SelectItem]) -> QueryRoute {
-        let is_grouped = has_aggregates(items);
+    fn route_items(&self, items: &[SelectItem], is_grouped: bool) -> QueryRoute {
+        let is_to_one = |wanted: &EmbeddedResource| {
+            find_relation(self.catalog, self.name, wanted, false).is_ok_and(|it| it.1.is_to_one())
+        };
         let routes = items.iter().map(|item| match item {
             SelectItem::Column(column) => self.route_path(&column.path, |column_type| {
                 column.conversion.cast.is_none()
                     && (!is_grouped || self.is_ordered(&column.path, column_type))
             }),
             SelectItem::Aggregate(aggregate) => self.route_aggregate(aggregate),
-            SelectItem::Embedded(wanted) if !wanted.is_shown() => QueryRoute::Either,
-            _ if is_grouped => QueryRoute::Sql,
-            _ => QueryRoute::Either,
+            _ if !is_grouped => QueryRoute::Either,
+            SelectItem::Embedded(it) if !it.is_shown() || is_to_one(it) => QueryRoute::Either,
+            _ => QueryRoute::Sql,
         });
         let least = if self.has_converted_id() { QueryRoute::Sql } else { QueryRoute::Either };
         routes.fold(least, Ord::max)

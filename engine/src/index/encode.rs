@@ -251,15 +251,9 @@ pub(crate) fn length(bytes: &[u8], inverted: bool) -> Option<usize> {
                 }
             }
             STRING => loop {
-                let (byte, next) =
-                    (bytes.get(at)? ^ flip, bytes.get(at + 1).map(|next| next ^ flip));
-                match (byte, next) {
-                    (0, Some(END)) => {
-                        at += 2;
-                        break;
-                    }
-                    (0, _) => at += 2,
-                    _ => at += 1,
+                at += memchr::memchr(flip, bytes.get(at..)?)? + 2;
+                if bytes.get(at - 1)? ^ flip == END {
+                    break;
                 }
             },
             ARRAY | OBJECT => {

@@ -6,13 +6,14 @@ use aerodb_proto::Collection;
 use parking_lot::Mutex;
 
 use super::list::ListQuery;
+use super::scan::gather;
 use super::scan::run::{MemberReads, QueryRun};
 use super::{QueryError, StateView};
 use crate::catalog::is_system;
 use crate::credential::{AccessOperation, Principal};
 use crate::date_time::InCollection;
 use crate::filter::{FILTER_LIST_LEN_MAX, MembershipQuery, PredicateOutcome};
-use crate::json::Value;
+use crate::json::{FieldPath, Value};
 use crate::policy::{
     AccessPath, CollectionPolicies, DocumentAccess, MembershipLookup, PolicyResult, PolicySide,
 };
@@ -165,20 +166,27 @@ impl MembershipLookup for StateView {
         let field = Value::Array(vec![Value::from(of.field.to_string())]);
         let query = &ListQuery {
             filter: Some(of.filter.clone().in_collection(&collection)),
-            // So that an index may answer alone.
             select: Projection::from_value(&field).ok(),
             ..ListQuery::of(FILTER_LIST_LEN_MAX + 1)
         };
         let revision = self.settled_revision(&collection);
-        let plan = self.plan_to_run(&collection, query, revision)?;
+        let plan = self.plan_lookup(&collection, query, revision)?;
         let actual = Mutex::default();
         let run = QueryRun::new(self, &collection, query, revision, &|| false, &actual);
         let run = QueryRun { alternative: plan.alternative.as_ref(), ..run };
         let mut values = Vec::new();
-        run.each(&plan.access, None, MemberReads::Always, |_, document| {
-            crate::policy::add_values(&of.field, document, &mut values);
-            Ok(values.len() <= FILTER_LIST_LEN_MAX)
-        })?;
+        match plan.access.covering().filter(|_| of.field == FieldPath::id()) {
+            // A policy that follows the parent row needs only IDs, and often finds too many.
+            Some(entries) => gather::each_id(&run, entries, &mut |id| {
+                actual.lock().examined += 1;
+                values.push(Value::String(String::from_utf8_lossy(id).into_owned()));
+                Ok(values.len() <= FILTER_LIST_LEN_MAX)
+            })?,
+            None => run.each(&plan.access, None, MemberReads::Always, |_, document| {
+                crate::policy::add_values(&of.field, document, &mut values);
+                Ok(values.len() <= FILTER_LIST_LEN_MAX)
+            })?,
+        }
         crate::sql::record_policy_lookup(|| {
             let table = self.sql_schema().table(collection.id).map(|it| it.table.qualified_name());
             let (rows_read, rows_returned) = (actual.lock().examined, values.len() as u64);

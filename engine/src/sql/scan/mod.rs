@@ -161,8 +161,11 @@ pub(crate) fn scan_page(
     let Some(scan) = cursor.downcast_ref::<RefCell<TableScan>>() else {
         return Err(SqlError::new("XX000", "a scan was resumed with a foreign cursor").into());
     };
-    let (rows, is_complete) = scan.borrow_mut().read_page(scanned, request.rows_wanted, meter)?;
     let ordered_keys = scan.borrow().ordered_keys;
+    // A sort of ties needs one more row, to see that the last group has ended.
+    let sorts_ties = request.order.is_some_and(|it| (1..it.keys.len()).contains(&ordered_keys));
+    let rows_wanted = request.rows_wanted.saturating_add(usize::from(sorts_ties));
+    let (rows, is_complete) = scan.borrow_mut().read_page(scanned, rows_wanted, meter)?;
     Ok(ScanPage { rows, next: (!is_complete).then_some(cursor), ordered_keys })
 }
 

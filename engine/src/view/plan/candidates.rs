@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use aerodb_proto::SqlColumn;
 
+use super::merge::{flatten, has_disjunction};
 use super::{PlanReader, QueryPlanner};
 use crate::filter::{Filter, FilterCondition};
 use crate::index::{CompiledIndex, EntryRoles, IndexScan, Premises};
@@ -43,11 +44,16 @@ pub(crate) fn remove_implied(filter: &Filter) -> Cow<'_, Filter> {
         }
         _ => false,
     };
-    if !filter.conditions.iter().any(is_implied) {
+    let mut conditions: Vec<&FilterCondition> = Vec::new();
+    if has_disjunction(filter) {
+        flatten(filter, &mut conditions);
+    }
+    let count = conditions.len();
+    conditions.retain(|it| !is_implied(it));
+    if conditions.len() == count {
         return Cow::Borrowed(filter);
     }
-    let kept = filter.conditions.iter().filter(|it| !is_implied(it));
-    Cow::Owned(Filter { conditions: kept.cloned().collect() })
+    Cow::Owned(Filter { conditions: conditions.into_iter().cloned().collect() })
 }
 
 fn is_scalar_column(columns: &[SqlColumn], path: &FieldPath) -> bool {

@@ -189,7 +189,7 @@ fn list_branches(filter: &Filter) -> Vec<&Filter> {
 }
 
 /// The top-level conditions of `filter`, all of which every document must match.
-fn flatten<'f>(filter: &'f Filter, conditions: &mut Vec<&'f FilterCondition>) {
+pub(super) fn flatten<'f>(filter: &'f Filter, conditions: &mut Vec<&'f FilterCondition>) {
     for condition in &filter.conditions {
         match condition {
             FilterCondition::And(filters) => {

@@ -193,6 +193,8 @@ enum PlanPurpose {
     ToTell,
     /// To run it: the best access path is enough.
     ToTake,
+    /// To run it as a SQL scan would, for matches in any order.
+    ToLookUp,
 }
 
 /// An access path with its estimated number of entries or documents.
@@ -230,7 +232,10 @@ impl StateView {
             collection,
             indexes: self.catalog.indexes(collection.id),
             query,
-            reader: PlanReader::Documents { checks_latest },
+            reader: match purpose {
+                PlanPurpose::ToLookUp => PlanReader::Sql { columns: None },
+                _ => PlanReader::Documents { checks_latest },
+            },
             statistics: &ViewStatistics { view: self, collection, revision },
             rounds: &[VIEW_ROUND],
             explains: purpose == PlanPurpose::ToTell,
@@ -249,6 +254,22 @@ impl StateView {
         revision: u64,
     ) -> Result<AccessPlan, QueryError> {
         let plan = self.plan_to_take(collection, query, revision)?;
+        self.record_index_use(collection, &plan.access);
+        Ok(plan)
+    }
+
+    /// Like [`Self::plan_to_run`], for a query whose matches can come in any order.
+    pub(crate) fn plan_lookup(
+        &self,
+        collection: &Collection,
+        query: &ListQuery,
+        revision: u64,
+    ) -> Result<AccessPlan, QueryError> {
+        // The plan of a SQL scan leaves this restriction to its executor.
+        if collection.full_scans_forbidden {
+            return self.plan_to_run(collection, query, revision);
+        }
+        let plan = self.plan_for(collection, query, revision, PlanPurpose::ToLookUp)?;
         self.record_index_use(collection, &plan.access);
         Ok(plan)
     }

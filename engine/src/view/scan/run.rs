@@ -10,6 +10,7 @@ use super::parts::MemoryBudget;
 use super::source::{DocumentBody, DocumentSource, SourceDocument};
 use super::top_k::{CandidateRow, TopK};
 use crate::body;
+use crate::filter::Filter;
 use crate::index::IndexScan;
 use crate::json::{self, MemberNames, Value};
 use crate::order::{self, SortOrder};
@@ -293,12 +294,7 @@ impl QueryRun<'_> {
         };
         // A filter that the index covers is not evaluated again.
         let filter = self.query.filter.as_ref().filter(|_| !access.covers());
-        let residual = match (access, filter) {
-            (PlannedAccess::Index(scan), Some(filter)) if filter.conditions.len() > 1 => {
-                Some(scan.find_residual(&remove_implied(filter)))
-            }
-            _ => None,
-        };
+        let residual = filter.and_then(|filter| simplify_filter(filter, access));
         let filter = residual.as_ref().or(filter);
         let reads = filter.is_some() || read == MemberReads::Always;
         let Self { view, collection, .. } = *self;
@@ -361,6 +357,23 @@ impl QueryRun<'_> {
             None => met.body.to_bytes(),
         }
     }
+}
+
+/// A cheaper filter that accepts the same documents of `access`, if there can be one.
+fn simplify_filter(filter: &Filter, access: &PlannedAccess) -> Option<Filter> {
+    let mut residual = match access {
+        _ if filter.conditions.len() < 2 => return None,
+        PlannedAccess::Index(scan) => scan.find_residual(&remove_implied(filter)),
+        _ if filter.has_predicates() => remove_implied(filter).into_owned(),
+        _ => return None,
+    };
+    if residual.has_predicates() {
+        // Plain comparisons cannot fail, so they may precede the SQL predicates of policies.
+        residual
+            .conditions
+            .sort_by_cached_key(|it| Filter { conditions: vec![it.clone()] }.has_pattern());
+    }
+    Some(residual)
 }
 
 /// The sort key of a document, from its `members`.

@@ -176,6 +176,7 @@ impl<'a> EffectWriter<'a> {
             self.meta.revision = effects.revision;
         }
         let outcome = effects.outcome.take().unwrap_or_default();
+        self.indexes.prefetch(self.store, &effects.effects)?;
         for (position, effect) in effects.effects.into_iter().enumerate() {
             let kind =
                 effect.kind.ok_or_else(|| Error::UnknownOperation("unknown effect kind".into()))?;

@@ -7,15 +7,24 @@ use super::effects::put_figures;
 use crate::error::Error;
 use crate::index::EntryRole;
 use crate::kv::{KvStore, WriteBatch};
+use crate::maps::HashMap;
 use crate::state::record::IndexEntry;
 use crate::state::{self, INDEX, INDEX_HISTORY, META, keys};
-use aerodb_proto::{IndexChange, IndexCounts};
+use aerodb_proto::effect::Kind;
+use aerodb_proto::{Effect, IndexChange, IndexCounts};
+
+/// A command that removes fewer entries reads them one by one.
+const PREFETCHED_ENTRIES_MIN: usize = 64;
+/// The entries that are read together. Each pins a block of the store meanwhile.
+const PREFETCH_BATCH_ENTRIES: usize = 256;
 
 /// Changes to indexes by a run of log entries.
 #[derive(Default)]
 pub(super) struct IndexWrites {
     /// By key in [`INDEX`]: what is there now (`None`: nothing).
     entries: BTreeMap<Vec<u8>, Option<IndexEntry>>,
+    /// What the store has for the entries that the current command removes.
+    prefetched: HashMap<Vec<u8>, IndexEntry>,
     /// Entries of documents that had none before, apart until an older document changes: most of
     /// all entries, and sorted once.
     fresh: Vec<(Vec<u8>, IndexEntry)>,
@@ -102,6 +111,50 @@ impl IndexDelta {
 }
 
 impl IndexWrites {
+    /// Reads the entries that `effects` remove in key order, so that neighbors share their blocks.
+    pub(super) fn prefetch(
+        &mut self,
+        store: &dyn KvStore,
+        effects: &[Effect],
+    ) -> Result<(), Error> {
+        self.prefetched.clear();
+        let documents = effects.iter().filter_map(|effect| match &effect.kind {
+            Some(Kind::PutDoc(it)) => Some((it.collection_id, &it.id, &it.indexes)),
+            Some(Kind::DeleteDoc(it)) => Some((it.collection_id, &it.id, &it.indexes)),
+            _ => None,
+        });
+        let count: usize = documents.clone().flat_map(|it| it.2).map(|it| it.removed.len()).sum();
+        if count < PREFETCHED_ENTRIES_MIN {
+            return Ok(());
+        }
+        let mut removed = Vec::with_capacity(count);
+        for (collection, id, changes) in documents {
+            for change in changes {
+                for entry in &change.removed {
+                    removed.push(keys::index_entry(
+                        collection,
+                        change.index_id,
+                        split(entry)?.1,
+                        id,
+                    ));
+                }
+            }
+        }
+        removed.sort_unstable();
+        self.prefetched.reserve(count);
+        let snapshot = store.snapshot();
+        for batch in removed.chunks_mut(PREFETCH_BATCH_ENTRIES) {
+            let wanted: Vec<&[u8]> = batch.iter().map(Vec::as_slice).collect();
+            let found = snapshot.get_many(INDEX, &wanted)?;
+            for (key, stored) in batch.iter_mut().zip(found) {
+                if let Some(stored) = stored {
+                    self.prefetched.insert(std::mem::take(key), IndexEntry::decode(&stored)?);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// A document's new version changes its entries. `fresh`: it had none in these indexes, and
     /// nothing is looked for. Returns the keys of those that are former ones now.
     pub(super) fn change(
@@ -250,6 +303,9 @@ impl IndexWrites {
     fn entry(&self, store: &dyn KvStore, key: &[u8]) -> Result<Option<IndexEntry>, Error> {
         if let Some(entry) = self.entries.get(key) {
             return Ok(*entry);
+        }
+        if let Some(entry) = self.prefetched.get(key) {
+            return Ok(Some(*entry));
         }
         Ok(store.get(INDEX, key)?.map(|bytes| IndexEntry::decode(&bytes)).transpose()?)
     }

@@ -8,7 +8,7 @@ use super::optimize::{optimize, rate_plan, reads_any, split_conjunction};
 use super::walk::can_copy;
 use crate::plan::*;
 use crate::syntax::tree::SubqueryKind;
-use crate::{SqlResult, SqlType, TableField};
+use crate::{IndexKind, SqlResult, SqlType, TableField};
 
 /// The `FROM`, `WHERE` and select list of a small query that only joins and filters tables, and
 /// whose `FROM` is not correlated.
@@ -84,9 +84,13 @@ impl QueryBinder<'_> {
             return Ok(None);
         };
         let Some(TableField::Column(at)) = scan.find_field(key) else { return Ok(None) };
+        // A key that the host assigns is declared nullable, but no stored row lacks it.
+        let mut primary =
+            scan.table.definition.indexes.iter().filter(|it| it.kind == IndexKind::Primary);
+        let is_key = primary.any(|index| index.fields.contains(&TableField::Column(at)));
         if !subquery.outer_slots.is_empty()
             || subquery.output.as_slot().is_none()
-            || !scan.table.definition.columns[at].is_not_null
+            || !(is_key || scan.table.definition.columns[at].is_not_null)
         {
             return Ok(None);
         }

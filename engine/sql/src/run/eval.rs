@@ -169,10 +169,10 @@ impl SqlSession<'_> {
             }
             ExprKind::Quantified { test, is_all } => {
                 let subject = self.eval(frame, &operands[0])?;
-                if let Some((keys, _)) = operands[1].as_probed().filter(|_| !subject.is_null())
+                if let Some((keys, _)) = operands[1].as_probed()
                     && let Some(is_found) = self.probe_key(frame, keys, &subject)?
                 {
-                    return Ok(SqlValue::Bool(is_found));
+                    return Ok(from_truth((!is_found || !subject.is_null()).then_some(is_found)));
                 }
                 let array = self.eval(frame, &operands[1])?;
                 self.eval_quantified(frame, *test, *is_all, &subject, &array)?

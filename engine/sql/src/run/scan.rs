@@ -209,11 +209,12 @@ impl<'a> SqlSession<'a> {
             }
             rows.append(&mut page.rows);
             if !frame.drains_scans || page.next.is_none() {
-                for row in rows.drain(..) {
+                for mut row in rows.drain(..) {
                     self.meter.spend(1 + row.values.len() / 4)?;
                     self.poll_interrupt()?;
-                    frame.slots[scan.base + row.values.len()] = SqlValue::Text(row.key);
-                    frame.restore(scan.base.., row.values);
+                    let end = scan.base + row.values.len();
+                    frame.slots[end] = SqlValue::Text(row.key);
+                    frame.slots[scan.base..end].swap_with_slice(&mut row.values);
                     if !sink(self, frame)? {
                         return Ok(false);
                     }

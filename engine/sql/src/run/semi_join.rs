@@ -9,7 +9,8 @@ use crate::{SqlResult, SqlSession, SqlValue};
 const KEYS_PER_PROBE: usize = 4;
 
 impl SqlSession<'_> {
-    /// Whether `keys` has `key`, which is not null. Returns `None` if all keys are to be searched.
+    /// Whether `keys` has `key`, or any row if `key` is null. Returns `None` if all keys are to be
+    /// searched.
     pub(super) fn probe_key(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -33,7 +34,8 @@ impl SqlSession<'_> {
         let rows_read = self.meter.read_rows();
         frame.slots[probe.slot] = key.clone();
         frame.rows_wanted = Some(1);
-        let is_found = !self.run_plan(frame, &probe.plan, &mut |_, _| Ok(false))?;
+        let plan = if key.is_null() { &keys.plan } else { &probe.plan };
+        let is_found = !self.run_plan(frame, plan, &mut |_, _| Ok(false))?;
         cost.add_lookup(self.meter.read_rows() - rows_read);
         frame.probe_costs.insert(keys.buffer, cost);
         Ok(Some(is_found))

@@ -133,7 +133,7 @@ impl QueryProfile {
         add_work(&mut self.operators, table, ScanPath { access, index: None }, work);
     }
 
-    /// If `error` is an exceeded limit, names the scan that took a large part of the call's `steps`.
+    /// If `error` is an exceeded limit, names the scan that took many of the call's `steps`.
     /// It gives no counts, because they include rows that policies hide.
     pub(crate) fn explain_limit(&self, error: &mut SqlError, steps: u64) {
         let is_about_reads = error.kind == ErrorKind::Limit

@@ -28,7 +28,7 @@ create index owner_seen on items (owner, seen desc nulls last, id);
 create index stage_due on items (stage, due nulls first);
 create index pos_lower on items (pos desc, lower(title));
 create index amount_wide on items (amount desc, wide);
-create unique index wide_id on items (wide desc, id desc);
+create index wide_id on items (wide desc, id desc);
 create index flagged_score on items (score) where flag;
 create index open_due on items (due) where stage <> 'done';
 create index unscored_seen on items (seen) where score is null;

@@ -99,12 +99,19 @@ async fn answer(
         QueryRoute::SqlOnly => true,
         // SQL reads only current data.
         _ if reader.freshness.as_of.is_some() => false,
-        QueryRoute::Sql => true,
+        QueryRoute::Sql | QueryRoute::SqlPreferred => true,
         QueryRoute::Either => reader.preferences.has_time_zone,
         QueryRoute::Documents => false,
     };
     if needs_sql(&asked) {
-        let answer = Box::pin(reader.read_with_sql(&name, asked, &parts)).await;
+        let mut answer = Box::pin(reader.read_with_sql(&name, asked, &parts)).await;
+        if answer.as_ref().is_err_and(is_sql_limit) && !reader.preferences.has_time_zone {
+            let asked = parse_query()?;
+            let route = choose_route(&state.catalog(), &name, &asked);
+            if route == QueryRoute::SqlPreferred {
+                answer = Box::pin(reader.answer(&name, asked)).await;
+            }
+        }
         return answer.map_err(|failure| failure.for_caller(caller));
     }
     // A collection goes before a stored query of its name.
@@ -122,6 +129,11 @@ async fn answer(
         }
     }
     answer.map_err(|failure| failure.for_caller(caller))
+}
+
+fn is_sql_limit(failure: &RestFailure) -> bool {
+    let RestFailure::Problem(problem) = failure else { return false };
+    problem.sql().is_some_and(|sql| matches!(sql.sqlstate.as_str(), "54000" | "53200"))
 }
 
 /// Reads rows for one request.

@@ -93,8 +93,15 @@ impl ResultQuery {
                     builder.build_for_call(function.name().1, row_type, is_counted)?;
                 // Embedded rows would use the leader's time, and its much lower limits.
                 let embeds = asked.items.iter().any(|it| matches!(it, SelectItem::Embedded(_)));
+                // The returned JSON does not tell a JSON `null` from `NULL`.
+                let is_json = |name: &str| {
+                    let field = row_type.find(name).map(|at| &row_type.fields()[at].1);
+                    matches!(field, Some(SqlType::Json | SqlType::Jsonb))
+                };
+                let mut conditions = asked.rows.conditions.iter().chain(&asked.rows.on_embedded);
+                let filters_json = conditions.any(|it| it.find_column(&is_json).is_some());
                 let is_deferred = site == CallSite::OldLeader
-                    || (site == CallSite::Leader && embeds && keeps_rows);
+                    || (site == CallSite::Leader && embeds && !needs_count && !filters_json);
                 ResultSelection::Sql { statements, tables, is_deferred }
             }
             _ => {

@@ -73,15 +73,18 @@ impl RowReader<'_> {
         let current = Freshness { as_of: None, ..freshness };
         let (view, _) = state.read(caller, current.consistency()).await?;
         freshness.mode = FreshnessMode::Session { min_revision: view.revision() };
-        let statements = {
+        let (statements, tables) = {
             let catalog = state.catalog();
             let mut builder = QueryBuilder::new(&catalog, &asked, caller);
             let statements = builder.build(name, preferences.count != CountMode::None)?;
             for collection in builder.list_collections() {
                 caller.meter().count_read(Some(collection.as_str()))?;
             }
-            statements
+            let mut tables = builder.embedded_tables;
+            tables.extend(catalog.get(name).map(|_| name.to_owned()));
+            (statements, tables)
         };
+        check_readable(state, caller, &tables).await?;
         let path = format!("/{}", split_name(&state.catalog(), name).1);
         let settings =
             describe_request(parts, &path, find_time_zone(&parts.headers)).into_iter().collect();

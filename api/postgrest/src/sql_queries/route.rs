@@ -12,7 +12,8 @@ use crate::profiles::split_name;
 use crate::relations::find_relation;
 use crate::request::{RowSelection, UrlQuery};
 use aerodb_api_core::postgrest_query::{
-    AggregateFunction, EmbeddedResource, SelectItem, SelectedAggregate, has_aggregates, split_order,
+    AggregateFunction, EmbeddedResource, SelectItem, SelectedAggregate, SelectedColumn,
+    has_aggregates, split_order,
 };
 
 /// How a request can run. Of the routes that its parts need, the greatest applies.
@@ -20,6 +21,9 @@ use aerodb_api_core::postgrest_query::{
 pub(crate) enum QueryRoute {
     /// Documents and SQL give the same result.
     Either,
+    /// Documents give the same rows, but with floating-point aggregates and compact JSON strings.
+    /// They serve a request that exceeds a limit of SQL.
+    SqlPreferred,
     /// Its meaning depends on SQL types or functions.
     Sql,
     /// It needs a feature of documents, or has an error that reading them reports.
@@ -59,8 +63,10 @@ fn route_relation(
             let selected = rows.map(|rows| table.route_rows(rows, items));
             table.route_items(items, is_grouped).max(selected.unwrap_or(QueryRoute::Either))
         }
-        // Filters and orders on a collection without SQL types keep the meaning of documents.
-        None if rows.is_some() => QueryRoute::Documents,
+        // A query on a collection without SQL types keeps the meaning of documents.
+        None if rows.is_some() || has_aggregates(items) || items.iter().any(is_system_field) => {
+            QueryRoute::Documents
+        }
         None => QueryRoute::Either,
     };
     for item in items {
@@ -79,6 +85,18 @@ fn route_relation(
             route.max(route_relation(catalog, &target, asked, &wanted.items, &place, is_grouped));
     }
     route
+}
+
+fn is_system_field(item: &SelectItem) -> bool {
+    matches!(item, SelectItem::Column(column) if column.path.starts_with('_'))
+}
+
+/// Whether `column` selects a member of nested objects, without a cast.
+fn is_member_path(column: &SelectedColumn) -> bool {
+    let mut steps = column.path.split('.').skip(1);
+    column.conversion.cast.is_none()
+        && column.path.contains('.')
+        && steps.all(|step| step.starts_with(char::is_alphabetic))
 }
 
 fn is_computed_link(catalog: &Catalog, parent: &str, wanted: &EmbeddedResource) -> bool {
@@ -142,6 +160,11 @@ impl RoutedTable<'_> {
             find_relation(self.catalog, self.name, wanted, false).is_ok_and(|it| it.1.is_to_one())
         };
         let routes = items.iter().map(|item| match item {
+            SelectItem::Column(column) if !is_grouped && is_member_path(column) => {
+                let name = column.path.split('.').next().unwrap_or_default();
+                let is_json = |it: &SqlType| matches!(it, SqlType::Json | SqlType::Jsonb);
+                self.route_path(name, is_json).max(QueryRoute::SqlPreferred)
+            }
             SelectItem::Column(column) => self.route_path(&column.path, |column_type| {
                 column.conversion.cast.is_none()
                     && (!is_grouped || self.is_ordered(&column.path, column_type))
@@ -161,7 +184,7 @@ impl RoutedTable<'_> {
         let Some(path) = &aggregate.path else {
             return if has_cast { QueryRoute::Sql } else { QueryRoute::Either };
         };
-        self.route_path(path, |column_type| match aggregate.function {
+        let route = self.route_path(path, |column_type| match aggregate.function {
             _ if has_cast => false,
             AggregateFunction::Count => self.is_ordered(path, column_type),
             AggregateFunction::Sum => matches!(column_type, Int2 | Int4),
@@ -169,7 +192,9 @@ impl RoutedTable<'_> {
             AggregateFunction::Min | AggregateFunction::Max => {
                 self.is_ordered_in_groups(path, column_type)
             }
-        })
+        });
+        let is_binary = |it: &SqlType| !has_cast && matches!(it, Int2 | Int4 | Int8 | Float8);
+        route.min(self.route_path(path, is_binary).max(QueryRoute::SqlPreferred))
     }
 
     fn route_rows(&self, rows: &RowSelection, items: &[SelectItem]) -> QueryRoute {

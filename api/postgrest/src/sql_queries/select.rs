@@ -23,6 +23,8 @@ const EMBEDDED_RESOURCES_MAX: usize = 32;
 /// The SQL of embedded resources that one request repeats in filters and sort keys. Copies multiply
 /// with each level of embedding.
 const COPIED_SQL_BYTES_MAX: usize = 256 << 10;
+/// A number, as `numeric` reads it.
+const NUMBER_PATTERN: &str = "^ *[-+]?([0-9]+[.]?[0-9]*|[.][0-9]+)([eE][-+]?[0-9]+)? *$";
 /// The setting from which a query takes the rows that a write returns.
 pub(super) const WRITTEN_ROWS_SETTING: &str = "request.written_rows";
 
@@ -41,7 +43,7 @@ pub(crate) struct QueryBuilder<'a> {
     /// The IDs of the collections whose columns the relations show.
     collections: BTreeSet<u32>,
     /// The collections that embedded resources name, including junction tables.
-    embedded_tables: Vec<String>,
+    pub(super) embedded_tables: Vec<String>,
     /// The top-level rows are those of a write, which has applied their filters and range.
     has_written_rows: bool,
 }
@@ -87,7 +89,9 @@ fn render_input(relation: SqlRelation<'_>, aggregate: &SelectedAggregate) -> Str
     let needs_number =
         matches!(aggregate.function, AggregateFunction::Sum | AggregateFunction::Avg);
     if is_nested && needs_number && input.cast.is_none() {
-        return relation.render_column(path, true) + "::numeric";
+        // PostgreSQL requires a cast. Without one, values that spell no number are skipped.
+        let text = relation.render_column(path, true);
+        return format!("case when {text} ~ '{NUMBER_PATTERN}' then {text}::numeric end");
     }
     render_cast(relation.render_column(path, input.extracts_text), input.cast.as_deref())
 }

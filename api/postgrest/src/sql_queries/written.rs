@@ -39,9 +39,9 @@ impl WrittenRowsQuery {
     ) -> Result<Option<Self>, RestFailure> {
         let is_filter =
             |item: &SelectItem| matches!(item, SelectItem::Embedded(it) if it.required.is_some());
-        if !matches!(
+        if matches!(
             choose_route(catalog, collection, asked),
-            QueryRoute::Sql | QueryRoute::SqlOnly
+            QueryRoute::Either | QueryRoute::Documents
         ) || asked.items.iter().any(is_filter)
             || !asked.rows.on_embedded.is_empty()
         {

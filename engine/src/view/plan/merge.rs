@@ -180,7 +180,7 @@ pub(super) fn has_disjunction(filter: &Filter) -> bool {
     })
 }
 
-/// The branches of `filter` if it is one `$or`, as one of several policies can be. Otherwise itself.
+/// The branches of `filter` if it is one `$or`, as a policy can be. Otherwise `filter` itself.
 fn list_branches(filter: &Filter) -> Vec<&Filter> {
     match &filter.conditions[..] {
         [FilterCondition::Or(branches)] => branches.iter().flat_map(list_branches).collect(),

@@ -24,6 +24,7 @@ use jsonschema::{Draft, PatternOptions, ValidationError};
 use serde_json::Value;
 
 use self::validator::{BoundedValidator, ValidatorOptions};
+use crate::ids::parse_integer_id;
 use crate::prepare::SYSTEM_FIELDS;
 use crate::work::{WORK_STEPS_MAX, WorkExceeded, WorkMeter};
 
@@ -40,9 +41,6 @@ const LISTED_BYTES_MAX: usize = 4 << 10;
 
 /// Memory that a compiled pattern may take, in bytes.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
-
-/// Digits of an integer id as it is stored.
-const INTEGER_ID_DIGITS: usize = 16;
 
 /// Supported values of `format`.
 const FORMATS: [&str; 19] = [
@@ -300,8 +298,7 @@ fn number_ids(value: &mut Value, path: &[&str]) {
             members.get_mut(*name).into_iter().for_each(|member| number_ids(member, rest));
         }
         (value, None) => {
-            let id = value.as_str().filter(|id| id.len() == INTEGER_ID_DIGITS);
-            if let Some(number) = id.and_then(|id| id.parse::<u64>().ok()) {
+            if let Some(number) = value.as_str().and_then(parse_integer_id) {
                 *value = number.into();
             }
         }

@@ -51,6 +51,8 @@ struct QueuedRequest {
     headers: Option<Map<String, Value>>,
     #[serde(default)]
     body: Value,
+    /// The JSON of a body that has numbers beyond 64 bits. It replaces `body`.
+    exact_body: Option<String>,
     timeout_ms: u64,
 }
 
@@ -62,12 +64,15 @@ impl QueuedRequest {
             url.push(if url.contains('?') { '&' } else { '?' });
             url.push_str(&format!("{}={}", percent_encode(name), percent_encode(&value)));
         }
-        let body = if self.body.is_null() { Body::empty() } else { self.body.to_string().into() };
+        let rounded = (!self.body.is_null()).then(|| self.body.to_string());
+        let json = self.exact_body.clone().or(rounded);
+        let has_body = json.is_some();
+        let body = json.map_or_else(Body::empty, Body::from);
         let request = Request::builder().method(self.method.as_str()).uri(url);
         let request = request.header(header::USER_AGENT, "AeroDB").header("webhook-id", id);
         let mut request = request.body(body).map_err(|_| "the URL is invalid")?;
         let headers = request.headers_mut();
-        if !self.body.is_null() {
+        if has_body {
             headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }
         for (name, value) in list_members(self.headers.as_ref()) {

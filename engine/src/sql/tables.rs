@@ -1,6 +1,5 @@
 //! Collections as tables: their columns, the fields that store them, and their indexes.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -168,12 +167,10 @@ impl MappedTable {
     }
 
     /// The limits for this table's documents. A typed JSON column can have any key.
-    pub(crate) fn adjust_limits<'l>(&self, limits: &'l Limits) -> Cow<'l, Limits> {
-        if self.table.definition.is_schemaless {
-            Cow::Borrowed(limits)
-        } else {
-            Cow::Owned(limits.with_any_nested_names())
-        }
+    pub(crate) fn adjust_limits(&self, limits: &Limits) -> Limits {
+        let allows_any_nested_names = !self.table.definition.is_schemaless;
+        // New values are already rounded where they must be, and stored ones must not change.
+        Limits { allows_any_nested_names, keeps_digits: true, ..limits.clone() }
     }
 
     /// The name of the primary key constraint.

@@ -88,8 +88,9 @@ impl CallerWriter<'_> {
         }
         let revision = found.as_ref().map(|stored| stored.revision);
         check_preconditions(conditions, revision).map_err(|problem| problem.at(documents.at()))?;
-        let (patch, limits, id) =
-            (patch.clone(), self.state.write_limits(collection), id.to_owned());
+        // The patch is already rounded where it must be, and stored numbers must not change.
+        let limits = aerodb_engine::Limits { keeps_digits: true, ..self.state.limits().clone() };
+        let (patch, id) = (patch.clone(), id.to_owned());
         // This can take several milliseconds for the largest documents.
         let applying = panics::spawn_blocking(move || {
             let before = found

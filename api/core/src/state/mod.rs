@@ -215,9 +215,17 @@ impl ApiState {
             aerodb_engine::prepare::transaction(body, &mut crate::access::new_id, limits)
         };
         let keeps_digits = |it: &proto::Operation| self.write_limits(&it.collection).keeps_digits;
-        let mut transaction = prepare(limits)?;
+        let prepare_exactly = || prepare(&Limits { keeps_digits: true, ..limits.clone() });
+        let mut transaction = match prepare(limits) {
+            Err(error) if error.code == "number_out_of_range" => {
+                let exact =
+                    prepare_exactly().ok().filter(|it| it.operations.iter().all(keeps_digits));
+                return exact.ok_or_else(|| Problem::from(error));
+            }
+            prepared => prepared?,
+        };
         if !limits.keeps_digits && transaction.operations.iter().any(keeps_digits) {
-            let exact = prepare(&Limits { keeps_digits: true, ..limits.clone() })?;
+            let exact = prepare_exactly()?;
             for (operation, exact) in transaction.operations.iter_mut().zip(exact.operations) {
                 if keeps_digits(&exact) {
                     *operation = exact;

@@ -59,13 +59,21 @@ fn check_request(request: &HttpRequest) -> Result<(), SqlError> {
     Err(SqlError::new("22023", format!("invalid HTTP request: {problem}")))
 }
 
-/// The data of a job, as the API's outbox worker reads it.
-fn describe_request(request: HttpRequest) -> String {
+/// The data of a job, as the API's outbox worker reads it. With `keeps_digits`, a body whose
+/// numbers a job would round is queued as a string.
+fn describe_request(request: HttpRequest, keeps_digits: bool) -> String {
     let HttpRequest { method, url, parameters, headers, body, timeout_ms } = request;
     let or_empty = |it| if it == JsonValue::Null { JsonValue::object(Vec::new()) } else { it };
     let (parameters, headers) = (or_empty(parameters), or_empty(headers));
     let (method, url) = (method.to_ascii_uppercase(), JsonValue::String(url.into()));
     let timeout_ms = timeout_ms.clamp(1, TIMEOUT_MS_MAX);
+    let mut body = body.to_string();
+    if keeps_digits
+        && let Ok(exact) = json::parse(body.as_bytes(), &json::EXACT)
+        && exact.has_decimal(|it| it.to_primitive().is_none())
+    {
+        body = format!(r#"null,"exact_body":{}"#, JsonValue::String(body.as_str().into()));
+    }
     format!(
         r#"{{"method":"{method}","url":{url},"parameters":{parameters},"headers":{headers},"body":{body},"timeout_ms":{timeout_ms}}}"#
     )
@@ -75,7 +83,8 @@ impl OverlayHost<'_, '_> {
     /// Queues a request, and returns its ID.
     pub(super) fn queue_request(&mut self, request: HttpRequest) -> Result<i64, HostError> {
         check_request(&request)?;
-        self.queue_job(SQL_HTTP_JOB, &describe_request(request))
+        let keeps_digits = self.writer.overlay.feature_level() >= aerodb_proto::FEATURE_LEVEL_9;
+        self.queue_job(SQL_HTTP_JOB, &describe_request(request, keeps_digits))
     }
 
     pub(super) fn queue_broadcast(

@@ -206,7 +206,6 @@ impl OverlayWriter<'_> {
             let checked = assigned.iter().chain(sent_id.as_ref().filter(|_| !to.integer_ids));
             check_assignable(table, checked, old.as_ref(), &new).map_err(refuse_sql)?;
         }
-        table.check_sent_numbers(fields, old.as_ref(), &new).map_err(refuse_sql)?;
         assigned.extend(sent_id);
         if let Some(old) = &old {
             if let WriteOrigin::Patch(patch) = origin
@@ -216,6 +215,7 @@ impl OverlayWriter<'_> {
             }
             assigned.extend(list_changes(table, &old.values, &new));
         }
+        table.check_sent_numbers(fields, old.as_ref(), &new).map_err(refuse_sql)?;
         Ok(HostWrite { table: table.table.clone(), old, new: Some(new), assigned })
     }
 

@@ -220,9 +220,12 @@ impl QueryPlanner<'_> {
         mut limits: CountLimits,
         has_rival: bool,
     ) -> Result<EstimatedAccess<IndexScan>, QueryError> {
-        let page = cost::met_anyway(scan, self.query).filter(|_| scan.covers_filter || !has_rival);
-        if let Some(entries_max) = page {
+        let page = cost::met_anyway(scan, self.query);
+        if let Some(entries_max) = page.filter(|_| scan.covers_filter || !has_rival) {
             limits = CountLimits { entries_max, is_enough: true, ..limits };
+        } else if page.is_some() && !self.is_for_sql() {
+            // A longer count would take more time than the page.
+            limits.entries_max = VIEW_ROUND.branch_max;
         } else if self.query.limit >= ALL && !self.is_for_sql() {
             // The result can be an estimated count, which a sample would distort.
             limits.ranges_max = usize::MAX;

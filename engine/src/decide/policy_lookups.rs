@@ -199,7 +199,8 @@ impl MembershipLookup for StatementLookup<'_> {
 }
 
 fn check_length(of: &MembershipQuery, values: &[Value]) -> Result<(), DecideError> {
-    Ok(policy::check_values(of, values).map_err(|detail| refusal("query_too_expensive", detail))?)
+    Ok(policy::check_values(of, values.len())
+        .map_err(|detail| refusal("query_too_expensive", detail))?)
 }
 
 /// Ids among which are those of all documents that match, also of those that the command itself

@@ -620,8 +620,8 @@ pub(crate) fn add_values(field: &FieldPath, document: &Value, values: &mut Vec<V
 }
 
 /// Refuses more values than a filter may list: a part of them would be another policy.
-pub(crate) fn check_values(of: &MembershipQuery, values: &[Value]) -> Result<(), String> {
-    if values.len() <= FILTER_LIST_LEN_MAX {
+pub(crate) fn check_values(of: &MembershipQuery, count: usize) -> Result<(), String> {
+    if count <= FILTER_LIST_LEN_MAX {
         return Ok(());
     }
     Err(format!(

@@ -177,7 +177,7 @@ pub(crate) fn values_given(
     for document in documents.iter().filter(|document| of.filter.matches(document)) {
         add_values(&of.field, document, &mut values);
     }
-    check_values(of, &values)?;
+    check_values(of, values.len())?;
     Ok(Some(values))
 }
 

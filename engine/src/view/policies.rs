@@ -6,6 +6,7 @@ use aerodb_proto::Collection;
 use parking_lot::Mutex;
 
 use super::list::ListQuery;
+use super::plan::{CountLimits, PlanStatistics, PlannedAccess, ViewStatistics};
 use super::scan::gather;
 use super::scan::run::{MemberReads, QueryRun};
 use super::{QueryError, StateView};
@@ -171,11 +172,21 @@ impl MembershipLookup for StateView {
         };
         let revision = self.settled_revision(&collection);
         let plan = self.plan_lookup(&collection, query, revision)?;
+        let id_entries = plan.access.covering().filter(|_| of.field == FieldPath::id());
+        if let Some(PlannedAccess::Index(scan)) = id_entries.filter(|_| revision == self.revision())
+        {
+            // The view caches this count, which is exact up to its limit.
+            let entries_max = FILTER_LIST_LEN_MAX as u64 + 1;
+            let limits = CountLimits { entries_max, ranges_max: usize::MAX, is_enough: true };
+            let statistics = ViewStatistics { view: self, collection: &collection, revision };
+            let count = statistics.estimate_entries(scan, limits)?.entries as usize;
+            crate::policy::check_values(of, count).map_err(QueryError::TooExpensive)?;
+        }
         let actual = Mutex::default();
         let run = QueryRun::new(self, &collection, query, revision, &|| false, &actual);
         let run = QueryRun { alternative: plan.alternative.as_ref(), ..run };
         let mut values = Vec::new();
-        match plan.access.covering().filter(|_| of.field == FieldPath::id()) {
+        match id_entries {
             // A policy that follows the parent row needs only IDs, and often finds too many.
             Some(entries) => gather::each_id(&run, entries, &mut |id| {
                 actual.lock().examined += 1;
@@ -194,7 +205,7 @@ impl MembershipLookup for StateView {
             let index = crate::sql::describe_access(&plan.access).index;
             (table.unwrap_or_else(|| collection.name.clone()), index, work)
         });
-        crate::policy::check_values(of, &values).map_err(QueryError::TooExpensive)?;
+        crate::policy::check_values(of, values.len()).map_err(QueryError::TooExpensive)?;
         Ok(Some(values))
     }
 

@@ -154,6 +154,12 @@ async fn files_that_the_source_applied_do_not_run_again() -> Result<()> {
         project.run(UP, 0).await?;
         assert_eq!(project.count("/rest/v1/books").await?, 3);
     }
+    let project = ProjectFixture::with_dump("").await?;
+    project.run(MOVE, 0).await?;
+    project.write("supabase/migrations/29990101000000_new.sql", "select 1")?;
+    project.run("migration up --dry-run", 0).await?;
+    project.write("supabase/migrations/20200101000000_old.sql", "delete from books")?;
+    assert!(project.run(UP, 1).await?.contains("may have run already"));
     Ok(())
 }
 

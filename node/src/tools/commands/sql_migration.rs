@@ -177,7 +177,7 @@ async fn list_pending(
                 "is older than an applied migration",
                 "give it a later version, or use --include-all",
             ),
-            FileState::Pending if !include_all && status.lacks_source_history() => (
+            FileState::Pending if !include_all && status.may_have_run_in_source(file) => (
                 "may have run already: the source of `aerodb move` had no migration history",
                 "run `aerodb migration mark VERSION` with the last file that the source has applied, \
                  or use --include-all if it has applied none",

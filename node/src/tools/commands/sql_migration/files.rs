@@ -170,9 +170,15 @@ impl MigrationFile {
 }
 
 impl MigrationStatus {
-    /// Whether `aerodb move` filled the cluster, and it is still unknown which files that covers.
-    pub(super) fn lacks_source_history(&self) -> bool {
-        self.applied.iter().any(|it| it.version == UNKNOWN_HISTORY)
+    /// Whether `aerodb move` filled the cluster, and it is still unknown whether that covers
+    /// `file`. The source cannot have applied a file whose version is a time after the move.
+    pub(super) fn may_have_run_in_source(&self, file: &MigrationFile) -> bool {
+        let written = jiff::Timestamp::strptime("%Y%m%d%H%M%S%z", format!("{}+0000", file.version));
+        let written = written.ok().filter(|_| file.version.len() == "YYYYMMDDhhmmss".len());
+        let precedes = |time: &str| {
+            time.parse::<jiff::Timestamp>().ok().is_none_or(|moved| written <= Some(moved))
+        };
+        self.applied.iter().any(|it| it.version == UNKNOWN_HISTORY && precedes(&it.applied_at))
             && self.applied.iter().all(|it| parse_version(&it.version).is_none())
     }
 

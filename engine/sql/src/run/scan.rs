@@ -152,7 +152,10 @@ impl<'a> SqlSession<'a> {
         if let Some(profile) = self.host.profile() {
             profile.record_page(&scan.table, request, path.clone(), work);
         }
-        self.meter.profile.record_page(&scan.table, request, path, work);
+        // An error must not name tables and columns that only a definer can read.
+        if !(self.is_definer || scan.as_owner) || self.host.caller().is_owner {
+            self.meter.profile.record_page(&scan.table, request, path, work);
+        }
         page
     }
 

@@ -137,16 +137,24 @@ pub(super) fn apply_forms(
     vec![plain, ordered]
 }
 
-/// The start of the note about an index that is built in vain.
+/// The start of the note about an index that no query can use.
 pub(super) const SERVES_NO_QUERY: &str = "it will serve no query";
 
-/// Notes the indexes whose first column cannot be looked up.
+/// Notes the indexes whose first column cannot be looked up, or that the primary key replaces.
 pub(super) fn note_unused(model: &DefinitionModel, catalog: &SqlCatalog, plan: &mut ProjectPlan) {
     for (key, table) in &model.tables {
         let name = name_collection(key);
         let Some(collection) = plan.collections.iter_mut().find(|it| it.name == name) else {
             continue;
         };
+        for index in table.indexes.iter().filter(|it| it.is_unique && !it.is_constraint) {
+            if index.keys.iter().skip(1).any(|it| table.primary_key == [it.source.as_str()]) {
+                let text =
+                    format!("{SERVES_NO_QUERY}, because it has the primary key; omit UNIQUE");
+                let subject = format!("index {}", index.name);
+                collection.notes.push(PlanNote::new(NoteKind::Differs, subject, text));
+            }
+        }
         // A partial index can serve a query by its condition alone.
         for index in
             table.indexes.iter().filter(|it| !it.restricts_rows() && it.condition.is_none())

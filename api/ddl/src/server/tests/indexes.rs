@@ -58,4 +58,6 @@ fn an_index_that_serves_no_query_has_a_warning() {
         let warnings = plan.notices.iter().filter(|notice| notice.level == "warning");
         assert_eq!(warnings.count(), expected, "{keys}");
     }
+    let plan = apply(&mut stored, "create unique index on people (name, id)");
+    assert!(plan.notices.iter().any(|notice| notice.level == "warning"));
 }

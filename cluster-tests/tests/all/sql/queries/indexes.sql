@@ -33,5 +33,4 @@ create index flagged_score on items (score) where flag;
 create index open_due on items (due) where stage <> 'done';
 create index unscored_seen on items (seen) where score is null;
 create index title_sorted on items (title collate "en-x-icu" desc);
-create index collated on items (title collate "default" desc);
 create index title_trigrams on items using gin (title gin_trgm_ops);

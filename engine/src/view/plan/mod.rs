@@ -190,11 +190,11 @@ impl PlannedAccess {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PlanPurpose {
     /// To explain it: all access paths are estimated.
-    ToTell,
+    Explain,
     /// To run it: the best access path is enough.
     ToTake,
     /// To run it as a SQL scan would, for matches in any order.
-    ToLookUp,
+    LookUp,
 }
 
 /// An access path with its estimated number of entries or documents.
@@ -214,7 +214,7 @@ impl StateView {
         query: &ListQuery,
         revision: u64,
     ) -> Result<AccessPlan, QueryError> {
-        self.plan_for(collection, query, revision, PlanPurpose::ToTell)
+        self.plan_for(collection, query, revision, PlanPurpose::Explain)
     }
 
     fn plan_for(
@@ -233,12 +233,12 @@ impl StateView {
             indexes: self.catalog.indexes(collection.id),
             query,
             reader: match purpose {
-                PlanPurpose::ToLookUp => PlanReader::Sql { columns: None },
+                PlanPurpose::LookUp => PlanReader::Sql { columns: None },
                 _ => PlanReader::Documents { checks_latest },
             },
             statistics: &ViewStatistics { view: self, collection, revision },
             rounds: &[VIEW_ROUND],
-            explains: purpose == PlanPurpose::ToTell,
+            explains: purpose == PlanPurpose::Explain,
         };
         planner.choose_plan()
     }
@@ -269,7 +269,7 @@ impl StateView {
         if collection.full_scans_forbidden {
             return self.plan_to_run(collection, query, revision);
         }
-        let plan = self.plan_for(collection, query, revision, PlanPurpose::ToLookUp)?;
+        let plan = self.plan_for(collection, query, revision, PlanPurpose::LookUp)?;
         self.record_index_use(collection, &plan.access);
         Ok(plan)
     }

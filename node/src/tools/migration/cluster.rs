@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_migration::{CollectionPlan, ProjectPlan};
+use aerodb_migration::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::ledger::EarlierMoves;
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::units;
+use crate::tools::postgres_rules::read_json;
 
 const COLLECTIONS: &str = "/admin/collections";
 /// Settings of a collection that never change.
@@ -174,6 +175,15 @@ fn schema_difference(here: Option<&Value>, there: Option<&Value>) -> String {
         (false, 0) => texts.join(", "),
         (false, more) => format!("{}, and {more} more", texts.join(", ")),
     }
+}
+
+/// The note for a cluster that cannot store exact numbers yet.
+pub(super) async fn describe_rounding(client: &ClusterClient) -> Option<PlanNote> {
+    let level = read_json(client, "/cluster").await.ok()?["feature_level"].as_u64()?;
+    let text = "below feature level 9, they are rounded to 64 bits, and large keys are refused";
+    let note = PlanNote::new(NoteKind::Differs, "numbers", text);
+    (level < u64::from(aerodb_proto::FEATURE_LEVEL_9))
+        .then(|| note.advise("upgrade every node first"))
 }
 
 #[cfg(test)]

@@ -148,6 +148,12 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
             plan.notes.push(config::describe_unknown_settings());
         }
     }
+    if is_postgres && rules == PostgresRules::Off && unreachable.is_none() {
+        let note = cluster::describe_rounding(&command.connect.client()?).await;
+        for plan in with_sql.iter_mut().chain([&mut native]) {
+            plan.notes.extend(note.clone());
+        }
+    }
     let is_partial = !command.is_whole() || !command.without.is_empty();
     let judge = |plan: &ProjectPlan| {
         is_postgres.then(|| MoveVerdict::of_plan(plan, &conflicts, is_partial))

@@ -11,13 +11,13 @@ const LISTED_VALUES_MAX: usize = 64;
 
 /// Conditions that are known to hold.
 #[derive(Clone, Copy)]
-pub(crate) struct Premises<'a> {
+pub(crate) struct FilterPremises<'a> {
     pub(crate) conditions: &'a [FilterCondition],
     /// Whether a field never holds an array. Otherwise it can equal several values at once.
     pub(crate) is_scalar: &'a dyn Fn(&FieldPath) -> bool,
 }
 
-impl<'a> Premises<'a> {
+impl<'a> FilterPremises<'a> {
     /// The conditions of `filter`, for documents of any shape.
     pub(crate) fn of(filter: &'a Filter) -> Self {
         Self { conditions: &filter.conditions, is_scalar: &|_| false }
@@ -150,7 +150,8 @@ mod tests {
         for text in documents.iter().map(String::as_str).chain(["{}"]) {
             let (document, is_scalar) = (value(text), |_: &FieldPath| !text.contains('['));
             for known in filters.iter().filter(|known| known.matches(&document)) {
-                let premises = Premises { conditions: &known.conditions, is_scalar: &is_scalar };
+                let premises =
+                    FilterPremises { conditions: &known.conditions, is_scalar: &is_scalar };
                 for needed in filters.iter().filter(|needed| premises.imply_filter(needed)) {
                     assert!(needed.matches(&document), "{known} implies {needed}, but {text}");
                 }
@@ -168,8 +169,8 @@ mod tests {
             (r#"{"$lt":5}"#, r#"{"$ne":null}"#, true),
         ] {
             let (known, needed) = (parse_test(known), parse_test(needed));
-            assert_eq!(Premises::of(&known).imply_filter(&needed), !needs_scalar, "{known}");
-            let scalar = Premises { conditions: &known.conditions, is_scalar: &|_| true };
+            assert_eq!(FilterPremises::of(&known).imply_filter(&needed), !needs_scalar, "{known}");
+            let scalar = FilterPremises { conditions: &known.conditions, is_scalar: &|_| true };
             assert!(scalar.imply_filter(&needed), "{known}");
         }
     }

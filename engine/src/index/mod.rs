@@ -29,7 +29,7 @@ pub(crate) use functions::{
     KeyFunction, TextTransform, find_function_level, find_function_problem, has_key_function,
     split_key_functions,
 };
-pub(crate) use implication::Premises;
+pub(crate) use implication::FilterPremises;
 pub(crate) use place::{
     PlaceField, entries_of_area, number as read_number, read_coordinates, read_place,
 };

@@ -6,7 +6,7 @@ use aerodb_proto::IndexState;
 use aerodb_search::places::{DISTANCE_MAX, PlaceArea};
 
 use super::bounds::{self, KeyInterval};
-use super::implication::Premises;
+use super::implication::FilterPremises;
 use super::order::EntrySequence;
 use super::{
     CompiledIndex, EntryRoles, IndexedField, PlaceField, SearchIndex, TextFields, entries_of_area,
@@ -100,7 +100,7 @@ impl IndexScan {
             });
         }
         if let Some(needed) = &index.filter
-            && !filter.is_some_and(|filter| Premises::of(filter).imply_filter(needed))
+            && !filter.is_some_and(|filter| FilterPremises::of(filter).imply_filter(needed))
         {
             return Err("the index is partial, and the filter does not imply its conditions");
         }
@@ -371,7 +371,7 @@ impl IndexScan {
 /// `bounded` fields, or a condition of the partial index.
 pub(super) fn covers(filter: &Filter, index: &CompiledIndex, bounded: usize) -> bool {
     let met = |condition: &FilterCondition| {
-        index.filter.as_ref().is_some_and(|filter| Premises::of(filter).imply(condition))
+        index.filter.as_ref().is_some_and(|filter| FilterPremises::of(filter).imply(condition))
     };
     filter.conditions.iter().all(|condition| match condition {
         FilterCondition::Field { path, tests } => {

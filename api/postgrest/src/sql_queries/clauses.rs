@@ -168,6 +168,7 @@ impl<'q> SelectClauses<'q> {
         if !link.is_to_one {
             if clauses.is_grouped() || clauses.columns.iter().any(|it| it.name == UNDECLARED_FIELDS)
             {
+                // PostgREST returns the same code and message for unsupported combinations.
                 return Err(RestError::new(400, "PGRST127", "Feature not implemented")
                     .details("A to-many spread cannot have aggregates or undeclared fields")
                     .hint("embed the resource without `...`"));

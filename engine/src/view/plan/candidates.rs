@@ -8,7 +8,7 @@ use aerodb_proto::SqlColumn;
 use super::merge::{flatten, has_disjunction};
 use super::{PlanReader, QueryPlanner};
 use crate::filter::{Filter, FilterCondition};
-use crate::index::{CompiledIndex, EntryRoles, IndexScan, Premises};
+use crate::index::{CompiledIndex, EntryRoles, FilterPremises, IndexScan};
 use crate::json::FieldPath;
 use crate::order::list_sql_columns;
 use crate::view::QueryError;
@@ -40,7 +40,7 @@ const USELESS: &str = "the filter does not constrain the leading index fields, a
 pub(crate) fn remove_implied(filter: &Filter) -> Cow<'_, Filter> {
     let is_implied = |condition: &FilterCondition| match condition {
         FilterCondition::Or(branches) => {
-            branches.iter().any(|branch| Premises::of(filter).imply_filter(branch))
+            branches.iter().any(|branch| FilterPremises::of(filter).imply_filter(branch))
         }
         _ => false,
     };
@@ -109,10 +109,10 @@ impl QueryPlanner<'_> {
         let needed = index.filter.as_ref()?;
         let is_scalar =
             |path: &FieldPath| is_scalar_column(list_sql_columns(self.collection), path);
-        let typed = Premises { conditions: &filter.conditions, is_scalar: &is_scalar };
-        (typed.imply_filter(needed) && !Premises::of(filter).imply_filter(needed)).then(|| Filter {
-            conditions: [&filter.conditions[..], &needed.conditions[..]].concat(),
-        })
+        let typed = FilterPremises { conditions: &filter.conditions, is_scalar: &is_scalar };
+        (typed.imply_filter(needed) && !FilterPremises::of(filter).imply_filter(needed)).then(
+            || Filter { conditions: [&filter.conditions[..], &needed.conditions[..]].concat() },
+        )
     }
 
     /// The useful scans of `index`, or why it has none.

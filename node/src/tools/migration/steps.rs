@@ -297,7 +297,7 @@ impl ProjectMove<'_> {
                         }
                     }
                 };
-                // Builds may take minutes, and go on in the cluster.
+                // Builds can take minutes, and continue in the cluster after an interruption.
                 tokio::select! {
                     related = related => related?,
                     () = stop.cancelled() => return Err(MoveInterrupted.into()),

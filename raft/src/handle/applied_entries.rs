@@ -1,4 +1,4 @@
-//! Applied entries of the log, for an archive of them.
+//! Reads applied log entries for log archiving.
 
 use aerodb_proto as proto;
 use bytes::Bytes;
@@ -14,9 +14,9 @@ impl Handle {
         *self.node.storage.engine.meta()
     }
 
-    /// Entries of the log from `from` to `to` that this node has applied, each as a serialized
-    /// [`proto::LogEntry`] behind its index: at least one, and as many as one read takes. `None`:
-    /// the log does not reach back to `from`.
+    /// Returns the applied entries in `from..=to` as pairs of index and serialized
+    /// [`proto::LogEntry`]: as many as fit in one read, and at least one if any is applied. Returns
+    /// `None` if `from` has been purged.
     ///
     /// # Errors
     /// When the log cannot be read.

@@ -1,4 +1,4 @@
-//! Planned work on any node, by its handle.
+//! `Handle` methods for the maintenance of any member.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use crate::members::promotion::PromoteError;
 use crate::members::{PauseError, reports};
 use crate::network::Lane;
 
-/// How long a node that is asked may take to say that it has understood.
+/// How long a node may take to acknowledge a maintenance request.
 const ASK_PATIENCE: Duration = Duration::from_secs(5);
-/// How long it may take to hand the leadership over, before the node goes on without.
+/// How long a leadership transfer may take before the node continues without it.
 const HAND_OVER_PATIENCE: Duration = Duration::from_secs(5);
 
 impl Handle {
@@ -23,10 +23,10 @@ impl Handle {
         self.node.upkeep.plans.planned().await
     }
 
-    /// Asks a member for planned work.
+    /// Requests maintenance of a member.
     ///
     /// # Errors
-    /// When there is no such member, or it does not answer.
+    /// If there is no such member, or it does not respond.
     pub async fn request_maintenance(
         &self,
         id: u64,
@@ -56,12 +56,12 @@ impl Handle {
         }
     }
 
-    /// Asks a member to refuse requests of apps until it is resumed.
+    /// Asks a member to reject application requests until it is resumed.
     ///
     /// # Errors
-    /// When the others could not serve alone, or the member does not answer.
+    /// If too few other voters would be serving, or the member does not respond.
     pub async fn pause_node(&self, id: u64) -> Result<(), PauseError> {
-        // Another one may have been paused just now.
+        // Another member may have just been paused.
         reports::ask_anew(&self.node).await;
         self.node.check_pause(id)?;
         let was_paused = self.node.serves(id) == Some(false);
@@ -69,7 +69,7 @@ impl Handle {
         if was_paused {
             return Ok(());
         }
-        // Of two pauses in the same moment at least one sees the other by now, and is taken back.
+        // Of two concurrent pauses, at least one now sees the other and is rolled back.
         reports::ask_anew(&self.node).await;
         if let Err(refused) = self.node.check_others_serve(id) {
             self.request_maintenance(id, MaintenanceKind::Resume).await?;
@@ -78,35 +78,35 @@ impl Handle {
         Ok(())
     }
 
-    /// Asks a member to take requests of apps again.
+    /// Asks a member to accept application requests again.
     ///
     /// # Errors
-    /// When there is no such member, or it does not answer.
+    /// If there is no such member, or it does not respond.
     pub async fn resume_node(&self, id: u64) -> Result<(), PauseError> {
         reports::refresh_statuses(&self.node).await;
         self.node.check_can_pause(id)?;
         Ok(self.request_maintenance(id, MaintenanceKind::Resume).await?)
     }
 
-    /// Says whether this node is paused. While it is, it is not ready, and leads only as long as no
-    /// other node can.
+    /// Sets whether this node is paused. A paused node is not ready, and leads only while no other
+    /// node can.
     pub fn set_paused(&self, paused: bool) {
         self.node.upkeep.plans.set_paused(paused);
     }
 
-    /// Says whether requests of clients are taken or under way. A node that is removed finishes
-    /// them first.
+    /// Sets whether client requests are accepted or in flight. A node finishes them before it is
+    /// removed.
     pub fn set_serving(&self, serving: bool) {
         self.node.upkeep.plans.set_serving(serving);
     }
 
-    /// From now on the node is not ready, and does not stand for election. It goes on serving.
+    /// Marks the node as not ready and stops it from standing for election. It keeps serving.
     pub fn begin_leaving(&self) {
         self.node.upkeep.plans.begin_leaving();
         self.node.consensus.raft.runtime_config().elect(false);
     }
 
-    /// Has another node lead, if this one does and there is one.
+    /// Transfers leadership if this node is the leader and there is another voter.
     pub async fn hand_over(&self) {
         let node = &self.node;
         if node.consensus.is_leader() && node.network.peers.voters().len() > 1 {

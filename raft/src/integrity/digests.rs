@@ -22,7 +22,7 @@ use crate::runtime::spawn::run_in_background;
 pub(super) const TOPIC: &str = "raft/digest";
 /// How often a node compares its digest with those that the others reported.
 pub(super) const COMPARE_EVERY: Duration = Duration::from_secs(2);
-/// The bytes that a digest reads between two pauses.
+/// The number of bytes that a digest reads between pauses.
 const PAUSE_BYTES: f64 = (1 << 20) as f64;
 
 /// Asks the leader to have all replicas compute a digest.

@@ -49,7 +49,7 @@ pub(crate) enum RepairUrgency {
     Immediate,
 }
 
-/// What a node knows about the health of its data.
+/// A node's record of the health of its data.
 pub(crate) struct Integrity {
     file: IntegrityFile,
     live: Mutex<LiveIntegrity>,

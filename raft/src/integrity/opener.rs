@@ -92,7 +92,7 @@ impl StoreOpener {
             self.options.starting.set_step("this node is verifying its data after a failure");
         }
         let mut state = self.open_state(record.verify_at_start)?;
-        // A state is rebuilt from the other two, so they must be intact.
+        // The state is rebuilt from the log and the snapshot, so they must be intact.
         let verifies = record.verify_at_start || state.is_err();
         let mut log = self.open_log(verifies)?;
         let engine = state.as_ref().ok();

@@ -14,7 +14,7 @@ use crate::runtime::spawn::run_blocking;
 /// How often a damaged node checks whether the cluster can spare it.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Waits for damage, hands over the leadership, and fences the node.
+/// Waits for a damage report, transfers leadership, and fences the node.
 pub(super) async fn restart_when_damaged(node: Arc<RaftNode>) {
     let integrity = node.storage.integrity.clone();
     integrity.damage_reported.notified().await;
@@ -37,8 +37,8 @@ pub(super) async fn restart_when_damaged(node: Arc<RaftNode>) {
     node.storage.fence.fence(&format!("{damage}; the next start of this node repairs it"));
 }
 
-/// Whether all other voters are healthy. Damage that no request has hit is
-/// less harmful than losing the quorum. Of several damaged nodes, the lowest ID goes first.
+/// Whether all other voters are healthy. Damage that no request has hit is less harmful than losing
+/// the quorum. If several nodes are damaged, the lowest ID restarts first.
 async fn can_be_spared(node: &Arc<RaftNode>) -> bool {
     let asked = node.upkeep.clock.monotonic();
     reports::ask_anew(node).await;

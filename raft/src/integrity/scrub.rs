@@ -1,7 +1,7 @@
 //! The scrub: reads all data at a limited rate, so that damage is found while replicas are intact.
 //!
-//! It verifies checkpoints, whose tables are hard links to the live ones. Taking the checkpoint of
-//! the log flushes it, which replaces the write-ahead log by what the node has in memory.
+//! It verifies checkpoints, whose tables are hard links to the live ones. Checkpointing the log
+//! flushes its memtables, which makes the write-ahead log on disk obsolete.
 
 use std::collections::BTreeSet;
 use std::fs;

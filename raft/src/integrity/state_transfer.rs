@@ -22,7 +22,7 @@ use crate::start::StartError;
 use crate::start::startup_status::StartupStatus;
 use crate::start::survey::{LearnedMembership, MemberSurvey};
 
-/// A request has the log index that the snapshot must reach, as 8 big-endian bytes.
+/// A request contains the log index that the snapshot must reach, as 8 big-endian bytes.
 pub(super) const TOPIC: &str = "raft/snapshot";
 /// The response of a member that is going to send a snapshot.
 const ACCEPTED: &[u8] = b"accepted";

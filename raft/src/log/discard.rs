@@ -17,7 +17,7 @@ use super::Error;
 use super::records::{ENTRY, entry_key};
 use super::shared::LogCore;
 
-/// Follows the index of the last durably purged entry, until the writer ends or the log fails.
+/// Deletes files as the durably purged index advances, until the writer exits or the log fails.
 pub(super) async fn run(shared: Arc<LogCore>, mut purged: watch::Receiver<u64>) {
     while purged.changed().await.is_ok() && shared.check().is_ok() {
         let last = entry_key(*purged.borrow_and_update());

@@ -1,4 +1,4 @@
-//! Errors of the log store. Each ends the node (A7).
+//! Errors of the log store. Each one fences the node (A7).
 
 use std::io;
 
@@ -9,24 +9,24 @@ use crate::convert::MalformedMessage;
 /// Why the log store can no longer be used.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// The storage beneath failed: what was asked may or may not be on disk.
+    /// The underlying storage failed. The write may or may not be on disk.
     #[error("Raft log storage failed: {0}")]
     Storage(#[from] kv::Error),
-    /// A record is missing, or is not what was written.
+    /// A record is missing or corrupted.
     #[error("the Raft log is corrupt: {0}")]
     Damaged(String),
-    /// A call that would break the log. Our own mistake, or openraft's.
+    /// A call that would corrupt the log: a bug in this crate or in openraft.
     #[error("invalid Raft log operation: {0}")]
     Misuse(String),
-    /// The log is all that would be left of these entries after a power cut.
+    /// The log holds the only copy of these entries that would survive a power failure.
     #[error("cannot purge the Raft log up to {upto}: the state is only durable up to {durable:?}")]
     PurgeBeyondDurable {
-        /// The last index that was to go.
+        /// The last index to purge.
         upto: u64,
         /// The durable applied index.
         durable: Option<u64>,
     },
-    /// The writer ended without an answer.
+    /// The writer exited without responding.
     #[error("the Raft log writer has stopped")]
     WriterGone,
 }

@@ -1,4 +1,4 @@
-//! Figures of the log store.
+//! Prometheus metrics of the log store.
 
 use prometheus::{Histogram, HistogramOpts, IntGauge, Registry};
 

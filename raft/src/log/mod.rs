@@ -1,12 +1,12 @@
-//! The Raft log on disk: entries, the vote, what is committed and what was purged.
+//! The Raft log on disk: entries, the vote, and the committed and purged positions.
 //!
-//! `append` makes entries readable at once, out of a ring in memory, and hands them to one writer.
-//! The writer folds everything that queued up into one batch and one fsync, so the time of an fsync
-//! is the batching window. Votes, truncations and purges travel in the same queue: what is durable
-//! is always a prefix of what was asked for.
+//! `append` makes entries readable immediately from an in-memory ring buffer, and queues them for a
+//! single writer. The writer combines all queued jobs into one batch and one fsync (group commit),
+//! so the fsync latency is the batching window. Votes, truncations and purges use the same queue,
+//! so the durable changes are always a prefix of the requested ones.
 //!
-//! **The first error is the last word** (A7): the store is poisoned, every later call fails with
-//! that error, the process is told to end, and nothing is tried again.
+//! **The first error is fatal** (A7): the store is poisoned, every later call fails with that
+//! error, the process is told to exit, and nothing is retried.
 
 mod discard;
 mod error;
@@ -42,7 +42,7 @@ pub(crate) use reader::LogReader;
 pub(crate) use records::{LOG_FAMILIES, note_cluster, read_node_record, write_node_record};
 pub(crate) use store::LogStore;
 
-/// How the store of the log is opened.
+/// The options for opening the log's key-value store.
 pub(crate) const LOG_SPEC: StoreOptions = StoreOptions {
     families: LOG_FAMILIES,
     logging: WalMode::WriteAhead,
@@ -52,8 +52,9 @@ pub(crate) const LOG_SPEC: StoreOptions = StoreOptions {
 /// The bytes of entries that a scan of the whole log holds in memory.
 const SCAN_BYTES: u64 = 4 << 20;
 
-/// Entries from `from` on of the log in `store`, which no `LogStore` has open. At least one, and no
-/// more than take `bytes_max`; none behind the last. Purged entries count as missing.
+/// Reads entries starting at `from` from a `store` that no `LogStore` has open. Returns up to
+/// `bytes_max` but at least one entry, or none if `from` is past the end. Purged entries count as
+/// missing.
 pub(crate) fn read_from(
     store: &dyn kv::KvStore,
     from: u64,
@@ -125,20 +126,19 @@ pub(crate) fn last_membership(
     }
 }
 
-/// The bounds of the log store (A6).
+/// The limits of the log store (A6).
 #[derive(Clone, Debug)]
 pub struct LogOptions {
-    /// Memory for recent entries, bytes. Entries that are not written yet are kept beyond it.
+    /// The memory limit for recent entries. Unwritten entries are kept even if they exceed it.
     pub ring_bytes_max: u64,
     /// Limit of one read for replication or one step of a stream, in bytes. At least one entry is
     /// returned.
     pub replication_read_bytes_max: u64,
-    /// Entries that one step of a stream reads at most.
+    /// The maximum number of entries read in one step of a stream.
     pub stream_step_entries_max: usize,
-    /// The writer stops adding to a batch once it holds this many bytes. The last job may carry it
-    /// beyond.
+    /// The writer stops adding to a batch at this size. The last job may exceed it.
     pub write_batch_bytes_max: u64,
-    /// Jobs that the writer folds into one batch at most.
+    /// The maximum number of jobs in one batch.
     pub write_batch_jobs_max: usize,
 }
 
@@ -154,22 +154,21 @@ impl Default for LogOptions {
     }
 }
 
-/// The applied index that a power cut would leave of the state.
+/// Returns the state's applied index that would survive a power failure.
 pub(crate) type DurableApplied = dyn Fn() -> kv::Result<Option<u64>> + Send + Sync;
 
 /// Callbacks and services that the log store uses.
 #[derive(Clone)]
 pub(crate) struct LogHooks {
     /// The state's durable applied index. Purging beyond it would lose acknowledged writes, so the
-    /// writer asks before each purge and refuses. It is called on the writer's thread and may read
-    /// from disk.
+    /// writer checks it before each purge. Called on the writer's thread; may read from disk.
     pub(crate) durable_applied: Arc<DurableApplied>,
-    /// Told once, with the reason, when this store can no longer vouch for its data: end the
-    /// process.
+    /// Called once, with the reason, when this store's data can no longer be trusted. It must stop
+    /// the process.
     pub(crate) fatal: Arc<dyn Fn(&str) + Send + Sync>,
     /// Measures how long fsyncs take.
     pub(crate) clock: Arc<dyn Clock>,
-    /// Where figures go.
+    /// The log store's metrics.
     pub(crate) metrics: LogMetrics,
 }
 

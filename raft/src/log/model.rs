@@ -1,9 +1,8 @@
-//! The log against a model: random operations, restarts and power cuts, with the writer held now
-//! and then, and after each step everything that can be read is compared.
+//! A model-based test of the log: random operations, restarts and power failures, with the writer
+//! occasionally paused. After each step, everything readable is compared with the model.
 //!
-//! A power cut leaves the batches that were synced and, by chance, some that were written behind
-//! them. The log read afterwards must equal its state after some operation, none before the last
-//! acknowledged one.
+//! A power failure keeps the synced batches and, at random, some later ones. The recovered log must
+//! equal the model after some operation no earlier than the last acknowledged one.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -69,7 +68,7 @@ struct LogModelRun {
     model: LogModel,
     /// The model after each operation since the last power cut.
     past: Vec<LogModel>,
-    /// Operations that are not known to be durable, with their place in `past`.
+    /// Operations that are not known to be durable, with their positions in `past`.
     pending: Vec<(usize, BoxFuture<'static, std::io::Result<()>>)>,
     /// How much of `past` is durable.
     durable: usize,
@@ -157,7 +156,7 @@ impl LogModelRun {
         self.term += 1;
         let mut log = self.rig.log.clone();
         let task = tokio::spawn(async move { log.truncate_after(after).await });
-        // The writer may be held, so it may not end; but the memory of the log moves.
+        // The truncation may not complete while the writer is paused, but memory is updated.
         while self.rig.log.get_log_state().await.unwrap().last_log_id != self.model.last() {
             tokio::time::sleep(Duration::from_micros(100)).await;
         }
@@ -210,7 +209,7 @@ impl LogModelRun {
         self.pending.push((self.past.len() - 1, done));
     }
 
-    /// Looks which operations have been acknowledged.
+    /// Checks which operations have been acknowledged.
     fn poll(&mut self) {
         let mut durable = self.durable;
         self.pending.retain_mut(|(place, done)| match done.now_or_never() {
@@ -235,7 +234,7 @@ impl LogModelRun {
         assert_eq!(self.rig.log.reader().read_vote().await.unwrap(), self.model.vote);
     }
 
-    /// The process ends in good order and starts again.
+    /// Shuts down cleanly and restarts.
     async fn restart(&mut self) {
         self.settle().await;
         let written: Vec<WriteBatch> =
@@ -273,7 +272,7 @@ impl LogModelRun {
         self.find_oneself().await;
     }
 
-    /// Which moment of the past is it?
+    /// Finds the past model state that the recovered log matches.
     async fn find_oneself(&mut self) {
         let mut reader = self.rig.log.reader();
         let entries = reader.try_get_log_entries(..).await.unwrap();

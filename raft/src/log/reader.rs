@@ -12,8 +12,7 @@ use super::Error;
 use super::shared::{EntryRequest, LogCore};
 use crate::types::{ReplicatedEntry, TypeConfig, Vote};
 
-/// Reads entries: the recent ones out of memory, older ones from disk, off the asynchronous
-/// threads. Clones are cheap.
+/// Reads recent entries from memory, and older ones from disk on a blocking thread. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct LogReader {
     shared: Arc<LogCore>,
@@ -50,9 +49,9 @@ impl RaftLogReader<TypeConfig> for LogReader {
         Ok(state.vote())
     }
 
-    /// Nothing when `start` was purged: entries that begin later would leave a hole in the
-    /// follower's log. openraft sends a request without entries instead, and the network ends the
-    /// stream at the second one (`pipeline`): only then does it send a snapshot.
+    /// Returns nothing if `start` was purged, because later entries would leave a gap in the
+    /// follower's log. openraft then sends empty requests. It switches to a snapshot only after
+    /// `pipeline` has closed the stream, which it does at the second such request.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
@@ -97,10 +96,10 @@ impl RaftLogReader<TypeConfig> for LogReader {
 /// A stream in progress.
 struct EntryStream {
     shared: Arc<LogCore>,
-    /// The index that the next step begins with.
+    /// The first index of the next step.
     next: u64,
     to: u64,
-    /// True once an entry was read: from then on none may be missing.
+    /// True once an entry has been read. After that, a missing entry is an error.
     begun: bool,
     step: std::vec::IntoIter<ReplicatedEntry>,
 }

@@ -7,9 +7,9 @@
 //! | `meta` | `committed`, `purged` | CRC-32C ‖ `proto::LogId` |
 //! | `meta` | `node` | CRC-32C ‖ `proto::NodeRecord` |
 //!
-//! The CRC is 4 bytes, little-endian, over all that follows it. The position of an entry is the
-//! bytes of log up to its end: two of them tell how many bytes lie between, without reading the
-//! entries.
+//! The CRC is 4 bytes, little-endian, and covers the rest of the value. An entry's position is the
+//! cumulative size of the log up to its end, so the size of a range is the difference of two
+//! positions and needs no scan.
 //!
 //! Records of entries up to `purged` can remain in the store, and are not part of the log.
 
@@ -36,19 +36,18 @@ const NODE: &[u8] = b"node";
 const CRC_BYTES: usize = 4;
 const POSITION_BYTES: usize = 8;
 
-/// Memory and disk use of an entry beside its payload, in bytes: the record's frame and its place
-/// in the ring.
+/// An entry's memory and disk overhead: the record's framing and its slot in the ring.
 const ENTRY_OVERHEAD_BYTES: u64 = 64;
 
 /// An entry as it was stored.
 pub(super) struct StoredEntry {
     pub(super) entry: ReplicatedEntry,
-    /// Bytes of log up to the end of this entry.
+    /// The cumulative size of the log at the end of this entry.
     pub(super) position: u64,
 }
 
 impl StoredEntry {
-    /// Bytes of log up to the beginning of this entry.
+    /// The cumulative size of the log at the start of this entry.
     pub(super) fn begins_at(&self) -> u64 {
         self.position.saturating_sub(weight(&self.entry))
     }
@@ -81,7 +80,7 @@ pub(super) fn encode_entry(entry: &ReplicatedEntry, position: u64) -> Bytes {
     seal(value)
 }
 
-/// The entry that was stored under `key`, if it is still what was written there.
+/// Decodes the entry stored under `key`, verifying its checksum and index.
 pub(super) fn decode_entry(key: &[u8], value: Vec<u8>) -> Result<StoredEntry, Error> {
     let index = key_index(key)?;
     let what = || format!("entry {index}");
@@ -117,7 +116,7 @@ pub(super) fn read_log_id(store: &dyn KvStore, key: &[u8]) -> Result<Option<LogI
     Ok(read_message::<proto::LogId>(store, key)?.as_ref().map(convert::log_id))
 }
 
-/// The stored entry with `index`, which must be there.
+/// Reads the entry at `index`, which must exist.
 pub(super) fn read_entry(store: &dyn KvStore, index: u64) -> Result<StoredEntry, Error> {
     let key = entry_key(index);
     let value = store
@@ -139,8 +138,8 @@ pub(super) fn read_end(
     }
 }
 
-/// Adds the entries in `from..to`, all of which must be there, to `found`, up to the bounds on
-/// `found`; at least one when it is empty.
+/// Appends the entries in `from..to`, which must all exist, until `found` reaches the limits. Adds
+/// at least one entry if `found` is empty.
 pub(super) fn read_range(
     view: &dyn KvSnapshot,
     from: u64,
@@ -194,12 +193,12 @@ fn read_message<M: Message + Default>(store: &dyn KvStore, key: &[u8]) -> Result
     M::decode(body).map(Some).map_err(|e| Error::Damaged(format!("{} cannot be read: {e}", what())))
 }
 
-/// The node's record of itself.
+/// Reads this node's identity record.
 pub(crate) fn read_node_record(store: &dyn KvStore) -> Result<Option<proto::NodeRecord>, Error> {
     read_message(store, NODE)
 }
 
-/// Notes it, durably.
+/// Durably writes this node's identity record.
 pub(crate) fn write_node_record(
     store: &dyn KvStore,
     record: &proto::NodeRecord,
@@ -209,20 +208,20 @@ pub(crate) fn write_node_record(
     Ok(store.write(batch, true)?)
 }
 
-/// Notes which cluster the node belongs to, durably.
+/// Durably records the ID of the node's cluster.
 pub(crate) fn note_cluster(store: &dyn KvStore, cluster_id: &str) -> Result<(), Error> {
     let record = read_node_record(store)?.unwrap_or_default();
     write_node_record(store, &proto::NodeRecord { cluster_id: cluster_id.to_owned(), ..record })
 }
 
-/// Fills in the CRC of a record whose first bytes are left for it.
+/// Writes the CRC into the reserved first bytes of a record.
 fn seal(mut value: Vec<u8>) -> Bytes {
     let crc = crc32c::crc32c(&value[CRC_BYTES..]);
     value[..CRC_BYTES].copy_from_slice(&crc.to_le_bytes());
     value.into()
 }
 
-/// A record without its CRC, if that holds.
+/// Verifies and strips a record's CRC.
 fn open(value: Vec<u8>, what: impl Fn() -> String) -> Result<Bytes, Error> {
     let mut body = Bytes::from(value);
     if body.len() < CRC_BYTES {

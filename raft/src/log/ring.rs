@@ -1,5 +1,4 @@
-//! The newest entries, in memory: what is not written yet, and as much behind it as there is room
-//! for.
+//! An in-memory buffer of the newest entries: all unwritten ones, and as many older ones as fit.
 
 use std::collections::VecDeque;
 
@@ -9,10 +8,10 @@ use crate::types::ReplicatedEntry;
 /// An entry in the ring.
 pub(super) struct RingEntry {
     pub(super) entry: ReplicatedEntry,
-    /// Bytes of log up to the end of this entry.
+    /// The cumulative size of the log at the end of this entry.
     pub(super) position: u64,
-    /// The job that writes it. Jobs are counted, not indexes: after a truncation an index comes a
-    /// second time.
+    /// The job that writes it. Progress is tracked by job number, because a truncation causes
+    /// indexes to be reused.
     job: u64,
     bytes: u64,
 }
@@ -29,7 +28,7 @@ impl Ring {
         Self { slots: VecDeque::new(), bytes: 0, bytes_max }
     }
 
-    /// Adds the log's next entry and gives its position, when the log had `end` bytes before it.
+    /// Appends an entry to a log whose cumulative size is `end`, and returns the entry's position.
     pub(super) fn push(&mut self, entry: ReplicatedEntry, end: u64, job: u64) -> u64 {
         let bytes = weight(&entry);
         let position = end + bytes;
@@ -53,8 +52,8 @@ impl Ring {
         self.slots.get(usize::try_from(offset).ok()?)
     }
 
-    /// Copies entries from `from` on, which must be here, to `into`, up to `to` and the bounds on
-    /// `into`.
+    /// Appends the entries in `from..to` until `into` reaches the limits. `from` must be in the
+    /// ring.
     pub(super) fn read(
         &self,
         from: u64,
@@ -93,8 +92,8 @@ impl Ring {
         }
     }
 
-    /// Makes room, by dropping entries that `written`, the last job that is done, and those before
-    /// it have written.
+    /// Evicts entries while the ring exceeds its limit, but only those that jobs up to `written`
+    /// have stored.
     pub(super) fn evict(&mut self, written: u64) {
         while self.bytes > self.bytes_max
             && self.slots.front().is_some_and(|slot| slot.job <= written)

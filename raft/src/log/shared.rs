@@ -17,9 +17,9 @@ pub(super) struct LogCore {
     pub(super) spawner: Arc<dyn Spawner>,
     pub(super) options: LogOptions,
     pub(super) hooks: LogHooks,
-    /// Held for moments only, never across input or output.
+    /// Held only briefly, and never across I/O.
     pub(super) state: Mutex<MemoryLog>,
-    /// Of that state, without its lock.
+    /// The part of `state` that can be read without the lock.
     pub(super) standing: Arc<ArcSwap<SoleVoterState>>,
 }
 
@@ -27,9 +27,9 @@ pub(super) struct LogCore {
 #[derive(Clone, Copy)]
 pub(super) struct EntryRequest {
     pub(super) from: u64,
-    /// The first index that is not asked for.
+    /// The exclusive end of the range.
     pub(super) to: u64,
-    /// Begin with the log's first entry when `from` was purged, instead of reading nothing.
+    /// If `from` was purged, start at the log's first entry instead of reading nothing.
     pub(super) skip_purged: bool,
     /// Size limit in bytes; one entry is always read.
     pub(super) bytes_max: u64,
@@ -37,8 +37,7 @@ pub(super) struct EntryRequest {
 }
 
 impl LogCore {
-    /// Ends this store with `error`, unless it has ended before. Gives the error that it ended
-    /// with.
+    /// Poisons the store with `error` unless it has already failed. Returns the first error.
     pub(super) fn fail(&self, error: Error) -> Error {
         let (is_first, cause) = {
             let mut state = self.state.lock();
@@ -51,12 +50,12 @@ impl LogCore {
         cause
     }
 
-    /// The error that ended this store, if one has.
+    /// Returns the error that poisoned this store, if any.
     pub(super) fn check(&self) -> Result<(), Error> {
         self.state.lock().check()
     }
 
-    /// Reads entries without a hole, all of one history, from memory where possible.
+    /// Reads consecutive entries that no truncation separates, from memory where possible.
     pub(super) async fn read(
         self: &Arc<Self>,
         request: EntryRequest,
@@ -69,8 +68,8 @@ impl LogCore {
                 let state = self.state.lock();
                 state.check()?;
                 if state.truncations() != truncations {
-                    // The log was truncated in between, so entries before and after may not belong
-                    // together: start over.
+                    // The log was truncated during the read, so the entries may be inconsistent.
+                    // Start over.
                     truncations = state.truncations();
                     found.clear();
                 }
@@ -91,7 +90,7 @@ impl LogCore {
             });
             let result = read.await;
             if !self.state.lock().is_read_valid(from, truncations) {
-                // The range was being removed meanwhile, which can look like damage.
+                // The range was removed concurrently, which can look like corruption.
                 found = Vec::new();
                 continue;
             }
@@ -103,7 +102,7 @@ impl LogCore {
         }
     }
 
-    /// The place of the entry with `index`, or `None` when the log has none.
+    /// The location of the entry at `index`, or `None` if it is not in the log.
     pub(super) async fn locate_entry(
         self: &Arc<Self>,
         index: u64,

@@ -1,7 +1,6 @@
-//! The log's state in memory, which readers see. The disk follows, job by job.
+//! The log's in-memory state, which readers see. The disk catches up job by job.
 //!
-//! All changes are made here, in memory, when they are asked for; each answers with the work that
-//! makes them durable.
+//! Each change is made here immediately, and returns the job that makes it durable.
 
 use std::sync::Arc;
 
@@ -13,25 +12,25 @@ use super::ring::Ring;
 use super::writer::{CommittedLogId, LogChange};
 use crate::types::{LogId, Payload, ReplicatedEntry, Vote};
 
-/// The log in memory. Guarded by one lock, which is never held across input or output.
+/// The log in memory. Guarded by one lock, which is never held across I/O.
 pub(super) struct MemoryLog {
     ring: Ring,
-    /// The index of the first entry; of the next one when there is none.
+    /// The index of the first entry, or of the next one if the log is empty.
     first: u64,
-    /// The last entry, or what was purged when there is none.
+    /// The last entry, or the last purged one if the log is empty.
     last: Option<LogId>,
     purged: Option<LogId>,
     committed: CommittedLogId,
-    /// True while the writer has not been told of `committed`.
+    /// True until `committed` has been passed to the writer.
     committed_is_news: bool,
     standing: Arc<ArcSwap<SoleVoterState>>,
-    /// Bytes of log up to the first entry and up to the end of the last one.
+    /// The cumulative size of the log at the start of the first entry and the end of the last.
     start_bytes: u64,
     end_bytes: u64,
-    /// Jobs handed to the writer, and those it is done with.
+    /// The numbers of jobs queued and completed.
     jobs_given: u64,
     jobs_done: u64,
-    /// Grows with each truncation: what was read from disk meanwhile may mix two histories.
+    /// Incremented by each truncation. A concurrent disk read may mix old and new entries.
     truncations: u64,
     failed: Option<Error>,
 }
@@ -42,7 +41,7 @@ pub(super) struct MemoryLog {
 pub(super) struct SoleVoterState {
     /// The vote as it is on disk.
     pub(super) vote: Option<Vote>,
-    /// Memberships appended since the start.
+    /// The number of membership entries appended since startup.
     pub(super) memberships: u64,
 }
 
@@ -57,15 +56,15 @@ pub(super) struct RecoveredLog {
 
 /// Where entries are to be read from.
 pub(super) enum EntrySource {
-    /// There is none (any more).
+    /// There are no such entries, or they were removed.
     Nothing,
     /// They were in the ring and have been copied.
     Copied,
-    /// From disk, up to `to`; then ask again.
+    /// Read from disk up to `to`, then ask again.
     Disk { to: u64 },
 }
 
-/// An entry's place, found in memory.
+/// An entry's log ID and byte range in the log.
 pub(super) struct EntryLocation {
     pub(super) log_id: LogId,
     pub(super) begins_at: u64,
@@ -73,7 +72,7 @@ pub(super) struct EntryLocation {
 }
 
 impl MemoryLog {
-    /// The state that `found` amounts to, if that is a log that this store can have left behind.
+    /// Builds the state from `found`, after checking that it is a consistent log.
     pub(super) fn restore(found: RecoveredLog, ring_bytes_max: u64) -> Result<Self, Error> {
         let damaged = |detail: String| Err(Error::Damaged(detail));
         let after_purged = found.purged.map(|id| id.index() + 1);
@@ -134,7 +133,7 @@ impl MemoryLog {
         let mut last = self.last;
         for entry in &entries {
             let id = entry.log_id;
-            // Only a log in which nothing ever was may begin anywhere.
+            // Only a log that has never had an entry may start at any index.
             let follows = last.is_none_or(|last| id.index() == last.index() + 1 && id > last);
             if !follows {
                 return Err(Error::Misuse(format!(
@@ -161,7 +160,7 @@ impl MemoryLog {
         Ok(LogChange::Append { entries, begins_at, ends_at: self.end_bytes })
     }
 
-    /// Checks that `vote` may follow the one that is held: a vote is never taken back.
+    /// Checks that `vote` may replace the stored one. Votes never regress.
     pub(super) fn check_vote(&self, vote: &Vote) -> Result<(), Error> {
         if self.vote().is_none_or(|held| *vote >= held) {
             return Ok(());
@@ -172,8 +171,8 @@ impl MemoryLog {
         )))
     }
 
-    /// Drops the entries behind `last`, whose place is `locate_entry` unless everything goes.
-    /// `None` when there is nothing to drop.
+    /// Drops the entries after `last`. `place` is its location from `locate_entry`, and is required
+    /// unless all entries are dropped. Returns `None` if there is nothing to drop.
     pub(super) fn truncate_after(
         &mut self,
         last: Option<LogId>,
@@ -209,8 +208,8 @@ impl MemoryLog {
         Ok(Some(LogChange::Truncate { from, to }))
     }
 
-    /// Drops the entries up to `upto`, which may lie beyond the last one: a snapshot holds what is
-    /// missing here. `None` when they are gone already.
+    /// Drops the entries up to `upto`, which may be past the last entry if a snapshot covers the
+    /// rest. Returns `None` if they are already purged.
     pub(super) fn purge(&mut self, upto: LogId) -> Option<LogChange> {
         if self.purged.is_some_and(|purged| upto.index() <= purged.index()) {
             return None;
@@ -231,7 +230,7 @@ impl MemoryLog {
         Some(LogChange::Purge { upto, measure })
     }
 
-    /// Notes what is committed, which the log must hold. The disk learns of it with the next job.
+    /// Records the committed log ID, which must be in the log. It is persisted with the next job.
     pub(super) fn set_committed(&mut self, committed: CommittedLogId) -> Result<(), Error> {
         if committed.is_some_and(|id| id.index() >= self.next_index()) {
             return Err(Error::Misuse(format!(
@@ -249,13 +248,13 @@ impl MemoryLog {
         std::mem::take(&mut self.committed_is_news).then_some(self.committed)
     }
 
-    /// Counts a job; they are written in this order.
+    /// Allocates the next job number. Jobs are written in this order.
     pub(super) fn give_job(&mut self) -> u64 {
         self.jobs_given += 1;
         self.jobs_given
     }
 
-    /// Notes that everything up to `job` is on disk; `vote` and `start_bytes` are news from there.
+    /// Records that all jobs up to `job` are on disk. `vote` and `start_bytes` are their results.
     pub(super) fn set_jobs_done(&mut self, job: u64, vote: Option<Vote>, start_bytes: Option<u64>) {
         self.jobs_done = job;
         self.ring.evict(job);
@@ -263,12 +262,12 @@ impl MemoryLog {
             self.set_standing(|standing| standing.vote = vote);
         }
         if let Some(start) = start_bytes {
-            // A later purge may have measured on its own since.
+            // A later purge may already have advanced it.
             self.start_bytes = self.start_bytes.max(start).min(self.end_bytes);
         }
     }
 
-    /// Copies entries from `from` on to `into`, or says where to read them.
+    /// Copies entries starting at `from` to `into`, or reports that they must be read from disk.
     pub(super) fn read(
         &self,
         from: u64,
@@ -290,18 +289,18 @@ impl MemoryLog {
         }
     }
 
-    /// Truncations so far: entries read under the same number belong to one history.
+    /// The number of truncations. Entries read under the same count are consistent.
     pub(super) fn truncations(&self) -> u64 {
         self.truncations
     }
 
-    /// True when what was read from disk, from `from` on, was not removed since there were
-    /// `truncations`.
+    /// Whether a disk read starting at `from` is still valid: nothing in it was purged, and the
+    /// truncation count is unchanged.
     pub(super) fn is_read_valid(&self, from: u64, truncations: u64) -> bool {
         self.truncations == truncations && self.first <= from
     }
 
-    /// The place of the entry with `index`, if it is in memory.
+    /// The location of the entry at `index`, if it is in memory.
     pub(super) fn locate_entry(&self, index: u64) -> Option<EntryLocation> {
         let slot = self.ring.get(index)?;
         let before =
@@ -310,14 +309,14 @@ impl MemoryLog {
         Some(EntryLocation { log_id: slot.entry.log_id, begins_at, ends_at: slot.position })
     }
 
-    /// Remembers the first error. True when it is the first.
+    /// Records `error` if it is the first one, and returns whether it was.
     pub(super) fn fail(&mut self, error: &Error) -> bool {
         let first = self.failed.is_none();
         self.failed.get_or_insert_with(|| error.clone());
         first
     }
 
-    /// The error that ended this store, if one has.
+    /// Returns the error that poisoned this store, if any.
     pub(super) fn check(&self) -> Result<(), Error> {
         self.failed.clone().map_or(Ok(()), Err)
     }
@@ -342,7 +341,7 @@ impl MemoryLog {
         self.standing.load().vote
     }
 
-    /// To be read without this state's lock.
+    /// The part of the state that can be read without its lock.
     pub(super) fn standing(&self) -> Arc<ArcSwap<SoleVoterState>> {
         self.standing.clone()
     }

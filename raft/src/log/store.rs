@@ -1,4 +1,4 @@
-//! The log store, as openraft calls it.
+//! The implementation of openraft's log storage interface.
 
 use std::io;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::{Error, LogHooks, LogOptions, LogReader, discard};
 use crate::runtime::spawn::Spawner;
 use crate::types::{LogId, ReplicatedEntry, TypeConfig, Vote};
 
-/// A handle to the log; clones share it. The writer ends with the last one.
+/// A shared handle to the log. The writer exits when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     shared: Arc<LogCore>,
@@ -25,12 +25,10 @@ pub(crate) struct LogStore {
 }
 
 impl LogStore {
-    /// Opens the log that lies in `store` and starts its writer. Reads a handful of records,
-    /// blocking.
+    /// Opens the log in `store` and starts its writer. Blocks while it reads a few records.
     ///
     /// # Errors
-    /// When the store fails, or when what it holds is not a log that this store can have left
-    /// behind.
+    /// If the store fails or does not contain a consistent log.
     pub(crate) fn open(
         store: Arc<dyn KvStore>,
         spawner: Arc<dyn Spawner>,
@@ -88,25 +86,23 @@ impl LogStore {
         if conflicts { self.truncate_after(committed).await } else { Ok(()) }
     }
 
-    /// The vote, as it is on disk.
+    /// The durable vote.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.shared.standing.load().vote
     }
 
-    /// The vote, as it is on disk, and how many memberships were written since this log was opened.
+    /// The durable vote, and the number of membership entries appended since the log was opened.
     pub(crate) fn sole_voter_state(&self) -> (Option<Vote>, u64) {
         let standing = self.shared.standing.load();
         (standing.vote, standing.memberships)
     }
 
-    /// Bytes of entries that the log holds. For a moment after a purge it may still count what
-    /// went.
+    /// The total size of the log's entries. It may briefly include entries that were just purged.
     pub(crate) fn log_bytes(&self) -> u64 {
         self.shared.state.lock().bytes()
     }
 
-    /// Bytes of those entries in `from..to` that the log holds; costs two look-ups, whatever lies
-    /// between.
+    /// The total size of the log's entries in `from..to`. Costs two lookups for any range.
     ///
     /// # Errors
     /// When the log cannot be read.
@@ -124,13 +120,13 @@ impl LogStore {
         Ok(begin.zip(end).map_or(0, |(begin, end)| end.ends_at.saturating_sub(begin.begins_at)))
     }
 
-    /// The smallest index from which the entries up to `to`, exclusive, take at most `bytes_max`;
-    /// the log's first when all of them do.
+    /// The smallest index such that the entries from it up to `to` (exclusive) total at most
+    /// `bytes_max`. Returns the log's first index if they all fit.
     ///
     /// # Errors
     /// When the log cannot be read.
     pub(crate) async fn keep_from(&self, to: u64, bytes_max: u64) -> io::Result<u64> {
-        // Bytes fall as the index rises, so it is found by bisection.
+        // The size decreases as the index increases, so binary search applies.
         let (mut low, mut high) = (self.first_index(), to);
         if self.bytes_between(low, to).await? <= bytes_max {
             return Ok(low);
@@ -146,8 +142,7 @@ impl LogStore {
         Ok(low)
     }
 
-    /// Returns once everything asked for so far, also what is committed, would be found after a
-    /// power cut.
+    /// Waits until all earlier changes, including the committed position, are durable.
     ///
     /// # Errors
     /// When the log has failed.
@@ -161,7 +156,7 @@ impl LogStore {
         self.shared.state.lock().ring_bytes()
     }
 
-    /// Makes a change in memory and hands over, in the same order, the work that makes it durable.
+    /// Makes a change in memory and queues the job that makes it durable, preserving order.
     fn change(
         &self,
         done: JobCallback,
@@ -174,7 +169,7 @@ impl LogStore {
                     let (number, committed) = (state.give_job(), state.take_committed());
                     self.queue.send(&self.shared, number, committed, work, done).err()
                 }
-                // Nothing to do: it is as durable as it ever was.
+                // Nothing changed, so there is nothing to persist.
                 Ok(None) => {
                     drop(state);
                     done.answer(Ok(()));

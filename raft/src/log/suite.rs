@@ -1,7 +1,7 @@
 //! openraft's own conformance suite over the log store, with any state machine.
 //!
-//! Here with a state machine in memory, so that the log is under test; the real one runs it with
-//! [`conforms`] as well.
+//! This module runs it with an in-memory state machine, to test the log. The real state machine
+//! also runs it through [`conforms`].
 
 use std::io::Error;
 use std::path::Path;
@@ -23,10 +23,10 @@ use crate::types::{
     StoredMembership, TypeConfig,
 };
 
-/// Runs the suite with the state machines that `machine` makes, each in a folder of its own.
+/// Runs the suite with the state machines that `machine` creates, each in its own directory.
 ///
 /// # Panics
-/// When the pair does not do what openraft expects.
+/// If the log store or state machine does not conform.
 pub(crate) async fn conforms<SM, F>(machine: F)
 where
     SM: RaftStateMachine<TypeConfig>,
@@ -44,7 +44,7 @@ struct SuiteBuilder<'a, F> {
     machine: &'a F,
 }
 
-/// The folder of one store. It goes once the store is closed, which would write into it.
+/// A store's directory. It is deleted after the store has closed, because closing writes to it.
 struct StoreFolder {
     _writers: WriterThreads,
     _dir: TempDir,
@@ -57,7 +57,7 @@ where
 {
     async fn build(&self) -> Result<(StoreFolder, LogStore, SM), StorageError<TypeConfig>> {
         let (writers, dir) = (WriterThreads::default(), TempDir::new().unwrap());
-        // The suite purges what no state machine ever saw, so the guard against that stands open.
+        // The suite purges entries that were never applied, so the durability guard is disabled.
         let durable = Arc::new(AtomicU64::new(u64::MAX));
         let store = open_store(dir.path().join("log"));
         let log =
@@ -68,7 +68,7 @@ where
     }
 }
 
-/// As little of a state machine as the suite takes.
+/// The minimal state machine that the suite needs.
 #[derive(Clone, Debug, Default)]
 struct MemoryStateMachine {
     applied: Option<LogId>,

@@ -25,7 +25,7 @@ pub(super) fn id(term: u64, index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(term), index)
 }
 
-/// An entry with `bytes` bytes of payload that tell it from every other.
+/// An entry with a unique payload of at least `bytes` bytes.
 pub(super) fn entry(term: u64, index: u64, bytes: usize) -> ReplicatedEntry {
     let seed = format!("{term}.{index}.");
     let payload: Vec<u8> = seed.bytes().cycle().take(bytes.max(seed.len())).collect();
@@ -40,17 +40,17 @@ pub(super) fn entries(term: u64, range: std::ops::Range<u64>) -> Vec<ReplicatedE
     range.map(|index| entry(term, index, 10)).collect()
 }
 
-/// A store that notes what is written to it, and can hold or fail writes.
+/// A store that records writes, and can pause or fail them.
 pub(super) struct StoreProbe {
     inner: Arc<dyn KvStore>,
     /// Every batch that was written, and whether it was synced.
     pub(super) written: Mutex<Vec<(WriteBatch, bool)>>,
-    /// Writes that were begun, held ones too.
+    /// The number of writes started, including paused ones.
     pub(super) begun: AtomicU64,
     held: Mutex<bool>,
     released: Condvar,
     pub(super) broken: AtomicBool,
-    /// Done once, right before the next scan.
+    /// Called once, right before the next scan.
     pub(super) before_scan: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     /// Called once, right before files are next deleted.
     pub(super) before_discard: Mutex<Option<Box<dyn FnOnce() + Send>>>,
@@ -83,7 +83,7 @@ impl StoreProbe {
         self.released.notify_all();
     }
 
-    /// Waits until `count` writes were begun in all.
+    /// Waits until `count` writes in total have started.
     pub(super) async fn begun(&self, count: u64) {
         while self.begun.load(Ordering::SeqCst) < count {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -157,22 +157,22 @@ impl KvStore for StoreProbe {
     }
 }
 
-/// A log in a folder of its own.
+/// A log in its own directory.
 pub(super) struct LogFixture {
     pub(super) log: LogStore,
     pub(super) probe: Arc<StoreProbe>,
-    /// Reasons for which the process was told to end.
+    /// The reasons passed to the `fatal` hook.
     pub(super) fatal: Arc<Mutex<Vec<String>>>,
     /// The state's durable applied index.
     pub(super) durable: Arc<AtomicU64>,
     pub(super) options: LogOptions,
     pub(super) writers: WriterThreads,
-    /// Behind the writers: a store that is still open writes into its folder once more.
+    /// Dropped after the writers, because an open store still writes to its directory.
     pub(super) dir: TempDir,
 }
 
-/// The threads that write: waited for at the end, because a process that ends while RocksDB is
-/// being closed aborts. Behind everything else that holds the store.
+/// Joins the writer threads on drop, because a process that exits while RocksDB is closing aborts.
+/// It must be dropped after everything else that holds the store.
 #[derive(Default)]
 pub(super) struct WriterThreads(pub(super) ThreadSpawner);
 
@@ -205,7 +205,7 @@ impl LogFixture {
         while ended.strong_count() > 0 {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        // The last one to hold the store closes it, and RocksDB tidies the folder until then.
+        // The last owner closes the store, and RocksDB modifies the directory until then.
         drop(writers);
         let writers = WriterThreads::default();
         let probe = StoreProbe::new(open_store(dir.path().join("log")));
@@ -214,14 +214,14 @@ impl LogFixture {
         Self { log, probe, fatal, durable, options, dir, writers }
     }
 
-    /// Changes what is stored, behind the log's back.
+    /// Modifies the store directly, bypassing the log.
     pub(super) fn tamper(&self, change: impl FnOnce(&mut WriteBatch)) {
         let mut batch = WriteBatch::new();
         change(&mut batch);
         self.probe.inner.write(batch, true).unwrap();
     }
 
-    /// Hands entries over; the answer comes once they are durable.
+    /// Starts an append. The callback completes once the entries are durable.
     pub(super) async fn begin_append(
         &mut self,
         entries: Vec<ReplicatedEntry>,
@@ -250,7 +250,7 @@ impl AppendCallback {
         self.rx.await.expect("the callback is called")
     }
 
-    /// True when the callback was called already; ask no more then.
+    /// Whether the callback has been called. Do not poll again after it returns true.
     pub(super) fn is_done(&mut self) -> bool {
         (&mut self.rx).now_or_never().is_some()
     }
@@ -273,7 +273,7 @@ pub(super) fn open_log(
     LogStore::open(store, spawner, options.clone(), hooks)
 }
 
-/// Opens RocksDB; a store that was closed just now may take a moment to let go of its folder.
+/// Opens RocksDB, retrying because a store that was just closed may still hold its lock.
 pub(super) fn open_store(dir: PathBuf) -> Arc<dyn KvStore> {
     let spec = StoreOptions {
         families: LOG_FAMILIES,

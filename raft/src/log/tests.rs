@@ -20,7 +20,7 @@ use super::{Error, LogOptions};
 use crate::runtime::spawn::TaskSpawner;
 use crate::types::{ReplicatedEntry, Vote};
 
-/// Long enough for the writer to have done what it must not do.
+/// Long enough for the writer to do something that it must not.
 const A_WHILE: Duration = Duration::from_millis(30);
 
 fn ids(entries: &[ReplicatedEntry]) -> Vec<(u64, u64)> {
@@ -74,7 +74,7 @@ async fn contract_2_entries_are_readable_when_append_returns() {
     let mut rig = LogFixture::with(small_ring());
     let mut reader = rig.log.reader();
     rig.probe.hold();
-    // Far more than the ring may keep: what is not written stays.
+    // Far more than the ring's limit, but unwritten entries are kept.
     let mut ack = rig.begin_append(entries(1, 0..50)).await.unwrap();
     assert_eq!(reader.try_get_log_entries(0..100).await.unwrap(), entries(1, 0..50));
     assert_eq!(reader.limited_get_log_entries(20, 22).await.unwrap(), entries(1, 20..22));
@@ -103,8 +103,8 @@ async fn contract_2_callback_comes_after_a_synced_write() {
     assert_eq!((written[0].0.writes().len(), written[0].1), (3, true));
 }
 
-/// Contract 3: a truncation that is not synced may contradict, after a power cut, what was applied
-/// meanwhile.
+/// Contract 3: after a power failure, an unsynced truncation could contradict entries applied
+/// since.
 #[tokio::test]
 async fn contract_3_truncation_is_synced_before_it_returns() {
     let mut rig = LogFixture::new();
@@ -124,8 +124,8 @@ async fn contract_3_truncation_is_synced_before_it_returns() {
     assert_eq!(rig.log.get_log_state().await.unwrap().last_log_id, Some(id(1, 4)));
 }
 
-/// Contract 3: a state that is ahead of the log starts, because purging beyond the log's end closes
-/// the hole.
+/// Contract 3: a node whose state is ahead of its log can start, because purging beyond the log's
+/// end closes the gap.
 #[tokio::test]
 async fn contract_3_purging_beyond_the_end_leaves_an_empty_log_that_goes_on_behind_it() {
     for reopened in [false, true] {
@@ -270,8 +270,8 @@ async fn truncation_and_replacing_entries_share_one_log_write() {
     assert_eq!(all(&rig).await, expected);
 }
 
-/// Hazard 1: what is committed is kept, but costs no write of its own, and is never ahead of the
-/// durable log.
+/// Hazard 1: the committed position is persisted without a write of its own, and is never ahead of
+/// the durable log.
 #[tokio::test]
 async fn hazard_1_committed_travels_with_the_next_job() {
     let mut rig = LogFixture::new();
@@ -297,7 +297,7 @@ async fn hazard_1_committed_travels_with_the_next_job() {
         .iter()
         .map(|(batch, sync)| (batch.writes().len(), *sync))
         .collect();
-    // With entries comes the newest word on what was committed before them.
+    // Each append carries the latest committed position from before it.
     assert_eq!(shapes, [(5, true), (2, true), (3, true)]);
     assert_eq!(rig.log.read_committed().await.unwrap(), Some(id(1, 7)));
     let mut rig = rig.reopen().await;
@@ -321,7 +321,7 @@ async fn sync_writes_down_what_is_committed() {
     assert_eq!(rig.reopen().await.log.read_committed().await.unwrap(), Some(id(1, 2)));
 }
 
-/// A7: a storage error is the last word.
+/// A7: a storage error is fatal.
 #[tokio::test]
 async fn failed_log_write_poisons_the_store_and_is_never_retried() {
     let mut rig = LogFixture::new();
@@ -334,7 +334,7 @@ async fn failed_log_write_poisons_the_store_and_is_never_retried() {
     rig.probe.release();
     assert!(first.done().await.is_err());
     assert!(second.done().await.is_err());
-    // The disk would work again; this store does not.
+    // The disk recovers, but the store stays poisoned.
     rig.probe.broken.store(false, Ordering::SeqCst);
     let errors = [
         rig.begin_append(entries(1, 4..5)).await.map(drop).unwrap_err(),
@@ -370,7 +370,7 @@ async fn damaged_log_entries_are_detected_and_never_skipped() {
     let rig = LogFixture::with(small_ring()).filled(10).await;
     rig.tamper(|batch| batch.delete(ENTRY, entry_key(4)));
     check_damage(&rig).await;
-    // A read that ends before it would run out of entries must see the hole as well.
+    // A read that stops at its size limit must also detect the gap.
     let options =
         LogOptions { replication_read_bytes_max: 1, ring_bytes_max: 0, ..LogOptions::default() };
     let rig = LogFixture::with(options).filled(10).await;
@@ -403,7 +403,7 @@ async fn a_damaged_log_does_not_open() {
         .await;
     check_refused(whole().await, |batch| batch.put(ENTRY, b"x".to_vec(), b"no entry".to_vec()))
         .await;
-    // A hole behind what was purged, and a log that ends before what is committed.
+    // A gap after the purged entries, and a log that ends before the committed position.
     let mut rig = whole().await;
     rig.log.purge(id(1, 3)).await.unwrap();
     rig.log.sync().await.unwrap();
@@ -469,8 +469,8 @@ async fn reads_for_replication_are_bounded_and_return_at_least_one() {
     }
 }
 
-/// Entries that are being removed during a read are not reported as damage, and two histories are
-/// never mixed.
+/// Entries removed during a read are not reported as corruption, and entries from before and after
+/// a truncation are never mixed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_that_meets_a_truncation_or_a_purge_begins_anew() {
     for limited in [false, true] {

@@ -1,7 +1,7 @@
-//! The one writer: everything that queued up becomes one batch, one fsync, and then the answers, in
-//! order.
+//! The single log writer. It combines all queued jobs into one batch and one fsync, and then
+//! completes them in order.
 //!
-//! It runs on a thread of its own. Its only await is for a job; everything else blocks.
+//! It runs on a dedicated thread, awaits only the next job, and otherwise blocks.
 
 use std::sync::Arc;
 
@@ -18,21 +18,21 @@ use super::shared::LogCore;
 use super::{Error, LogOptions};
 use crate::types::{LogId, ReplicatedEntry, TypeConfig, Vote};
 
-/// A change that memory has seen already.
+/// A change that has already been made in memory.
 pub(super) enum LogChange {
-    /// Entries, and the bytes of log up to the first and up to the end of the last.
+    /// Entries, with the log's cumulative size before the first and after the last.
     Append { entries: Vec<ReplicatedEntry>, begins_at: u64, ends_at: u64 },
-    /// A vote, which no one may see before it is durable.
+    /// A vote, which must not be visible before it is durable.
     Vote(Vote),
-    /// Entries in `from..to` go: another leader has others.
+    /// Removes the entries in `from..to`, which conflict with a new leader's log.
     Truncate { from: u64, to: u64 },
     /// Entries up to and including `upto` leave the log, because the durable state has them.
     Purge {
         upto: LogId,
-        /// The new first entry is on disk only: look up how many bytes of log lie before it.
+        /// The new first entry is only on disk, so its position must be looked up.
         measure: bool,
     },
-    /// Nothing, but everything before it is durable when it is done.
+    /// A barrier: when it completes, all earlier changes are durable.
     Sync,
 }
 
@@ -67,19 +67,19 @@ impl JobCallback {
     }
 }
 
-/// Work in the queue.
+/// A job in the writer's queue.
 pub(super) struct WriterJob {
     number: u64,
-    /// News of what is committed, from before `work`. It may be lost, and it is never ahead of the
-    /// log: its entries are in earlier jobs. It comes with work that is there anyway: of its own it
-    /// would wake the writer once more for each entry.
+    /// The committed position as of before `work`, if it changed. It may be lost, but is never
+    /// ahead of the log, because its entries are in earlier jobs. It is piggybacked on other work
+    /// to avoid an extra wakeup of the writer per entry.
     committed: Option<CommittedLogId>,
     work: LogChange,
     done: JobCallback,
 }
 
-/// The way to the writer. Jobs are numbered in the order in which they are sent: send under the
-/// state's lock.
+/// The writer's job queue. Send while holding the state's lock, so that jobs arrive in the order of
+/// their numbers.
 #[derive(Clone)]
 pub(super) struct WriterQueue {
     jobs: mpsc::UnboundedSender<WriterJob>,
@@ -91,8 +91,7 @@ impl WriterQueue {
         (Self { jobs }, receiver)
     }
 
-    /// Hands `work` over. The queue is bounded by what openraft keeps in flight; sending never
-    /// waits.
+    /// Queues `work` without blocking. The queue is bounded by what openraft keeps in flight.
     pub(super) fn send(
         &self,
         shared: &LogCore,
@@ -110,8 +109,8 @@ impl WriterQueue {
     }
 }
 
-/// Writes until the last [`WriterQueue`] is gone. After an error it only answers, with that error.
-/// Sends the index of the last purged entry to `purged` once that purge is durable.
+/// Writes until the last [`WriterQueue`] is dropped. After an error, it fails every job with that
+/// error. Sends the index of the last purged entry to `purged` once that purge is durable.
 pub(super) async fn run(
     shared: Arc<LogCore>,
     mut jobs: mpsc::UnboundedReceiver<WriterJob>,
@@ -136,7 +135,7 @@ pub(super) async fn run(
     }
 }
 
-/// `first` and what has queued up behind it, up to the bounds.
+/// Collects `first` and the jobs queued after it, up to the batch limits.
 fn gather(
     first: WriterJob,
     jobs: &mut mpsc::UnboundedReceiver<WriterJob>,
@@ -152,7 +151,7 @@ fn gather(
     fold
 }
 
-/// Makes all of `fold` durable, then lets memory know.
+/// Makes all jobs in `fold` durable, then updates the in-memory state.
 fn write(shared: &LogCore, fold: &[WriterJob]) -> Result<(), Error> {
     let mut batch = LogWriteBatch::default();
     for job in fold {
@@ -184,18 +183,18 @@ fn write(shared: &LogCore, fold: &[WriterJob]) -> Result<(), Error> {
 /// The last committed entry, if there is one.
 pub(super) type CommittedLogId = Option<LogId>;
 
-/// A batch in the making.
+/// A batch under construction.
 #[derive(Default)]
 struct LogWriteBatch {
     writes: WriteBatch,
-    /// False while there is nothing in it that must survive a power cut.
+    /// Whether the batch contains anything that must survive a power failure.
     sync: bool,
     entries: usize,
     bytes: u64,
     vote: Option<Vote>,
-    /// The newest word on what is committed.
+    /// The latest committed position.
     committed: Option<CommittedLogId>,
-    /// Bytes of log before the first entry, where a purge had to look that up.
+    /// The position at which the first entry starts, if a purge had to look it up.
     start_bytes: Option<u64>,
 }
 
@@ -229,13 +228,13 @@ impl LogWriteBatch {
                 self.writes.delete_range(ENTRY, entry_key(*from), entry_key(*to))
             }
             LogChange::Purge { upto, measure } => self.purge(shared, *upto, *measure)?,
-            // All that was written before is durable already.
+            // All earlier writes are already durable.
             LogChange::Sync => {}
         }
         Ok(())
     }
 
-    /// The last guard before acknowledged writes could be lost: the state must have them, durably.
+    /// The final guard against losing acknowledged writes: the state must hold them durably.
     fn purge(&mut self, shared: &LogCore, upto: LogId, measure: bool) -> Result<(), Error> {
         let durable = (shared.hooks.durable_applied)()?;
         if durable.is_none_or(|durable| durable < upto.index()) {
@@ -249,7 +248,7 @@ impl LogWriteBatch {
         Ok(())
     }
 
-    /// Adds what is committed, once, behind the entries that it speaks of.
+    /// Adds the committed position once, after the entries that it refers to.
     fn put_committed(&mut self) {
         match self.committed {
             None => {}

@@ -1,4 +1,4 @@
-//! The leader's side of a join: gives a node its id.
+//! The leader's side of a join: assigns the node an ID.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,16 +13,16 @@ use crate::network::GROUP;
 use crate::node::{NodeNetwork, RaftNode};
 use crate::read::fresh_view::ReadConsistency;
 
-/// How long the node that asks may take to answer at the address that it names.
+/// How long the joining node may take to respond at its advertised address.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
-/// How long what others have written may take to show.
+/// The timeout of the linearizable read of `_nodes`.
 const READ_PATIENCE: Duration = Duration::from_secs(5);
 
 impl RaftNode {
-    /// Gives the node that asks an id. One data folder always gets the same id.
+    /// Assigns the joining node an ID. The same data directory always gets the same ID.
     ///
     /// # Errors
-    /// When the same request may succeed later. A refusal is an answer.
+    /// If the same request may succeed later. A permanent rejection is returned as a response.
     pub(crate) async fn join_here(
         self: &Arc<Self>,
         request: &proto::JoinRequest,
@@ -80,8 +80,8 @@ impl RaftNode {
                     request.replaces
                 ));
             }
-            // The former node at this address is gone. With a certificate of the same name it may
-            // be elsewhere.
+            // The previous node at this address is gone. A node with the same certificate name may
+            // still be running elsewhere.
             let namesake = records.iter().find(|(id, record)| {
                 !request.certificate.is_empty()
                     && record.certificate == request.certificate
@@ -110,7 +110,7 @@ impl RaftNode {
                 certificate: request.certificate.clone(),
                 replaces: Some(request.replaces).filter(|id| *id != 0).or(namesake).or(former),
             };
-            // A join that came to nothing.
+            // Earlier joins from this address that never completed.
             let given_up = records.iter().filter(|(id, other)| {
                 other.peer_addr == request.peer_addr
                     && other.wanted != DesiredRole::Removed
@@ -140,16 +140,16 @@ impl RaftNode {
 }
 
 impl NodeNetwork {
-    /// The answer to a node that has its id.
+    /// The response to a successful join.
     fn joined(&self, node_id: u64) -> proto::JoinResponse {
         let cluster_id = self.identity.cluster_id().to_string();
         proto::JoinResponse { group: GROUP, refused: String::new(), node_id, cluster_id }
     }
 
-    /// The other node at the address that the one that asks names for itself, if there is one.
+    /// The ID of the node at the joining node's advertised address, if it is a different node.
     ///
     /// # Errors
-    /// When nobody answers there: the network may be at fault, and not the address.
+    /// If nothing responds there. The fault may lie with the network rather than the address.
     async fn node_at(&self, request: &proto::JoinRequest) -> Result<Option<u64>, Status> {
         let addr = &request.peer_addr;
         let asked =

@@ -1,12 +1,12 @@
-//! Members of the cluster and their changes.
+//! Cluster membership and membership changes.
 //!
-//! Raft's membership is the only list of members. The system collection `_nodes` holds what is
-//! wanted of them: one document a node, written when it joins ([`join`]) or is to go ([`remove`]).
-//! The leader changes the membership in single steps ([`plan`]) until it is what is wanted
-//! ([`reconcile_members`]). Each step is made only if the membership is still the one that it was
-//! planned for, so requests can be repeated, and another leader goes on where one has stopped.
+//! Raft's membership is the authoritative list of members. The system collection `_nodes` holds the
+//! desired state: one document per node, written when it joins ([`join`]) or is to be removed
+//! ([`remove`]). The leader reconciles the two ([`reconcile_members`]) one step at a time
+//! ([`plan`]). A step runs only if the membership is unchanged since it was planned, so requests
+//! can be retried and a new leader continues where the previous one stopped.
 //!
-//! Node ids are never used again: the document of a removed node stays.
+//! Node IDs are never reused, because the documents of removed nodes are kept.
 
 mod join;
 mod names;

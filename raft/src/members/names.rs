@@ -1,4 +1,4 @@
-//! Names in certificates: a peer speaks only for the node that `_nodes` records for its name.
+//! Certificate names: a peer may act only as the node that `_nodes` records for its name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,20 +8,20 @@ use subtle::ConstantTimeEq;
 
 use crate::options::Options;
 
-/// Certificate names known to this node. Without TLS there are none, and nothing is refused.
+/// Certificate names known to this node. Without TLS there are none, and no peer is rejected.
 #[derive(Debug, Default)]
 pub(crate) struct CertificateNames {
     recorded: ArcSwap<RecordedNames>,
-    /// Names of nodes that have none recorded, as they were seen first.
+    /// The first name seen for each node that has no recorded name.
     seen: Mutex<BTreeMap<u64, String>>,
-    /// `None`: the CA serves this cluster only, and its certificates suffice.
+    /// `None` if the CA serves only this cluster, so that any of its certificates is sufficient.
     shared_ca: Option<SharedCa>,
 }
 
-/// What new nodes need where the CA signs for others, too.
+/// The requirements for new nodes if the CA also issues certificates outside the cluster.
 #[derive(Debug)]
 struct SharedCa {
-    /// Names in their certificates.
+    /// The allowed certificate names.
     names: BTreeSet<String>,
     join_token: String,
 }
@@ -29,14 +29,14 @@ struct SharedCa {
 /// Names recorded in `_nodes`.
 #[derive(Debug, Default)]
 pub(super) struct RecordedNames {
-    /// By node: members, and nodes that are to be.
+    /// The names of members and joining nodes, by node ID.
     pub(super) names: BTreeMap<u64, String>,
-    /// Nodes that are no members any more.
+    /// Removed nodes.
     pub(super) removed: BTreeSet<u64>,
 }
 
 impl CertificateNames {
-    /// Names of a cluster whose CA may sign for others, too.
+    /// `is_ca_shared` is true if the CA also issues certificates outside the cluster.
     pub(crate) fn of(options: &Options, is_ca_shared: bool) -> Self {
         let shared_ca = is_ca_shared.then(|| SharedCa {
             names: options.peer_names.iter().map(|name| name.to_lowercase()).collect(),
@@ -45,10 +45,10 @@ impl CertificateNames {
         Self { shared_ca, ..Self::default() }
     }
 
-    /// Whether a node that is no member yet may join with this certificate and token.
+    /// Checks whether a new node may join with this certificate name and token.
     ///
     /// # Errors
-    /// Says what is missing.
+    /// Describes the unmet requirement.
     pub(super) fn check_new(&self, name: &str, token: &str) -> Result<(), String> {
         let Some(shared) = &self.shared_ca else { return Ok(()) };
         self.check_listed(name)?;
@@ -80,11 +80,11 @@ impl CertificateNames {
         }
     }
 
-    /// Whether a peer whose certificate has this name may speak for node `id`, which may be a
-    /// member already.
+    /// Checks whether a peer with this certificate name may act as node `id`, which may or may not
+    /// be a member yet.
     ///
     /// # Errors
-    /// Says why it may not.
+    /// Describes why it may not.
     pub(crate) fn check(&self, name: Option<&str>, id: u64, is_member: bool) -> Result<(), String> {
         let Some(name) = name else { return Ok(()) };
         let recorded = self.recorded.load();
@@ -106,7 +106,7 @@ impl CertificateNames {
                 "the peer claims to be node {id}, but presented the certificate of node {other}"
             ));
         }
-        // A new cluster knows its first members by their addresses only.
+        // A new cluster knows its founding members only by address.
         if !is_member {
             self.check_listed(name)?;
         }
@@ -119,7 +119,7 @@ impl CertificateNames {
         self.recorded.store(recorded.into());
     }
 
-    /// Names that are to be recorded.
+    /// Names that have been seen but not yet recorded.
     pub(super) fn unrecorded_names(&self) -> BTreeMap<u64, String> {
         self.seen.lock().clone()
     }

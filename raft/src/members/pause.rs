@@ -1,8 +1,8 @@
-//! Pausing a member: whether the others can serve alone, and who leads meanwhile.
+//! Pausing a member: checking that the others can serve without it, and moving leadership away.
 //!
-//! A paused node refuses requests of apps, and nothing else: it has all of the log, and votes. So a
-//! pause never costs the cluster its majority. It may even have to lead, where it alone has the end
-//! of the log; then it hands over as soon as another node can.
+//! A paused node only rejects application requests. It still replicates and votes, so a pause never
+//! costs the cluster its quorum. It may even have to lead if it alone has the latest entries; it
+//! then transfers leadership as soon as another node is eligible.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,20 +15,19 @@ use super::reports::SILENCE_MAX;
 use crate::error::Error;
 use crate::node::RaftNode;
 
-/// How long a paused leader waits after an attempt to hand over that failed: each may hold writes
-/// up.
+/// How long a paused leader waits after a failed transfer, because each attempt may delay writes.
 const HAND_OVER_PAUSE: Duration = Duration::from_secs(5);
 
-/// Why a member is not paused or resumed.
+/// Why a member cannot be paused or resumed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PauseError {
     /// There is no such member.
     #[error("node {0} is not a member of the cluster")]
     UnknownNode(u64),
-    /// The cluster needs it now, or its program cannot be paused; says what to do first.
+    /// The cluster needs the node, or its version cannot be paused. The message says what to do.
     #[error("{0}")]
     Refused(String),
-    /// It could not be tried.
+    /// The request could not be carried out.
     #[error(transparent)]
     Failed(#[from] Error),
 }
@@ -44,13 +43,13 @@ impl From<PromoteError> for PauseError {
 }
 
 impl RaftNode {
-    /// Refuses a pause of `id` that would leave no majority of voters to serve apps.
+    /// Rejects pausing `id` if fewer than a majority of the voters would be serving applications.
     pub(crate) fn check_pause(&self, id: u64) -> Result<(), PauseError> {
         self.check_can_pause(id)?;
         if self.serves(id) == Some(false) { Ok(()) } else { self.check_others_serve(id) }
     }
 
-    /// Refuses if fewer than a majority of voters serves apps without the voter `id`.
+    /// Fails if fewer than a majority of the voters serve applications without the voter `id`.
     pub(crate) fn check_others_serve(&self, id: u64) -> Result<(), PauseError> {
         let voters: BTreeSet<u64> = self.network.peers.voters().into_iter().collect();
         if !voters.contains(&id) {
@@ -69,7 +68,7 @@ impl RaftNode {
         )))
     }
 
-    /// Refuses members whose program would take the request for another one.
+    /// Rejects members whose version would misinterpret a pause or resume request.
     pub(crate) fn check_can_pause(&self, id: u64) -> Result<(), PauseError> {
         if id == self.options.node_id {
             return Ok(());
@@ -89,7 +88,7 @@ impl RaftNode {
         }
     }
 
-    /// Whether a member takes requests of apps; `None`: it does not answer.
+    /// Whether a member accepts application requests, or `None` if it does not respond.
     pub(crate) fn serves(&self, id: u64) -> Option<bool> {
         if id == self.options.node_id {
             return Some(!self.upkeep.plans.is_paused());
@@ -101,7 +100,7 @@ impl RaftNode {
     }
 }
 
-/// Hands the leadership over while this node is paused and leads.
+/// Transfers leadership if this node is a paused leader.
 pub(crate) async fn leave_leadership(node: Arc<RaftNode>) {
     if !node.upkeep.plans.is_paused() || !node.consensus.is_leader() {
         return;

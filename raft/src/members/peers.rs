@@ -1,4 +1,4 @@
-//! The other nodes: where they are and how to talk to them.
+//! The other nodes' addresses and RPC clients.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use crate::types::{MemberAddresses, Membership, StoredMembership};
 pub(crate) struct Peers {
     channels: Arc<PeerConnections>,
     identity: Arc<NodeIdentity>,
-    /// Members until Raft knows them: from the command line, or from a member.
+    /// The members until Raft knows them, from the command line or from another member.
     initial: Arc<RwLock<InitialMembers>>,
     /// Set once Raft runs.
     raft: Arc<RwLock<Option<Raft>>>,
 }
 
-/// The members that a node begins with.
+/// The members known at startup.
 struct InitialMembers {
     nodes: BTreeMap<u64, MemberAddresses>,
     voters: Vec<u64>,
@@ -40,13 +40,13 @@ impl Peers {
         Self { channels, identity, initial: Arc::new(RwLock::new(initial)), raft: Arc::default() }
     }
 
-    /// Takes over the membership that a member has sent.
+    /// Adopts a membership received from another member.
     pub(crate) fn learn(&self, membership: &Membership) {
         let nodes = membership.nodes().map(|(id, peer)| (*id, peer.clone())).collect();
         *self.initial.write() = InitialMembers { nodes, voters: membership.voter_ids().collect() };
     }
 
-    /// From now on the members are those of Raft's membership.
+    /// Switches to Raft's membership as the source of members.
     pub(crate) fn attach(&self, raft: Raft) {
         *self.raft.write() = Some(raft);
     }
@@ -56,7 +56,7 @@ impl Peers {
         self.identity.node_id()
     }
 
-    /// The membership in force here.
+    /// This node's effective membership.
     pub(crate) fn membership(&self) -> Option<Arc<StoredMembership>> {
         let raft = self.raft.read();
         let metrics = raft.as_ref()?.server_metrics();
@@ -65,7 +65,7 @@ impl Peers {
         known.then_some(membership)
     }
 
-    /// All members by id, this node too.
+    /// All members by ID, including this node.
     pub(crate) fn all(&self) -> BTreeMap<u64, MemberAddresses> {
         match self.membership() {
             Some(membership) => membership.nodes().map(|(id, peer)| (*id, peer.clone())).collect(),
@@ -119,7 +119,7 @@ impl Peers {
         self.channels.client_at_address(addr)
     }
 
-    /// The address on a message.
+    /// The target header for a message to node `to`.
     pub(crate) fn target(&self, to: u64) -> proto::Target {
         self.identity.target(to)
     }

@@ -1,4 +1,4 @@
-//! Which single change of the membership comes next.
+//! Plans the next membership change.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,30 +12,30 @@ pub(super) struct MembershipState<'a> {
     pub(super) leader: u64,
     pub(super) membership: &'a Membership,
     pub(super) records: &'a MemberRecords,
-    /// Nodes that answer, the leader too; also those that are no members yet.
+    /// Nodes that respond, including the leader and nodes that are not members yet.
     pub(super) up: BTreeSet<u64>,
-    /// Learners that have caught up and that all voters which are up reach.
+    /// Learners that have caught up and are reachable from all running voters.
     pub(super) fit: BTreeSet<u64>,
 }
 
 /// A single change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum MembershipStep {
-    /// Ends a change of voters that a former leader has begun.
+    /// Completes a voter change (joint consensus) that a previous leader started.
     Settle,
-    /// A node begins to receive the log.
+    /// Starts replicating the log to a node.
     AddLearner(u64),
-    /// Notes that the second node is to go, now that the first can take its place.
+    /// Marks the second node for removal, now that the first can replace it.
     Replace(u64, u64),
-    /// These vote from now on. Others that voted are no members any more.
+    /// Sets the voters. Previous voters that are not in the set leave the cluster.
     SetVoters(BTreeSet<u64>),
-    /// A member that does not vote goes.
+    /// Removes a non-voting member.
     RemoveLearner(u64),
-    /// The leader itself is to go: another one leads first.
+    /// Transfers leadership, because the leader itself is to be removed.
     HandOver,
 }
 
-/// The step as log lines name it.
+/// The step's description in logs.
 impl fmt::Display for MembershipStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -53,7 +53,7 @@ impl fmt::Display for MembershipStep {
 }
 
 impl MembershipStep {
-    /// The nodes that are no members any more after this step.
+    /// The nodes that this step removes from the cluster.
     pub(super) fn leavers(&self, now: &Membership) -> Vec<u64> {
         match self {
             Self::SetVoters(voters) => now.voter_ids().filter(|id| !voters.contains(id)).collect(),
@@ -68,7 +68,7 @@ pub(super) fn healthy(voters: &BTreeSet<u64>, up: &BTreeSet<u64>) -> bool {
     voters.intersection(up).count() > voters.len() / 2
 }
 
-/// The next change; `None` when nothing can or has to be done now.
+/// The next change, or `None` if none is needed or currently possible.
 pub(super) fn next(now: &MembershipState<'_>) -> Option<MembershipStep> {
     let [voters] = now.membership.get_joint_config().as_slice() else {
         return Some(MembershipStep::Settle);
@@ -98,7 +98,7 @@ pub(super) fn next(now: &MembershipState<'_>) -> Option<MembershipStep> {
         now.fit.iter().copied().find(|id| wanted(*id, DesiredRole::Voter) && !voters.contains(id));
     let leaves =
         voters.iter().copied().find(|id| wanted(*id, DesiredRole::Removed) && *id != now.leader);
-    // One in the place of another, if that can be; else whichever can be.
+    // Prefer swapping one voter for another; otherwise add or remove one.
     for (joins, leaves) in [(joins, leaves), (joins, None), (None, leaves)] {
         let mut target = voters.clone();
         target.extend(joins);

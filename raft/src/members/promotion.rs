@@ -1,5 +1,4 @@
-//! Promotion: making a chosen replica the leader, without losing a write and without clients
-//! noticing.
+//! Promotion: transfers leadership to a chosen replica without losing writes or disrupting clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,53 +11,53 @@ use crate::node::{NodeConsensus, NodeNetwork, RaftNode};
 /// Whether a replica can be made the leader, and why not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Promotion {
-    /// True when every check holds.
+    /// True if every check passes.
     pub eligible: bool,
-    /// Each check with its figure.
+    /// The individual checks.
     pub checks: Vec<EligibilityCheck>,
 }
 
 /// One condition of a promotion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EligibilityCheck {
-    /// A stable word.
+    /// A stable identifier.
     pub name: String,
-    /// True when it holds.
+    /// True if the check passes.
     pub ok: bool,
-    /// The figure behind it.
+    /// The observed value.
     pub detail: String,
 }
 
-/// A promotion that came about.
+/// A successful promotion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderPromotion {
     /// The new leader.
     pub leader: u64,
     /// Its term.
     pub term: u64,
-    /// How long it took, milliseconds; 0: the node led already.
+    /// The duration in milliseconds, or 0 if the node was already the leader.
     pub took_ms: u64,
 }
 
-/// Why a promotion did not come about.
+/// Why a promotion failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PromoteError {
-    /// The replica is not fit; nothing has changed.
+    /// The replica is not eligible; nothing has changed.
     #[error("the replica is not currently eligible to become the leader")]
     NotEligible(Vec<EligibilityCheck>),
     /// There is no such member.
     #[error("node {0} is not a member of the cluster")]
     UnknownNode(u64),
-    /// It could not be tried or did not succeed.
+    /// The promotion could not be attempted or did not succeed.
     #[error(transparent)]
     Failed(#[from] Error),
 }
 
-/// How long a new leader may take to say so.
+/// How long to wait for the new leader to announce itself.
 const TRANSFER_PATIENCE: Duration = Duration::from_secs(3);
 /// The state of a replica that could lead.
 const SERVING: &str = "serving";
-/// How often a replica that is a little behind is looked at again.
+/// How often a slightly lagging replica is checked again.
 const LOOK: Duration = Duration::from_millis(10);
 
 impl Promotion {
@@ -120,8 +119,8 @@ impl RaftNode {
         Promotion::of(checks)
     }
 
-    /// Makes `node` the leader. Runs on the leader; one at a time. Continues if the caller goes
-    /// away: an aborted promotion would leave the intake stopped.
+    /// Makes `node` the leader. Runs on the leader, one promotion at a time. Continues if the
+    /// caller is cancelled, because an aborted promotion would leave the intake stopped.
     pub(crate) async fn promote_here(
         self: &Arc<Self>,
         node: u64,
@@ -165,7 +164,7 @@ impl RaftNode {
                 return Err(PromoteError::NotEligible(vec![check("drain", false, detail)]));
             }
         }
-        // Everything decided is applied here; the replica gets the last of it in a moment.
+        // Everything decided is applied here, and the replica is about to receive the last of it.
         let patience = self.options.election_min;
         let ready = self.consensus.wait_until_level(node, patience).await
             && self.network.answers(node, patience).await;
@@ -204,7 +203,7 @@ impl RaftNode {
         }
     }
 
-    /// A replica that is only a little behind, or was silent for a moment, is given some time.
+    /// Waits until `deadline` for a replica whose only failed check is its lag.
     async fn wait_until_fit(&self, node: u64, deadline: Instant) -> Result<(), PromoteError> {
         loop {
             let now = self.eligibility(node);
@@ -221,8 +220,8 @@ impl RaftNode {
 }
 
 impl NodeNetwork {
-    /// Whether the replica answers, now: a transfer to one that has just died leaves the cluster
-    /// without a leader.
+    /// Whether the replica responds right now. A transfer to one that has just crashed would leave
+    /// the cluster without a leader.
     async fn answers(&self, node: u64, patience: Duration) -> bool {
         let Some(mut client) = self.peers.client(node, crate::network::Lane::Control) else {
             return false;
@@ -237,8 +236,7 @@ impl NodeNetwork {
 }
 
 impl NodeConsensus {
-    /// Waits, while writes wait too, until the replica has all of the log; false when it takes too
-    /// long.
+    /// Waits, with writes paused, until the replica has the whole log. Returns false on timeout.
     async fn wait_until_level(&self, node: u64, patience: Duration) -> bool {
         let deadline = Instant::now() + patience;
         while self.replication_lag(node) != Some(0) {

@@ -1,4 +1,4 @@
-//! The leader makes the membership what `_nodes` says is wanted.
+//! The leader reconciles Raft's membership with the desired state in `_nodes`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use crate::node::{NodeConsensus, NodeStorage, RaftNode};
 use crate::runtime::spawn::run_blocking;
 use crate::types::{MemberAddresses, StoredMembership};
 
-/// How often the leader looks whether there is something to do.
+/// How often the leader checks for pending changes.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How long a node that is to be added may take to answer.
+/// How long a joining or leaving node may take to respond.
 const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
-/// How long one change may take. It continues after that and is checked again.
+/// How long to wait for one change. After that, it continues in the background and is rechecked.
 const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Runs as long as the node does; works while it leads.
+/// Runs for the node's lifetime, and changes the membership while the node leads.
 pub(crate) async fn reconcile_members(node: Arc<RaftNode>) {
     loop {
         let done = node.look_after_members().await;
@@ -42,8 +42,8 @@ pub(crate) async fn reconcile_members(node: Arc<RaftNode>) {
 }
 
 impl RaftNode {
-    /// Keeps the names in certificates, and on the leader makes the next change; false when there
-    /// is none.
+    /// Synchronizes certificate names and, on the leader, makes the next change. Returns false if
+    /// there is none.
     async fn look_after_members(self: &Arc<Self>) -> Result<bool, Error> {
         let has_tls = self.network.connector.certificate_expires_ms().is_some();
         if !self.consensus.is_leader() && !has_tls {
@@ -97,8 +97,8 @@ impl RaftNode {
         }
     }
 
-    /// Has nodes that are to go finish their requests, and take no more; true while one of them is
-    /// at it. It asks again each time: a node may have restarted.
+    /// Asks the nodes being removed to drain. Returns true while any of them is still serving. The
+    /// request is repeated on every call, because a node may have restarted.
     async fn has_open_requests(&self, leavers: &[u64]) -> bool {
         let up = self.upkeep.reachable_members();
         let is_serving = |id: &&u64| {
@@ -118,8 +118,8 @@ impl RaftNode {
         !serving.is_empty()
     }
 
-    /// Takes over the names that are recorded, and records those of members that have none: the
-    /// leader all that it has seen, the others the leader's.
+    /// Loads the recorded certificate names, and records missing ones. The leader records every
+    /// member's name that it has seen; other nodes record only the leader's.
     async fn keep_names(
         &self,
         revision: u64,
@@ -187,7 +187,7 @@ impl RaftNode {
         self.consensus.submit_records(command).await
     }
 
-    /// Has the voter lead that is best placed to.
+    /// Transfers leadership to the most suitable voter.
     pub(crate) async fn hand_over(self: &Arc<Self>) -> Result<bool, Error> {
         let mut others = self.network.peers.voters();
         others.retain(|id| *id != self.options.node_id);
@@ -205,7 +205,7 @@ impl RaftNode {
         Ok(false)
     }
 
-    /// Nodes that answer, this one too. Those that are to become members are asked now.
+    /// The nodes that respond, including this one. Joining nodes are probed now.
     async fn up(&self, records: &MemberRecords, stored: &StoredMembership) -> BTreeSet<u64> {
         let mut up = self.upkeep.reachable_members();
         up.insert(self.options.node_id);
@@ -226,8 +226,8 @@ impl RaftNode {
         up
     }
 
-    /// Learners that could vote: they have caught up and have all files, and every voter that is
-    /// up, at least a majority, reaches them.
+    /// Learners that are ready to vote: they have caught up, have all files, and are reachable from
+    /// every running voter. The running voters must be a majority.
     fn fit(&self, stored: &StoredMembership) -> BTreeSet<u64> {
         let voters: Vec<u64> = stored.voter_ids().collect();
         let now = self.upkeep.clock.monotonic();
@@ -236,9 +236,9 @@ impl RaftNode {
                 .member_report(id)
                 .filter(|heard| now.saturating_sub(heard.at) <= SILENCE_MAX)
         };
-        // Each reachable voter reports whether it reaches the learner. One that recovers from a
-        // lost disk does not vote yet. It may wait for a node that this learner is to replace, so
-        // its report is not waited for.
+        // Each reachable voter reports whether it can reach the learner. A voter that is recovering
+        // from a lost disk is ignored: it does not vote yet, and may be waiting for the node that
+        // this learner is to replace.
         let reached_by = |voter: u64, id: u64| match voter == self.options.node_id {
             true => Some(fresh(id).is_some()),
             false => {
@@ -278,11 +278,11 @@ impl NodeStorage {
         read.await.map_err(Error::Fenced)
     }
 
-    /// Whether a node that is no member was removed.
+    /// Whether `id` is a former member that was removed.
     pub(crate) async fn has_removed(&self, id: u64) -> bool {
         let engine = self.engine.clone();
         let removed = run_blocking(self.spawner.as_ref(), move || {
-            // A proposed membership may still be lost.
+            // Use the applied membership, because a proposed one may still be lost.
             let members = engine.membership().ok()?.membership?;
             let view = engine.view().ok()?;
             Some(!members.nodes.contains_key(&id) && record::removed(&view, id).ok()?)
@@ -292,7 +292,8 @@ impl NodeStorage {
 }
 
 impl NodeConsensus {
-    /// Writes to `_nodes`. `Ok(false)`: others have written since `revision`, read again.
+    /// Writes to `_nodes`. Returns `Ok(false)` on a conflict with a write after `revision`; the
+    /// caller must read again.
     pub(super) async fn write_records(
         &self,
         revision: u64,
@@ -302,7 +303,7 @@ impl NodeConsensus {
         self.submit_records(record::write(revision, new, changed, None)).await
     }
 
-    /// Has the cluster decide what [`record::write`] has made.
+    /// Submits a command built by [`record::write`].
     async fn submit_records(
         &self,
         command: Result<proto::Command, aerodb_engine::prepare::Error>,
@@ -323,14 +324,14 @@ impl NodeConsensus {
         }
     }
 
-    /// One change, if the membership is still `planned_for`.
+    /// Makes one change, if the membership is still `planned_for`.
     async fn change(
         &self,
         change: ChangeMembers<u64, MemberAddresses>,
         retain: bool,
         planned_for: &StoredMembership,
     ) -> Result<bool, Error> {
-        // A transfer of leadership would be cut off by it, or it by the transfer.
+        // A membership change and a leadership transfer would interrupt each other.
         let _one = self.promoting.lock().await;
         let unchanged =
             Precondition::LastMembershipLogId { last_membership_log_id: *planned_for.log_id() };

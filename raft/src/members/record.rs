@@ -17,10 +17,10 @@ const NODES: SystemCollection =
 /// The audit log. The API declares its indexes.
 const AUDIT: SystemCollection =
     SystemCollection { name: "_audit", indexes: &[], history_seconds: 0 };
-/// Documents that are read at a time.
+/// The number of documents read per page.
 const PAGE: usize = 1_000;
 
-/// The wanted role of a node.
+/// The desired role of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum DesiredRole {
@@ -29,7 +29,7 @@ pub(super) enum DesiredRole {
     Voter,
     /// It is a read replica.
     Learner,
-    /// It is no member any more.
+    /// It is removed from the cluster.
     Removed,
 }
 
@@ -37,30 +37,30 @@ pub(super) enum DesiredRole {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct MemberRecord {
     pub(super) wanted: DesiredRole,
-    /// Where clients and the other nodes reach it.
+    /// The node's client and peer addresses.
     pub(super) http_addr: String,
     pub(super) peer_addr: String,
-    /// Names the data folder that the id was given to, in hexadecimal; empty for the first members.
+    /// Identifies the data directory that was assigned the ID, in hex. Empty for founding members.
     pub(super) incarnation: String,
     /// The name in its certificate; empty without TLS.
     pub(super) certificate: String,
-    /// The member whose place it takes once it can vote.
+    /// The member that it replaces once it can vote.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) replaces: Option<u64>,
 }
 
 pub(super) type MemberRecords = BTreeMap<u64, MemberRecord>;
 
-/// A member whose place another one takes.
+/// The replacement of one member by another.
 pub(super) struct MemberReplacement {
     pub(super) replaced: u64,
     pub(super) replaced_by: u64,
-    /// The wall clock, milliseconds since the epoch.
+    /// The wall-clock time in Unix milliseconds.
     pub(super) now_ms: u64,
     pub(super) random: [u8; 16],
 }
 
-/// The entry of the audit log for a replacement.
+/// The audit log entry for a replacement.
 #[derive(Serialize)]
 struct ReplacementEntry {
     time: String,
@@ -86,7 +86,7 @@ impl MemberReplacement {
         }
     }
 
-    /// A UUID of version 7: entries are listed by the times in their ids.
+    /// A UUIDv7, because entries are sorted by the timestamps in their IDs.
     fn entry_id(&self) -> String {
         let random = u128::from_be_bytes(self.random) & ((1_u128 << 80) - 1);
         let id = (u128::from(self.now_ms) << 80) | random;
@@ -98,7 +98,7 @@ impl MemberReplacement {
 }
 
 impl MemberRecord {
-    /// A record of a member that has none.
+    /// Creates a record for a member that has none.
     pub(super) fn of(peer: &MemberAddresses, wanted: DesiredRole) -> Self {
         let (http_addr, peer_addr) = (peer.http_addr.clone(), peer.peer_addr.clone());
         Self { wanted, http_addr, peer_addr, ..Self::default() }
@@ -147,7 +147,7 @@ pub(super) fn read(view: &StateView) -> Result<MemberRecords, QueryError> {
     }
 }
 
-/// Whether `node` was removed: its document says so.
+/// Whether the document of `node` marks it as removed.
 pub(super) fn removed(view: &StateView, node: u64) -> Result<bool, QueryError> {
     let Some(nodes) = view.system_collection(NODES.name) else { return Ok(false) };
     let document = view.get(&nodes, &node.to_string())?;
@@ -156,9 +156,9 @@ pub(super) fn removed(view: &StateView, node: u64) -> Result<bool, QueryError> {
         .is_some_and(|document| MemberRecord::read(&document).wanted == DesiredRole::Removed))
 }
 
-/// The command that writes `changed`, and the audit log's entry for `replacement`. It is refused
-/// when one of them has changed since `read_revision`, or when `new`, an id that no node has had,
-/// has been taken since.
+/// Builds the command that writes `new`, `changed` and the audit log entry for `replacement`. It is
+/// rejected if one of these documents has changed since `read_revision`, or if the previously
+/// unused ID in `new` has been taken.
 pub(super) fn write(
     read_revision: u64,
     new: Option<(u64, &MemberRecord)>,

@@ -1,4 +1,4 @@
-//! The leader's side of a removal: whether a member can go, and the note that it is to.
+//! The leader's side of a removal: checks that a member can be removed, and marks it for removal.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,19 +11,19 @@ use crate::error::Error;
 use crate::node::RaftNode;
 use crate::read::fresh_view::ReadConsistency;
 
-/// How long what others have written may take to show.
+/// The timeout of the linearizable read of `_nodes`.
 const READ_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Why a member is not removed.
+/// Why a member cannot be removed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RemoveError {
     /// There is no such member.
     #[error("node {0} is not a member of the cluster")]
     UnknownNode(u64),
-    /// The cluster could not do without it now; says what to do first.
+    /// The cluster currently needs the node. The message says what to do first.
     #[error("{0}")]
     Refused(String),
-    /// It could not be tried.
+    /// The request could not be carried out.
     #[error(transparent)]
     Failed(#[from] Error),
 }
@@ -38,7 +38,7 @@ fn list(ids: impl IntoIterator<Item = u64>) -> String {
 }
 
 impl RaftNode {
-    /// Notes that a member is to go; the membership follows.
+    /// Marks a member for removal. The reconciler then changes the membership.
     pub(crate) async fn remove_here(self: &Arc<Self>, id: u64) -> Result<(), RemoveError> {
         let _one = self.consensus.joining.lock().await;
         loop {
@@ -49,7 +49,7 @@ impl RaftNode {
         }
     }
 
-    /// `Ok(false)`: others have written meanwhile.
+    /// Returns `Ok(false)` on a conflict with a concurrent write.
     async fn note_removal(self: &Arc<Self>, id: u64) -> Result<bool, RemoveError> {
         let ((revision, records), members) =
             (self.storage.records().await?, self.network.peers.all());

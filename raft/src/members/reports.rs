@@ -1,4 +1,4 @@
-//! What the members report of themselves: each node asks the others now and then.
+//! Member statuses: each node polls the others periodically.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,17 +14,16 @@ use crate::node::{NodeUpkeep, RaftNode};
 use crate::start::bootstrap;
 use crate::time::cluster_clock::VoterClock;
 
-/// How often the leader is asked how it is: what its followers show is so much older than what it
-/// shows.
+/// How often the leader's status is polled. A follower's view of it is up to this much out of date.
 pub(crate) const ASK_EVERY: Duration = Duration::from_millis(500);
 /// Age up to which a member's status is reused for the topology.
 pub(crate) const FRESH: Duration = Duration::from_millis(100);
-/// How long the topology waits for members that are asked again.
+/// How long the topology waits for refreshed statuses.
 pub(crate) const ASK_AGAIN_PATIENCE: Duration = Duration::from_millis(200);
 /// After this much silence a member counts as unreachable.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(2_000);
 
-/// Asks members whose status is outdated. It does not wait long for silent ones.
+/// Refreshes outdated statuses, waiting only briefly for unresponsive members.
 pub(crate) async fn refresh_statuses(node: &Arc<RaftNode>) {
     let now = node.upkeep.clock.monotonic();
     let fresh = |id: &u64| {
@@ -35,7 +34,7 @@ pub(crate) async fn refresh_statuses(node: &Arc<RaftNode>) {
     drop(timeout(ASK_AGAIN_PATIENCE, asked).await);
 }
 
-/// Asks all other members anew, until each has answered or counts as unreachable.
+/// Polls all other members until each has responded or counts as unreachable.
 pub(crate) async fn ask_anew(node: &Arc<RaftNode>) {
     let begun = node.upkeep.clock.monotonic();
     let others = node.network.peers.others().into_keys();
@@ -57,7 +56,7 @@ async fn ask_until_heard(node: Arc<RaftNode>, id: u64, begun: Duration) {
     }
 }
 
-/// Asks a member for its status, and notes it.
+/// Requests and records a member's status.
 pub(crate) async fn ask(node: Arc<RaftNode>, id: u64) {
     let Some(mut client) = node.network.peers.client(id, Lane::Control) else { return };
     // A node that has lost its data learns the members from this request.
@@ -71,7 +70,7 @@ pub(crate) async fn ask(node: Arc<RaftNode>, id: u64) {
         membership: membership.map(|membership| convert::stored_membership_proto(&membership)),
         asks_membership: false,
     };
-    // The answer describes the state at this moment or earlier.
+    // The response is dated conservatively, from when the request was sent.
     let asked = node.upkeep.clock.monotonic();
     if let Ok(Ok(response)) = timeout(ASK_EVERY, client.status(request)).await {
         let status = response.into_inner();
@@ -92,8 +91,8 @@ pub(crate) async fn ask(node: Arc<RaftNode>, id: u64) {
         if status.removed {
             return node.storage.fence.retire(bootstrap::REMOVED);
         }
-        // A leader that is cut off with this node knows of nothing newer either: what it says
-        // counts as of the moment when a majority stood behind it.
+        // A leader that is partitioned together with this node knows nothing newer either, so its
+        // report is dated from when it last had a quorum.
         if let Some(age) = status.quorum_age_ms {
             let heard_now = aerodb_engine::planted!("age-from-arrival");
             let at = if heard_now {
@@ -105,7 +104,7 @@ pub(crate) async fn ask(node: Arc<RaftNode>, id: u64) {
             node.upkeep.commit_reports.lock().note(at, status.committed.map_or(0, |id| id.index));
         }
         let at = node.upkeep.clock.monotonic();
-        // The clock was read between the question and the answer.
+        // The member read its clock between the request and the response.
         let clock = match status.clock_ms as i64 {
             0 => VoterClock::Never,
             wall => {
@@ -122,7 +121,7 @@ impl NodeUpkeep {
         self.member_reports.lock().get(&node).cloned()
     }
 
-    /// The members that this node has just heard from.
+    /// The members that have responded recently.
     pub(crate) fn reachable_members(&self) -> BTreeSet<u64> {
         let now = self.clock.monotonic();
         let heard = self.member_reports.lock();

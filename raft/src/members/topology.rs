@@ -9,11 +9,11 @@ use crate::time::cluster_clock::VoterClock;
 /// The cluster as one node sees it.
 #[derive(Clone, Debug, Default)]
 pub struct Topology {
-    /// The cluster's id; empty before its first leader named it.
+    /// The cluster ID; empty until it is known.
     pub cluster_id: String,
     /// The Raft term.
     pub term: u64,
-    /// The leader, if one is known and a majority stands behind it.
+    /// The leader, if one is known and has a quorum.
     pub leader: Option<u64>,
     /// The revision that this node has applied.
     pub revision: u64,
@@ -28,7 +28,7 @@ pub struct Topology {
 /// The health of the majority.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Quorum {
-    /// Voters.
+    /// The number of voters.
     pub size: usize,
     /// Voters that respond and are not recovering.
     pub healthy: usize,
@@ -45,39 +45,39 @@ pub struct NodeStatus {
     pub role: &'static str,
     /// `healthy`, `lagging`, `recovering`, `paused`, `unreachable`.
     pub state: &'static str,
-    /// Where clients reach it.
+    /// Its client address.
     pub http_addr: String,
-    /// Where the other nodes reach it.
+    /// Its peer address.
     pub peer_addr: String,
-    /// Its program's version; empty while it is not reachable.
+    /// The version of its binary; empty while it is unreachable.
     pub version: String,
     /// Whether its binary is fully optimized, if it reports that.
     pub is_optimized: Option<bool>,
-    /// The highest feature level that its program supports; 0 while that is not known.
+    /// The highest feature level that its binary supports; 0 if unknown.
     pub feature_level: u32,
     /// How far its clock is ahead of the majority's, milliseconds, as far as it knows.
     pub clock_ahead_ms: Option<i64>,
-    /// When its certificate for the other nodes expires, milliseconds since the epoch.
+    /// When its peer certificate expires, in Unix milliseconds.
     pub certificate_expires_ms: Option<u64>,
-    /// When the certificate that clients are shown expires, milliseconds since the epoch.
+    /// When its HTTPS certificate expires, in Unix milliseconds.
     pub https_certificate_expires_ms: Option<u64>,
     /// Its zone.
     pub zone: String,
-    /// Since its process started, milliseconds.
+    /// The uptime of its process, in milliseconds.
     pub uptime_ms: u64,
     /// CPU time that its process has used, microseconds.
     pub cpu_micros: u64,
     /// Resident memory of its process.
     pub memory_bytes: u64,
-    /// Room left on its disk.
+    /// Free space on its disk.
     pub disk_free_bytes: u64,
-    /// Disk space of its data.
+    /// Disk space used by its data.
     pub disk_used_bytes: u64,
-    /// When this node heard from it last, milliseconds ago.
+    /// Milliseconds since this node last heard from it.
     pub last_contact_ms: Option<u64>,
-    /// The end of its log.
+    /// The last index of its log.
     pub last_index: u64,
-    /// Up to where the leader knows its log to agree; only on the leader.
+    /// The last index at which its log is known to match the leader's; only on the leader.
     pub matched_index: Option<u64>,
     /// Last applied index.
     pub applied_index: u64,
@@ -89,7 +89,7 @@ pub struct NodeStatus {
     pub lag: Lag,
     /// Status of its files.
     pub files: FileStatus,
-    /// A snapshot on its way to it: bytes sent and bytes in all; only on the leader.
+    /// The sent and total bytes of a snapshot being transferred to it; only on the leader.
     pub snapshot_transfer: Option<(u64, u64)>,
     /// Why it is recovering and which nodes it waits for; empty otherwise.
     pub recovery: String,
@@ -99,27 +99,27 @@ pub struct NodeStatus {
     pub is_diverged: bool,
 }
 
-/// Whether a node has all files that documents refer to. Files are kept by the user of this crate.
+/// Whether a node has all files that documents refer to. The user of this crate stores the files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FileStatus {
-    /// It has not looked yet, or fetches some.
+    /// The node has not checked yet, or is fetching files.
     pub fetching: bool,
-    /// Parts that it could not get from any node.
+    /// The number of chunks that it could not fetch from any node.
     pub missing: u64,
 }
 
-/// A distance behind the leader.
+/// Replication lag behind the leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Lag {
     /// Log entries.
     pub entries: u64,
-    /// Bytes of them, as far as this node can tell.
+    /// The estimated size of those entries.
     pub bytes: u64,
     /// For how long it has been behind.
     pub seconds: f64,
 }
 
-/// The lag of all members at one moment.
+/// The lag of all members at one point in time.
 #[derive(Clone, Debug)]
 pub struct LagSample {
     /// Milliseconds since the epoch.
@@ -128,7 +128,7 @@ pub struct LagSample {
     pub nodes: BTreeMap<u64, Lag>,
 }
 
-/// A member's own word, and when it came.
+/// The status that a member reported, and when it arrived.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberReport {
     pub(crate) status: proto::StatusResponse,

@@ -13,14 +13,15 @@
 //! }
 //! ```
 //!
-//! - **At most once.** A message that is sent is lost when its node is away, slow or restarts, and
-//!   the sender is not told. Whatever must not be lost belongs into the log ([`Handle::write`]).
-//! - **In order**, between two nodes and for what is sent. Questions overtake each other.
-//! - **Bounded**: [`MESSAGE_BYTES_MAX`] for one message, and bounds on what waits on either side.
-//!   Past them messages are dropped (`aerodb_messages_dropped_total`) and questions refused.
-//! - A node may send to itself and ask itself.
-//! - Messages have connections of their own, served by the threads that serve clients. They delay
-//!   neither heartbeats nor writes.
+//! - **At most once.** A message is silently lost if the receiver is down, slow or restarting. Data
+//!   that must not be lost belongs in the log ([`Handle::write`]).
+//! - **Ordered** between two nodes, for one-way messages. Requests (`ask`) may be reordered.
+//! - **Bounded.** A message is limited to [`MESSAGE_BYTES_MAX`], and the queues on both sides are
+//!   bounded. Beyond these limits, messages are dropped (`aerodb_messages_dropped_total`) and
+//!   requests are rejected.
+//! - A node can send messages and requests to itself.
+//! - Messages use separate connections, served by the client threads, so they delay neither
+//!   heartbeats nor writes.
 //!
 //! [`Handle::write`]: crate::Handle::write
 
@@ -44,38 +45,38 @@ use inbox::Inboxes;
 pub use inbox::{Inbox, Message};
 use outbox::Outboxes;
 
-/// Bytes of one message, or of one answer.
+/// The maximum size of a message or response.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
 
-/// Why a message was not sent, or a question has no answer.
+/// Why a message was not sent or a request got no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
     /// The cluster has no such member.
     #[error("node {0} is not a member of the cluster")]
     UnknownNode(u64),
-    /// The message, or the answer, is longer than [`MESSAGE_BYTES_MAX`].
+    /// The message or response exceeds [`MESSAGE_BYTES_MAX`].
     #[error("the message exceeds the limit of {MESSAGE_BYTES_MAX} bytes")]
     TooLarge,
-    /// Too much waits for the node already, here or there.
+    /// The queue is full on the sender or the receiver.
     #[error("too many messages are queued for node {0}")]
     Busy(u64),
-    /// No service has the topic there: the node is starting, or runs an older version.
+    /// No service on the node handles the topic: the node is starting or runs an older version.
     #[error("node {0} does not support this message type")]
     NotServed(u64),
-    /// The answer did not come in time. The question may have arrived.
+    /// The response timed out. The request may have been delivered.
     #[error("the request to node {0} timed out")]
     TimedOut(u64),
-    /// The node cannot be reached, or it dropped the question.
+    /// The node is unreachable or dropped the request.
     #[error("the request to node {node} failed: {reason}")]
     Failed {
-        /// The node.
+        /// The node's ID.
         node: u64,
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
 }
 
-/// Sends messages to other nodes and takes theirs. Cheap to clone.
+/// Sends messages to other nodes and receives theirs. Cheap to clone.
 #[derive(Clone)]
 pub struct Messages {
     peers: Peers,
@@ -89,7 +90,7 @@ impl Messages {
         Self { peers, inboxes: Arc::new(Inboxes::new(dropped)), outboxes }
     }
 
-    /// The messages that come under `topic` from now on. A later call takes the topic over.
+    /// Subscribes to `topic`. A later call for the same topic replaces the subscription.
     pub fn inbox(&self, topic: &str) -> Inbox {
         self.inboxes.open(topic)
     }
@@ -102,7 +103,7 @@ impl Messages {
     /// Sends `body` to one node. Returns at once; the message may still be lost.
     ///
     /// # Errors
-    /// When it is lost for certain.
+    /// If the message is known to be lost.
     pub fn send(&self, to: u64, topic: &str, body: impl Into<Bytes>) -> Result<(), MessageError> {
         let message = message(topic, body.into())?;
         if to == self.peers.node_id() {
@@ -114,23 +115,23 @@ impl Messages {
         }
     }
 
-    /// Sends `body` to all other members. Those for which too much waits miss it.
+    /// Sends `body` to all other members, skipping those whose queue is full.
     ///
     /// # Errors
-    /// When it is too long.
+    /// If the message is too large.
     pub fn send_to_others(&self, topic: &str, body: impl Into<Bytes>) -> Result<(), MessageError> {
         let message = message(topic, body.into())?;
         for to in self.others() {
-            // Counted where it is dropped.
+            // The outbox counts dropped messages.
             let _ = self.outboxes.send(to, message.clone());
         }
         Ok(())
     }
 
-    /// Asks one node and waits for its answer.
+    /// Sends a request to one node and waits for its response.
     ///
     /// # Errors
-    /// When there is no answer within `timeout`. The question may have arrived nevertheless.
+    /// If no response arrives within `timeout`. The request may still have been delivered.
     pub async fn ask(
         &self,
         to: u64,
@@ -157,7 +158,7 @@ impl Messages {
         }
     }
 
-    /// Asks all other members at once.
+    /// Sends a request to all other members concurrently.
     pub async fn ask_others(
         &self,
         topic: &str,
@@ -172,15 +173,15 @@ impl Messages {
         join_all(asking).await.into_iter().collect()
     }
 
-    /// Takes what another node has sent.
+    /// Delivers one-way messages from another node.
     pub(crate) fn take(&self, from: u64, messages: Vec<proto::PeerMessage>) {
         for message in messages {
-            // The sender waits for no answer.
+            // The sender expects no response.
             let _ = self.inboxes.deliver(from, message);
         }
     }
 
-    /// Answers what another node asks.
+    /// Handles a request from another node.
     pub(crate) async fn answer(
         &self,
         from: u64,

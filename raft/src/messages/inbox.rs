@@ -1,4 +1,4 @@
-//! Messages that have arrived and wait for their service.
+//! Queues of received messages, one per topic.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,38 +12,38 @@ use tonic::Status;
 
 use super::MESSAGE_BYTES_MAX;
 
-/// Messages of one topic that wait for their service.
+/// The maximum number of queued messages per topic.
 const INBOX_MESSAGES_MAX: usize = 4_096;
-/// Bytes of such messages, those that the service works on included.
+/// Their maximum total size, including messages that the service is processing.
 const INBOX_BYTES_MAX: usize = 64 << 20;
 
 /// A message from a node.
 #[derive(Debug)]
 pub struct Message {
-    /// The node that has sent it.
+    /// The sender's node ID.
     pub from: u64,
     /// The message's content.
     pub body: Bytes,
-    /// Where the answer goes, if one is waited for.
+    /// The response channel, if the sender expects a response.
     answer: Option<oneshot::Sender<Bytes>>,
     _room: OwnedSemaphorePermit,
 }
 
 impl Message {
-    /// Answers. Does nothing when the sender waits for no answer, or no longer does.
+    /// Sends a response. Does nothing if the sender is not waiting for one.
     pub fn answer(self, body: impl Into<Bytes>) {
         if let Some(answer) = self.answer {
             let _ = answer.send(body.into());
         }
     }
 
-    /// Whether an answer is waited for.
+    /// Whether the sender is waiting for a response.
     pub fn is_question(&self) -> bool {
         self.answer.as_ref().is_some_and(|answer| !answer.is_closed())
     }
 }
 
-/// The messages of one topic, in the order in which they came.
+/// The messages of one topic, in order of arrival.
 #[derive(Debug)]
 pub struct Inbox {
     messages: mpsc::Receiver<Message>,
@@ -55,13 +55,13 @@ impl Inbox {
         self.messages.recv().await
     }
 
-    /// The next message, if it is there.
+    /// The next message, if one is queued.
     pub fn try_next(&mut self) -> Option<Message> {
         self.messages.try_recv().ok()
     }
 }
 
-/// Where messages go, by topic.
+/// The inboxes, by topic.
 pub(super) struct Inboxes {
     open: RwLock<HashMap<String, InboxSender>>,
     dropped: IntCounter,
@@ -85,13 +85,12 @@ impl Inboxes {
         Inbox { messages }
     }
 
-    /// Hands a message to its service, if there is room.
+    /// Delivers a message to its service, unless the inbox is full.
     pub(super) fn deliver(&self, from: u64, message: proto::PeerMessage) -> Result<(), Status> {
         self.put(from, message, None).inspect_err(|_| self.dropped.inc())
     }
 
-    /// Hands a question to its service and waits for the answer. A caller that gives up drops the
-    /// future.
+    /// Delivers a request to its service and waits for the response. Drop the future to cancel.
     pub(super) async fn ask(
         &self,
         from: u64,

@@ -1,5 +1,5 @@
-//! Messages on their way: one queue for each node, whose messages go together, one call after the
-//! other. A call that fails is not repeated: its messages are lost.
+//! Outgoing messages. Each node has one queue, which is sent in batches, one call at a time. A
+//! failed call is not retried, so its messages are lost.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,13 +15,13 @@ use super::MessageError;
 use crate::members::peers::Peers;
 use crate::network::Lane;
 
-/// Messages that wait for one node.
+/// The maximum number of queued messages per node.
 const QUEUE_MESSAGES_MAX: usize = 4_096;
-/// Bytes of such messages.
+/// Their maximum total size.
 const QUEUE_BYTES_MAX: usize = 32 << 20;
-/// Bytes that go together. One message more may exceed them.
+/// The target size of a batch. The last message may exceed it.
 const CALL_BYTES: usize = 1 << 20;
-/// How long a call may take before its messages are given up.
+/// How long a call may take before its messages are dropped.
 const CALL_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The queues, by node.
@@ -31,7 +31,7 @@ pub(super) struct Outboxes {
     dropped: IntCounter,
 }
 
-/// A message, and its room in the queue.
+/// A message and the permit for its share of the queue's capacity.
 type QueuedMessage = (proto::PeerMessage, OwnedSemaphorePermit);
 
 struct OutboxQueue {

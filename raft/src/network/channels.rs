@@ -1,6 +1,5 @@
-//! Connections to the other nodes: one for each kind of traffic, so that heartbeats never wait
-//! behind entries, snapshots or commands. They are opened when they are first used and opened again
-//! when they break.
+//! Connections to the other nodes: one per kind of traffic, so that heartbeats never queue behind
+//! entries, snapshots or commands. They connect lazily and reconnect after a failure.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,13 +29,13 @@ pub(crate) type PeerRpcClient = PeerClient<Channel>;
 pub(crate) enum Lane {
     /// Entries.
     Replication,
-    /// Heartbeats, votes, transfers of leadership, read indexes, status: small, and never late.
+    /// Small, latency-sensitive calls: heartbeats, votes, leadership transfers, ReadIndex, status.
     Control,
     /// Snapshots.
     Snapshot,
-    /// Commands on their way to the leader.
+    /// Commands forwarded to the leader.
     Forward,
-    /// Messages of services.
+    /// Messages between services.
     Messages,
 }
 
@@ -78,7 +77,7 @@ impl fmt::Debug for Lanes {
     }
 }
 
-/// Runs the tasks of a connection on the consensus thread, whichever side opened it.
+/// Runs a connection's tasks on the consensus thread, whichever thread opened it.
 struct ConsensusExecutor(Arc<dyn Spawner>);
 
 impl Executor<BoxFuture<'static, ()>> for ConsensusExecutor {
@@ -87,7 +86,7 @@ impl Executor<BoxFuture<'static, ()>> for ConsensusExecutor {
     }
 }
 
-/// Runs the tasks of a connection on the threads for clients, whichever side opened it.
+/// Runs a connection's tasks on the client threads, whichever thread opened it.
 struct ClientExecutor(Handle);
 
 impl Executor<BoxFuture<'static, ()>> for ClientExecutor {
@@ -106,7 +105,7 @@ pub(crate) struct PeerConnections {
 }
 
 impl PeerConnections {
-    /// Made on the Tokio runtime that clients are served by.
+    /// Must be called on the Tokio runtime that serves clients.
     pub(crate) fn new(
         connector: Arc<dyn Connector>,
         spawner: Arc<dyn Spawner>,
@@ -115,7 +114,7 @@ impl PeerConnections {
         Self { connector, spawner, served: Handle::current(), options, nodes: Mutex::default() }
     }
 
-    /// Whether this node shows others a certificate.
+    /// Whether this node presents a certificate to its peers.
     pub(crate) fn has_certificate(&self) -> bool {
         self.connector.certificate_expires_ms().is_some()
     }
@@ -124,8 +123,7 @@ impl PeerConnections {
         &self.options
     }
 
-    /// The connections to node `id`, which is at `addr`. They are opened again if the node has
-    /// moved.
+    /// The connections to node `id` at `addr`. They are reopened if its address has changed.
     pub(crate) fn connections_to(&self, id: u64, addr: &str) -> Lanes {
         let mut nodes = self.nodes.lock();
         match nodes.get(&id) {
@@ -143,7 +141,7 @@ impl PeerConnections {
         self.connections_to(id, addr).client(lane)
     }
 
-    /// A client for a node of which only the address is known: asking for its status, joining.
+    /// A client for a node known only by its address, for status and join requests.
     pub(crate) fn client_at_address(&self, addr: &str) -> PeerRpcClient {
         self.channel(addr.into(), Lane::Control)
     }
@@ -164,8 +162,8 @@ impl PeerConnections {
     fn channel(&self, addr: Arc<str>, lane: Lane) -> PeerRpcClient {
         let traffic = lane.traffic();
         let (connector, limit) = (self.connector.clone(), self.options.connect_timeout);
-        // The name is never resolved: `connector` knows where to go, now and when it has to connect
-        // again.
+        // The endpoint's URI is never resolved: `connector` uses `addr` for every connection
+        // attempt.
         let connect = tower::service_fn(move |_: Uri| {
             let connecting = connector.connect(&addr, traffic);
             async move {
@@ -186,7 +184,7 @@ impl PeerConnections {
     fn endpoint(&self, lane: Lane) -> Endpoint {
         let (probe_interval, probe_timeout) = match lane {
             Lane::Control => (self.options.keepalive_interval, self.options.keepalive_timeout),
-            // A probe that may take long to be answered need not be sent often.
+            // A keepalive ping with a long timeout need not be sent often.
             Lane::Replication | Lane::Snapshot | Lane::Forward | Lane::Messages => {
                 (self.options.keepalive_timeout_bulk, self.options.keepalive_timeout_bulk)
             }
@@ -194,8 +192,8 @@ impl PeerConnections {
         let endpoint = Endpoint::from_static("http://aerodb.peer");
         let endpoint = match lane.traffic() {
             Traffic::Raft => endpoint.executor(ConsensusExecutor(self.spawner.clone())),
-            // Snapshots must not delay heartbeats. Tasks that wait for answers to commands belong
-            // to clients' connections, and so does the task that wakes them.
+            // Snapshots must not delay heartbeats. Tasks that await command responses run on the
+            // client threads, so the task that wakes them runs there too.
             Traffic::Other => endpoint.executor(ClientExecutor(self.served.clone())),
         };
         endpoint

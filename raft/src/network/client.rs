@@ -1,4 +1,5 @@
-//! The network as openraft drives it: a factory, and one client for each node and purpose.
+//! The implementation of openraft's network interface: a factory, and one client per node and
+//! purpose.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -30,11 +31,11 @@ use super::wire::{
 };
 use super::{pipeline, snapshot};
 
-/// Pauses between attempts to reach a node, in milliseconds; the last one is repeated. Short,
-/// because an election takes little longer than the longest of them.
+/// Reconnection backoff in milliseconds; the last value repeats. The delays are short because an
+/// election takes little more than the longest of them.
 const BACKOFF_MS: [u64; 5] = [50, 100, 200, 400, 500];
 
-/// Makes the clients that openraft asks for. Clones share everything.
+/// Creates clients for openraft. Clones share all state.
 #[derive(Clone)]
 pub(crate) struct PeerClientFactory {
     identity: Arc<NodeIdentity>,
@@ -45,7 +46,7 @@ pub(crate) struct PeerClientFactory {
     verifier: Option<SnapshotVerifier>,
 }
 
-/// Tells the index of the first entry that this node's log has.
+/// Returns the first index in this node's log.
 pub(crate) type FirstLogIndex = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 impl PeerClientFactory {
@@ -75,7 +76,7 @@ impl PeerClientFactory {
         client.send_snapshot(no_leader_vote(), snapshot, install_timeout).await.map(drop)
     }
 
-    /// How far the snapshots are that this node sends.
+    /// The progress of outgoing snapshots.
     pub(crate) fn transfers(&self) -> &Arc<OutgoingTransfers> {
         &self.transfers
     }
@@ -114,7 +115,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerClientFactory {
     }
 }
 
-/// The way to one node.
+/// The connections and identity used to call one node.
 #[derive(Clone)]
 pub(super) struct PeerLink {
     identity: Arc<NodeIdentity>,
@@ -142,7 +143,7 @@ impl PeerLink {
         (self.log_begins)()
     }
 
-    /// The address on every message.
+    /// The target header of every message.
     pub(super) fn target(&self) -> proto::Target {
         self.identity.target(self.to)
     }
@@ -151,7 +152,7 @@ impl PeerLink {
         errors::timeout(action, self.identity.node_id(), self.to, limit)
     }
 
-    /// The answer to a call, if it comes within `limit`.
+    /// Awaits the response to a call for at most `limit`.
     pub(super) async fn with_timeout<T>(
         &self,
         action: RPCTypes,
@@ -170,7 +171,8 @@ impl PeerLink {
 /// openraft's client for one node.
 pub(crate) struct RaftPeerClient {
     link: PeerLink,
-    /// Heartbeats go one by one over the control connection; entries are pipelined over their own.
+    /// Heartbeats are sent one by one on the control connection; entries are pipelined on their
+    /// own.
     heartbeats: bool,
     transfers: Arc<OutgoingTransfers>,
     spawner: Arc<dyn Spawner>,
@@ -209,7 +211,7 @@ impl RaftPeerClient {
         wire::appended_from_wire(&answer).map_err(|status| errors::from_status(&status))
     }
 
-    /// One call for each request, and none after one that failed.
+    /// Makes one call per request, and stops at the first failure.
     fn append_one_by_one<S>(
         link: PeerLink,
         input: S,
@@ -258,7 +260,7 @@ impl NetVote<TypeConfig> for RaftPeerClient {
         wire::voted_from_wire(&answer).map_err(|status| errors::from_status(&status))
     }
 
-    /// Without this method openraft would take every pre-vote for granted.
+    /// Without this method, openraft would treat every pre-vote as granted.
     async fn pre_vote(
         &mut self,
         ballot: Ballot,

@@ -1,5 +1,5 @@
-//! The seam to the real network: production opens TCP connections, a simulation hands in streams of
-//! its own.
+//! The network abstraction: production opens TCP connections, and a simulation injects its own
+//! streams.
 
 use std::fmt;
 use std::io;
@@ -15,29 +15,28 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::transport::server::Connected;
 
-/// How long the port rests after a connection could not be accepted (no file descriptors left, for
-/// example).
+/// The delay after a failed `accept`, for example when file descriptors are exhausted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Kind of traffic on a connection between nodes. It decides which threads serve the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Traffic {
-    /// Heartbeats, votes and entries: served by the thread of consensus.
+    /// Heartbeats, votes and entries: served by the consensus thread.
     Raft,
     /// Snapshots, forwarded commands and messages: served by the threads that serve clients.
     Other,
 }
 
-/// Makes and takes connections between nodes.
+/// Opens and accepts connections between nodes.
 pub trait Connector: Send + Sync + 'static {
-    /// Connects to `addr` (host:port) for `traffic`. The caller bounds the time.
+    /// Connects to `addr` (host:port) for `traffic`. The caller applies the timeout.
     fn connect(&self, addr: &str, traffic: Traffic) -> BoxFuture<'static, io::Result<BoxedIo>>;
 
     /// Listens on `addr` (host:port; port 0: any).
     fn listen(&self, addr: &str) -> BoxFuture<'static, io::Result<PeerListener>>;
 
-    /// Whether the CA of the nodes signs for others than this cluster's nodes. Then a certificate
-    /// alone lets no new node in.
+    /// Whether the peer CA also issues certificates outside this cluster. If so, a certificate
+    /// alone does not let a new node join.
     fn is_ca_shared(&self) -> bool {
         false
     }
@@ -48,19 +47,19 @@ pub trait Connector: Send + Sync + 'static {
     }
 }
 
-/// A port that is listened on.
+/// A listening port.
 pub struct PeerListener {
     /// The address that was bound, with its real port.
     pub local_addr: String,
-    /// Connections as they come in. Errors of single connections are dealt with inside.
+    /// Incoming connections. Errors of individual connections are handled internally.
     pub accepted: BoxStream<'static, BoxedIo>,
-    /// Connections that are known to carry [`Traffic::Other`]. A connector that cannot tell has
-    /// none here, and all of its connections in `accepted`.
+    /// Connections known to carry [`Traffic::Other`]. A connector that cannot distinguish them
+    /// returns all connections in `accepted`.
     pub accepted_other: BoxStream<'static, BoxedIo>,
 }
 
 impl PeerListener {
-    /// A port whose connections carry whatever the other side sends.
+    /// Creates a listener that does not distinguish kinds of traffic.
     pub fn new(local_addr: impl Into<String>, accepted: BoxStream<'static, BoxedIo>) -> Self {
         Self { local_addr: local_addr.into(), accepted, accepted_other: stream::empty().boxed() }
     }
@@ -75,23 +74,22 @@ impl fmt::Debug for PeerListener {
 /// The other end of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemotePeer {
-    /// Its address, for messages.
+    /// Its address, for logs and errors.
     pub addr: Arc<str>,
-    /// The name in the certificate that it has shown. `None` without TLS.
+    /// The name in the certificate that it presented. `None` without TLS.
     pub name: Option<Arc<str>>,
 }
 
-/// Bytes in both directions.
+/// A bidirectional byte stream.
 trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
-/// One connection, of whatever kind.
+/// A type-erased connection.
 pub struct BoxedIo {
     io: Box<dyn Duplex>,
     remote: RemotePeer,
-    /// The place among the connections that are allowed at once; given back when the connection
-    /// closes.
+    /// The permit under the connection limit, released when the connection closes.
     _place: Option<OwnedSemaphorePermit>,
 }
 
@@ -105,8 +103,7 @@ impl BoxedIo {
         Self { io: Box::new(io), remote, _place: None }
     }
 
-    /// Names the other end of the connection, which has proved with a certificate that it is
-    /// `name`.
+    /// Records that the other end has authenticated as `name` with a certificate.
     pub fn certified(mut self, name: &str) -> Self {
         self.remote.name = Some(name.into());
         self
@@ -182,8 +179,7 @@ impl Connected for BoxedIo {
     }
 }
 
-/// Plain TCP, without delay. Dead connections are found by HTTP/2 probes, which are quicker than
-/// TCP's.
+/// Plain TCP with `TCP_NODELAY`. HTTP/2 pings detect dead connections, faster than TCP keepalive.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TcpConnector;
 

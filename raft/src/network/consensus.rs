@@ -18,22 +18,22 @@ pub(crate) type RaftStopped = Fatal<TypeConfig>;
 
 /// The receiving side of Raft.
 pub(crate) trait Consensus: Send + Sync + 'static {
-    /// Takes requests in order and answers them in order; the first refusal ends the answers.
+    /// Handles requests and responds in order. The first rejection ends the response stream.
     fn append_stream(
         &self,
         requests: BoxStream<'static, Append>,
     ) -> BoxStream<'static, Result<AppendResult, RaftStopped>>;
 
-    /// Takes one request: a heartbeat.
+    /// Handles a single request, which is a heartbeat.
     fn append_once(&self, request: Append) -> BoxFuture<'_, Result<AppendResult, RaftStopped>>;
 
-    /// Gives the vote, or not.
+    /// Grants or denies a vote.
     fn vote(&self, ballot: Ballot) -> BoxFuture<'_, Result<VoteResult, RaftStopped>>;
 
-    /// Says whether the vote would be given; changes nothing.
+    /// Reports whether the vote would be granted, without changing any state.
     fn pre_vote(&self, ballot: Ballot) -> BoxFuture<'_, Result<VoteResult, RaftStopped>>;
 
-    /// Takes over leadership, or makes way for the node that does.
+    /// Takes over leadership, or yields to the node that does.
     fn transfer_leader(
         &self,
         transfer: LeaderTransfer,
@@ -42,8 +42,8 @@ pub(crate) trait Consensus: Send + Sync + 'static {
     /// The highest vote that this node has seen.
     fn known_vote(&self) -> Vote;
 
-    /// Installs a snapshot that was received whole. The answer is the vote of this node: when it is
-    /// higher than `vote`, nothing was installed.
+    /// Installs a fully received snapshot and returns this node's vote. If that is higher than
+    /// `vote`, nothing was installed.
     fn install(&self, vote: Vote, snapshot: Snapshot) -> BoxFuture<'_, Result<Vote, RaftStopped>>;
 }
 

@@ -10,9 +10,8 @@ use crate::types::TypeConfig;
 
 pub(crate) type RpcError = RPCError<TypeConfig>;
 
-/// A stream or a connection that broke under way is tried again at once. Whatever will not be
-/// better at once (a closed port, a node that refuses, a message that it does not understand)
-/// backs off.
+/// A stream or connection that broke mid-call is retried immediately. Errors that are likely to
+/// persist (a closed port, a rejection, an unsupported message) back off.
 pub(crate) fn from_status(status: &Status) -> RpcError {
     let said = || format!("{:?}: {}", status.code(), status.message());
     match status.code() {
@@ -23,12 +22,12 @@ pub(crate) fn from_status(status: &Status) -> RpcError {
     }
 }
 
-/// Something that was under way broke.
+/// The error for a call that broke in flight.
 pub(crate) fn broken(detail: impl ToString) -> RpcError {
     RPCError::Network(NetworkError::from_string(detail))
 }
 
-/// No answer in time.
+/// The error for a call that timed out.
 pub(crate) fn timeout(action: RPCTypes, from: u64, to: u64, timeout: Duration) -> RpcError {
     RPCError::Timeout(Timeout { action, id: from, target: to, timeout })
 }

@@ -7,7 +7,7 @@ use aerodb_proto as proto;
 use parking_lot::RwLock;
 use tonic::Status;
 
-/// The one Raft group of today.
+/// The ID of the Raft group. There is currently only one.
 pub(crate) const GROUP: u64 = 0;
 
 /// This node's identity. A node that has not joined yet has no id, and learns the cluster's id
@@ -16,7 +16,7 @@ pub(crate) const GROUP: u64 = 0;
 pub(crate) struct NodeIdentity {
     /// 0 until the node has been given one.
     node_id: AtomicU64,
-    /// Where the others reach it, for messages.
+    /// This node's peer address, for error messages.
     peer_addr: String,
     /// Empty until it is known.
     cluster_id: RwLock<Arc<str>>,
@@ -45,7 +45,7 @@ impl NodeIdentity {
         Self { feature_level, ..self }
     }
 
-    /// Notes the cluster's feature level: messages of Raft from older programs are refused from now
+    /// Sets the cluster's feature level. Raft messages from binaries below it are rejected from now
     /// on.
     pub(crate) fn set_cluster_level(&self, level: u32) {
         self.cluster_level.store(level, Ordering::Release);
@@ -78,7 +78,7 @@ impl NodeIdentity {
         self.is_founded.store(true, Ordering::Release);
     }
 
-    /// The address on a message to node `to`.
+    /// The target header for a message to node `to`.
     pub(crate) fn target(&self, to: u64) -> proto::Target {
         proto::Target {
             group: GROUP,
@@ -89,7 +89,7 @@ impl NodeIdentity {
         }
     }
 
-    /// Refuses a message that was not meant for this node, or comes from another cluster.
+    /// Rejects a message that is addressed to another node or comes from another cluster.
     pub(crate) fn check(&self, target: Option<&proto::Target>) -> Result<(), Status> {
         let target = target.ok_or_else(|| {
             Status::invalid_argument("the peer request does not specify a target node")
@@ -116,9 +116,9 @@ impl NodeIdentity {
         self.check_cluster(&target.cluster_id)
     }
 
-    /// As [`Self::check`], and the sender must be another node: what Raft says never comes from
-    /// oneself. Its program must support the cluster's feature level, or it would lead by rules
-    /// that the others have left behind.
+    /// Like [`Self::check`], but the sender must also be another node, because Raft never sends to
+    /// itself. Its binary must support the cluster's feature level, or it could lead with outdated
+    /// rules.
     pub(crate) fn check_raft(&self, target: Option<&proto::Target>) -> Result<(), Status> {
         self.check(target)?;
         let (me, addr) = (self.node_id(), &self.peer_addr);
@@ -133,7 +133,7 @@ impl NodeIdentity {
     }
 
     fn check_program(&self, target: &proto::Target) -> Result<(), Status> {
-        // Programs of the first release name no level.
+        // Binaries of the first release send no level.
         let (theirs, needed) = (
             target.feature_level.max(proto::FEATURE_LEVEL_FIRST),
             self.cluster_level.load(Ordering::Acquire),
@@ -158,7 +158,7 @@ impl NodeIdentity {
         }
     }
 
-    /// Refuses what belongs to another cluster, when both sides know theirs.
+    /// Rejects a different cluster ID, if both sides know theirs.
     pub(crate) fn check_cluster(&self, theirs: &str) -> Result<(), Status> {
         let ours = self.cluster_id();
         if !ours.is_empty() && !theirs.is_empty() && *ours != *theirs {
@@ -171,20 +171,20 @@ impl NodeIdentity {
     }
 }
 
-/// Decides whether a node accepts votes and entries. Both are refused while a node with a wiped
-/// data folder must first learn what the others know: it might have voted, or acknowledged entries,
-/// that it does not remember.
+/// Controls whether a node accepts vote requests and entries. A node with a wiped data directory
+/// rejects both until it has consulted the others, because it may have forgotten votes or
+/// acknowledged entries.
 #[derive(Debug)]
 pub(crate) struct VoteGate {
     accept_appends: AtomicBool,
     accept_votes: AtomicBool,
-    /// While votes are refused: the term and index that a candidate's log must reach to be voted
-    /// for anyway.
+    /// While votes are rejected, a candidate whose log reaches this term and index is still
+    /// considered.
     election_floor: RwLock<Option<(u64, u64)>>,
 }
 
 impl VoteGate {
-    /// A gate that is open for both, or shut for both.
+    /// Creates a gate that accepts both votes and entries, or neither.
     pub(crate) fn new(open: bool) -> Self {
         Self {
             accept_appends: AtomicBool::new(open),
@@ -193,12 +193,12 @@ impl VoteGate {
         }
     }
 
-    /// Whether entries and snapshots are taken.
+    /// Sets whether entries and snapshots are accepted.
     pub(crate) fn set_accept_appends(&self, accept: bool) {
         self.accept_appends.store(accept, Ordering::Release);
     }
 
-    /// Whether votes are given and leadership is taken over.
+    /// Sets whether vote requests and leadership transfers are accepted.
     pub(crate) fn set_accept_votes(&self, accept: bool) {
         self.accept_votes.store(accept, Ordering::Release);
     }

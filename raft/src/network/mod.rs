@@ -1,14 +1,12 @@
-//! How the nodes of one cluster talk to each other: gRPC over connections that a [`Connector`]
-//! makes.
+//! Communication between the nodes of a cluster: gRPC over connections from a [`Connector`].
 //!
 //! The sending side is [`PeerClientFactory`], which openraft drives, and [`PeerConnections`], which
-//! our own calls use as well. The receiving side is [`PeerService`]. Every message says for which
-//! group, node and cluster it is meant ([`identity::NodeIdentity`]), and a node refuses what is not
-//! meant for it.
+//! our own calls also use. The receiving side is [`PeerService`]. Every message names its target
+//! group, node and cluster ([`identity::NodeIdentity`]), and a node rejects misaddressed messages.
 //!
-//! - Entries go through one stream a follower, pipelined ([`pipeline`]).
-//! - Heartbeats and votes have a connection of their own and wait behind nothing.
-//! - Snapshots are offered first, and only what is missing is sent ([`snapshot`]).
+//! - Entries are pipelined over one stream per follower ([`pipeline`]).
+//! - Heartbeats and votes have their own connection, so they never queue behind bulk data.
+//! - A snapshot is offered first, and only the missing data is sent ([`snapshot`]).
 
 mod channels;
 mod client;

@@ -1,58 +1,55 @@
-//! Every limit and time of the peer network, in one place.
+//! The limits and timeouts of the peer network.
 
 use std::time::Duration;
 
-/// Largest message that is sent or taken, in bytes. Above every bound on entries and commands, so
-/// that it never decides anything: it only stops a peer that went wrong.
+/// The maximum size of a message in either direction. It exceeds all limits on entries and
+/// commands, so it only guards against a faulty peer.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// Bytes that a peer may send ahead on one stream before it has to wait.
+/// The HTTP/2 flow-control window of a stream.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 
-/// Bytes that a peer may send ahead on one connection before it has to wait.
+/// The HTTP/2 flow-control window of a connection.
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
-/// Largest HTTP/2 frame: big enough that entries and snapshots are not cut into thousands of
-/// pieces.
+/// The maximum HTTP/2 frame size, large enough not to split entries and snapshots into thousands of
+/// frames.
 pub(crate) const FRAME_BYTES_MAX: u32 = 256 << 10;
 
-/// Streams that a caller gave up on and that were not yet looked at, on one connection. A node that
-/// was stopped for a while finds one for each heartbeat that it missed; closing the connection over
-/// them would only cost more time.
+/// The maximum number of streams per connection that the caller reset before they were accepted. A
+/// node that was suspended finds one for each missed heartbeat, and closing the connection because
+/// of them would only delay it further.
 pub(crate) const GIVEN_UP_STREAMS_MAX: usize = 1024;
 
-/// The times and limits of the peer network.
+/// The timeouts and limits of the peer network.
 #[derive(Clone, Debug)]
 pub(crate) struct NetworkOptions {
-    /// How long one attempt to connect may take. Short: after a partition has healed, a fresh
-    /// attempt gets through sooner than the retransmission of an old one.
+    /// The timeout of a connection attempt. It is short because, after a partition heals, a new
+    /// attempt succeeds sooner than the retransmission of an old one.
     pub(crate) connect_timeout: Duration,
-    /// How often the control connection is probed while nothing comes from it. In the order of the
-    /// election timeout, because a half-open connection swallows heartbeats and votes until it is
-    /// noticed.
+    /// The ping interval of an idle control connection. It is on the order of the election timeout,
+    /// because a half-open connection loses heartbeats and votes until it is detected.
     pub(crate) keepalive_interval: Duration,
-    /// How long a probe of the control connection may stay unanswered.
+    /// The ping timeout of the control connection.
     pub(crate) keepalive_timeout: Duration,
-    /// How long a probe of a connection may stay unanswered that carries entries, snapshots or
-    /// commands: on it the probe waits behind megabytes.
+    /// The ping timeout of connections that carry entries, snapshots or commands, where a ping can
+    /// queue behind megabytes of data.
     pub(crate) keepalive_timeout_bulk: Duration,
-    /// How long a request of a replication stream may stay unanswered, beside the time that its
-    /// bytes take. openraft's own time for it is a heartbeat interval, which one slow fsync of the
-    /// follower exceeds: the stream would be torn down and its entries sent again, just when the
-    /// follower is busy.
+    /// The response timeout on a replication stream, excluding transfer time. openraft's own
+    /// timeout is one heartbeat interval, which a single slow fsync on the follower exceeds. The
+    /// stream would then be closed and its entries resent just when the follower is busy.
     pub(crate) append_stall_timeout: Duration,
-    /// The slowest link that replication must work over: bytes under way extend the stall timeout
-    /// by this rate.
+    /// The slowest supported link. In-flight bytes extend the stall timeout at this rate.
     pub(crate) append_bytes_per_second_min: u64,
-    /// Bytes of entries under way to one follower; one request may exceed it when it goes alone.
+    /// The maximum size of in-flight entries per follower. A single request may exceed it.
     pub(crate) append_in_flight_bytes_max: usize,
-    /// Requests under way to one follower.
+    /// The maximum number of in-flight requests per follower.
     pub(crate) append_in_flight_max: usize,
     /// How long a snapshot transfer may make no progress, on both sides.
     pub(crate) snapshot_idle_timeout: Duration,
-    /// Connections that the peer port holds at once; more are closed at once.
+    /// The maximum number of connections on the peer port. Further ones are closed immediately.
     pub(crate) connections_max: usize,
-    /// How long open calls may take to end when the node stops.
+    /// How long open calls may take to finish during shutdown.
     pub(crate) shutdown_grace: Duration,
 }
 
@@ -63,7 +60,7 @@ impl Default for NetworkOptions {
 }
 
 impl NetworkOptions {
-    /// Options that fit an election timeout of at most `max`.
+    /// Options suited to an election timeout of at most `max`.
     pub(crate) fn for_election(max: Duration) -> Self {
         Self {
             connect_timeout: max,

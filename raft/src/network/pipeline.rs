@@ -1,9 +1,9 @@
-//! Replication over one bidirectional stream: requests go out as they come, answers come back in
-//! their order.
+//! Pipelined replication over one bidirectional stream: requests are sent without waiting, and
+//! responses arrive in the same order.
 //!
-//! openraft's stream of requests is polled in here and nowhere else. tonic gets the other end of a
-//! channel: were it to hold the requests themselves, they would outlive the answers' stream by the
-//! time that the connection needs to notice, and keep what the next stream needs.
+//! openraft's request stream is polled only here, and tonic gets the receiving end of a channel. If
+//! tonic owned the request stream, it would outlive the response stream until the connection
+//! noticed, and hold resources that the next stream needs.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,8 +21,8 @@ use super::client::PeerLink;
 use super::errors::{self, RpcError};
 use super::wire::{self, Append, AppendResult};
 
-/// Opens a stream to the node and answers `input` over it. `stall` is how long a request may stay
-/// unanswered.
+/// Opens a stream to the node, sends `input` and returns the responses. `stall` is the response
+/// timeout.
 pub(crate) async fn open<S>(
     link: &PeerLink,
     mut client: PeerRpcClient,
@@ -32,8 +32,8 @@ pub(crate) async fn open<S>(
 where
     S: Stream<Item = Append> + Send + Unpin + 'static,
 {
-    // openraft waits in here when a node cannot be reached: without a request there is no reason to
-    // connect.
+    // openraft backs off inside `input` while a node is unreachable, so do not connect before there
+    // is a request.
     let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
     let (requests, outgoing) = mpsc::channel(link.options().append_in_flight_max);
     let opening = client.append(ReceiverStream::new(outgoing));
@@ -56,30 +56,30 @@ where
         let mut pipeline = pipeline?;
         match pipeline.next().await? {
             Ok(Ok(matched)) => Some((Ok(Ok(matched)), Some(pipeline))),
-            // A refusal or a failure is the last word of this stream.
+            // A rejection or failure ends the stream.
             last => Some((last, None)),
         }
     })
     .boxed())
 }
 
-/// One stream and what is under way on it.
+/// A stream and its in-flight requests.
 struct Pipeline<S> {
     link: PeerLink,
     /// None once it has ended.
     input: Option<S>,
-    /// None once the input has ended: the node then ends its answers.
+    /// `None` once the input has ended, which makes the node close its response stream.
     requests: Option<mpsc::Sender<proto::AppendRequest>>,
     answers: Streaming<proto::AppendResponse>,
-    /// Requests that are not answered yet, oldest first.
+    /// Requests that await a response, oldest first.
     in_flight: VecDeque<PendingAppend>,
     in_flight_bytes: usize,
-    /// When the last answer came.
+    /// When the last response arrived.
     heard: Instant,
     stall: Duration,
 }
 
-/// A request that is not answered yet.
+/// A request that awaits a response.
 struct PendingAppend {
     sent: Instant,
     bytes: usize,
@@ -93,7 +93,7 @@ enum PipelineEvent {
 }
 
 impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
-    /// The next answer; None when all of an input that ended is answered.
+    /// The next response, or `None` once the input has ended and every request has its response.
     async fn next(&mut self) -> Option<Result<AppendResult, RpcError>> {
         loop {
             match self.wait().await {
@@ -148,16 +148,15 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
         }
     }
 
-    /// True for a request without entries because the next ones were purged. openraft would repeat
-    /// it for ever: it takes up what it has decided since, to send a snapshot, only once this
-    /// stream has ended. The first request of a stream is always sent: it may be a question about
-    /// where the logs agree, and is asked once.
+    /// Whether a request is empty because the next entries were purged. openraft would repeat it
+    /// forever, because it switches to a snapshot only after this stream ends. A stream's first
+    /// request is always sent, because it may be a one-time probe for where the logs match.
     fn leads_nowhere(&self, request: &Append) -> bool {
         let next = request.prev_log_id.map_or(0, |id| id.index() + 1);
         request.entries.is_empty() && next < self.link.log_begins()
     }
 
-    /// Until when the oldest request must be answered, if there is one.
+    /// The response deadline of the oldest in-flight request, if any.
     fn deadline(&self) -> Option<Instant> {
         let oldest = self.in_flight.front()?;
         let rate = self.link.options().append_bytes_per_second_min.max(1);
@@ -176,8 +175,8 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
         let message = wire::append_to_wire(request, self.link.target());
         let bytes = message.entries.iter().map(bytes::Bytes::len).sum();
         if let Some(requests) = &self.requests {
-            // The channel holds as many as may be in flight, so it is never full. Closed: the
-            // stream broke, and its answers say why.
+            // The channel's capacity is the in-flight limit, so it is never full. If it is closed,
+            // the stream has failed and its response side reports why.
             let _ = requests.try_send(message);
         }
         self.in_flight.push_back(PendingAppend { sent: Instant::now(), bytes });

@@ -1,5 +1,5 @@
-//! Log lines about connections and messages that are refused: each at most once a minute, because
-//! a node that is refused tries again twice a second.
+//! Logs rejected connections and messages. Each line is logged at most once a minute, because a
+//! rejected node retries twice a second.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use tokio::time::Instant;
 
 use super::connector::RemotePeer;
 
-/// How long the same line is not repeated.
+/// How long repeats of a line are suppressed.
 const PAUSE: Duration = Duration::from_secs(60);
-/// Different lines within that time. Further ones are not logged.
+/// The maximum number of distinct lines logged within that time.
 const LINES_MAX: usize = 100;
 
-/// Logs what a node refuses on its peer port.
+/// Logs rejections on the peer port.
 #[derive(Debug, Default)]
 pub struct Refusals {
     /// When each line was logged last.
@@ -22,9 +22,9 @@ pub struct Refusals {
 }
 
 impl Refusals {
-    /// Logs why something from `remote` was refused.
+    /// Logs why a connection or message from `remote` was rejected.
     pub fn log(&self, remote: &RemotePeer, why: &str) {
-        // Without the port, which is another one for each connection.
+        // Omit the port, which differs for each connection.
         let host = remote.addr.rsplit_once(':').map_or(&*remote.addr, |(host, _)| host);
         let from = match &remote.name {
             Some(name) => format!("{name} at {host}"),
@@ -35,7 +35,7 @@ impl Refusals {
         }
     }
 
-    /// Whether `line` was not logged in the last minute. It counts as logged from now on.
+    /// Returns whether `line` should be logged now, and if so records it as logged.
     pub fn is_new(&self, line: String) -> bool {
         let (mut logged, now) = (self.logged.lock(), Instant::now());
         logged.retain(|_, at| now.duration_since(*at) < PAUSE);

@@ -1,4 +1,4 @@
-//! The receiving side: checks that a message is meant for this node and hands it on.
+//! The peer server: checks that a message is addressed to this node, and dispatches it.
 
 use std::io;
 use std::sync::Arc;
@@ -27,11 +27,10 @@ use super::options::{
 use super::refusals::Refusals;
 use super::wire;
 
-/// The calls between nodes that are ours, not Raft's. Their targets are checked before they get
-/// here.
+/// Handles the peer calls that are not part of Raft. Their targets have already been checked.
 pub(crate) trait PeerHandler: Send + Sync + 'static {
-    /// Refuses a message of a sender that may not speak for node `from`. Called for every message,
-    /// Raft's too, so it must be quick.
+    /// Rejects a sender that may not act as node `from`. Called for every message, including
+    /// Raft's, so it must be fast.
     fn check_sender(&self, _sender: &RemotePeer, _from: u64) -> Result<(), Status> {
         Ok(())
     }
@@ -42,11 +41,12 @@ pub(crate) trait PeerHandler: Send + Sync + 'static {
         request: proto::ReadIndexRequest,
     ) -> BoxFuture<'_, Result<proto::ReadIndexResponse, Status>>;
 
-    /// The term in which this node stands behind the one that asks.
+    /// The term in which this node supports the caller as leader.
     fn second(&self, request: proto::SecondRequest) -> Result<proto::SecondResponse, Status>;
 
-    /// Commands of one node's session, and their outcomes in any order. The answers must end once
-    /// the commands have ended and everything taken is answered.
+    /// Receives the commands of one node's session and returns their outcomes in any order. The
+    /// response stream must end once the requests have ended and every accepted command has its
+    /// response.
     fn forward(
         &self,
         requests: BoxStream<'static, proto::ForwardRequest>,
@@ -58,10 +58,10 @@ pub(crate) trait PeerHandler: Send + Sync + 'static {
         request: proto::StatusRequest,
     ) -> BoxFuture<'_, Result<proto::StatusResponse, Status>>;
 
-    /// Takes messages of services.
+    /// Delivers one-way messages to services.
     fn tell(&self, request: proto::TellRequest) -> Result<proto::TellResponse, Status>;
 
-    /// Has a service answer a message.
+    /// Passes a request to a service and returns its response.
     fn ask(&self, request: proto::AskRequest) -> BoxFuture<'_, Result<proto::AskResponse, Status>>;
 
     /// Makes a replica the leader.
@@ -82,7 +82,7 @@ pub(crate) trait PeerHandler: Send + Sync + 'static {
         request: proto::RemoveNodeRequest,
     ) -> BoxFuture<'_, Result<proto::RemoveNodeResponse, Status>>;
 
-    /// Takes a note of planned work on this node.
+    /// Records a maintenance request for this node.
     fn plan(&self, request: proto::PlanRequest) -> Result<proto::PlanResponse, Status>;
 }
 
@@ -95,15 +95,15 @@ pub(crate) struct PeerService {
     pub(crate) gate: Arc<VoteGate>,
     /// Raft.
     pub(crate) consensus: Arc<dyn Consensus>,
-    /// Snapshots on their way in.
+    /// Receives snapshots.
     pub(crate) incoming: Arc<SnapshotReceiver>,
-    /// Everything else.
+    /// Handles all other calls.
     pub(crate) handler: Arc<dyn PeerHandler>,
-    /// Logs what is refused.
+    /// Logs rejections.
     pub(crate) refusals: Arc<Refusals>,
     /// The network's limits.
     pub(crate) options: NetworkOptions,
-    /// Ends the streams that would else keep the server from stopping.
+    /// Closes streams that would otherwise block shutdown.
     pub(crate) stop: CancellationToken,
 }
 
@@ -122,7 +122,7 @@ pub(crate) async fn serve(
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES_MAX)
-        // Only removes connections whose other side is gone: clients probe theirs themselves.
+        // Only cleans up connections whose peer is gone; clients send their own pings.
         .http2_keepalive_interval(Some(options.keepalive_timeout_bulk * 5))
         .http2_keepalive_timeout(Some(options.keepalive_timeout_bulk))
         .http2_max_pending_accept_reset_streams(Some(GIVEN_UP_STREAMS_MAX))
@@ -138,8 +138,8 @@ pub(crate) async fn serve(
     }
 }
 
-/// An answer whose date says nothing. Otherwise hyper would read the machine's clock for it every
-/// second. No node uses it, and in a simulation it would change the number of bytes sent.
+/// Sets a constant `Date` header. Otherwise hyper would read the system clock every second. No node
+/// uses the header, and in a simulation it would change the number of bytes sent.
 fn undated<B>(mut answer: http::Response<B>) -> http::Response<B> {
     answer.headers_mut().insert(
         http::header::DATE,
@@ -148,7 +148,7 @@ fn undated<B>(mut answer: http::Response<B>) -> http::Response<B> {
     answer
 }
 
-/// The connections for which there is a place; others are closed.
+/// Yields connections up to the limit, and closes the others.
 fn limited(
     accepted: BoxStream<'static, BoxedIo>,
     connections_max: usize,
@@ -171,7 +171,7 @@ fn limited(
     })
 }
 
-/// Why a stream of messages was cut short; said after the answers to what came before.
+/// Why a request stream was cut short. It is sent after the responses to earlier requests.
 type Refusal = Arc<Mutex<Option<Status>>>;
 
 /// Sender of a request.
@@ -181,7 +181,7 @@ fn sender<T>(request: &Request<T>) -> RemotePeer {
 }
 
 impl PeerService {
-    /// Refuses a message that is not meant for this node, or whose sender may not send it.
+    /// Rejects a message that is misaddressed or has an unauthorized sender.
     fn check(&self, sender: &RemotePeer, target: Option<&proto::Target>) -> Result<(), Status> {
         self.judged(sender, target, self.identity.check(target))
     }
@@ -206,7 +206,7 @@ impl PeerService {
         checked.inspect_err(|status| self.refusals.log(sender, status.message()))
     }
 
-    /// The messages of a stream, up to the first that `admit` refuses, or until the node stops.
+    /// Yields a stream's messages until `admit` rejects one or the node stops.
     fn admitted<M, T, F>(
         &self,
         request: Request<Streaming<M>>,
@@ -223,7 +223,7 @@ impl PeerService {
         let state = (request.into_inner(), self.clone(), admit, refusal.clone());
         let admitted =
             stream::unfold(state, |(mut messages, service, admit, refusal)| async move {
-                // An error means that the sender is gone, and gets no answer.
+                // An error means that the sender is gone, so no response is needed.
                 let message = messages.message().await.ok().flatten()?;
                 match admit(&service, message) {
                     Ok(taken) => Some((taken, (messages, service, admit, refusal))),
@@ -262,7 +262,7 @@ impl PeerService {
         wire::ballot_from_wire(message)
     }
 
-    /// The whole of a transfer's chunks, written down; returns the transfer's name.
+    /// Receives and writes all chunks of a transfer, and returns the transfer's name.
     async fn receive(
         &self,
         request: Request<Streaming<proto::SnapshotChunk>>,
@@ -291,7 +291,7 @@ impl PeerService {
         }
     }
 
-    /// Installs what was received. Runs to its end even when the sender goes away.
+    /// Installs the received snapshot. Runs to completion even if the sender disconnects.
     async fn install(self, transfer: String) -> Result<proto::SnapshotResponse, Status> {
         let ReceivedSnapshot { vote, snapshot } = self.incoming.finish(&transfer).await?;
         let installed = self.consensus.install(vote, snapshot).await;
@@ -301,7 +301,7 @@ impl PeerService {
     }
 }
 
-/// The answers, and then why there are no more.
+/// Yields the responses, followed by the rejection that ended the stream, if any.
 fn with_refusal<T: Send + 'static>(
     answers: impl Stream<Item = Result<T, Status>> + Send + 'static,
     refusal: Refusal,
@@ -404,8 +404,7 @@ impl Peer for PeerService {
         request: Request<Streaming<proto::SnapshotChunk>>,
     ) -> Result<Response<proto::SnapshotResponse>, Status> {
         let transfer = self.receive(request).await?;
-        // A task of its own: an installation that has begun must not lose its watch when the sender
-        // goes away.
+        // Spawned, so that an installation is tracked to completion even if the sender disconnects.
         let installing = tokio::spawn(self.clone().install(transfer));
         let answer =
             installing.await.map_err(|_| Status::unavailable("the node is stopping"))??;

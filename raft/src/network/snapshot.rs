@@ -1,5 +1,5 @@
-//! Sending a snapshot: it is offered, then what the node does not have yet is sent, and the answer
-//! comes once it is installed there.
+//! Sends a snapshot: offers it, streams the data that the receiver lacks, and waits until it is
+//! installed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,14 +24,14 @@ use super::client::PeerLink;
 use super::errors::{self, RpcError};
 use super::identity::GROUP;
 
-/// Pieces that are read ahead of the connection.
+/// The number of chunks read ahead of the connection.
 const READ_AHEAD: usize = 2;
 
 type SnapshotStreamError = StreamingError<TypeConfig>;
 
-/// Sends `snapshot` to the node and has it installed there, which may take `install_timeout` after
-/// the last byte. Returns the node's vote: a higher one than `vote` means that this node leads no
-/// longer.
+/// Sends `snapshot` and waits for its installation, which may take `install_timeout` after the last
+/// byte. Returns the receiver's vote; if it is higher than `vote`, this node is no longer the
+/// leader.
 pub(super) async fn send(
     link: &PeerLink,
     transfers: &OutgoingTransfers,
@@ -66,7 +66,7 @@ pub(super) async fn send(
     };
     let answer = tokio::select! {
         biased;
-        // It may come early: the node refuses what it is sent.
+        // The response may arrive early if the receiver rejects a chunk.
         answer = call => answer.map_err(|status| errors::from_status(&status))?,
         failure = sending => return failure,
     };
@@ -74,7 +74,7 @@ pub(super) async fn send(
     found.map_err(|malformed| errors::broken(malformed).into())
 }
 
-/// The receiver's answer to an offer.
+/// The receiver's response to an offer.
 enum OfferAnswer {
     Taken(proto::OfferSnapshotResponse),
     /// It knows a higher vote.
@@ -101,7 +101,7 @@ async fn offer(
     })
 }
 
-/// Reads a snapshot and hands it to the connection.
+/// Reads a snapshot and feeds it to the connection.
 struct SnapshotFeeder<'a> {
     link: &'a PeerLink,
     spawner: &'a Arc<dyn Spawner>,
@@ -111,11 +111,11 @@ struct SnapshotFeeder<'a> {
 }
 
 impl SnapshotFeeder<'_> {
-    /// Hands over everything, then ends the stream. Fails when the connection takes nothing for the
+    /// Sends all chunks, then closes the stream. Fails if the connection accepts nothing for the
     /// idle timeout.
     async fn run(self, mut reader: SnapshotReader) -> Result<(), SnapshotStreamError> {
         let idle = self.link.options().snapshot_idle_timeout;
-        // Names the transfer even when nothing of it is missing.
+        // An empty chunk identifies the transfer even if no data is missing.
         self.hand_over(self.chunk(SnapshotPiece { file: 0, offset: 0, data: Bytes::new() }), idle)
             .await?;
         loop {
@@ -139,7 +139,7 @@ impl SnapshotFeeder<'_> {
     ) -> Result<(), SnapshotStreamError> {
         match tokio::time::timeout(idle, self.pieces.send(chunk)).await {
             Ok(Ok(())) => Ok(()),
-            // The call has ended, and its answer says why.
+            // The call has ended, and its result gives the reason.
             Ok(Err(_)) => std::future::pending().await,
             Err(_) => Err(self.link.timeout(RPCTypes::InstallSnapshot, idle).into()),
         }
@@ -161,12 +161,12 @@ impl SnapshotFeeder<'_> {
 impl From<SnapshotReadError> for SnapshotStreamError {
     fn from(error: SnapshotReadError) -> Self {
         match error {
-            // A newer snapshot has replaced it, or the node asked for the impossible: openraft asks
-            // for the current one.
+            // The snapshot was replaced, or the receiver's response was invalid. openraft retries
+            // with the current snapshot.
             SnapshotReadError::Gone(_) | SnapshotReadError::Offer(_) => {
                 errors::broken(error).into()
             }
-            // This node's own storage is damaged: it must stop rather than lead (A7).
+            // This node's own storage is damaged, so it must stop rather than lead (A7).
             SnapshotReadError::Damaged(_) | SnapshotReadError::Io(_) => {
                 StorageError::read_snapshot(None, ErrorSource::from_string(&error)).into()
             }

@@ -1,4 +1,4 @@
-//! Both sides over real loopback connections, with a Raft that is made up.
+//! Tests of the client and server over real loopback connections, with a fake Raft.
 
 pub(crate) mod fake;
 

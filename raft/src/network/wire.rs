@@ -20,7 +20,7 @@ pub(crate) type VoteResult = VoteResponse<TypeConfig>;
 pub(crate) type LeaderTransfer = TransferLeaderRequest<TypeConfig>;
 pub(crate) type LeaderTransferResult = TransferLeaderResponse<TypeConfig>;
 
-/// Why a transfer of leadership was refused, on the wire.
+/// The wire codes for a rejected leadership transfer.
 const VOTE_CHANGED: &str = "vote_changed";
 const LOG_NOT_FLUSHED: &str = "log_not_flushed";
 
@@ -34,7 +34,7 @@ pub(crate) fn append_to_wire(request: &Append, target: proto::Target) -> proto::
     }
 }
 
-/// The request of a leader. Entries share the message's bytes.
+/// Decodes and validates an append request. The entries share the message's bytes.
 pub(crate) fn append_from_wire(message: proto::AppendRequest) -> Result<Append, Status> {
     let vote = convert::required_vote(message.vote.as_ref())?;
     let prev_log_id = message.prev_log_id.as_ref().map(convert::log_id);
@@ -49,7 +49,8 @@ pub(crate) fn append_from_wire(message: proto::AppendRequest) -> Result<Append, 
     })
 }
 
-/// A leader's entries follow one another, and none is of a later term than its own.
+/// Checks that the sender is an elected leader, that the entries are consecutive, and that none is
+/// from a later term than the leader's.
 fn check_append(
     vote: &Vote,
     prev: Option<&LogId>,
@@ -167,7 +168,7 @@ pub(crate) fn transferred_to_wire(
     message
 }
 
-/// The answer to `request`.
+/// Decodes the response to `request`.
 pub(crate) fn transferred_from_wire(
     message: &proto::TransferLeaderResponse,
     request: &LeaderTransfer,

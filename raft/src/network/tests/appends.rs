@@ -21,7 +21,7 @@ use super::fake::*;
 #[tokio::test]
 async fn append_stream_keeps_order_and_is_pipelined() {
     let server = TestPeerServer::start(FakeRaft::default()).await;
-    // Without pipelining the first answer would never come.
+    // Without pipelining, the first response would never arrive.
     server.raft.answers_after.store(40, Ordering::SeqCst);
     let mut node = client(&server).await;
     let input = stream::iter((0..100).map(|index| append(index, 10)));
@@ -37,9 +37,8 @@ async fn append_stream_keeps_order_and_is_pipelined() {
     }
 }
 
-/// The next entry that a member needs may have been purged while a stream to it is open. openraft
-/// repeats a request without entries then, for ever, and takes up what it has decided since only
-/// when the stream ends.
+/// A member's next entry may be purged while its stream is open. openraft then repeats an empty
+/// request forever, and switches to a snapshot only when the stream ends.
 #[tokio::test]
 async fn append_stream_ends_when_its_next_entry_was_purged() {
     let server = TestPeerServer::start(FakeRaft::default()).await;
@@ -49,10 +48,10 @@ async fn append_stream_ends_when_its_next_entry_was_purged() {
     let answers = node.stream_append(input, soft_ttl(1000)).await.unwrap();
     let last = answers.collect::<Vec<_>>().await.pop();
     assert!(matches!(last, Some(Err(RPCError::Network(_)))), "{last:?}");
-    // A stream of one request may ask where the logs agree.
+    // A stream's first request may probe for where the logs match.
     let answers = node.stream_append(stream::iter([empty(5)]), soft_ttl(1000)).await.unwrap();
     assert_eq!(answers.map(|answer| answer.is_ok()).collect::<Vec<_>>().await, [true]);
-    // A member that has all there is hears of commits in requests without entries.
+    // An up-to-date member learns of commits through empty requests.
     let input = stream::iter([empty(10), empty(10)]);
     let answers = node.stream_append(input, soft_ttl(1000)).await.unwrap();
     assert_eq!(answers.map(|answer| answer.is_ok()).collect::<Vec<_>>().await, [true, true]);
@@ -149,7 +148,7 @@ async fn append_stream_reconnects_to_a_node_that_was_unreachable() {
     drop(again);
 }
 
-/// Notes when it is dropped.
+/// Sets a flag when it is dropped.
 struct DropFlag<S>(S, Arc<AtomicBool>);
 
 impl<S: Stream<Item = Append> + Unpin> Stream for DropFlag<S> {
@@ -207,7 +206,7 @@ async fn heartbeat_obeys_its_timeout() {
 #[tokio::test]
 async fn heartbeats_do_not_wait_behind_entries_that_do_not_move() {
     let server = TestPeerServer::start(FakeRaft::default()).await;
-    // The node takes no entries: windows and queues of the replication connection fill up.
+    // The node accepts no entries, so the replication connection's windows and queues fill up.
     server.raft.answers_after.store(usize::MAX, Ordering::SeqCst);
     let mut factory = network();
     let mut entries = factory.new_client(super::fake::NODE, &server.peer()).await;

@@ -1,4 +1,4 @@
-//! A node whose Raft does what a test says.
+//! A node with a fake Raft that tests control.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,8 +29,8 @@ use super::super::*;
 
 pub(super) const TERM: u64 = 3;
 pub(crate) const NODE: u64 = 2;
-/// The number of a command after which the node answers no other on its stream, and still takes
-/// them.
+/// The command number at which the node ends its response stream, while it keeps accepting
+/// commands.
 pub(crate) const ENDS_ANSWERS: u64 = u64::MAX;
 
 pub(super) fn leader() -> Vote {
@@ -63,11 +63,11 @@ pub(super) fn heartbeat() -> Append {
 
 type AppendResponder = Box<dyn Fn(&Append) -> AppendResult + Send + Sync>;
 
-/// A fake Raft: answers that the test sets, and the requests received.
+/// A fake Raft that returns configured responses and records its requests.
 pub(crate) struct FakeRaft {
-    /// The answer to entries; None: never.
+    /// The response to entries. If `None`, the node never responds.
     pub(super) answer: Mutex<Option<AppendResponder>>,
-    /// Requests that must have come before the first is answered.
+    /// The number of requests that must arrive before the first response.
     pub(super) answers_after: AtomicUsize,
     pub(super) appended: Mutex<Vec<Append>>,
     pub(super) heartbeats: AtomicUsize,
@@ -115,7 +115,7 @@ impl FakeRaft {
     }
 }
 
-/// Shared, so that a test can look inside.
+/// Shared, so that a test can inspect it.
 pub(super) struct FakeConsensus(pub(super) Arc<FakeRaft>);
 
 impl Consensus for FakeConsensus {
@@ -124,7 +124,7 @@ impl Consensus for FakeConsensus {
         mut requests: BoxStream<'static, Append>,
     ) -> BoxStream<'static, Result<AppendResult, RaftStopped>> {
         let raft = self.0.clone();
-        // As openraft does it: requests are taken by a task of their own.
+        // As in openraft, a separate task consumes the requests.
         let (taken, answering) = tokio::sync::mpsc::channel(64);
         let reader = raft.clone();
         tokio::spawn(async move {
@@ -188,7 +188,7 @@ impl Consensus for FakeConsensus {
     }
 }
 
-/// Our own calls: answers that say that the call came through.
+/// A handler of non-Raft calls whose responses only show that the call arrived.
 struct FakePeerHandler;
 
 impl PeerHandler for FakePeerHandler {
@@ -208,7 +208,7 @@ impl PeerHandler for FakePeerHandler {
         mut requests: BoxStream<'static, proto::ForwardRequest>,
     ) -> BoxStream<'static, Result<proto::ForwardResponse, Status>> {
         let (numbers, taken) = tokio::sync::mpsc::unbounded_channel();
-        // Commands are taken whether or not anyone can be answered.
+        // Commands are accepted even if no response can be sent.
         tokio::spawn(async move {
             while let Some(request) = requests.next().await {
                 request.commands.iter().for_each(|command| drop(numbers.send(command.clone())));
@@ -263,7 +263,7 @@ impl PeerHandler for FakePeerHandler {
     }
 }
 
-/// Node 2, which serves.
+/// Node 2, the server.
 pub(crate) struct TestPeerServer {
     pub(super) addr: String,
     pub(super) raft: Arc<FakeRaft>,
@@ -307,7 +307,7 @@ impl TestPeerServer {
     }
 }
 
-/// Short times, so that what must time out does so soon.
+/// Short timeouts, to keep the tests fast.
 pub(super) fn options() -> NetworkOptions {
     NetworkOptions {
         append_stall_timeout: Duration::from_millis(300),
@@ -317,7 +317,7 @@ pub(super) fn options() -> NetworkOptions {
     }
 }
 
-/// Node 1, which calls, over connections of `connector`.
+/// Node 1, the client, using `connector`.
 pub(super) fn network_over(connector: Arc<dyn Connector>) -> PeerClientFactory {
     network_with(connector, 0)
 }

@@ -51,8 +51,8 @@ fn peer_messages_for_another_node_are_refused_with_the_reason() {
     me.check(Some(&twin)).unwrap();
     assert_eq!(me.check(None).unwrap_err().code(), Code::InvalidArgument);
 
-    // Programs of the first release name no level: they take part until the cluster has left it
-    // behind.
+    // Binaries of the first release send no level. They are accepted until the cluster's level is
+    // raised.
     let released = proto::Target { feature_level: 0, ..target(2) };
     me.check_raft(Some(&released)).unwrap();
     me.set_cluster_level(proto::FEATURE_LEVEL_6);

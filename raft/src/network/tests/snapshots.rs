@@ -1,4 +1,4 @@
-//! A snapshot over the network, also over one that breaks.
+//! Snapshot transfers over the network, including connections that break.
 
 use std::fs;
 use std::io;
@@ -25,7 +25,7 @@ use super::super::client::RaftPeerClient;
 use super::super::*;
 use super::fake::*;
 
-/// A snapshot of several pieces.
+/// A snapshot of several chunks.
 fn snapshot(dir: &Path) -> Snapshot {
     let path = dir.join("snapshot");
     fs::create_dir_all(&path).unwrap();
@@ -120,7 +120,7 @@ async fn snapshot_transfer_is_cancelled_at_once() {
     let ended = node.full_snapshot(leader(), copy, cancel, soft_ttl(5000)).await;
     assert!(matches!(ended, Err(StreamingError::Closed(_))));
 
-    // And without: the offer gets no answer for the idle timeout.
+    // Without cancellation, the offer fails after the idle timeout.
     assert!(matches!(send(&mut node, &sent).await, Err(StreamingError::Timeout(_))));
 }
 
@@ -132,7 +132,7 @@ async fn snapshot_sender_with_damaged_files_reports_a_storage_error() {
     let failed = send(&mut client(&server).await, &sent).await;
     assert!(matches!(failed, Err(StreamingError::StorageError(_))), "{failed:?}");
     fs::remove_file(sent.snapshot.path().join("000002.sst")).unwrap();
-    // A piece that was under way may still be written meanwhile.
+    // An in-flight chunk may still be written concurrently.
     let (incoming, deadline) =
         (server.raft.home.path().join("incoming"), Instant::now() + Duration::from_secs(10));
     while let Err(error) = fs::remove_dir_all(&incoming) {
@@ -227,7 +227,7 @@ async fn a_snapshot_gets_through_over_connections_that_break() {
         assert!(failures < 100);
     }
     assert!(failures > 2, "it broke {failures} times");
-    // More than one of these connections could carry: what came before a break was not sent again.
+    // No single connection could carry the snapshot, so the transfer must have resumed.
     let largest = connector.connections.load(Ordering::SeqCst) * FIRST_BREAK_BYTES;
     assert!(largest < 4 << 20, "{failures} failures, {largest} bytes");
     check_installed(&server, &sent);

@@ -1,4 +1,4 @@
-//! Views that are as fresh as a read asks.
+//! Views of the state at a requested consistency level.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,46 +10,46 @@ use crate::applied_position::AppliedPosition;
 use crate::error::Error;
 use crate::node::{NodeStorage, RaftNode};
 
-/// Pauses between two attempts of a read while an election goes on.
+/// The delay between attempts of a read during an election.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// How fresh a read must be.
+/// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadConsistency {
-    /// At least as new as every answer that any client got before the read began.
+    /// At least as new as every response that any client received before the read began.
     Linearizable,
     /// At least as new as the revision that the client saw last.
     Session {
         /// That revision.
         min_revision: u64,
     },
-    /// Whatever this node has.
+    /// This node's current state, however old.
     Stale {
-        /// Not older than this, if given.
+        /// The maximum age of the data, if any.
         max_staleness: Option<Duration>,
     },
-    /// This node has reached the revision; when it has not, the leader is asked whether the cluster
-    /// has.
+    /// At least `revision`. If this node is behind it, a linearizable read checks whether the
+    /// cluster has reached it.
     AtLeast {
         /// The revision.
         revision: u64,
     },
 }
 
-/// A view that is as fresh as was asked.
+/// A view that satisfies the requested consistency level.
 #[derive(Clone)]
 pub struct FreshView {
     /// The data.
     pub view: Arc<StateView>,
-    /// For stale reads: how old the data is at most; `None` when that is not known.
+    /// For stale reads, an upper bound on the data's age; `None` if unknown.
     pub age: Option<Duration>,
 }
 
 impl RaftNode {
-    /// A view that is as fresh as `consistency` asks.
+    /// Returns a view that satisfies `consistency`.
     ///
     /// # Errors
-    /// When that cannot be had within `timeout`.
+    /// If no such view is available within `timeout`.
     pub(crate) async fn read(
         &self,
         consistency: ReadConsistency,
@@ -97,11 +97,11 @@ impl RaftNode {
         }
     }
 
-    /// A linearizable view, if this node may give it by its own word, and has applied what it must
-    /// show.
+    /// Returns a linearizable view without waiting, if this node is the sole voter and has applied
+    /// the read index.
     fn linearizable_at_once(&self) -> Result<Option<Arc<StateView>>, Error> {
         let Some(point) = self.consensus.reads.confirm_at_once() else { return Ok(None) };
-        // Taken after the read has arrived, so it shows what was acknowledged until then.
+        // Taken after the read arrived, so it includes every write acknowledged before then.
         let view = self.storage.local_view()?;
         Ok((view.applied_index() >= point.index).then_some(view))
     }
@@ -126,7 +126,7 @@ impl RaftNode {
                     })?;
                     return Ok(FreshView { view: self.storage.local_view()?, age: None });
                 }
-                // An election takes a moment; a node that is cut off reports it at the deadline.
+                // Retry during an election. A partitioned node returns the error at the deadline.
                 Ok(Err(error @ (Error::NoLeader | Error::QuorumLost))) => {
                     if Instant::now() + PAUSE >= deadline {
                         return Err(error);
@@ -139,8 +139,8 @@ impl RaftNode {
         }
     }
 
-    /// How old what this node has may be; `None` when that cannot be said: since it started, this
-    /// node has not heard enough.
+    /// An upper bound on the age of this node's data, or `None` if the node has not learned how
+    /// current its data is since it started.
     fn age(&self) -> Option<Duration> {
         if !*self.upkeep.recovered.borrow() {
             return None;
@@ -165,7 +165,7 @@ impl RaftNode {
         Some(now.saturating_sub(self.upkeep.commit_reports.lock().caught_up_at(applied)?))
     }
 
-    /// Whether this node answers requests at all.
+    /// Fails if this node is fenced or shutting down.
     pub(crate) fn check_fence(&self) -> Result<(), Error> {
         match self.storage.fence.reason() {
             Some(reason) => Err(Error::Fenced(reason.to_string())),
@@ -176,10 +176,10 @@ impl RaftNode {
 }
 
 impl NodeStorage {
-    /// Whatever this node has.
+    /// A view of this node's current state, however old.
     ///
     /// # Errors
-    /// When the storage fails; the node is fenced then.
+    /// If the storage fails, which also fences the node.
     pub(crate) fn local_view(&self) -> Result<Arc<StateView>, Error> {
         self.engine.view().map_err(|error| {
             self.fence.fence(&error.to_string());
@@ -187,7 +187,7 @@ impl NodeStorage {
         })
     }
 
-    /// Waits until this node has applied what `condition` asks for.
+    /// Waits until the applied position satisfies `condition`.
     pub(crate) async fn reach(
         &self,
         deadline: Instant,

@@ -1,5 +1,5 @@
-//! Reads: views as fresh as asked ([`fresh_view`]). A linearizable one shows the log up to a place
-//! that a majority confirms after the read has arrived ([`read_index`]).
+//! Reads: views at a requested consistency level ([`fresh_view`]). A linearizable view includes the
+//! log up to an index that a quorum confirms after the read arrives ([`read_index`]).
 
 pub(crate) mod fresh_view;
 pub(crate) mod read_index;

@@ -17,7 +17,7 @@ use crate::leadership::Leadership;
 use crate::members::peers::Peers;
 use crate::network::Lane;
 
-/// A place in the log that a read must wait for, confirmed by a quorum of `term`.
+/// The log index that a read must wait for, confirmed by a quorum in `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ReadPoint {
     pub(crate) term: u64,
@@ -27,7 +27,7 @@ pub(crate) struct ReadPoint {
 /// ReadIndex on the leader itself.
 pub(crate) type LeaderRound = SharedRounds<Result<ReadPoint, Error>>;
 
-/// Confirms that this node leads, now. Cheap to clone.
+/// Confirms that this node is still the leader. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct LeaderReads {
     raft: Raft,
@@ -35,18 +35,19 @@ pub(crate) struct LeaderReads {
     sole_voter: SoleVoter,
     voter_check: VoterCheck,
     patience: Duration,
-    /// While it is true this leader sends no heartbeats, see `upkeep/silence.rs`. Rounds that need
-    /// them wait.
+    /// True while this leader has suspended its heartbeats (`upkeep/silence.rs`). Rounds that need
+    /// heartbeats wait.
     silent: watch::Sender<bool>,
-    /// Set by reads, and taken by the proposer, which holds bulk commands back for them.
+    /// Set by reads and cleared by the proposer, which throttles bulk commands while reads are
+    /// active.
     was_asked: Arc<AtomicBool>,
-    /// The result of a round that is over.
+    /// The result of the previous round.
     #[cfg(planted)]
     former: Arc<parking_lot::Mutex<Option<ReadPoint>>>,
 }
 
 impl LeaderReads {
-    /// `patience`: how long one round may take.
+    /// `patience` is the timeout of one round.
     pub(crate) fn start(
         raft: Raft,
         sole_voter: SoleVoter,
@@ -58,7 +59,8 @@ impl LeaderReads {
         let rounds = SharedRounds::start(move || {
             let (raft, sole_voter, voter_check, silent) = asking.clone();
             Box::pin(async move {
-                // The limit covers Raft's core too: all later reads wait for this round.
+                // The timeout also covers the Raft core, because all later reads wait for this
+                // round.
                 let round = round(&raft, &sole_voter, &voter_check, &silent);
                 let round = tokio::time::timeout(patience, round);
                 round.await.unwrap_or(Err(Error::QuorumLost))
@@ -77,7 +79,7 @@ impl LeaderReads {
         }
     }
 
-    /// Has reads send no heartbeats from now on, or send them again.
+    /// Suspends or resumes the heartbeats that reads trigger.
     pub(crate) fn set_silent(&self, silent: bool) {
         self.silent.send_replace(silent);
     }
@@ -88,14 +90,14 @@ impl LeaderReads {
     }
 
     fn note_asked(&self) {
-        // Most calls only read, which costs other processors nothing.
+        // Load first: most calls then skip the store, which avoids cache-line contention.
         if !self.was_asked.load(Ordering::Relaxed) {
             self.was_asked.store(true, Ordering::Relaxed);
         }
     }
 
-    /// A read index for a voter that asks, and says in which term it stood behind this node when it
-    /// did (0: in none).
+    /// A read index for a requesting voter. `seconds_term` is the term in which it supported this
+    /// node as leader when it asked, or 0 if it did not.
     pub(crate) async fn confirm_for(
         &self,
         voter: u64,
@@ -104,7 +106,8 @@ impl LeaderReads {
         self.note_asked();
         match self.voter_check.confirm_by_voter(voter, seconds_term).await? {
             Some(point) => Ok(point),
-            // Not by the sole voter's last read index: the node that asks may not have applied it.
+            // Do not use the sole voter's cached read index, which can predate later writes. The
+            // requester may not have applied those.
             None => self.round().await,
         }
     }
@@ -117,7 +120,7 @@ impl LeaderReads {
             .unwrap_or(Err(Error::QuorumLost))
     }
 
-    /// A read index, from a round that begins after this call, or from the sole voter's log.
+    /// A read index from a round that starts after this call, or from the sole voter's log.
     pub(crate) async fn confirm(&self) -> Result<ReadPoint, Error> {
         match self.sole_voter.confirm() {
             Some(point) => Ok(point),
@@ -154,11 +157,11 @@ async fn round(
 }
 
 async fn heartbeats(raft: &Raft, silent: &watch::Sender<bool>) -> Result<ReadPoint, Error> {
-    // An error means that the node stops, which Raft says too.
+    // An error means that the node is stopping, which Raft also reports.
     drop(silent.subscribe().wait_for(|silent| !silent).await);
     let linearizer =
         raft.get_read_linearizer(ReadPolicy::ReadIndex).await.map_err(|error| refused(&error))?;
-    // Never before the first entry of the leader's term, so its term is the one that was confirmed.
+    // The read log ID never precedes the leader's first entry, so its term is the confirmed one.
     let point = linearizer.read_log_id();
     Ok(ReadPoint { term: point.committed_leader_id().term, index: point.index() })
 }
@@ -203,7 +206,7 @@ impl ReadIndexClient {
             Box::pin(async move {
                 let known = leadership.borrow().leader.ok_or(Error::NoLeader)?;
                 if known == node_id {
-                    // It has come to lead since.
+                    // This node has become the leader in the meantime.
                     return leader.confirm().await;
                 }
                 let mut client = peers.client(known, Lane::Control).ok_or(Error::NoLeader)?;

@@ -1,13 +1,13 @@
-//! Shared rounds: tasks that need the same result wait for one run. A task gets a run that began
-//! after it joined, never one that was under way (a ReadIndex that began before a read arrived
-//! proves nothing for it).
+//! Shared rounds: tasks that need the same result wait for one run. A task only gets a run that
+//! started after it joined, because a ReadIndex that started before a read arrived proves nothing
+//! for that read.
 
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-/// Runs at once at most; further arrivals gather for the next.
+/// The maximum number of concurrent runs. Later arrivals wait for the next run.
 const CONCURRENT_MAX: usize = 1;
 
 /// Shares the runs of one piece of work. Cheap to clone.
@@ -47,7 +47,7 @@ impl<T: Clone + Send + 'static> SharedRounds<T> {
         Self { waiting }
     }
 
-    /// The result of a run that began after this call; `None` when the rounds have ended.
+    /// The result of a run that started after this call, or `None` after shutdown.
     pub(crate) async fn join(&self) -> Option<T> {
         let (tx, rx) = oneshot::channel();
         self.waiting.send(tx).ok()?;

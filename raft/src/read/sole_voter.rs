@@ -4,14 +4,14 @@
 //! is that majority. It checks its own log: the vote on disk is for itself in the term that it
 //! leads, and no membership has been written since.
 //!
-//! Proof: another leader would have needed this node's vote, or a membership in which that vote
-//! counts for less. The vote is on disk before any other node learns of it, and is never taken
-//! back. The membership would be in this node's log first, as this node is the leader. So
-//! everything acknowledged before the read arrived was acknowledged by this node, which
-//! acknowledges only what it has applied.
+//! Proof: another leader would have needed this node's vote, or a membership in which that vote is
+//! not required. The vote is on disk before any other node learns of it, and never regresses. Such
+//! a membership would be in this node's log first, because this node is the leader. So everything
+//! acknowledged before the read arrived was acknowledged by this node, which acknowledges only what
+//! it has applied.
 //!
-//! A learner may show a committed entry before the leader has applied it. With learners, Raft's
-//! heartbeats confirm the leader.
+//! A learner may expose a committed entry before the leader has applied it, so clusters with
+//! learners confirm the leader with Raft's heartbeats.
 
 use std::sync::Arc;
 
@@ -25,11 +25,11 @@ use crate::log::LogStore;
 use crate::members::peers::Peers;
 use crate::types::TypeConfig;
 
-/// The last read index that the core of Raft confirmed for a sole voter.
+/// The last read index that the Raft core confirmed for a sole voter.
 #[derive(Clone, Copy)]
 struct ConfirmedReadIndex {
     point: ReadPoint,
-    /// Memberships written to this node's log by then.
+    /// The number of membership entries written to the log at that time.
     memberships: u64,
 }
 
@@ -48,8 +48,8 @@ impl SoleVoter {
         Self { node_id, raft, peers, log, confirmed: Arc::default() }
     }
 
-    /// The last read index, if it still holds. Only a node that has applied everything that it has
-    /// acknowledged may use it.
+    /// The cached read index, if it is still valid. Only a node that has applied everything that it
+    /// has acknowledged may use it.
     pub(crate) fn confirm(&self) -> Option<ReadPoint> {
         let found = self.confirmed.load();
         let found = found.as_deref()?;
@@ -60,16 +60,16 @@ impl SoleVoter {
         (leads && memberships == found.memberships).then_some(found.point)
     }
 
-    /// Asks the core of Raft; a read index if this node leads and is the only member.
+    /// Queries the Raft core. Returns a read index if this node is the leader and the only member.
     pub(crate) async fn ask(&self) -> Result<Option<ReadPoint>, Error> {
-        // Nodes of larger clusters need not ask the core, which decides.
+        // A shortcut for larger clusters. The core makes the authoritative check.
         if self.peers.membership().is_none_or(|members| members.nodes().count() > 1) {
             return Ok(None);
         }
         let (node_id, log) = (self.node_id, self.log.clone());
         let found = self.raft.with_raft_state(move |state| {
             let point = read_point(state, node_id)?;
-            // The membership in force is committed, so it is in the log, and counted.
+            // The effective membership is committed, so it is in the log and already counted.
             Some(ConfirmedReadIndex { point, memberships: log.sole_voter_state().1 })
         });
         let found = found.await.map_err(|fatal| Error::Fenced(fatal.to_string()))?;
@@ -85,7 +85,7 @@ fn read_point(state: &RaftState<TypeConfig>, node_id: u64) -> Option<ReadPoint> 
     let settled = members.committed().log_id() == members.effective().log_id();
     let alone = members.effective().nodes().all(|(id, _)| *id == node_id)
         && members.effective().voter_ids().any(|id| id == node_id);
-    // Only then a leader knows what those before it had committed.
+    // A leader knows what its predecessors committed only once an entry of its term is committed.
     let committed = state.cluster_committed()?;
     let knows = committed.committed_leader_id().term == vote.leader_id.term;
     (leads && settled && alone && knows)

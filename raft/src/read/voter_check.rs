@@ -5,15 +5,14 @@
 //! other voter: its request names the term in which it follows the leader, and the leader checks
 //! that it still leads that term. For its own reads the leader asks one voter.
 //!
-//! Proof: let the read arrive at t0. The voter's vote, on disk, was for this leader and term at
-//! some t1 ≥ t0, and the leader's own vote at some t2 ≥ t0. A leader of a later term that had
-//! committed anything before t0 would have had the votes of a majority by then, one of these two
-//! among them, and a vote is never taken back. So everything committed before t0 was committed in
-//! this term or an earlier one, and the leader knows of it once an entry of its own term is
-//! committed. (ReadIndex: Ongaro, "Consensus: Bridging Theory and Practice", 6.4. There the
-//! follower that asks is not counted.)
+//! Proof: let the read arrive at t0. The voter's durable vote was for this leader and term at some
+//! t1 ≥ t0, and so was the leader's own at some t2 ≥ t0. A leader of a later term that committed
+//! anything before t0 would have had a majority's votes by then, including one of these two, and
+//! votes never regress. So everything committed before t0 was committed in this term or an earlier
+//! one, and the leader knows of it once an entry of its own term is committed. (ReadIndex: Ongaro,
+//! "Consensus: Bridging Theory and Practice", 6.4, which does not count the requesting follower.)
 //!
-//! While the members change, and with more voters, Raft's heartbeats confirm the leader.
+//! During a membership change, or with more voters, Raft's heartbeats confirm the leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -31,22 +30,22 @@ use crate::members::peers::Peers;
 use crate::network::Lane;
 use crate::types::TypeConfig;
 
-/// Voters of which two are a majority, at most.
+/// The largest number of voters of which two are a majority.
 const VOTERS_MAX: usize = 3;
-/// How long the voter may take to answer. After that heartbeats to all voters are used.
+/// How long to wait for the voter before falling back to heartbeats.
 const ANSWER_WITHIN: Duration = Duration::from_millis(50);
 
 /// This node as a voter. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Voter {
     pub(crate) log: LogStore,
-    /// While this node learns what it had forgotten, its vote says nothing.
+    /// While this node recovers from data loss, its vote cannot be trusted.
     pub(crate) relearning: watch::Receiver<bool>,
 }
 
 impl Voter {
-    /// The term in which this node stands behind `leader`, by its vote on disk; 0 if in none. A
-    /// vote is on disk before any other node is told of it.
+    /// The term in which this node's durable vote supports `leader`, or 0 if it does not. A vote is
+    /// on disk before any other node learns of it.
     pub(crate) fn stands_behind(&self, leader: u64) -> u64 {
         let vote =
             self.log.vote().filter(|vote| vote.committed && vote.leader_id.voted_for == leader);
@@ -60,7 +59,7 @@ pub(crate) struct VoterCheck {
     node_id: u64,
     raft: Raft,
     peers: Peers,
-    /// Which of the other voters is asked: the one that answered last.
+    /// Selects the voter to ask: the one that last confirmed.
     asked: Arc<AtomicUsize>,
 }
 
@@ -69,8 +68,8 @@ impl VoterCheck {
         Self { node_id, raft, peers, asked: Arc::default() }
     }
 
-    /// The read index, if this node leads `term`. `voter` has followed it in that term after the
-    /// read had arrived. `None`: heartbeats are needed.
+    /// The read index, if this node is the leader of `term`. `voter` must have supported it in that
+    /// term after the read arrived. Returns `None` if heartbeats are needed.
     pub(crate) async fn confirm_by_voter(
         &self,
         voter: u64,
@@ -111,8 +110,7 @@ fn read_point(
     term: u64,
 ) -> Option<ReadPoint> {
     let vote = state.vote_ref();
-    // A leader that was started again finds this vote on its disk; openraft has taken it back in
-    // memory then.
+    // A restarted leader finds this vote on disk, but openraft marks it as uncommitted in memory.
     let leads =
         vote.committed && vote.leader_id.voted_for == node_id && vote.leader_id.term == term;
     let members = &state.membership_state;
@@ -125,8 +123,7 @@ fn read_point(
         }
         _ => false,
     };
-    // The first entry of its term is committed: only then a leader knows what those before it had
-    // committed.
+    // A leader knows what its predecessors committed only once an entry of its term is committed.
     let committed = state.cluster_committed()?;
     let knows = committed.committed_leader_id().term == term;
     let confirmed = leads && settled && is_majority && knows;

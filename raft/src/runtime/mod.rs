@@ -1,4 +1,4 @@
-//! What the node runs on: threads, the runtime of openraft, and the machine's resources.
+//! The node's execution environment: threads, openraft's async runtime, and machine resources.
 
 pub(crate) mod openraft_runtime;
 pub(crate) mod process_stats;

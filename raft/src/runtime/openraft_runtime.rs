@@ -1,8 +1,8 @@
-//! The asynchronous runtime that openraft runs on: Tokio, with randomness that can be handed in.
+//! openraft's async runtime: Tokio with injectable randomness.
 //!
-//! openraft draws election jitter through a static function, so the seam is a thread-local seed:
-//! production never sets it and draws from the operating system; a single-threaded simulation sets
-//! it once and replays.
+//! openraft gets its election jitter from a static function, so the injection point is a
+//! thread-local seed. Production never sets it and uses the operating system's randomness. A
+//! single-threaded simulation sets it once, which makes runs reproducible.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -18,13 +18,12 @@ thread_local! {
     static SEED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// Makes every draw of this thread follow from `seed` (a simulation), or from the operating system
-/// again (`None`).
+/// Seeds this thread's randomness for a simulation. `None` restores the operating system's.
 pub fn seed_this_thread(seed: Option<u64>) {
     SEED.set(seed);
 }
 
-/// Tokio, with election jitter from [`seed_this_thread`] where it was called.
+/// Tokio, with election jitter seeded by [`seed_this_thread`] if that was called.
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 

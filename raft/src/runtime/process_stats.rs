@@ -1,12 +1,11 @@
-//! Figures of this process and its disk, for the topology. They decide nothing, but they travel to
-//! the other nodes, so a simulation hands in its own: bytes on the wire must not depend on the
-//! machine that it runs on.
+//! Process and disk statistics for the topology. They are sent to other nodes, so a simulation
+//! injects its own: the bytes on the wire must not depend on the host machine.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Resource use of this process as the machine reports it. Figures that it does not give are 0.
+/// The resource usage of this process. Unavailable values are 0.
 pub trait ResourceMonitor: Send + Sync + 'static {
     /// CPU time used so far, microseconds.
     fn cpu_micros(&self) -> u64;
@@ -14,10 +13,10 @@ pub trait ResourceMonitor: Send + Sync + 'static {
     /// Resident memory.
     fn memory_bytes(&self) -> u64;
 
-    /// Room left on the disk that holds `dir`.
+    /// Free space on the disk that holds `dir`.
     fn disk_free_bytes(&self, dir: &Path) -> u64;
 
-    /// The size of the disk that holds `dir`, as far as this process may use it.
+    /// The size of the disk that holds `dir`, excluding space that this process cannot use.
     fn disk_size_bytes(&self, _dir: &Path) -> u64 {
         0
     }
@@ -26,7 +25,7 @@ pub trait ResourceMonitor: Send + Sync + 'static {
     fn disk_used_bytes(&self, dir: &Path) -> u64;
 }
 
-/// The machine that this runs on, as the operating system describes it.
+/// Reads resource usage from the operating system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemResourceMonitor;
 
@@ -57,13 +56,13 @@ impl ResourceMonitor for SystemResourceMonitor {
     }
 }
 
-/// Blocks that are used or available. The others are reserved for root: with them a disk would seem
-/// emptier or fuller than `df` says.
+/// Blocks that are used or available. Blocks reserved for root are excluded, so that usage matches
+/// `df`.
 fn usable_blocks(all: u64, free: u64, available: u64) -> u64 {
     all.saturating_sub(free).saturating_add(available)
 }
 
-/// The figures of this process, the costly ones as of the last look.
+/// The statistics of this process. Expensive ones are cached from the last measurement.
 pub(crate) struct ProcessStats {
     machine: Arc<dyn ResourceMonitor>,
     disk_size_bytes: AtomicU64,
@@ -89,7 +88,7 @@ impl ProcessStats {
         self.machine.memory_bytes()
     }
 
-    /// The size of the disk, as of the last look.
+    /// The size of the disk at the last measurement.
     pub(crate) fn disk_size_bytes(&self) -> u64 {
         self.disk_size_bytes.load(Ordering::Relaxed)
     }
@@ -104,7 +103,7 @@ impl ProcessStats {
         self.disk_used_bytes.load(Ordering::Relaxed)
     }
 
-    /// Adds up the files below `dir` and looks at their disk, blocking.
+    /// Measures the files under `dir` and their disk. Blocks.
     pub(crate) fn measure(&self, dir: &Path) {
         self.disk_size_bytes.store(self.machine.disk_size_bytes(dir), Ordering::Relaxed);
         self.disk_free_bytes.store(self.machine.disk_free_bytes(dir), Ordering::Relaxed);

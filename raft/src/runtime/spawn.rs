@@ -1,5 +1,4 @@
-//! Where work runs, handed in: real threads in production, plain tasks of one thread in a
-//! simulation.
+//! Injectable task spawning: real threads in production, and tasks on one thread in a simulation.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -13,12 +12,12 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 /// The nice value of low-priority threads.
 const NICENESS: i32 = 10;
 
-/// Starts work away from the asynchronous threads. Call it within a Tokio runtime.
+/// Runs work off the async worker threads. Must be called within a Tokio runtime.
 pub trait Spawner: Send + Sync + 'static {
     /// Runs blocking work off the asynchronous threads.
     fn blocking(&self, work: Box<dyn FnOnce() + Send>);
 
-    /// Runs a future to its end on a thread of its own, where it may block.
+    /// Runs a future to completion on a dedicated thread, where it may block.
     fn dedicated(&self, name: &'static str, work: BoxFuture<'static, ()>);
 
     /// Runs blocking work on a thread of its own that yields the CPU to all others. The work is
@@ -27,25 +26,25 @@ pub trait Spawner: Send + Sync + 'static {
         self.dedicated(name, Box::pin(async move { work() }));
     }
 
-    /// Runs a future, and with it every task that it starts, where consensus runs: beside the work
-    /// for clients.
+    /// Runs a future, and every task that it spawns, on the consensus thread, isolated from client
+    /// work.
     fn consensus(&self, work: BoxFuture<'static, ()>);
 }
 
-/// Production: Tokio's blocking threads, a thread of the operating system for dedicated work, and
-/// one for all of consensus.
+/// The production spawner: Tokio's blocking pool, an OS thread for each dedicated task, and one
+/// thread for all of consensus.
 ///
-/// A write in Raft is a dozen short tasks, each waking the next. On a work-stealing runtime every
-/// such step wakes another thread that finds nothing to do, which costs a fifth of the CPU time of
-/// a single write. With a thread of its own, heartbeats also never wait for requests of clients.
+/// A Raft write is a dozen short tasks, each waking the next. On a work-stealing runtime, each step
+/// also wakes an idle thread, which costs a fifth of the CPU time of a single write. A separate
+/// thread also keeps heartbeats from waiting behind client requests.
 #[derive(Clone, Debug, Default)]
 pub struct ThreadSpawner {
     dedicated: Arc<Mutex<Vec<JoinHandle<()>>>>,
     consensus: Arc<Mutex<Option<ConsensusThread>>>,
 }
 
-/// The thread of consensus. It ends with this: at [`ThreadSpawner::join`], for what runs there
-/// holds the threads themselves.
+/// The consensus thread, which exits when this is dropped. That takes [`ThreadSpawner::join`],
+/// because the thread's tasks hold clones of the spawner.
 #[derive(Debug)]
 struct ConsensusThread {
     runtime: Handle,
@@ -53,13 +52,13 @@ struct ConsensusThread {
 }
 
 impl ThreadSpawner {
-    /// Ends the thread of consensus, and waits until every dedicated thread has ended. Each ends
-    /// when its sender of work is gone.
+    /// Stops the consensus thread and waits for all dedicated threads. Each exits when the sender
+    /// of its work is dropped.
     pub fn join(&self) {
         drop(self.consensus.lock().take());
         let threads = std::mem::take(&mut *self.dedicated.lock());
         for thread in threads {
-            // A thread that panicked has said so itself.
+            // A thread that panicked has already reported it.
             drop(thread.join());
         }
     }
@@ -83,7 +82,7 @@ impl Spawner for ThreadSpawner {
     }
 
     /// # Panics
-    /// When the operating system grants no thread: nothing that asks for one can do without it.
+    /// If the thread cannot be created, because no caller can continue without it.
     fn dedicated(&self, name: &'static str, work: BoxFuture<'static, ()>) {
         let body = move || futures::executor::block_on(work);
         self.start_thread(name, body).expect("a thread can be started");
@@ -102,7 +101,7 @@ impl Spawner for ThreadSpawner {
     }
 
     /// # Panics
-    /// When the operating system grants no thread, or nothing to wait for events with.
+    /// If the thread or its event loop cannot be created.
     fn consensus(&self, work: BoxFuture<'static, ()>) {
         let mut consensus = self.consensus.lock();
         let ConsensusThread { runtime, .. } = consensus.get_or_insert_with(|| {
@@ -121,8 +120,8 @@ impl Spawner for ThreadSpawner {
     }
 }
 
-/// Simulation: everything is a task of the current runtime, and blocking work is done at once where
-/// it is asked for.
+/// The simulation spawner: everything is a task on the current runtime, and blocking work runs
+/// inline.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TaskSpawner;
 
@@ -140,7 +139,7 @@ impl Spawner for TaskSpawner {
     }
 }
 
-/// The result of `work`, done where consensus runs.
+/// Runs `work` on the consensus thread and returns its result.
 pub(crate) async fn run_consensus<T: Send + 'static>(
     spawner: &dyn Spawner,
     work: impl Future<Output = T> + Send + 'static,
@@ -149,12 +148,12 @@ pub(crate) async fn run_consensus<T: Send + 'static>(
     spawner.consensus(Box::pin(async move { drop(tx.send(work.await)) }));
     match rx.await {
         Ok(result) => result,
-        // That thread is being ended, and this task with it.
+        // The consensus thread is shutting down, and so is this task.
         Err(_) => std::future::pending().await,
     }
 }
 
-/// The result of blocking `work`, done off the asynchronous threads.
+/// Runs blocking `work` off the async worker threads and returns its result.
 pub(crate) async fn run_blocking<T, F>(spawner: &dyn Spawner, work: F) -> T
 where
     T: Send + 'static,
@@ -165,7 +164,7 @@ where
     spawner.blocking(Box::new(move || drop(tx.send(work()))));
     match rx.await {
         Ok(result) => result,
-        // The work was thrown away: the runtime is being shut down, and this task with it.
+        // The work was dropped because the runtime, including this task, is shutting down.
         Err(_) => std::future::pending().await,
     }
 }

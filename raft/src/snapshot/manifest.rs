@@ -1,8 +1,7 @@
-//! The manifest of a snapshot: which files it has, how long they are, and their checksums.
+//! A snapshot's manifest: the names, sizes and checksums of its files.
 //!
-//! It lies beside the files as `MANIFEST.aerodb`, and it travels ahead of them, so what it says is
-//! checked before anything is done with it. RocksDB's own `CURRENT`, `MANIFEST-*` and `OPTIONS-*`
-//! are files like any other.
+//! It is stored next to the files as `MANIFEST.aerodb`. It is sent before them, and is validated
+//! before use. RocksDB's own `CURRENT`, `MANIFEST-*` and `OPTIONS-*` are treated as ordinary files.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};
@@ -19,16 +18,16 @@ use crate::types::SnapshotMeta;
 /// The manifest's own file, which is not part of the snapshot.
 pub(crate) const FILE_NAME: &str = "MANIFEST.aerodb";
 
-/// Files of one snapshot.
+/// The maximum number of files in a snapshot.
 pub(crate) const FILES_MAX: usize = 100_000;
 
-/// Bytes of a file's name.
+/// The maximum length of a file name.
 pub(crate) const NAME_BYTES_MAX: usize = 128;
 
-/// Bytes of one file, and of all together.
+/// The maximum total size of the files.
 pub(crate) const SIZE_BYTES_MAX: u64 = 1 << 50;
 
-/// Bytes that are read at once while a checksum is computed.
+/// The read buffer size for computing checksums.
 const READ_BYTES: usize = 256 << 10;
 
 /// First bytes of a manifest file.
@@ -45,8 +44,8 @@ impl From<InvalidManifest> for io::Error {
     }
 }
 
-/// The files of the snapshot in `dir`, sorted by name, with their checksums. Reads those that it
-/// does not share with a `former` snapshot: the work is that of the writes since, not of all data.
+/// Lists the files in `dir` with their checksums, sorted by name. Reads only the files not shared
+/// with the `former` snapshot, so the cost depends on the writes since then, not on the data size.
 pub(crate) fn scan(
     dir: &Path,
     former: Option<&SnapshotDir>,
@@ -75,8 +74,8 @@ pub(crate) fn scan(
     Ok(files)
 }
 
-/// What a snapshot says of the file `name`, if it has a link to the very file. Checkpoints link
-/// only files that never change.
+/// The manifest entry for `name`, if `snapshot` has a hard link to the same file. Checkpoints link
+/// only immutable files.
 fn shared<'s>(
     snapshot: &'s SnapshotDir,
     name: &str,
@@ -120,8 +119,7 @@ pub(crate) fn verify_file(dir: &Path, file: &proto::SnapshotFile) -> io::Result<
     }
 }
 
-/// Writes the manifest into the snapshot's directory: whole or not at all, and durable when this
-/// returns.
+/// Writes the manifest into the snapshot's directory, atomically and durably.
 pub(crate) fn write(dir: &Path, manifest: &proto::SnapshotManifest) -> io::Result<()> {
     let body = manifest.encode_to_vec();
     let temporary = dir.join(format!("{FILE_NAME}.new"));
@@ -135,7 +133,7 @@ pub(crate) fn write(dir: &Path, manifest: &proto::SnapshotManifest) -> io::Resul
     sync_dir(dir)
 }
 
-/// The manifest in a snapshot's directory, valid by itself; the files are not looked at.
+/// Reads and validates the manifest in `dir`, without checking the files.
 pub(crate) fn read(dir: &Path) -> io::Result<proto::SnapshotManifest> {
     let bytes = fs::read(dir.join(FILE_NAME))?;
     let damaged = || InvalidManifest("the manifest file is corrupt".to_owned());
@@ -150,8 +148,8 @@ pub(crate) fn read(dir: &Path) -> io::Result<proto::SnapshotManifest> {
     Ok(manifest)
 }
 
-/// Compares the files in `dir` with the manifest: all there, nothing else, and every byte as it
-/// was. Reads all of them.
+/// Checks that `dir` contains exactly the manifest's files, with matching checksums. Reads all of
+/// them.
 #[cfg(test)]
 pub(crate) fn verify(dir: &Path, manifest: &proto::SnapshotManifest) -> io::Result<()> {
     let mut expected = manifest.files.clone();
@@ -171,7 +169,7 @@ pub(crate) fn verify(dir: &Path, manifest: &proto::SnapshotManifest) -> io::Resu
     .into())
 }
 
-/// Refuses a manifest that could not have come from [`scan`]: it may come from anywhere.
+/// Rejects a manifest that [`scan`] could not have produced. Manifests are untrusted input.
 pub(crate) fn check(manifest: &proto::SnapshotManifest) -> Result<(), InvalidManifest> {
     if manifest.last_log_id.is_none() {
         return Err(InvalidManifest("the log ID is missing".to_owned()));
@@ -210,8 +208,8 @@ fn check_name(name: &str) -> Result<(), InvalidManifest> {
     if good { Ok(()) } else { Err(InvalidManifest(format!("invalid snapshot file name {name:?}"))) }
 }
 
-/// A name for the snapshot that follows from its files: two snapshots up to the same log id differ
-/// in it when their bytes do.
+/// A name derived from the log ID and the files, so that snapshots with the same log ID but
+/// different contents get different names.
 pub(crate) fn name(manifest: &proto::SnapshotManifest) -> String {
     let id = manifest.last_log_id.unwrap_or_default();
     let mut digest = 0;
@@ -232,7 +230,7 @@ pub(crate) fn meta(manifest: &proto::SnapshotManifest) -> Result<SnapshotMeta, I
     })
 }
 
-/// Makes durable which files a directory has.
+/// Fsyncs a directory, which makes its entries durable.
 pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }

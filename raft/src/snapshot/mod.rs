@@ -16,7 +16,7 @@ mod verifier;
 pub(crate) use store::{SnapshotStore, remove, remove_notes};
 pub(crate) use verifier::SnapshotVerifier;
 
-/// A snapshot as openraft knows it.
+/// openraft's snapshot type.
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotDir>;
 
 /// A snapshot on disk. While the value exists all files stay readable, also after a newer snapshot

@@ -1,5 +1,6 @@
-//! Snapshots on disk: `snapshots/s-<name>/`, a checkpoint of the state with its manifest. The
-//! newest is the current one. A snapshot appears by rename, whole and durable, or not at all.
+//! Snapshots on disk. Each `snapshots/s-<name>/` is a checkpoint of the state with its manifest,
+//! and the newest is the current one. A snapshot is made durable and then published by an atomic
+//! rename.
 
 use std::fs;
 use std::io;
@@ -25,7 +26,7 @@ pub(crate) struct SnapshotStore {
 }
 
 impl SnapshotStore {
-    /// Opens the folder `root`; removes what is not a whole snapshot, and all but the newest.
+    /// Opens the directory `root`, and removes all but the newest complete snapshot.
     pub(crate) fn open(root: PathBuf, engine: Arc<Engine>) -> io::Result<Self> {
         fs::create_dir_all(&root)?;
         remove(&root.join(BUILDING))?;
@@ -57,8 +58,8 @@ impl SnapshotStore {
         self.current.lock().clone()
     }
 
-    /// Builds a snapshot of the state as it is now. On return it would be found after a crash, and
-    /// the live state is durable up to it.
+    /// Builds a snapshot of the current state. On return, the snapshot is durable, and so is the
+    /// live state up to it.
     pub(crate) fn build(&self) -> io::Result<SnapshotDir> {
         let _changing = self.changing.lock();
         let dir = self.root.join(BUILDING);
@@ -76,7 +77,7 @@ impl SnapshotStore {
         self.take(&dir, manifest)
     }
 
-    /// Takes a received snapshot over: moves it here and makes it the current one.
+    /// Moves a received snapshot into the store and makes it the current one.
     pub(crate) fn adopt(&self, snapshot: SnapshotDir) -> io::Result<SnapshotDir> {
         let _changing = self.changing.lock();
         if snapshot.path().parent() == Some(&self.root) {
@@ -103,15 +104,15 @@ impl SnapshotStore {
         fs::rename(dir, &path)?;
         manifest::sync_dir(&self.root)?;
         let taken = SnapshotDir::new(path, manifest);
-        // One that is being sent is needed for as long as that takes.
+        // The old snapshot is deleted only after any transfer of it has finished.
         if let Some(former) = self.current.lock().replace(taken.clone()) {
             former.retire();
         }
         Ok(taken)
     }
 
-    /// Lets the current snapshot go if it ends before `first`, the first entry that the log still
-    /// has: no replica could go on from it. openraft makes a new one then.
+    /// Deletes the current snapshot if there is a gap between it and `first`, the log's first
+    /// entry, because no replica could continue from it. openraft then builds a new one.
     pub(crate) fn forget_before(&self, first: u64) -> io::Result<()> {
         let mut current = self.current.lock();
         if let Some(useless) = current.take_if(|snapshot| index(&snapshot.manifest) + 1 < first) {
@@ -140,7 +141,7 @@ fn index(manifest: &proto::SnapshotManifest) -> u64 {
     manifest.last_log_id.map_or(0, |id| id.index)
 }
 
-/// Removes a folder, if it is there.
+/// Removes a directory if it exists.
 pub(crate) fn remove(dir: &Path) -> io::Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -148,8 +149,8 @@ pub(crate) fn remove(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Removes what opening the checkpoint left in it: RocksDB's own log and lock are no part of the
-/// snapshot.
+/// Removes RocksDB's info log and lock file, which opening the checkpoint creates. They are not
+/// part of the snapshot.
 pub(crate) fn remove_notes(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();

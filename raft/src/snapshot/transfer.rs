@@ -1,8 +1,8 @@
-//! Moving a snapshot from one node to another, in pieces that can be resumed.
+//! Resumable, chunked transfer of a snapshot between nodes.
 //!
-//! [`SnapshotReader`] is the sending side, [`SnapshotReceiver`] the receiving one; the network
-//! between them is in `network/`. Received files lie under `snapshots/incoming/` and may be deleted
-//! at any time; they are then sent again.
+//! [`SnapshotReader`] is the sender and [`SnapshotReceiver`] the receiver; the transport is in
+//! `network/`. Received files are stored under `snapshots/incoming/`. They may be deleted at any
+//! time, and are then sent again.
 
 mod incoming;
 mod outgoing;
@@ -14,5 +14,5 @@ pub(crate) use incoming::{AcceptedOffer, ReceivedSnapshot, SnapshotReceiver};
 pub(crate) use outgoing::{SnapshotPiece, SnapshotReadError, SnapshotReader};
 pub(crate) use progress::{OutgoingTransfers, TransferProgress};
 
-/// Largest piece of a file that is sent at once, in bytes.
+/// The maximum size of a chunk.
 pub(crate) const CHUNK_BYTES_MAX: usize = 1 << 20;

@@ -38,7 +38,7 @@ impl SnapshotVerifier {
     }
 
     /// Reports that this node's own snapshot cannot be read. The receiver is waiting for it, so the
-    /// node steps aside at once.
+    /// node restarts for repair immediately.
     pub(crate) fn report_damage(&self, damage: &str) {
         self.integrity.report_damage(damage, RepairUrgency::Immediate);
     }

@@ -1,5 +1,5 @@
-//! The receiving side: one transfer at a time, written to a folder that may be thrown away at any
-//! moment.
+//! The receiving side: one transfer at a time, written to a directory that may be deleted at any
+//! time.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -17,10 +17,10 @@ use crate::types::{Vote, no_leader_vote};
 
 use super::{CHUNK_BYTES_MAX, TransferProgress};
 
-/// Why something was refused.
+/// Why an offer, chunk or snapshot was rejected.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SnapshotReceiveError {
-    /// The sender asks for what must not be.
+    /// The sender's request is invalid.
     #[error("{0}")]
     Invalid(String),
     /// The transfer was replaced by another, or the node has restarted: offer again.
@@ -29,13 +29,13 @@ pub(crate) enum SnapshotReceiveError {
     /// A snapshot is being installed.
     #[error("cannot accept the snapshot because another snapshot is being installed")]
     Busy,
-    /// A piece is not the next one, or was damaged on its way: offer again.
+    /// A chunk is out of order or was corrupted in transit: offer again.
     #[error("{0}")]
     Broken(String),
-    /// A file is not what the manifest says. It was deleted: offer again.
+    /// A file does not match the manifest and was deleted: offer again.
     #[error("the received file {0} is corrupt and was deleted")]
     Damaged(String),
-    /// This node's disk.
+    /// This node's disk failed.
     #[error("the snapshot cannot be stored: {0}")]
     Io(#[from] io::Error),
 }
@@ -64,28 +64,28 @@ impl From<SnapshotReceiveError> for Status {
     }
 }
 
-/// The answer to an offer: from where the sender starts.
+/// The response to an offer, which tells the sender where to resume.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct AcceptedOffer {
     /// Names the transfer.
     pub(crate) transfer: String,
-    /// Bytes of each file that are there already.
+    /// The number of bytes already received of each file.
     pub(crate) have_bytes: Vec<u64>,
 }
 
-/// A snapshot that is here, whole, verified and durable.
+/// A snapshot that is complete, verified and durable.
 #[derive(Debug)]
 pub(crate) struct ReceivedSnapshot {
     /// The vote of the leader that sent it.
     pub(crate) vote: Vote,
-    /// It lies under `incoming/` and must be moved away from there on installation.
+    /// It is stored under `incoming/`, and installation must move it out.
     pub(crate) snapshot: Snapshot,
 }
 
 /// Receives snapshots, one at a time.
 pub(crate) struct SnapshotReceiver {
     store: Arc<Mutex<TransferFolder>>,
-    /// How far the current transfer is.
+    /// The progress of the current transfer.
     progress: Arc<Mutex<Option<Arc<TransferProgress>>>>,
     spawner: Arc<dyn Spawner>,
     verifier: Option<SnapshotVerifier>,
@@ -110,7 +110,7 @@ impl SnapshotReceiver {
         Self { verifier: Some(verifier), ..self }
     }
 
-    /// A leader offers a snapshot. A transfer of another snapshot ends with that.
+    /// Accepts an offered snapshot, abandoning any transfer of a different one.
     pub(crate) async fn offer(
         &self,
         vote: Vote,
@@ -127,7 +127,7 @@ impl SnapshotReceiver {
         .await
     }
 
-    /// Writes one piece.
+    /// Writes one chunk.
     pub(crate) async fn write(
         &self,
         chunk: proto::SnapshotChunk,
@@ -140,7 +140,7 @@ impl SnapshotReceiver {
         Ok(())
     }
 
-    /// Everything was sent: verifies it and makes it durable. Nothing else is received until
+    /// Verifies the completed transfer and makes it durable. Nothing else is received until
     /// [`Self::installed`].
     pub(crate) async fn finish(
         &self,
@@ -159,8 +159,8 @@ impl SnapshotReceiver {
         .await
     }
 
-    /// The snapshot was installed (or `done` is false). Remaining files of the transfer are
-    /// deleted.
+    /// Ends the transfer after its installation. If that succeeded (`done`), deletes its remaining
+    /// files.
     pub(crate) async fn installed(&self, transfer: &str, done: bool) {
         let transfer = transfer.to_owned();
         let progress = self.progress.clone();
@@ -173,13 +173,13 @@ impl SnapshotReceiver {
         }
     }
 
-    /// Bytes done and bytes in all of the transfer that runs.
+    /// The received and total bytes of the current transfer.
     pub(crate) fn progress(&self) -> Option<(u64, u64)> {
         self.progress.lock().as_ref().map(|progress| progress.bytes())
     }
 
-    /// Runs `work` where it may block. It holds the store to its end, even when the caller goes
-    /// away.
+    /// Runs `work` on a blocking thread. It holds the store's lock until it finishes, even if the
+    /// caller is cancelled.
     async fn with_store<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut TransferFolder) -> Result<T, SnapshotReceiveError> + Send + 'static,
@@ -189,15 +189,15 @@ impl SnapshotReceiver {
     }
 }
 
-/// The folder, and the transfer that is written to it. Its methods block.
+/// The incoming directory and its current transfer. Its methods block.
 struct TransferFolder {
     root: PathBuf,
-    /// Offers taken so far: makes a transfer's name new for each.
+    /// The number of accepted offers, which makes transfer names unique.
     offers: u64,
     current: Option<IncomingTransfer>,
 }
 
-/// The transfer that is going on.
+/// The transfer in progress.
 struct IncomingTransfer {
     name: String,
     vote: Vote,
@@ -206,7 +206,7 @@ struct IncomingTransfer {
     files: Vec<PartialFile>,
     /// The file that was written to last.
     open: Option<(usize, File)>,
-    /// Handed over: not to be touched until that has ended.
+    /// The snapshot is being installed, and must not be modified until that finishes.
     installing: bool,
 }
 
@@ -220,7 +220,7 @@ struct PartialFile {
 impl TransferFolder {
     fn open(root: PathBuf) -> io::Result<Self> {
         fs::create_dir_all(&root)?;
-        // Names begin with the log index: the last one that can be resumed is the newest.
+        // Names start with the log index, so the last resumable directory is the newest.
         let mut folders = entries(&root)?;
         folders.sort();
         let resumable = |path: &PathBuf| {
@@ -253,7 +253,7 @@ impl TransferFolder {
                 self.current = Some(running);
                 return Err(SnapshotReceiveError::Busy);
             }
-            // Its sender's next piece finds it gone; what it wrote is found again below.
+            // The old sender's next chunk is rejected. The data that it wrote is resumed below.
             _ => {}
         }
         let name = manifest::name(offered);
@@ -291,14 +291,14 @@ impl TransferFolder {
 
     fn write(&mut self, chunk: &proto::SnapshotChunk) -> Result<(), SnapshotReceiveError> {
         let transfer = self.running(&chunk.transfer)?;
-        // A piece without bytes names the transfer, and that is all.
+        // An empty chunk only identifies the transfer.
         if chunk.data.is_empty() {
             return Ok(());
         }
         transfer.check(chunk)?;
         let written = transfer.write(chunk);
         if written.is_err() {
-            // How much of it is there is not known: the next offer looks.
+            // The number of bytes written is unknown. The next offer reads it from disk.
             self.current = None;
         }
         Ok(written?)
@@ -340,7 +340,7 @@ impl TransferFolder {
 }
 
 impl IncomingTransfer {
-    /// The piece is the next one of its file, and arrived as it was sent.
+    /// Checks that the chunk is the next one of its file and matches its checksum.
     fn check(&self, chunk: &proto::SnapshotChunk) -> Result<(), SnapshotReceiveError> {
         let index = chunk.file as usize;
         let (Some(file), Some(part)) = (self.manifest.files.get(index), self.files.get(index))
@@ -391,7 +391,7 @@ impl IncomingTransfer {
         part.bytes += chunk.data.len() as u64;
         part.crc = part.crc.map(|crc| crc32c::crc32c_append(crc, &chunk.data));
         if part.bytes == self.manifest.files[index].size_bytes {
-            // Early, so that the end does not have to wait for all of them at once.
+            // Sync each file as it completes, so that `finish` need not wait for all at once.
             file.sync_data()?;
             self.open = None;
         }
@@ -418,7 +418,7 @@ impl IncomingTransfer {
                 None => manifest::checksum(&path)?,
             };
             if found == (file.size_bytes, file.crc32c) || planted!("checksum-ignored") {
-                // Also what an earlier run wrote: it may have ended before it was durable.
+                // Also covers data from an earlier run, which may have exited before syncing.
                 File::open(&path)?.sync_all()?;
             } else {
                 fs::remove_file(&path)?;
@@ -459,12 +459,12 @@ fn resume(dir: &Path, offered: &proto::SnapshotManifest) -> io::Result<Vec<Parti
     offered.files.iter().map(part).collect()
 }
 
-/// The paths of what a directory holds.
+/// The paths of a directory's entries.
 fn entries(dir: &Path) -> io::Result<Vec<PathBuf>> {
     fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect()
 }
 
-/// Removes a file or a directory with all that is in it, if it is there.
+/// Removes a file, or a directory recursively, if it exists.
 fn remove(path: &Path) -> io::Result<()> {
     let removed = match fs::symlink_metadata(path) {
         Ok(found) if found.is_dir() => fs::remove_dir_all(path),

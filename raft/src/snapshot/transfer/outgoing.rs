@@ -15,13 +15,13 @@ use super::CHUNK_BYTES_MAX;
 /// Why a snapshot cannot be sent.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SnapshotReadError {
-    /// It was replaced by a newer one under way.
+    /// A newer snapshot replaced it during the transfer.
     #[error("the snapshot no longer exists: {0}")]
     Gone(io::Error),
-    /// The other node says that it has what cannot be.
+    /// The receiver's reported progress does not match the manifest.
     #[error("the peer's response does not match the snapshot: {0}")]
     Offer(String),
-    /// The bytes are not those that were written.
+    /// A file is corrupted.
     #[error("the snapshot on this node is corrupt: {0}")]
     Damaged(String),
     /// The disk failed.
@@ -35,12 +35,12 @@ impl From<io::Error> for SnapshotReadError {
     }
 }
 
-/// A piece of a file.
+/// A chunk of a file.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct SnapshotPiece {
     /// Position of the file in the manifest.
     pub(crate) file: u32,
-    /// Where in the file the piece begins.
+    /// The chunk's offset in the file.
     pub(crate) offset: u64,
     /// Its bytes.
     pub(crate) data: Bytes,
@@ -88,7 +88,7 @@ impl SnapshotReader {
         Ok(Self { snapshot: snapshot.clone(), have, current: 0, open: None })
     }
 
-    /// The next piece; None after the last. Blocks.
+    /// Reads the next chunk, or returns `None` after the last one. Blocks.
     pub(crate) fn next(&mut self) -> Result<Option<SnapshotPiece>, SnapshotReadError> {
         while let Some(file) = self.snapshot.manifest.files.get(self.current) {
             let mut open = match self.open.take() {
@@ -140,7 +140,7 @@ impl SnapshotFileReader {
         Ok(piece)
     }
 
-    /// The file as it was read is the one that the manifest describes.
+    /// Checks the file's checksum against the manifest, if the whole file was read.
     fn check(&self, file: &proto::SnapshotFile) -> Result<(), SnapshotReadError> {
         match self.crc {
             Some(crc) if crc != file.crc32c && !planted!("checksum-ignored") => {

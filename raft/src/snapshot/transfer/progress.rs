@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-/// How far one transfer is.
+/// The progress of one transfer.
 #[derive(Debug, Default)]
 pub(crate) struct TransferProgress {
     bytes_done: AtomicU64,
@@ -22,28 +22,28 @@ impl TransferProgress {
         self.bytes_done.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Bytes done, and bytes in all.
+    /// The transferred and total bytes.
     pub(crate) fn bytes(&self) -> (u64, u64) {
         (self.bytes_done.load(Ordering::Relaxed), self.bytes_total.load(Ordering::Relaxed))
     }
 }
 
-/// The transfers that this node sends, by the node that receives.
+/// This node's outgoing transfers, by receiver.
 #[derive(Debug, Default)]
 pub(crate) struct OutgoingTransfers {
     running: Mutex<BTreeMap<u64, Arc<TransferProgress>>>,
 }
 
 impl OutgoingTransfers {
-    /// Shows a transfer of `total` bytes to `target`, of which `done` are there already, until the
-    /// result is dropped.
+    /// Registers a transfer of `total` bytes to `target`, of which it already has `done`, until the
+    /// guard is dropped.
     pub(crate) fn begin(&self, target: u64, total: u64, done: u64) -> TransferGuard<'_> {
         let progress = Arc::new(TransferProgress::new(total, done));
         self.running.lock().insert(target, progress.clone());
         TransferGuard { transfers: self, target, progress }
     }
 
-    /// The transfers that are running: target, bytes done, bytes in all.
+    /// The running transfers, as target, transferred bytes and total bytes.
     pub(crate) fn running(&self) -> Vec<(u64, u64, u64)> {
         let running = self.running.lock();
         running
@@ -53,7 +53,7 @@ impl OutgoingTransfers {
     }
 }
 
-/// A transfer that is shown until this is dropped.
+/// Keeps a transfer registered until dropped.
 #[derive(Debug)]
 pub(crate) struct TransferGuard<'a> {
     transfers: &'a OutgoingTransfers,
@@ -72,7 +72,7 @@ impl std::ops::Deref for TransferGuard<'_> {
 impl Drop for TransferGuard<'_> {
     fn drop(&mut self) {
         let mut running = self.transfers.running.lock();
-        // A newer transfer to the same node may have taken the place.
+        // A newer transfer to the same node may have replaced this one.
         if running.get(&self.target).is_some_and(|shown| Arc::ptr_eq(shown, &self.progress)) {
             running.remove(&self.target);
         }

@@ -1,4 +1,4 @@
-//! A sender and a receiver on two folders, without a network between them.
+//! A sender and a receiver in two directories, without a network.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ fn leader() -> Vote {
     Vote::new_committed(TERM, 1)
 }
 
-/// A snapshot on the sender's disk, with files around the sizes where pieces end.
+/// A snapshot on the sender's disk, with file sizes around chunk boundaries.
 fn snapshot(dir: &Path, index: u64) -> SnapshotDir {
     let path = dir.join(format!("snapshot-{index}"));
     fs::create_dir_all(&path).unwrap();
@@ -58,7 +58,7 @@ fn chunk(transfer: &str, piece: SnapshotPiece) -> proto::SnapshotChunk {
     }
 }
 
-/// The receiver's folder and the receiver, which can be restarted.
+/// A restartable receiver and its directory.
 struct ReceiverFixture {
     root: PathBuf,
     incoming: SnapshotReceiver,
@@ -80,7 +80,7 @@ impl ReceiverFixture {
         self.incoming.offer(leader(), snapshot.manifest.clone()).await.unwrap()
     }
 
-    /// Sends at most `pieces` pieces, and returns whether that was all.
+    /// Sends at most `pieces` chunks, and returns whether the transfer is complete.
     async fn send(&self, snapshot: &SnapshotDir, offered: &AcceptedOffer, pieces: usize) -> bool {
         let mut reader = SnapshotReader::new(snapshot, offered.have_bytes.clone()).unwrap();
         for _ in 0..pieces {
@@ -92,7 +92,7 @@ impl ReceiverFixture {
         reader.next().unwrap().is_none()
     }
 
-    /// Finishes, compares with what was sent, and moves it away as the installation does.
+    /// Finishes the transfer, compares it with what was sent, and moves it as an installation does.
     async fn install(&self, snapshot: &SnapshotDir, offered: &AcceptedOffer) {
         let received = self.incoming.finish(&offered.transfer).await.unwrap();
         assert_eq!(received.vote, leader());
@@ -326,8 +326,7 @@ async fn restart_keeps_only_resumable_snapshot_transfers() {
     let mut receiver = ReceiverFixture::open(dir.path()).await;
     let offered = receiver.offer(&new).await;
     receiver.send(&new, &offered, 2).await;
-    // Another one, as if it had not been deleted; one without a manifest; a stray file; a manifest
-    // under a wrong name.
+    // A leftover transfer, a directory without a manifest, a stray file, and a misnamed manifest.
     let other = receiver.root.join(manifest::name(&old.manifest));
     fs::create_dir(&other).unwrap();
     manifest::write(&other, &old.manifest).unwrap();
@@ -356,7 +355,7 @@ async fn snapshot_transfer_recovers_when_its_folder_is_deleted() {
         let offered = receiver.offer(&sent).await;
         receiver.send(&sent, &offered, pieces).await;
         fs::remove_dir_all(&receiver.root).unwrap();
-        // Whatever goes on now fails or is lost; nothing that is not whole is ever handed over.
+        // The remaining writes fail or are lost. An incomplete snapshot is never returned.
         let mut reader = SnapshotReader::new(&sent, offered.have_bytes.clone()).unwrap();
         for _ in 0..pieces {
             reader.next().unwrap();

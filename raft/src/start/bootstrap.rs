@@ -34,16 +34,16 @@ use crate::options::Options;
 use crate::runtime::Random;
 use crate::types::Vote;
 
-/// How a node begins.
+/// How a node starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BootstrapMode {
-    /// It is one of the first members of a new cluster.
+    /// It is a founding member of a new cluster.
     New,
     /// It has joined a cluster, and gets its data from there.
     Join,
     /// It has its data.
     Resume,
-    /// Its data was lost; the cluster goes on.
+    /// It has lost data and recovers from the rest of the cluster.
     Relearn,
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn data_status(
         group: crate::network::GROUP,
         node_id: own.node_id(),
         incarnation: own.incarnation(),
-        // A member that has begun to relearn must not be taken for a new one.
+        // A member that has started to recover must not be mistaken for a new one.
         initialized: !is_blank || applied.is_some() || marked == LogLoss::Entries,
         vote: vote.as_ref().map(convert::vote_proto),
         last_log_id: last.as_ref().map(convert::log_id_proto).or(applied),
@@ -166,7 +166,7 @@ impl BootstrapContext<'_> {
             return Ok(Err(conflict));
         }
         loss_marker::write(self.log_db, LossMarker { loss, has_vote: false }).map_err(failed)?;
-        // A vote for no node: it may have voted in this term, so it grants no other candidate.
+        // Vote for no node, because this node may already have voted in this term.
         let term = survey.highest_term().max(self.applied_term);
         if log.vote().is_none_or(|held| held.leader_id.term < term) {
             log.save_vote(&Vote::new(term, 0)).await.map_err(failed)?;
@@ -181,7 +181,7 @@ impl BootstrapContext<'_> {
         &self,
         survey: &MemberSurvey,
     ) -> Result<Result<BootstrapMode, String>, StartError> {
-        // A silent node may be one that has data.
+        // An unresponsive node may have data.
         if let Some(silent) = survey.describe_silent_voters() {
             let present = survey.voters.len() + 1;
             return Ok(Err(format!(
@@ -192,7 +192,7 @@ impl BootstrapContext<'_> {
         if let Err(conflict) = self.adopt_cluster_id(survey)? {
             return Ok(Err(conflict));
         }
-        // An older binary would draw another ID when it becomes the first leader.
+        // An older binary would generate a different ID if it became the first leader.
         let levels = survey.voters.values().map(|status| status.feature_level);
         let can_agree =
             levels.chain([self.options.feature_level]).all(|level| level >= proto::FEATURE_LEVEL_8);
@@ -233,7 +233,7 @@ fn failed(error: io::Error) -> StartError {
     StartError::Raft(error.to_string())
 }
 
-/// What happened to this node, for an operator.
+/// Describes the loss for an operator.
 pub(super) fn describe_loss(loss: LogLoss) -> &'static str {
     match loss {
         LogLoss::TornTail => "this node dropped an incomplete write from its log",
@@ -248,7 +248,7 @@ pub(crate) fn draw_cluster_id(random: &Random) -> String {
     id.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Why this program cannot take part in the cluster of the member that answered, if it cannot.
+/// Why this binary is too old for the responding member's cluster, if it is.
 pub(crate) fn too_new(member: &proto::StatusResponse) -> Option<String> {
     let (theirs, known) = (member.cluster_feature_level, proto::FEATURE_LEVEL);
     (theirs > known).then(|| {
@@ -259,7 +259,7 @@ pub(crate) fn too_new(member: &proto::StatusResponse) -> Option<String> {
     })
 }
 
-/// Lets the node take part.
+/// Starts the node's participation in Raft.
 pub(crate) async fn start_participating(
     node: &Arc<RaftNode>,
     begin: BootstrapMode,
@@ -271,7 +271,7 @@ pub(crate) async fn start_participating(
         BootstrapMode::New => {
             let initialized = node.consensus.raft.initialize(node.network.peers.all()).await;
             match initialized {
-                // Another member was quicker, or an earlier run was: the same members either way.
+                // Another member or an earlier run already initialized it, with the same members.
                 Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
                 Err(error) => return Err(StartError::Raft(error.to_string())),
             }

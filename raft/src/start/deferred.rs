@@ -30,7 +30,7 @@ pub(crate) struct SnapshotSink {
 }
 
 impl DeferredConsensus {
-    /// Raft runs from now on.
+    /// Attaches Raft once it is running.
     pub(crate) fn set(&self, raft: Raft) {
         drop(self.raft.set(raft));
     }

@@ -1,5 +1,5 @@
-//! Disaster recovery: a new cluster of one node, with the data of a former cluster. The data comes
-//! from a backup, or from the folder of a member that survived the loss of the majority.
+//! Disaster recovery: creates a single-node cluster from a former cluster's data. The data comes
+//! from a backup, or from the data directory of a member that survived the loss of the majority.
 //!
 //! The state is converted offline and has no membership afterwards. The node that starts on it
 //! becomes its only member.
@@ -22,27 +22,27 @@ use crate::options::Options;
 use crate::snapshot::{SnapshotStore, remove};
 use crate::state_machine::to_apply;
 
-/// The folder in the data folder where the new state is built.
+/// The subdirectory of the data directory in which the new state is built.
 const WORKSHOP: &str = "recovering";
-/// Bytes of the log that are applied at once.
+/// The maximum size of the log entries applied in one batch.
 const APPLY_BYTES_MAX: u64 = 16 << 20;
 
-/// State found in a surviving data folder.
+/// The state found in a surviving data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SurvivingState {
     /// The cluster that it belonged to.
     pub former_cluster_id: String,
-    /// The member whose folder it is; none where it was never noted.
+    /// The member that owned the directory, if its ID was recorded.
     pub node_id: Option<u64>,
     /// The members that this one knew.
     pub members: Vec<u64>,
-    /// The last revision, as the former cluster counted.
+    /// The last revision in the former cluster.
     pub revision: u64,
-    /// The time of the last write, milliseconds since the epoch.
+    /// The time of the last write, in Unix milliseconds.
     pub time_ms: u64,
 }
 
-/// Why a folder cannot be recovered. It is as it was.
+/// Why a data directory cannot be recovered. The directory is unchanged.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct RecoveryError(String);
@@ -51,11 +51,12 @@ fn failed(error: impl std::fmt::Display) -> RecoveryError {
     RecoveryError(error.to_string())
 }
 
-/// Converts the data folder of a surviving member for the new cluster `identity`. All entries of
-/// its log are applied, committed or not: the lost members may have acknowledged them. Blocks.
+/// Converts a surviving member's data directory for the new cluster `identity`. Applies all log
+/// entries, including uncommitted ones, because the lost members may have acknowledged them.
+/// Blocks.
 ///
 /// # Errors
-/// When the folder holds no state, is in use, or is damaged; nothing has changed then.
+/// If the directory has no state, is in use, or is damaged. It is then left unchanged.
 pub fn recover(
     env: &Arc<dyn StoreEnv>,
     data_dir: &Path,
@@ -75,14 +76,14 @@ pub fn recover(
     let survived = converted.inspect_err(|_| drop(remove(&workshop)))?;
     // It can hold the last copy of writes that the new cluster lacks.
     preserve_quarantine(data_dir, &survived.former_cluster_id).map_err(failed)?;
-    // One rename puts the new state in force.
+    // A single rename activates the new state.
     let made = Engine::folder_of_files(&workshop.join("state")).map_err(failed)?;
     engine.install(&made).map_err(failed)?;
     remove(&workshop).map_err(failed)?;
     Ok(survived)
 }
 
-/// Makes the state of the new cluster, in a folder of its own.
+/// Builds the new cluster's state in a separate directory.
 fn convert(
     env: &Arc<dyn StoreEnv>,
     data_dir: &Path,
@@ -91,7 +92,8 @@ fn convert(
 ) -> Result<SurvivingState, RecoveryError> {
     let workshop = data_dir.join(WORKSHOP);
     let log = env.open(&data_dir.join("log"), &LOG_SPEC).map_err(failed)?;
-    // On a copy: the folder must stay usable for the old cluster until the conversion is complete.
+    // Work on a copy, so that the old cluster can use the directory until the conversion is
+    // complete.
     let files = Engine::folder_for_files(&workshop.join("state")).map_err(failed)?;
     remove(&files).map_err(failed)?;
     engine.checkpoint(&files).map_err(failed)?;
@@ -100,7 +102,7 @@ fn convert(
     take_snapshot(&data_dir.join("snapshots"), &copy)?;
     apply_log(&*log, &copy)?;
     let (meta, membership) = (copy.meta(), copy.membership().map_err(failed)?);
-    // Only now: all data of a young cluster may be in the log.
+    // Checked after applying the log, which may hold all the data of a young cluster.
     if meta.applied.is_none() {
         return Err(RecoveryError(
             "the directory contains no data: this member never received any data, or its data was \
@@ -125,7 +127,7 @@ fn convert(
     Ok(survived)
 }
 
-/// A snapshot that was received and not installed yet is newer than the state.
+/// Installs a snapshot that was received but not yet installed, and so is newer than the state.
 fn take_snapshot(dir: &Path, copy: &Engine) -> Result<(), RecoveryError> {
     let current = match SnapshotStore::find_current(dir) {
         // The state and the log are complete without it.
@@ -165,7 +167,7 @@ pub(crate) async fn form_single_node_cluster(
     }
     // There are no others to learn from.
     loss_marker::clear(log_db)?;
-    // The vote first: a log without a vote counts as lost data.
+    // Save the vote first, because a log without a vote counts as lost data.
     let term = engine.meta().applied.map_or(0, |id| id.term);
     let vote = convert::vote(&proto::Vote { term, node_id: options.node_id, committed: false });
     let held = log.get_log_reader().await.read_vote().await?;

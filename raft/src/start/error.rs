@@ -1,41 +1,41 @@
-//! Why a node does not start.
+//! Startup errors.
 
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The data folder cannot be used.
+    /// The data directory cannot be used.
     #[error("the data in {dir} cannot be opened: {reason}")]
     Data {
-        /// The folder.
+        /// The data directory.
         dir: String,
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// The data folder is that of another node.
+    /// The data directory belongs to another node.
     #[error("{dir} contains the data of node {id}, but this node is configured as node {wanted}")]
     OtherNode {
-        /// The folder.
+        /// The data directory.
         dir: String,
         /// The node that it belongs to.
         id: u64,
-        /// The node that the options name.
+        /// The configured node ID.
         wanted: u64,
     },
-    /// The peer address cannot be listened on.
+    /// The peer address cannot be bound.
     #[error("cannot listen for peers on {addr}: {reason}")]
     Listen {
         /// The address.
         addr: String,
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// The options contradict each other.
     #[error("{0}")]
     Options(String),
-    /// This program is older than what the node or its cluster has come to.
+    /// This binary is too old for the node's data or its cluster.
     #[error("{0}")]
     OlderProgram(String),
-    /// The cluster does not take this node.
+    /// The cluster rejected this node.
     #[error("{0}")]
     Refused(String),
     /// Raft did not start.

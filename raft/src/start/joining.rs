@@ -1,4 +1,4 @@
-//! The side of the node that joins: it asks for an id before it takes part.
+//! The joining node's side of a join: it requests an ID before it participates.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -17,17 +17,17 @@ use crate::network::{NodeIdentity, PeerConnections};
 use crate::options::Options;
 use crate::runtime::Random;
 
-/// How long a member may take to answer.
+/// The timeout of a join request.
 const PATIENCE: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(500);
-/// How long members may take to say which cluster is theirs. A node that has data starts without
-/// them: they may all be starting.
+/// How long to wait for members to report their cluster ID. A node that has data starts without
+/// their responses, because they may all be starting.
 const CLUSTER_PATIENCE: Duration = Duration::from_secs(1);
-/// The id of a node that starts on a restored folder, which knows none: it is the first of a new
+/// The ID of a node that starts on a restored directory without one, as the first member of a new
 /// cluster.
 const FIRST_ID: u64 = 1;
 
-/// What a data folder holds when its node starts.
+/// What a data directory contains at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FolderContent {
     /// No data yet.
@@ -38,12 +38,12 @@ pub(crate) enum FolderContent {
     Data,
 }
 
-/// A node's record of itself.
+/// A node's stored identity.
 #[derive(Clone, Debug)]
 pub(crate) struct OwnRecord(proto::NodeRecord);
 
 impl OwnRecord {
-    /// Reads it, and completes it where the configuration says more.
+    /// Reads the record, and fills in missing fields from the configuration.
     pub(crate) fn load(
         store: &dyn KvStore,
         options: &Options,
@@ -99,7 +99,7 @@ impl OwnRecord {
         self.0.node_id
     }
 
-    /// The cluster that it belongs to, as far as it has noted that.
+    /// The recorded cluster ID; empty if there is none.
     pub(crate) fn cluster_id(&self) -> &str {
         &self.0.cluster_id
     }
@@ -108,17 +108,17 @@ impl OwnRecord {
         self.0.incarnation
     }
 
-    /// Whether the node has its id, or is to get it, from the cluster.
+    /// Whether the node's ID was or will be assigned by the cluster.
     pub(crate) fn is_joining(&self) -> bool {
         self.0.joined || self.0.node_id == 0
     }
 }
 
-/// Refuses data of another cluster than that of the members which the configuration names. Those
-/// that are silent do not count.
+/// Checks that the data belongs to the same cluster as the members given with `--join`.
+/// Unresponsive members are ignored.
 ///
 /// # Errors
-/// When members answer, and none of them is of the cluster that the data belongs to.
+/// If members respond, and none of them is in the cluster that the data belongs to.
 pub(crate) async fn check_cluster(
     options: &Options,
     channels: &PeerConnections,
@@ -153,11 +153,10 @@ pub(crate) async fn check_cluster(
     )))
 }
 
-/// Asks the members that the configuration names for a place in the cluster, until one of them
-/// answers. Gives the id.
+/// Sends join requests to the configured members until one responds. Returns the assigned ID.
 ///
 /// # Errors
-/// When the cluster refuses.
+/// If the cluster rejects the node.
 pub(crate) async fn join(
     options: &Options,
     own: &OwnRecord,
@@ -217,7 +216,8 @@ pub(crate) async fn join(
     }
 }
 
-/// Why a member has not answered. One that has a certificate closes connections of a node without.
+/// Describes a failed join request. A member that uses TLS closes connections from a node without a
+/// certificate.
 fn failure(status: &Status, has_certificate: bool) -> String {
     let Some(cause) = std::iter::successors(status.source(), |cause| (*cause).source()).last()
     else {

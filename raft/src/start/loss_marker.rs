@@ -17,7 +17,7 @@ const WITH_VOTE: &[u8] = b"relearning";
 /// The value after a torn write. After any other loss it is empty.
 const TORN: &[u8] = b"torn";
 
-/// What a node has lost, and how far its recovery is.
+/// What a node has lost, and the progress of its recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LossMarker {
     pub(crate) loss: LogLoss,

@@ -1,5 +1,5 @@
-//! The start of a node: with its data, as a new member, as part of a new cluster, or after its data
-//! was lost.
+//! Node startup: resuming with existing data, joining a cluster, founding one, or recovering from
+//! data loss.
 
 pub(crate) mod bootstrap;
 pub(crate) mod deferred;
@@ -65,7 +65,7 @@ use crate::time::cluster_clock::ClusterClock;
 use crate::types::MemberAddresses;
 use crate::upkeep;
 
-/// Services that a node is given from outside, so that tests and the simulation can replace them.
+/// A node's injected dependencies, which tests and the simulation can replace.
 pub struct Services {
     /// Opens stores.
     pub env: Arc<dyn StoreEnv>,
@@ -77,20 +77,20 @@ pub struct Services {
     pub connector: Arc<dyn Connector>,
     /// Threads.
     pub spawner: Arc<dyn Spawner>,
-    /// Figures of the machine, for the topology.
+    /// Resource usage, for the topology.
     pub machine: Arc<dyn ResourceMonitor>,
-    /// Where figures go.
+    /// The metrics registry.
     pub registry: Registry,
-    /// The engine's bounds.
+    /// The engine's limits.
     pub limits: Limits,
-    /// Set when this node can no longer guarantee its data.
+    /// Set when this node can no longer trust its data.
     pub fence: Fence,
 }
 
-/// Starts a node. It takes part in its cluster from then on, until [`Handle::shutdown`].
+/// Starts a node, which participates in its cluster until [`Handle::shutdown`].
 ///
 /// # Errors
-/// When the data, the address or the options are not good.
+/// If the data, the peer address or the options cannot be used.
 pub async fn start(options: Options, services: Services) -> Result<Handle, StartError> {
     let mut starting = StartingNode::open(options, services).await?;
     joining::check_cluster(&starting.options, &starting.channels, &starting.identity).await?;
@@ -299,8 +299,8 @@ impl StartingNode {
         if let Some(id) = &applied_id {
             log.align_with_state(convert::log_id(id)).await.map_err(|e| self.storage.failed(e))?;
         }
-        // A power cut may leave a snapshot that is older than the applied state. If the log ends
-        // before the applied index, Raft starts it behind that index.
+        // A power failure may leave a snapshot that is older than the applied state. If the log
+        // ends before the applied index, Raft restarts it after that index.
         let first = match applied_id {
             Some(id) if log.last_log_id().is_none_or(|last| last.index() < id.index) => {
                 id.index + 1
@@ -527,9 +527,9 @@ impl StartingNode {
     }
 }
 
-/// Raft ends by itself only when it can no longer vouch for something, also where no store of ours
-/// has said so (a damaged snapshot that it was sending). A process that lives on without it would
-/// be asked for ever.
+/// Fences the node if Raft stops by itself. That happens only on fatal errors, including those that
+/// no store reported, such as a damaged snapshot that it was sending. Otherwise the process would
+/// keep receiving requests that it can never serve.
 fn fence_when_it_ends(raft: &Raft, fence: Fence, stop: CancellationToken) {
     let mut metrics = raft.server_metrics();
     tokio::spawn(async move {
@@ -542,9 +542,9 @@ fn fence_when_it_ends(raft: &Raft, fence: Fence, stop: CancellationToken) {
     });
 }
 
-/// The members of a new cluster. Every first member writes this as the first entry of its own log,
-/// so it must come out the same on all of them: it holds only what all were told alike, and no
-/// node's own word about itself.
+/// The members of a new cluster. Every founder writes them as the first entry of its own log, so
+/// the result must be identical on all of them. It therefore uses only the shared configuration,
+/// and nothing that a node knows only about itself.
 fn first_members(options: &Options, own: &OwnRecord) -> BTreeMap<u64, MemberAddresses> {
     if own.is_joining() {
         return BTreeMap::new();
@@ -564,18 +564,18 @@ fn raft_config(options: &Options) -> Config {
         heartbeat_interval: ms(options.heartbeat),
         election_timeout_min: ms(options.election_min),
         election_timeout_max: ms(options.election_max),
-        // Hazard 5: the default gives a snapshot 200 ms. The transfer has its own idle timeout.
+        // The default is only 200 ms (hazard 5). The transfer has its own idle timeout.
         install_snapshot_timeout: 10 * 60 * 1_000,
-        // Hazard 4: snapshots are made by our own upkeep, by bytes and entries.
+        // Upkeep triggers snapshots itself, by bytes and entries (hazard 4).
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: options.log_keep_entries,
         max_payload_entries: 64,
-        // Hazard 5: off by default.
+        // Off by default (hazard 5).
         enable_pre_vote: Some(true),
-        // Hazard 1: a restarted leader must not believe that it still leads.
+        // A restarted leader must not assume that it still leads (hazard 1).
         enable_leader_restore: Some(false),
-        // A member whose data was lost starts over (see `bootstrap`): without this the leader,
-        // which remembers how far its log had come, never sends it anything again.
+        // A member that lost its data starts over (see `bootstrap`). Without this, the leader would
+        // keep its old match index and never send it anything again.
         allow_log_reversion: Some(true),
         ..Config::default()
     }

@@ -1,4 +1,4 @@
-//! A running node that may have lost log entries: when it may vote again.
+//! Decides when a running node that may have lost log entries can vote again.
 //!
 //! Normally it abstains until it has caught up from a leader that the other nodes elected. If too
 //! many nodes abstain for that, as after a power cut of all of them, it may vote for a candidate
@@ -116,7 +116,8 @@ fn election_floor(own: &proto::StatusResponse, survey: &MemberSurvey) -> Result<
     if let Some(reason) = survey.describe_lost_majority(own.log_loss()) {
         return Err(reason);
     }
-    // A node that is still opening its data has not said whether its log has a newer membership.
+    // A node that is still opening its data has not reported whether its log has a newer
+    // membership.
     let is_starting =
         |status: &proto::StatusResponse| status.membership.is_none() && !has_lost_entries(status);
     if survey.configs.is_empty() || survey.voters.values().any(is_starting) {

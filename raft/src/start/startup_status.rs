@@ -1,10 +1,10 @@
-//! The current step of a starting node as text, which explains why it does not serve yet.
+//! A description of a starting node's current step, which explains why it is not serving yet.
 
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
-/// The current step of a starting node. Cheap to clone; all clones share one text.
+/// The current step of a starting node. Cheap to clone; all clones share one string.
 #[derive(Clone, Debug)]
 pub struct StartupStatus {
     text: Arc<watch::Sender<Arc<str>>>,
@@ -22,7 +22,7 @@ impl StartupStatus {
         self.text.borrow().clone()
     }
 
-    /// From now on it is at this. True when it was at something else before.
+    /// Sets the current step, and returns whether it changed.
     pub(crate) fn set_step(&self, text: &str) -> bool {
         self.text.send_if_modified(|now| {
             let other = &**now != text;

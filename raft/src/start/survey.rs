@@ -1,9 +1,8 @@
 //! Asks the other members for their status on behalf of a node that cannot trust its own data.
 //!
-//! The members on its command line may have been replaced. Each response names the current members,
-//! and so does a member that connects to this node; the newest membership counts. A voter of the
-//! newest membership that the node can learn of knows every later one that this node may have
-//! helped to commit.
+//! The members on its command line may have been replaced. Responses and incoming status requests
+//! both name the current members, and the newest membership wins. A voter of the newest membership
+//! that this node can discover knows every later one that this node may have helped to commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,12 +25,12 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) struct LearnedMembership(Mutex<Option<proto::StoredMembership>>);
 
 impl LearnedMembership {
-    /// Notes a membership from another node. The initial one, at index 0, is no news.
+    /// Records a membership from another node, ignoring the initial one at index 0.
     pub(crate) fn note(&self, told: Option<&proto::StoredMembership>) {
         self.note_own(told.filter(|told| told.log_id.is_some_and(|id| id.index > 0)));
     }
 
-    /// Notes a membership from this node's own data.
+    /// Records a membership from this node's own data.
     pub(crate) fn note_own(&self, found: Option<&proto::StoredMembership>) {
         let mut newest = self.0.lock();
         *newest = newest_membership([newest.take(), found.cloned()]);

@@ -1,4 +1,4 @@
-//! Time, handed in: a simulation replaces it.
+//! The injectable clock, which a simulation replaces.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -25,7 +25,7 @@ impl SystemClock {
     }
 
     fn since_epoch() -> Duration {
-        // Before 1970 only on a machine whose clock was never set: zero, then.
+        // Falls back to zero if the clock was never set and is before 1970.
         SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
     }
 }

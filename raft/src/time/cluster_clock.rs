@@ -1,9 +1,8 @@
-//! The cluster's time: this node's own clock, as long as the majority's clocks agree with it, and
-//! theirs when they do not.
+//! Cluster time: this node's clock while a majority's clocks agree with it, and theirs otherwise.
 //!
-//! Members report their wall clocks. How far each is from this node's monotonic clock lies between
-//! the moments at which it was asked and answered. The majority's time is kept relative to the
-//! monotonic clock, so that a jump of this node's wall clock between two looks changes nothing.
+//! Members report their wall clocks. The times of the request and the response bound each clock's
+//! offset from this node's monotonic clock. The majority's time is stored relative to the monotonic
+//! clock, so a jump of this node's wall clock between two comparisons has no effect.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,21 +11,21 @@ use parking_lot::Mutex;
 
 use super::clock::Clock;
 
-/// Clocks that differ by more are taken to disagree, milliseconds.
+/// Clocks that differ by more than this disagree.
 const SKEW_MS_MAX: i64 = 2_000;
 
-/// How far a wall clock is ahead of this node's monotonic clock, milliseconds: at least, and at
-/// most.
+/// The lower and upper bounds of a wall clock's offset from this node's monotonic clock, in
+/// milliseconds.
 pub(crate) type ClockOffset = (i64, i64);
 
 /// Last known clock of a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum VoterClock {
-    /// It was read.
+    /// The measured offset.
     Offset(ClockOffset),
-    /// The voter runs a version that reports none.
+    /// The voter runs a version that does not report its clock.
     Never,
-    /// The voter has not answered of late.
+    /// The voter has not responded recently.
     Silent,
 }
 
@@ -36,9 +35,9 @@ pub(crate) enum ClockAgreement {
     /// Too few clocks are known, or no majority of them agrees.
     #[default]
     Unknown,
-    /// A majority agrees with it; it is ahead of their middle by so many milliseconds.
+    /// A majority agrees with it. Holds its offset from their median, in milliseconds.
     Right(i64),
-    /// A majority agrees on another time; it is ahead of that by so many milliseconds.
+    /// A majority agrees on another time. Holds its offset from that time, in milliseconds.
     Wrong(i64),
 }
 
@@ -52,7 +51,7 @@ impl ClockAgreement {
     }
 }
 
-/// A clock that tells the cluster's time. Its monotonic time is the node's own.
+/// A clock that reports cluster time. Its monotonic time is the node's own.
 pub(crate) struct ClusterClock {
     own: Arc<dyn Clock>,
     state: Mutex<ClockState>,
@@ -60,7 +59,7 @@ pub(crate) struct ClusterClock {
 
 #[derive(Clone, Copy, Default)]
 struct ClockState {
-    /// How far the right wall clock is ahead of the monotonic one, as a majority last agreed.
+    /// The offset of the agreed time from the monotonic clock, as of the last majority agreement.
     agreed_ms: Option<i64>,
     verdict: ClockAgreement,
 }
@@ -75,14 +74,13 @@ impl ClusterClock {
         self.state.lock().verdict
     }
 
-    /// Whether a majority has agreed on the time since this node started. Nothing is deleted for
-    /// its age before that.
+    /// Whether a majority has agreed on the time since this node started. Nothing expires before
+    /// then.
     pub(crate) fn is_agreed(&self) -> bool {
         self.state.lock().agreed_ms.is_some()
     }
 
-    /// Compares this node's clock with those of the other voters, and says when that changes
-    /// something.
+    /// Compares this node's clock with those of the other voters, and logs changes in agreement.
     pub(crate) fn compare(&self, others: &[VoterClock]) {
         let own = self.own.now_ms() as i64 - millis(self.own.monotonic());
         let verdict = judge(own, others);
@@ -133,8 +131,8 @@ fn millis(duration: Duration) -> i64 {
     duration.as_millis() as i64
 }
 
-/// Holds a clock, given by its offset, against those of the other voters. Versions that report none
-/// are left out.
+/// Compares the clock offset `own` with those of the other voters, ignoring versions that do not
+/// report a clock.
 fn judge(own: i64, others: &[VoterClock]) -> ClockAgreement {
     let reporting = 1 + others.iter().filter(|other| **other != VoterClock::Never).count();
     let majority = reporting / 2 + 1;
@@ -160,14 +158,14 @@ fn judge(own: i64, others: &[VoterClock]) -> ClockAgreement {
     }
 }
 
-/// The time that most of these clocks may show, each a little wrong, and how many they are
+/// The number of clocks in the largest group that agrees within the allowed skew, and their time
 /// (Marzullo's algorithm).
 fn most_common(offsets: &[ClockOffset]) -> Option<(usize, i64)> {
     let slack = SKEW_MS_MAX / 2;
     let covers = |time: i64| {
         offsets.iter().filter(|(least, most)| least - slack <= time && time <= most + slack).count()
     };
-    // The most intervals overlap where one of them begins.
+    // The maximum overlap occurs at the start of some interval.
     let begin =
         offsets.iter().map(|(least, _)| least - slack).max_by_key(|begin| covers(*begin))?;
     let ends =
@@ -192,7 +190,7 @@ mod tests {
         check(0, &[], ClockAgreement::Right(0));
         check(0, &[at(0), at(0)], ClockAgreement::Right(0));
         check(1_000, &[at(0), at(0)], ClockAgreement::Right(1_000));
-        // One is wrong: it is another one, or this one.
+        // One clock is wrong: another node's, or this one's.
         check(0, &[at(3_600_000), at(0)], ClockAgreement::Right(0));
         check(3_600_000, &[at(0), at(0)], ClockAgreement::Wrong(3_600_000));
         check(-3_600_000, &[at(-500), at(500)], ClockAgreement::Wrong(-3_600_000));
@@ -202,9 +200,9 @@ mod tests {
         check(0, &[at(60_000), Silent], ClockAgreement::Unknown);
         check(0, &[Silent, Silent], ClockAgreement::Unknown);
         check(0, &[at(60_000), at(-60_000)], ClockAgreement::Unknown);
-        // A slow answer tells little, and is no disagreement.
+        // A slow response gives a wide interval, which is not a disagreement.
         check(5_000, &[VoterClock::Offset((-10_000, 10_000)), Silent], ClockAgreement::Right(0));
-        // Older versions have no say.
+        // Older versions are ignored.
         check(0, &[Never, Never], ClockAgreement::Right(0));
         check(0, &[Never, at(0)], ClockAgreement::Right(0));
     }
@@ -225,8 +223,7 @@ mod tests {
         }
     }
 
-    /// A jump is not followed before the majority's clocks were looked at, nor after, unless they
-    /// agree with it.
+    /// A clock jump is ignored until a comparison shows that the majority agrees with it.
     #[test]
     fn clock_jump_changes_nothing_until_a_majority_agrees() {
         const HOUR: i64 = 3_600_000;
@@ -256,7 +253,7 @@ mod tests {
         assert!(
             matches!(clock.verdict(), ClockAgreement::Wrong(ahead) if (ahead - HOUR).abs() < 20)
         );
-        // All clocks are set: the new time is the right one.
+        // All clocks are changed, so the new time is accepted.
         let set = VoterClock::Offset((HOUR, HOUR + 10));
         clock.compare(&[set, set]);
         assert_eq!(clock.now_ms() as i64, hands.wall_ms.load(Ordering::Relaxed));

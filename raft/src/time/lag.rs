@@ -1,33 +1,33 @@
-//! How far behind, in time: when the log was where a replica is now.
+//! Replication lag in time, derived from when the log was at a replica's current index.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// How often the log's end is noted.
+/// How often the log's end is sampled.
 pub(crate) const STEP: Duration = Duration::from_millis(100);
-/// How many notes are kept: ten minutes.
+/// The number of samples kept, which covers ten minutes.
 const NOTES_MAX: usize = 6_000;
 
-/// When the log reached which index.
+/// When the log reached each index.
 #[derive(Debug, Default)]
 pub(crate) struct LagClock {
     notes: VecDeque<LogAdvance>,
-    /// When the log's end was looked at last.
+    /// When the log's end was last sampled.
     looked_at: Duration,
 }
 
-/// The log's end was found to have moved.
+/// A sample in which the log's end had advanced.
 #[derive(Clone, Copy, Debug)]
 struct LogAdvance {
-    /// The look before, at which it had not moved yet.
+    /// The time of the previous sample, when it had not advanced yet.
     before: Duration,
-    /// This look.
+    /// The time of this sample.
     at: Duration,
     index: u64,
 }
 
 impl LagClock {
-    /// Notes that the log ends at `index` now.
+    /// Records that the log ends at `index` at time `now`.
     pub(crate) fn note(&mut self, now: Duration, index: u64) {
         if self.notes.back().is_none_or(|last| index > last.index) {
             self.notes.push_back(LogAdvance { before: self.looked_at, at: now, index });
@@ -37,8 +37,7 @@ impl LagClock {
             && let Some(gone) = self.notes.pop_front()
             && let Some(oldest) = self.notes.front_mut()
         {
-            // It stands for the one that is gone, too: what is forgotten must make nothing look
-            // younger.
+            // Merge the evicted sample into the oldest one, so that ages are never underestimated.
             oldest.before = gone.before;
         }
     }
@@ -48,8 +47,8 @@ impl LagClock {
         self.first_beyond(index).map_or(Duration::ZERO, |note| now.saturating_sub(note.at))
     }
 
-    /// The latest time at which the log is known to have had nothing beyond `index`. For a replica
-    /// that lacks something, now: when what it lacks came is only known to lie between two looks.
+    /// The latest time at which the log is known to have had nothing beyond `index`. Missing
+    /// entries are only known to have arrived between two samples, so this is the earlier one.
     pub(crate) fn nothing_beyond_at(&self, index: u64) -> Duration {
         self.first_beyond(index).map_or(self.looked_at, |note| note.before)
     }
@@ -60,11 +59,11 @@ impl LagClock {
     }
 }
 
-/// How many words are kept.
+/// The number of reports kept.
 const WORDS_MAX: usize = 256;
 
-/// Commit indexes that leaders reported while a majority confirmed them: nothing beyond `committed`
-/// was committed at that time.
+/// Commit indexes reported by leaders that had a quorum: nothing beyond `committed` was committed
+/// at that time.
 #[derive(Debug, Default)]
 pub(crate) struct CommitReports {
     /// Time and `committed`, both ascending.
@@ -72,20 +71,21 @@ pub(crate) struct CommitReports {
 }
 
 impl CommitReports {
-    /// Notes that nothing beyond `committed` was committed at `at`, on this node's monotonic clock.
+    /// Records that nothing beyond `committed` was committed at `at`, on this node's monotonic
+    /// clock.
     pub(crate) fn note(&mut self, at: Duration, committed: u64) {
         if self.words.back().is_some_and(|&(last, known)| at <= last || committed < known) {
             return;
         }
         self.words.push_back((at, committed));
         if self.words.len() > WORDS_MAX {
-            // The oldest is what is known for certain; one that is left out in between makes
-            // nothing look younger.
+            // Keep the oldest report, which a lagging replica's age relies on. Dropping a later one
+            // never underestimates the age.
             self.words.remove(1);
         }
     }
 
-    /// The latest time at which a replica that has applied up to `applied` lacked nothing.
+    /// The latest time at which a replica that has applied up to `applied` was fully up to date.
     pub(crate) fn caught_up_at(&mut self, applied: u64) -> Option<Duration> {
         while self.words.get(1).is_some_and(|&(_, committed)| committed <= applied) {
             self.words.pop_front();

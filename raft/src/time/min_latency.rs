@@ -1,13 +1,13 @@
-//! The shortest time that something took of late: how long it takes when it waits for nothing.
+//! A windowed minimum of latency, which estimates the latency without queueing.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How long the shortest time counts, once and up to twice.
+/// The length of a period. A minimum is remembered for one to two periods.
 const COUNTS_FOR: Duration = Duration::from_secs(120);
 
-/// The shortest time of the last minutes, seconds.
+/// The minimum latency of the current and previous periods, in seconds.
 pub(crate) struct MinLatency {
     of_former_period: f64,
     of_period: f64,
@@ -21,7 +21,7 @@ impl Default for MinLatency {
 }
 
 impl MinLatency {
-    /// Notes a time, seconds, and gives the shortest one.
+    /// Records a latency in seconds, and returns the minimum.
     pub(crate) fn note(&mut self, now: Instant, took: f64) -> f64 {
         if now.duration_since(*self.period_began.get_or_insert(now)) >= COUNTS_FOR {
             *self =

@@ -1,4 +1,4 @@
-//! Time: this node's clock, the cluster's time, and ages that follow from them.
+//! Time: the local clock, cluster time, and the ages derived from them.
 
 pub(crate) mod clock;
 pub(crate) mod cluster_clock;

@@ -1,5 +1,5 @@
-//! Background work of a node: it updates its metrics, asks the others how they are, makes
-//! snapshots, and on the leader lets old history and old keys go.
+//! A node's background tasks: updating metrics, polling member statuses, taking snapshots and, on
+//! the leader, expiring old history and idempotency keys.
 
 mod build;
 mod expire;
@@ -34,27 +34,27 @@ use crate::time::clock::Clock;
 use crate::time::cluster_clock::VoterClock;
 use crate::time::lag;
 
-/// How many times less often the other members are asked: they only have their figures to tell.
+/// Members other than the leader are polled only every this many rounds, because their status is
+/// less urgent.
 const ASK_OTHERS_EVERY: u64 = 2;
-/// How often the upkeep that costs something runs.
+/// The interval of the more expensive upkeep tasks.
 const TEND_EVERY: Duration = Duration::from_secs(1);
 /// How many times longer than usual the log may grow while a snapshot is being sent.
 const GROWTH_WHILE_SENDING_MAX: u64 = 4;
-/// How often the leader looks for history and keys that have grown too old.
+/// How often the leader looks for expired history and idempotency keys.
 const COLLECT_EVERY: Duration = Duration::from_secs(10);
-/// How often the lag is noted for its history, and for how long it is kept; and how often the files
-/// are measured.
+/// How often lag is sampled and disk usage is measured. `SAMPLES_MAX` samples are kept.
 const SAMPLE_EVERY: Duration = Duration::from_secs(10);
 const SAMPLES_MAX: usize = 360;
-/// Idempotency keys forgotten with one command, and each time that they are looked for, at most.
+/// The maximum number of idempotency keys deleted per command, and per collection round.
 const KEYS_PER_COMMAND: usize = 1_000;
 const KEYS_PER_TURN: usize = 100_000;
-/// A pause before it is asked again whether this node has caught up.
+/// The delay between checks of whether this node has caught up.
 const RECOVERY_PAUSE: Duration = Duration::from_millis(20);
-/// How long a command of the node itself may take.
+/// The timeout of the node's internal commands.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Starts everything that runs beside requests.
+/// Starts all background tasks.
 pub(crate) fn start(node: &Arc<RaftNode>) {
     tokio::spawn(recover(node.clone()));
     tokio::spawn(keep_figures(node.clone()));
@@ -94,8 +94,8 @@ pub(crate) fn every<F>(
     });
 }
 
-/// Hazard 1: until what the cluster had committed is applied here, this node may be behind its own
-/// former self.
+/// Waits until this node has applied what the cluster had committed. Until then, its state may be
+/// older than it was before the restart (hazard 1).
 async fn recover(node: Arc<RaftNode>) {
     loop {
         tokio::select! {
@@ -105,14 +105,14 @@ async fn recover(node: Arc<RaftNode>) {
                 Err(error) => tracing::debug!(%error, "not caught up yet"),
             },
         }
-        // Raft that has ended by itself answers at once, and for ever.
+        // If Raft has stopped by itself, the call always returns immediately. Avoid a busy loop.
         sleep(RECOVERY_PAUSE).await;
     }
     node.upkeep.recovered.send_replace(true);
     tracing::info!(applied = node.storage.applied.borrow().index, "this node has caught up");
 }
 
-/// Keeps the cheap figures while something happens: a node that is idle is not woken for them.
+/// Updates the cheap metrics on changes, so that an idle node is not woken for them.
 async fn keep_figures(node: Arc<RaftNode>) {
     let (mut data, mut server) =
         (node.consensus.raft.data_metrics(), node.consensus.raft.server_metrics());
@@ -136,7 +136,7 @@ async fn keep_figures(node: Arc<RaftNode>) {
         }
         note(&node);
         let now = figures(&node);
-        // Heartbeats change what Raft tells, and nothing here.
+        // Heartbeats change Raft's metrics but none of these values.
         if std::mem::replace(&mut noted, now) != now {
             tokio::select! {
                 () = node.upkeep.stop.cancelled() => return,
@@ -146,7 +146,7 @@ async fn keep_figures(node: Arc<RaftNode>) {
     }
 }
 
-/// Notes the cheap figures.
+/// Updates the cheap metrics.
 fn note(node: &RaftNode) {
     let (leadership, applied): (_, AppliedPosition) =
         (*node.consensus.leadership.borrow(), *node.storage.applied.borrow());
@@ -161,9 +161,9 @@ fn note(node: &RaftNode) {
     metrics.revision.set(applied.revision as i64);
 }
 
-/// Asks the other members how they are, and keeps the lag figures.
+/// Polls the other members' statuses and updates the lag metrics.
 async fn ask_all(node: Arc<RaftNode>, turn: u64) {
-    // A quorum grows old without an event.
+    // A quorum can expire without any event.
     note(&node);
     let others: Vec<u64> = node.network.peers.others().into_keys().collect();
     let leader = node.consensus.leadership.borrow().leader;
@@ -196,7 +196,8 @@ fn show_lag(node: &RaftNode) {
     }
 }
 
-/// Shows on the leader how long ago each other node was heard from; if never, since the start.
+/// On the leader, exports the time since each peer's last response, or since startup if it has
+/// never responded.
 fn show_silence(node: &RaftNode) {
     let silence = &node.upkeep.metrics.peer_silent_seconds;
     silence.reset();
@@ -211,7 +212,7 @@ fn show_silence(node: &RaftNode) {
     }
 }
 
-/// Holds this node's clock against those of the other voters.
+/// Compares this node's clock with those of the other voters.
 fn compare_clocks(node: &RaftNode) {
     let now = node.upkeep.clock.monotonic();
     let reported = |id: u64| match node.upkeep.member_report(id) {
@@ -241,7 +242,7 @@ fn show_levels(node: &RaftNode) {
     }
 }
 
-/// How far every member is behind, as this node knows.
+/// The lag of every member, as far as this node knows.
 fn lags(node: &RaftNode) -> BTreeMap<u64, Lag> {
     let committed = node.consensus.committed_index();
     let now = node.upkeep.clock.monotonic();
@@ -278,7 +279,7 @@ async fn sample(node: Arc<RaftNode>) {
     }
 }
 
-/// Looks after the storage: its errors, its figures, snapshots, and history that may go.
+/// Storage upkeep: checks for errors, updates metrics, takes snapshots and deletes old history.
 async fn tend(node: Arc<RaftNode>) {
     note(&node);
     let (engine, metrics) = (node.storage.engine.clone(), node.upkeep.metrics.clone());
@@ -291,8 +292,8 @@ async fn tend(node: Arc<RaftNode>) {
     tend_log(&node).await;
 }
 
-/// Makes a snapshot when the log has grown long, and lets entries behind the last one go when they
-/// take too much room.
+/// Takes a snapshot when the log has grown too long, and purges entries before the last snapshot
+/// when they use too much disk space.
 async fn tend_log(node: &RaftNode) {
     let options = &node.options;
     let applied = node.storage.applied.borrow().index;
@@ -303,9 +304,9 @@ async fn tend_log(node: &RaftNode) {
         applied.saturating_sub(covered) > times * options.snapshot_log_entries
             || bytes > times * options.snapshot_log_bytes
     };
-    // A node that receives a snapshot continues from it with the log, so the log is kept meanwhile.
-    // A new snapshot would purge it and force the receiver to start over, again and again. Yet no
-    // receiver may be so slow that the log grows for ever.
+    // A node that receives a snapshot continues from it with the log, so the log is retained
+    // meanwhile. A new snapshot would purge it and make the receiver start over repeatedly. The
+    // growth is still bounded, however slow the receiver is.
     let patience =
         if node.network.transfers.running().is_empty() { 1 } else { GROWTH_WHILE_SENDING_MAX };
     let stopped =
@@ -331,7 +332,7 @@ async fn tend_log(node: &RaftNode) {
 }
 
 fn tend_storage(engine: &Engine, metrics: &Metrics) -> Result<(), aerodb_engine::Error> {
-    // Hazard 9: without a write-ahead log a failed flush reaches no writer.
+    // Without a write-ahead log, a failed flush is not reported to any writer (hazard 9).
     let errors = engine.background_errors();
     if errors > 0 {
         let problem = format!("the storage engine reported {errors} background errors");
@@ -358,7 +359,7 @@ fn tend_storage(engine: &Engine, metrics: &Metrics) -> Result<(), aerodb_engine:
     Ok(())
 }
 
-/// How far builds of indexes have come. A figure that cannot be had is left out.
+/// Exports the progress of index builds, omitting values that cannot be read.
 fn show_builds(engine: &Engine, metrics: &Metrics) {
     metrics.index_build.reset();
     let builds = engine.view().ok().and_then(|view| view.builds().ok()).unwrap_or_default();
@@ -367,7 +368,7 @@ fn show_builds(engine: &Engine, metrics: &Metrics) {
     }
 }
 
-/// On the leader: proposes that old history and old idempotency keys go.
+/// On the leader, proposes deleting expired history and idempotency keys.
 async fn collect(node: Arc<RaftNode>) {
     if !node.consensus.is_leader() || !node.upkeep.time.is_agreed() {
         return;

@@ -1,5 +1,5 @@
-//! Builds of indexes and checks of schemas: on the leader, by steps between the commands of
-//! clients. How far one has come is in the state, so that another leader goes on.
+//! Index builds and schema validation. The leader runs them in steps between client commands. Their
+//! progress is part of the state, so a new leader resumes them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,19 +17,19 @@ use super::PATIENCE;
 use crate::node::{NodeConsensus, NodeStorage, RaftNode};
 use crate::runtime::spawn::run_blocking;
 
-/// Steps of one build that are decided or written at once, while the next one is read.
+/// The number of steps of one build that can be in flight while the next one is read.
 const BUILD_STEPS_UNDER_WAY: usize = 2;
-/// Documents that are read for one step of the check of a schema, and their bytes: few of them are
-/// decided on.
+/// The maximum number and size of the documents read per schema validation step. Few of them reach
+/// decide.
 const CHECK_DOCUMENTS_PER_STEP: u64 = 2_000;
 const CHECK_BYTES_PER_STEP: usize = 2 << 20;
-/// Refusals of a step whose cause passes by itself.
+/// Error codes of transient step rejections.
 const PASSING_REFUSALS: [&str; 2] = ["prepared_too_early", "restoring"];
-/// A pause before a build goes on that could not.
+/// The delay before retrying a failed step.
 const BUILD_PAUSE: Duration = Duration::from_millis(200);
 
-/// On the leader: proposes the steps of builds of indexes and of checks of schemas, wherever the
-/// last leader stopped.
+/// On the leader, proposes the steps of index builds and schema validations, resuming where the
+/// previous leader stopped.
 pub(super) async fn build_indexes(node: Arc<RaftNode>) {
     let (mut catalog, mut leadership) =
         (node.storage.catalog.clone(), node.consensus.leadership.clone());
@@ -56,7 +56,7 @@ pub(super) async fn build_indexes(node: Arc<RaftNode>) {
     }
 }
 
-/// All that there is to do; true when nothing is left, or another node leads.
+/// Runs all pending steps. Returns true if none is left or another node leads.
 pub(super) async fn build(node: &Arc<RaftNode>) -> bool {
     while node.consensus.is_leader() {
         let engine = node.storage.engine.clone();
@@ -106,7 +106,7 @@ fn due_replacement(view: &StateView) -> Result<Option<ChangeSettings>, QueryErro
     Ok(due)
 }
 
-/// On a follower: has indexes made again that lack entries on this node alone.
+/// On a follower, requests a rebuild of indexes that lack entries only on this node.
 async fn ask_for_replacement(node: &Arc<RaftNode>) {
     let engine = node.storage.engine.clone();
     let look = move || due_replacement(&*engine.view()?);
@@ -118,9 +118,9 @@ async fn ask_for_replacement(node: &Arc<RaftNode>) {
     }
 }
 
-/// The steps of an index's build from `step` on; true when none is left. The next one is read while
-/// the last ones are on their way through the log. A step whose forerunner ended early is passed
-/// over in decide: the state then says where to go on.
+/// Runs an index build starting at `step`, and returns true if no step is left. The next step is
+/// read while earlier ones replicate. Decide skips a step whose predecessor ended early, and the
+/// state then says where to resume.
 async fn build_index(node: &Arc<RaftNode>, mut step: BuildIndex) -> bool {
     let mut under_way = FuturesOrdered::new();
     loop {
@@ -151,8 +151,8 @@ async fn build_index(node: &Arc<RaftNode>, mut step: BuildIndex) -> bool {
     }
 }
 
-/// The step behind `step`; `None` if there is none or it cannot be read: the next read of the state
-/// decides.
+/// Reads the step after `step`. Returns `None` if there is none or the read fails; the caller then
+/// consults the state again.
 fn read_behind(
     storage: &NodeStorage,
     documents_max: usize,

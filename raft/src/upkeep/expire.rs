@@ -1,5 +1,5 @@
-//! Documents whose time is over go: on the leader, by steps between the commands of clients.
-//! Another leader looks again.
+//! Document expiry (TTL). The leader deletes expired documents in steps between client commands. A
+//! new leader restarts the scan.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -16,18 +16,18 @@ use crate::node::RaftNode;
 use crate::runtime::spawn::run_blocking;
 use crate::time::clock::Clock;
 
-/// How often the leader looks for documents whose time is over.
+/// How often the leader scans for expired documents.
 const EXPIRE_EVERY: Duration = Duration::from_secs(1);
-/// Entries that are looked at for one command, and documents that go with it at most.
+/// The maximum number of index entries scanned, and documents deleted, per command.
 const EXPIRE_ENTRIES_PER_STEP: usize = 500;
-/// Steps of one index before the others have their turn.
+/// The number of steps on one index before moving to the next.
 const EXPIRE_STEPS_PER_TURN: usize = 20;
 /// How many expired documents that a reference or a trigger keeps are remembered, and for how long
 /// they are not proposed again.
 const KEPT_DOCUMENTS_MAX: usize = 10_000;
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
-/// On the leader: proposes that documents go whose time is over by an index with `ttl_seconds`.
+/// On the leader, proposes deleting documents that have expired under an index with `ttl_seconds`.
 pub(super) async fn expire_documents(node: Arc<RaftNode>) {
     let (mut catalog, mut leadership) =
         (node.storage.catalog.clone(), node.consensus.leadership.clone());
@@ -40,7 +40,7 @@ pub(super) async fn expire_documents(node: Arc<RaftNode>) {
         };
         cursors.retain(|index, _| expiring.contains(index));
         kept.forget_old();
-        // Nothing goes by a clock with which no majority has agreed yet.
+        // Nothing expires until a majority has agreed on the time.
         for &index in expiring.iter().filter(|_| node.upkeep.time.is_agreed()) {
             let cursor = cursors.remove(&index).unwrap_or_default();
             let cursor = expire_turn(&node, index, cursor, &mut kept).await;
@@ -118,8 +118,8 @@ async fn expire_turn(
             match node.consensus.submitter.submit_internal(command, Instant::now() + PATIENCE).await
             {
                 Ok(outcome) => match outcome.result {
-                    // Too much for one command: it is repeated in smaller steps, and past a
-                    // document that cannot go.
+                    // Too much for one command. Retry in smaller steps, and finally skip a document
+                    // that cannot be deleted.
                     Some(outcome::Result::Refusal(refusal)) if limit == 1 => {
                         tracing::warn!(
                             refusal = refusal.detail.as_str(),
@@ -139,7 +139,7 @@ async fn expire_turn(
                     }
                     _ => tracing::debug!(documents, "deleted expired documents"),
                 },
-                // Another leader, or none: looked at again later.
+                // The leader has changed or is unknown. Retry later.
                 Err(_) => return Some(cursor),
             }
         }

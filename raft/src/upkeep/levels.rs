@@ -1,5 +1,4 @@
-//! The cluster's feature level (A9): the leader raises it once the programs of all members support
-//! a higher one.
+//! The cluster's feature level (A9). The leader raises it once all members support a higher one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +13,13 @@ use super::build::build;
 use crate::members::reports::{ASK_AGAIN_PATIENCE, FRESH, refresh_statuses};
 use crate::node::RaftNode;
 
-/// How often the leader looks whether the level can be raised.
+/// How often the leader checks whether the level can be raised.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long a new cluster waits for members that are not there yet, to begin at the newest level.
+/// How long a new cluster waits for missing members, so that it can start at the newest level.
 const NEW_CLUSTER_PATIENCE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Raises the level when that is possible. Ends once it is the highest that this program supports.
+/// Raises the level when possible. Exits once it is the highest that this binary supports.
 pub(super) async fn raise_feature_level(node: Arc<RaftNode>) {
     let mut said = None;
     loop {
@@ -58,14 +57,14 @@ async fn raise(node: &Arc<RaftNode>, feature_level: u32) {
         node.consensus.submitter.submit_internal(command, Instant::now() + PATIENCE).await;
     if node.storage.engine.meta().level_in_force() >= feature_level {
         tracing::info!(feature_level, "all members support this feature level: it is now active");
-        // What the older versions could not have: another leader goes on if this one stops.
+        // Build what the older versions did not support. A new leader resumes this if needed.
         build(node).await;
     } else {
         tracing::debug!(?decided, "the feature level has not been raised yet");
     }
 }
 
-/// The level at which a new cluster begins. A member that is silent may run an older program.
+/// The initial level of a new cluster. An unresponsive member may run an older version.
 pub(super) async fn of_new_cluster(node: &Arc<RaftNode>) -> u32 {
     let deadline = Instant::now() + NEW_CLUSTER_PATIENCE;
     loop {
@@ -77,12 +76,12 @@ pub(super) async fn of_new_cluster(node: &Arc<RaftNode>) -> u32 {
     }
 }
 
-/// The highest level that the programs of all members, voters and learners, support. Each is asked
-/// at this moment: one that ran the newer program a second ago may have been put back.
+/// The highest level that all voters and learners support. Their statuses are refreshed first,
+/// because a member may just have been downgraded.
 ///
 /// # Errors
-/// The members that are silent, or do not support this program's level, when that leaves nothing to
-/// raise.
+/// If the level cannot be raised, returns the members that are unresponsive or support no higher
+/// level.
 async fn supported_by_all(node: &Arc<RaftNode>) -> Result<u32, Vec<u64>> {
     refresh_statuses(node).await;
     let (own, in_force) = (node.options.feature_level, node.storage.engine.meta().level_in_force());

@@ -1,10 +1,11 @@
-//! A leader that has lost its majority falls silent, so that the others can elect one.
+//! A leader that has lost its quorum suspends its heartbeats, so that the others can elect a new
+//! one.
 //!
-//! A follower that hears a leader refuses its vote to others. So a leader that reaches a follower,
-//! and no majority, keeps even a majority of nodes that reach each other without a leader. openraft
-//! cannot step down by itself. Its `quorum_loss_probe_interval` would silence a leader as soon as
-//! its lease has run out: a majority that answers one heartbeat later than the next is due, as on a
-//! busy machine, would cost an election. Here the leader waits until the quorum counts as lost.
+//! A follower that receives heartbeats does not vote for other candidates. A leader that reaches
+//! one follower but no majority can therefore block an election even among a connected majority.
+//! openraft cannot step down by itself. Its `quorum_loss_probe_interval` would suspend heartbeats
+//! as soon as the lease expires, so one late round of heartbeat responses, as on a busy machine,
+//! would cause an election. This module waits until the quorum counts as lost.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,16 +14,16 @@ use tokio::time::sleep;
 
 use crate::node::RaftNode;
 
-/// How often a leader looks whether it has a majority.
+/// How often a leader checks its quorum.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How long it is silent, in multiples of `election_max`: a follower refuses its vote for one of
-/// them, and another one stands for election within the second.
+/// How long heartbeats are suspended, in multiples of `election_max`. A follower withholds its vote
+/// during the first, and another node stands for election within the second.
 const SILENT_ELECTIONS: u32 = 4;
-/// In between it sends heartbeats for as long as this many of them take, at least: the majority may
-/// be back, and behind it still.
+/// The minimum number of heartbeat intervals between suspensions, in case the majority is back and
+/// still supports this leader.
 const PROBE_HEARTBEATS: u32 = 2;
 
-/// Runs as long as the node does; works while it leads.
+/// Runs for the node's lifetime, and is active while the node leads.
 pub(super) async fn yield_without_majority(node: Arc<RaftNode>) {
     let mut leadership = node.consensus.leadership.clone();
     loop {
@@ -37,8 +38,8 @@ pub(super) async fn yield_without_majority(node: Arc<RaftNode>) {
 }
 
 impl RaftNode {
-    /// Sends heartbeats while a majority answers them, and only now and then while none does. Ends
-    /// never.
+    /// Sends heartbeats continuously while a majority responds, and intermittently otherwise. Never
+    /// returns.
     async fn lead_by_majority(&self) {
         let look_every = LOOK_EVERY.max(self.options.heartbeat * PROBE_HEARTBEATS);
         let begun = self.upkeep.clock.monotonic();
@@ -57,7 +58,7 @@ impl RaftNode {
         }
     }
 
-    /// Reads have heartbeats sent, too: they wait while the node is silent.
+    /// Reads also trigger heartbeats, so they wait while heartbeats are suspended.
     fn set_silent(&self, silent: bool) {
         self.consensus.raft.runtime_config().heartbeat(!silent);
         self.consensus.leader_reads.set_silent(silent);

@@ -1,6 +1,6 @@
-//! Work for snapshots, on the leader: steps of a restore between the commands of clients, and the
-//! end of what is kept for nobody any more. How far a restore is stands in the state, so that
-//! another leader goes on.
+//! The leader's tasks for named snapshots: running a restore in steps between client commands, and
+//! deleting data that is no longer needed. A restore's progress is part of the state, so a new
+//! leader resumes it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,16 +17,16 @@ use super::PATIENCE;
 use crate::node::RaftNode;
 use crate::runtime::spawn::run_blocking;
 
-/// Documents of one step of a restore.
+/// The maximum number of documents per restore step.
 const STEP_DOCUMENTS_MAX: usize = 500;
-/// A pause before a restore goes on that could not.
+/// The delay before retrying a failed restore step.
 const RESTORE_PAUSE: Duration = Duration::from_millis(200);
-/// The oldest automatic snapshot goes while less than one part in so many of the disk is free.
+/// The oldest automatic snapshot is deleted while less than 1/`FREE_PARTS` of the disk is free.
 const FREE_PARTS: u64 = 20;
-/// Snapshots and collections that go in one turn.
+/// The maximum number of snapshots and collections deleted per round.
 const REMOVED_MAX: usize = 1_000;
 
-/// On the leader: proposes the steps of a restore, wherever the last leader stopped.
+/// On the leader, proposes the steps of a restore, resuming where the previous leader stopped.
 pub(super) async fn restore_collections(node: Arc<RaftNode>) {
     let (mut catalog, mut leadership) =
         (node.storage.catalog.clone(), node.consensus.leadership.clone());
@@ -50,7 +50,7 @@ pub(super) async fn restore_collections(node: Arc<RaftNode>) {
     }
 }
 
-/// All steps that there are; true when nothing is left, or another node leads.
+/// Runs all pending steps. Returns true if none is left or another node leads.
 async fn restore(node: &Arc<RaftNode>) -> bool {
     let mut documents_max = STEP_DOCUMENTS_MAX;
     while node.consensus.is_leader() {
@@ -97,18 +97,18 @@ async fn restore(node: &Arc<RaftNode>) -> bool {
     true
 }
 
-/// Has a command of the node itself decided; `None` if that has to wait.
+/// Submits an internal command. Returns `None` if it must be retried later.
 async fn propose(node: &RaftNode, op: Op) -> Option<Outcome> {
     let command = Command { op: Some(op), ..Command::default() };
     let deciding = node.consensus.submitter.submit_internal(command, Instant::now() + PATIENCE);
     deciding.await.inspect_err(|error| tracing::debug!(%error, "snapshot operation postponed")).ok()
 }
 
-/// On the leader: proposes that dropped collections go which no snapshot needs, and the oldest
-/// automatic snapshots where they keep too much. Those that callers have named stay.
+/// On the leader, proposes deleting dropped collections that no snapshot needs, and the oldest
+/// automatic snapshots if they retain too much. Snapshots named by users are kept.
 pub(super) async fn remove_unneeded(node: &Arc<RaftNode>) {
     let process = &node.upkeep.process;
-    // Before the first look at the disk both are 0.
+    // Both values are 0 before the first disk measurement.
     let has_no_room = process.disk_free_bytes() < process.disk_size_bytes() / FREE_PARTS;
     for _ in 0..REMOVED_MAX {
         let engine = node.storage.engine.clone();
@@ -144,7 +144,7 @@ pub(super) async fn remove_unneeded(node: &Arc<RaftNode>) {
         let is_done = propose(node, op).await.is_some_and(|outcome| {
             outcome.changed && !matches!(outcome.result, Some(outcome::Result::Refusal(_)))
         });
-        // One snapshot at a time where the disk is short: what it kept goes in a while.
+        // When the disk is low, delete one snapshot per round, because its space is freed later.
         if !is_done || has_no_room {
             return;
         }

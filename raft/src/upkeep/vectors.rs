@@ -1,4 +1,4 @@
-//! On the leader: finds groups of similar vectors for the indexes that have many.
+//! On the leader, trains IVF lists for large vector indexes.
 
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use super::build::submit;
 use crate::node::RaftNode;
 use crate::runtime::spawn::run_blocking;
 
-/// Finds new centres for one index, if one needs them, and has it made again with them. Until then
-/// it serves as before.
+/// Computes new centroids for one index that needs them, and proposes rebuilding it. The existing
+/// index serves queries until then.
 pub(super) async fn train_index(node: Arc<RaftNode>) {
     if !node.consensus.is_leader() {
         return;

@@ -1,4 +1,4 @@
-//! Bulk commands beside small ones.
+//! Bulk commands running concurrently with small ones.
 
 use aerodb_proto as proto;
 use futures::future::join_all;
@@ -25,7 +25,7 @@ async fn small_writes_pass_the_batches_of_an_import() {
     let group = RaftGroup::start(1, |_| ()).await;
     let node = group.node(1);
     node.write(create()).await;
-    // On a machine that stands still for a second, no batch is held any more.
+    // Retry, because batches are no longer held back if the machine stalls for a second.
     for round in 0..ROUNDS_MAX {
         // They reach the leader in this order.
         let batches = (0..BATCHES).map(|number| batch(&format!("{round}-{number}")));

@@ -1,4 +1,4 @@
-//! Wall clocks that are wrong, on several nodes.
+//! Skewed wall clocks in a multi-node cluster.
 
 use std::sync::atomic::Ordering;
 
@@ -15,7 +15,7 @@ use crate::time::cluster_clock::ClockAgreement;
 const HOUR_MS: i64 = 3_600_000;
 const SOON_MS: i64 = 30_000;
 
-/// Puts a document with a time in the field `at`; how far its `_created_at` is from the right time.
+/// Puts a document with a timestamp in `at`, and returns the error of its `_created_at`.
 async fn put(member: &GroupMember, id: &str, at: &str) -> i64 {
     let document = Some(proto::NewDocument {
         id: id.to_owned(),
@@ -31,9 +31,8 @@ async fn put(member: &GroupMember, id: &str, at: &str) -> i64 {
     created.as_millisecond() - SystemClock::new().now_ms() as i64
 }
 
-/// The leader's clock jumps an hour ahead: documents get the majority's time, and only what has
-/// ended by that goes. Then all clocks are wrong for a while: once they are corrected, so is the
-/// time of what is written.
+/// The leader's clock jumps an hour ahead: timestamps and expiry follow the majority's time. Then
+/// all clocks are wrong for a while. Once they are corrected, new writes get the correct time.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_clock_harms_nothing_and_all_recovers() {
     let group = RaftGroup::start(3, |_| {}).await;

@@ -1,4 +1,4 @@
-//! Writes that another node than the leader takes.
+//! Writes that a follower forwards to the leader.
 
 use aerodb_proto as proto;
 use futures::StreamExt;
@@ -22,8 +22,7 @@ fn upsert(ids: &[&str], fields: &'static [u8]) -> Op {
     })
 }
 
-/// The leader sends a document once, however often the request names it; its client gets it each
-/// time.
+/// The leader sends a repeated document only once, but the client receives every occurrence.
 #[tokio::test(flavor = "multi_thread")]
 async fn forwarded_answers_have_repeated_documents_whole() {
     let group = RaftGroup::start(3, |_| ()).await;
@@ -40,8 +39,8 @@ async fn forwarded_answers_have_repeated_documents_whole() {
     assert_eq!((bodies[2], bodies[3]), (bodies[0], bodies[0]));
 }
 
-/// A node of an older version does not notice that its answers ended: it must find its stream
-/// closed.
+/// An older node does not notice that its response stream has ended, so its request stream must be
+/// closed too.
 #[tokio::test(flavor = "multi_thread")]
 async fn forwarded_commands_end_with_the_answers() {
     let group = RaftGroup::start(1, |_| ()).await;

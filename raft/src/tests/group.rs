@@ -1,5 +1,4 @@
-//! Several whole nodes in this process: real stores, and a network in memory whose links can be
-//! cut.
+//! An in-process cluster with real stores and an in-memory network whose links can be cut.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -34,10 +33,10 @@ use crate::{
     Services, SystemClock, SystemResourceMonitor, ThreadSpawner, Traffic, start,
 };
 
-/// Bytes under way on a connection in memory.
+/// The buffer size of an in-memory connection.
 const PIPE_BYTES: usize = 1 << 20;
 
-/// Some nodes, by id from 1.
+/// A cluster whose node IDs start at 1.
 pub(super) struct RaftGroup {
     pub(super) net: Arc<MemoryNetwork>,
     nodes: BTreeMap<u64, GroupMember>,
@@ -51,12 +50,12 @@ pub(super) struct GroupMember {
     pub(super) node: Arc<RaftNode>,
     pub(super) fence: Fence,
     pub(super) disk: Arc<FaultyDisk>,
-    /// How far the node's wall clock is ahead of the right time, milliseconds.
+    /// The offset of the node's wall clock from the true time.
     pub(super) ahead_ms: Arc<AtomicI64>,
     threads: ThreadSpawner,
 }
 
-/// The machine's clocks, with a wall clock that a test can turn.
+/// The system clock, with a wall-clock offset that a test can change.
 struct SkewedClock {
     clock: SystemClock,
     ahead_ms: Arc<AtomicI64>,
@@ -148,7 +147,7 @@ impl RaftGroup {
         self.options.get_mut(&id).expect("the node has options")
     }
 
-    /// The others than `id`.
+    /// All running nodes except `id`.
     pub(super) fn others(&self, id: u64) -> Vec<u64> {
         self.nodes.keys().copied().filter(|other| *other != id).collect()
     }
@@ -163,12 +162,12 @@ impl RaftGroup {
         !others.is_empty() && others.iter().all(|&other| self.net.is_cut(id, other))
     }
 
-    /// Waits until all nodes that are not cut off know one leader, and gives it.
+    /// Waits until all connected nodes agree on a leader, and returns it.
     pub(super) async fn leader(&self) -> Leadership {
         self.leader_after(0).await
     }
 
-    /// Waits until all nodes that are not cut off know one leader of a later term than `term`.
+    /// Waits until all connected nodes agree on a leader in a term after `term`.
     pub(super) async fn leader_after(&self, term: u64) -> Leadership {
         until("one leader", || {
             let known: BTreeSet<(u64, Option<u64>)> = self
@@ -189,10 +188,10 @@ impl RaftGroup {
     }
 }
 
-/// Waits for what `look` gives.
+/// Polls `look` until it returns a value.
 ///
 /// # Panics
-/// When that takes longer than any test should.
+/// On timeout.
 pub(super) async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -232,7 +231,7 @@ impl GroupMember {
         super::end(handle, threads).await;
     }
 
-    /// Writes; a refusal is an outcome too.
+    /// Writes, and returns a rejection as an outcome.
     pub(super) async fn try_write(
         &self,
         op: Op,
@@ -258,7 +257,7 @@ impl GroupMember {
 }
 
 impl Drop for RaftGroup {
-    /// Ends all nodes; after a panic there is no need to.
+    /// Stops all nodes, unless the thread is panicking.
     fn drop(&mut self) {
         if std::thread::panicking() {
             return;
@@ -285,8 +284,7 @@ fn link(a: u64, b: u64) -> (u64, u64) {
 }
 
 impl MemoryNetwork {
-    /// Resets what is open between two nodes and lets nothing through until
-    /// [`MemoryNetwork::heal`].
+    /// Resets the connections between two nodes, and blocks new ones until [`MemoryNetwork::heal`].
     pub(super) fn cut(&self, a: u64, b: u64) {
         self.cut.lock().insert(link(a, b));
         if let Some(open) = self.open.lock().remove(&link(a, b)) {
@@ -386,13 +384,13 @@ impl AsyncWrite for ResettablePipe {
 /// Disk faults that a test injects.
 #[derive(Debug, Default)]
 pub(super) struct FaultyDisk {
-    /// How long a write that must be durable takes, beside its own time, milliseconds.
+    /// The extra latency of a synced write.
     pub(super) sync_ms: AtomicU64,
-    /// Errors that the store says it met in the background.
+    /// The number of background errors that the store reports.
     pub(super) background_errors: AtomicU64,
 }
 
-/// RocksDB on such a disk.
+/// RocksDB on a faulty disk.
 struct FaultyEnv {
     env: RocksEnv,
     disk: Arc<FaultyDisk>,

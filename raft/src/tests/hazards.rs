@@ -1,5 +1,5 @@
-//! Hazards of openraft that this crate must keep away from its users, each by its number. Others
-//! are shown where they arise: 1 also in the log's tests, 5 in the network's.
+//! Tests that this crate guards against openraft's numbered hazards. The log's tests also cover
+//! hazard 1, and the network's cover hazard 5.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,11 +9,10 @@ use super::group::{RaftGroup, until};
 use super::{Outcome, PATIENCE, SingleNode, create, insert};
 use crate::{Error, PromoteError};
 
-/// Less than a leader's lease: it still believes that it leads.
+/// Shorter than a leader's lease, so it still believes that it leads.
 const WITHIN_THE_LEASE: Duration = Duration::from_millis(150);
 
-/// Hazard 1: a leader that was restarted and took itself for the leader still would answer from a
-/// state that is behind.
+/// Hazard 1: a restarted leader that still considered itself the leader would serve stale state.
 #[tokio::test(flavor = "multi_thread")]
 async fn hazard_1_a_restarted_leader_stands_for_election() {
     let node = SingleNode::start().await;
@@ -27,7 +26,7 @@ async fn hazard_1_a_restarted_leader_stands_for_election() {
     node.end().await;
 }
 
-/// Hazard 2: a lease outlives a majority that has restarted. Every read asks a majority.
+/// Hazard 2: a lease can outlive a majority's restart, so every read confirms a quorum.
 #[tokio::test(flavor = "multi_thread")]
 async fn hazard_2_a_lease_is_not_enough_for_a_read() {
     let group = RaftGroup::start(3, |_| ()).await;
@@ -38,8 +37,8 @@ async fn hazard_2_a_lease_is_not_enough_for_a_read() {
     assert!(matches!(read, Err(Error::NoLeader | Error::QuorumLost)), "{read:?}");
 }
 
-/// Hazard 3: a transfer to a replica that does not answer leaves the cluster without a
-/// leader until the next election.
+/// Hazard 3: a transfer to an unresponsive replica leaves the cluster without a leader until the
+/// next election.
 #[tokio::test(flavor = "multi_thread")]
 async fn hazard_3_leadership_is_handed_only_to_a_replica_that_answers() {
     let group = RaftGroup::start(3, |_| ()).await;
@@ -59,7 +58,7 @@ async fn hazard_3_leadership_is_handed_only_to_a_replica_that_answers() {
     assert_eq!(*leader.node.consensus.leadership.borrow(), before, "nothing has changed");
 }
 
-/// Hazard 4: how much log stays behind a snapshot is bounded by bytes too, not only by entries.
+/// Hazard 4: the log retained before a snapshot is bounded by bytes as well as by entries.
 #[tokio::test(flavor = "multi_thread")]
 async fn hazard_4_the_log_behind_a_snapshot_is_bounded_by_bytes() {
     const KEEP_BYTES: u64 = 8 << 10;
@@ -88,8 +87,8 @@ async fn hazard_4_the_log_behind_a_snapshot_is_bounded_by_bytes() {
     assert!(kept > 0 && kept <= KEEP_BYTES, "{kept} bytes are kept behind the snapshot");
 }
 
-/// Hazard 6: when leadership changes with writes under way, some of them were appended and some
-/// were not. Each happens once, and its client sees neither.
+/// Hazard 6: at a leader change, only some in-flight writes have been appended. Each takes effect
+/// exactly once, and its client notices no difference.
 #[tokio::test(flavor = "multi_thread")]
 async fn hazard_6_a_write_under_way_at_a_change_of_leader_happens_once() {
     let group = Arc::new(RaftGroup::start(3, |_| ()).await);
@@ -107,7 +106,7 @@ async fn hazard_6_a_write_under_way_at_a_change_of_leader_happens_once() {
                         .try_write(insert(&format!("{writer} {number}")), PATIENCE)
                         .await;
                     let result = written.map(|outcome| outcome.result);
-                    // Decided twice, it would find itself there.
+                    // If it were decided twice, it would conflict with itself.
                     assert!(matches!(result, Ok(Some(Outcome::Documents(_)))), "{result:?}");
                 }
             })
@@ -129,7 +128,7 @@ async fn hazard_6_a_write_under_way_at_a_change_of_leader_happens_once() {
     assert_eq!(view.stats(&notes).unwrap().documents, 1_000);
 }
 
-/// Hazard 7: heartbeats wait behind no fsync, however long it takes.
+/// Hazard 7: heartbeats never wait for an fsync, however long it takes.
 #[tokio::test(flavor = "multi_thread")]
 async fn hazard_7_heartbeats_do_not_wait_behind_fsync() {
     let group = RaftGroup::start(3, |_| ()).await;
@@ -137,7 +136,7 @@ async fn hazard_7_heartbeats_do_not_wait_behind_fsync() {
     let leader = group.node(before.leader.unwrap());
     leader.write(create()).await;
     for id in 1..=3 {
-        // Longer than any silence after which a follower stands.
+        // Longer than any election timeout.
         group.node(id).disk.sync_ms.store(900, Ordering::Relaxed);
     }
     for number in 0..4 {
@@ -149,8 +148,8 @@ async fn hazard_7_heartbeats_do_not_wait_behind_fsync() {
     }
 }
 
-/// Hazard 9: without a write-ahead log a failed flush reaches no writer: it is looked for, and ends
-/// the node.
+/// Hazard 9: without a write-ahead log, a failed flush is not reported to any writer. The node
+/// polls for such errors and fences itself.
 #[tokio::test(flavor = "multi_thread")]
 async fn hazard_9_an_error_in_the_background_fences_the_node() {
     let group = RaftGroup::start(1, |_| ()).await;

@@ -4,8 +4,8 @@ use aerodb_proto as proto;
 
 use super::group::{RaftGroup, until};
 
-/// A cluster stays at the old level as long as one member supports no other, and says which. Then
-/// it rises by itself.
+/// A cluster stays at the old level while one member supports no newer one, and reports which. The
+/// level then rises automatically.
 #[tokio::test(flavor = "multi_thread")]
 async fn feature_level_rises_once_all_members_support_it() {
     let mut group = RaftGroup::start(3, |options| {

@@ -20,7 +20,7 @@ async fn messages_reach_one_node_or_all_and_questions_are_answered() {
     let (one, mut second, mut third) = (of(1), of(2).inbox("chat"), of(3).inbox("chat"));
     assert_eq!(one.others(), [2, 3]);
 
-    // In order, whichever go together.
+    // Order is preserved regardless of batching.
     for number in 0..500_u32 {
         one.send(2, "chat", number.to_le_bytes().to_vec()).unwrap();
     }
@@ -41,7 +41,7 @@ async fn messages_reach_one_node_or_all_and_questions_are_answered() {
             let answer = [&question.body[..], b"!"].concat();
             question.answer(answer);
         }
-        // Dropped without an answer.
+        // Dropped without a response.
         drop(next(&mut second).await);
         second
     });

@@ -1,4 +1,4 @@
-//! Whole nodes in this process, over real stores: one on its own here, several in [`group`].
+//! In-process tests of whole nodes with real stores: a single node here, and clusters in [`group`].
 
 mod bulk;
 mod clocks;
@@ -36,7 +36,7 @@ use crate::{
 const KEY: &str = "a key for tests";
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A node on its own; what it holds is dropped in this order.
+/// A single node. Its fields are dropped in this order.
 struct SingleNode {
     handle: Handle,
     threads: ThreadSpawner,
@@ -144,7 +144,7 @@ async fn acknowledged_writes_survive_a_restart() {
     node.end().await;
 }
 
-/// A node that was killed before it had noted its cluster would follow another one.
+/// A node killed before recording its cluster ID could follow another cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_counts_as_named_once_its_node_has_noted_the_name() {
     let node = SingleNode::start().await;
@@ -154,8 +154,7 @@ async fn cluster_counts_as_named_once_its_node_has_noted_the_name() {
     node.end().await;
 }
 
-/// A node that has stopped leads nothing: its deciding task ends instead of finding itself the
-/// leader for ever.
+/// When a node stops, its proposer must exit instead of considering itself the leader forever.
 #[tokio::test(flavor = "multi_thread")]
 async fn proposer_ends_with_the_node() {
     let node = SingleNode::start().await;
@@ -166,7 +165,7 @@ async fn proposer_ends_with_the_node() {
 }
 
 impl SingleNode {
-    /// Stops the node and waits until its folder is free.
+    /// Stops the node and waits until its directory is unlocked.
     async fn end(self) -> TempDir {
         let Self { handle, threads, dir } = self;
         end(handle, threads).await;
@@ -174,8 +173,8 @@ impl SingleNode {
     }
 }
 
-/// Stops a node and waits until nothing of it is left: a process that ends while RocksDB is still
-/// being closed aborts.
+/// Stops a node and waits until it is fully dropped, because a process that exits while RocksDB is
+/// closing aborts.
 async fn end(handle: Handle, threads: ThreadSpawner) {
     handle.shutdown().await;
     let weak = handle.downgrade();

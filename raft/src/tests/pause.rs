@@ -1,4 +1,4 @@
-//! A paused node replicates and votes, and leaves the lead to others.
+//! A paused node replicates and votes, but leaves leadership to others.
 
 use super::group::RaftGroup;
 use super::{create, insert};

@@ -1,4 +1,4 @@
-//! What nodes do and say when a majority is lost.
+//! The behavior and status of nodes after quorum loss.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::{Outcome, PATIENCE, create, insert};
 use crate::Error;
 use crate::leadership::Leadership;
 
-/// The old leader reaches one of three nodes that reach each other, and the fifth is gone.
+/// The old leader reaches one of three mutually connected nodes, and the fifth node is isolated.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_without_a_majority_lets_the_others_elect_one() {
     let group = RaftGroup::start(5, |_| ()).await;
@@ -35,7 +35,7 @@ async fn leader_without_a_majority_lets_the_others_elect_one() {
         assert!(matches!(written.result, Some(Outcome::Documents(_))), "{written:?}");
     }
 
-    // The former one follows as soon as it can.
+    // The former leader becomes a follower as soon as it reconnects.
     group.net.heal();
     group.leader_after(before.term).await;
 }

@@ -1,4 +1,4 @@
-//! The rules that make deciding ahead of the log safe, where replication keeps them. The engine's
+//! Tests of this crate's part of the rules that make it safe to decide before commit. The engine's
 //! part has its own tests.
 
 use std::time::Duration;
@@ -9,8 +9,8 @@ use super::{Outcome, PATIENCE, create, insert};
 /// Longer than a leader's lease.
 const PAST_THE_LEASE: Duration = Duration::from_millis(800);
 
-/// Rule 3: openraft refuses while the lease has run out. Refused commands are decided again in the
-/// same term, unseen by the client, once a majority has confirmed the leader.
+/// Rule 3: openraft rejects entries while the lease is expired. Once a quorum confirms the leader,
+/// their commands are decided again in the same term, transparently to the client.
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_3_an_expired_lease_is_a_standstill_and_no_error() {
     let group = RaftGroup::start(3, |_| ()).await;
@@ -25,7 +25,7 @@ async fn rule_3_an_expired_lease_is_a_standstill_and_no_error() {
         group.node(leader).node.quorum_age().filter(|age| *age > PAST_THE_LEASE).map(drop)
     })
     .await;
-    // It stands still until the links are there again.
+    // The write stalls until the partition heals.
     let (written, ()) = tokio::join!(group.node(leader).try_write(insert("a"), PATIENCE), async {
         let early = group.node(leader).read(Duration::from_millis(100)).await;
         assert!(early.is_err(), "{early:?}");
@@ -35,15 +35,14 @@ async fn rule_3_an_expired_lease_is_a_standstill_and_no_error() {
     assert_eq!(group.leader().await, before, "in the same term");
 }
 
-/// Rule 3: openraft does not take a transfer back, so after one nothing more is proposed in that
-/// term.
+/// Rule 3: openraft cannot cancel a transfer, so nothing more is proposed in that term.
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_3_after_a_transfer_the_term_is_over() {
     let group = RaftGroup::start(3, |_| ()).await;
     let first = group.leader().await.leader.unwrap();
     group.node(first).write(create()).await;
-    // A busy machine must not end the term before its time. An election that is under way is let
-    // come to its end, which a write through each node is.
+    // Disable elections so that a busy machine cannot end the term early. Writing through each node
+    // waits for any running election to finish.
     let elections =
         |on| (1..=3).for_each(|id| group.node(id).node.consensus.raft.runtime_config().elect(on));
     elections(false);
@@ -52,7 +51,7 @@ async fn rule_3_after_a_transfer_the_term_is_over() {
     }
     let before = group.leader().await;
     let leader = before.leader.unwrap();
-    // As a promotion does it: until it is drained, a command may come before the bar.
+    // Drain first, as a promotion does. Otherwise a command could get in before `bar`.
     assert!(group.node(leader).node.consensus.proposer.drain().await, "it leads");
     group.node(leader).node.consensus.proposer.bar().await;
     for id in 1..=3 {
@@ -64,15 +63,15 @@ async fn rule_3_after_a_transfer_the_term_is_over() {
     let next = group.leader_after(before.term).await;
     group.net.heal();
     assert_ne!(next.leader, before.leader);
-    // There is no "a" yet: nothing was taken in the old term.
+    // "a" does not exist yet, because nothing was accepted in the old term.
     for (id, document) in [(1, "a"), (2, "through 2"), (3, "through 3")] {
         let written = group.node(id).try_write(insert(document), PATIENCE).await;
         assert!(matches!(written.map(|outcome| outcome.result), Ok(Some(Outcome::Documents(_)))));
     }
 }
 
-/// Rule 4: a refusal says something of the state, so it is a linearizable read. A leader that
-/// cannot ask a majority does not give it.
+/// Rule 4: a rejection reveals state, so it is a linearizable read. A leader without a quorum does
+/// not return it.
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_4_a_refusal_needs_a_majority() {
     let group = RaftGroup::start(3, |_| ()).await;

@@ -1,5 +1,4 @@
-//! A read index by a node's own word: only for one that leads and is the only member, and no longer
-//! than that is so.
+//! A node confirms reads locally only while it is the leader and the only member.
 
 use openraft::storage::RaftLogStorage;
 

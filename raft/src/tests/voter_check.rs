@@ -60,7 +60,7 @@ async fn no_voter_confirms_a_deposed_leader() {
     assert_eq!(check(&group, deposed).ask().await.unwrap(), None, "it reaches nobody");
     group.net.heal();
     group.node(deposed).read(PATIENCE).await.unwrap();
-    // An answer that was long on its way, to a leader that has learned better.
+    // A delayed response reaches a leader that already knows it was deposed.
     let late = check(&group, deposed)
         .confirm_by_voter(group.others(deposed)[0], before.term)
         .await
@@ -68,7 +68,7 @@ async fn no_voter_confirms_a_deposed_leader() {
     assert_eq!(late, None);
 }
 
-/// Of five, two are no majority.
+/// Two of five voters are not a majority.
 #[tokio::test(flavor = "multi_thread")]
 async fn voter_check_is_not_enough_with_five_voters() {
     let group = RaftGroup::start(5, |_| ()).await;

@@ -1,4 +1,4 @@
-//! A copy of a node's state as files, for a backup.
+//! Checkpoints: file-level copies of a node's state, for backups.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,42 +13,42 @@ use crate::read::fresh_view::ReadConsistency;
 use crate::runtime::spawn::run_blocking;
 use crate::snapshot::{remove, remove_notes};
 
-/// The folder of all copies, in the data folder.
+/// The subdirectory of the data directory that holds all checkpoints.
 const FOLDER: &str = "backups";
 
-/// A copy of the state. Its files are deleted when the last clone is dropped.
+/// A checkpoint of the state. Its files are deleted when the last clone is dropped.
 #[derive(Clone)]
 pub struct Checkpoint {
     folder: Arc<SharedFolder>,
     engine: Arc<Engine>,
     /// Contents of the copy.
     pub contents: CheckpointContents,
-    /// When it was made, milliseconds since the epoch.
+    /// Creation time, in Unix milliseconds.
     pub time_ms: u64,
-    /// Its files by name, with their bytes.
+    /// File names and sizes in bytes.
     pub files: Vec<(String, u64)>,
 }
 
 impl Checkpoint {
-    /// Where the file `name` is.
+    /// The path of the file `name`.
     pub fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
-    /// Hands all pairs of the copy to `take` ([`Engine::read_pairs`]).
+    /// Passes every key-value pair of the checkpoint to `take` ([`Engine::read_pairs`]).
     ///
     /// # Errors
-    /// When the copy is damaged, and the first error of `take`.
+    /// If the checkpoint is corrupted or `take` fails.
     pub fn read_pairs(&self, take: &mut PairVisitor<'_>) -> io::Result<()> {
         self.engine.read_pairs(self.folder.path(), take)
     }
 
-    /// A digest of all collections of users ([`aerodb_engine::StateView::collections_digest`]).
-    /// Reads the whole copy, and so finds blocks that are damaged on this node's disk. `pause` is
-    /// called after every MiB that was read.
+    /// Computes a digest of all user collections
+    /// ([`aerodb_engine::StateView::collections_digest`]). Reads the whole checkpoint, so it also
+    /// detects corrupted blocks on this node's disk. Calls `pause` after every MiB.
     ///
     /// # Errors
-    /// When the copy is damaged.
+    /// If the checkpoint is corrupted.
     pub fn digest(&self, pause: &mut dyn FnMut()) -> Result<String, aerodb_engine::Error> {
         // The digest does not read the system collections.
         self.engine.verify_copy(self.folder.path(), None)?;
@@ -57,12 +57,12 @@ impl Checkpoint {
 }
 
 impl Handle {
-    /// A copy of the state as it is now, as fresh as `consistency` asks. It shares the files of the
-    /// state, and so takes room only for what the state does without from now on. `name` is a word
-    /// that no other copy has.
+    /// Creates a checkpoint of the state at the given `consistency`. It shares the state's files,
+    /// so it uses disk space only for those that the state later deletes. `name` must be unique
+    /// among checkpoints.
     ///
     /// # Errors
-    /// When the state is not that fresh within `timeout`; when the disk fails.
+    /// If `consistency` is not reached within `timeout`, or the disk fails.
     pub async fn checkpoint(
         &self,
         name: &str,
@@ -95,7 +95,7 @@ pub(crate) fn root(data_dir: &Path) -> PathBuf {
     data_dir.join(FOLDER)
 }
 
-/// Removes what a former process left of its copies.
+/// Removes checkpoints left by a previous process.
 pub(crate) fn clean(data_dir: &Path) -> io::Result<()> {
     remove(&root(data_dir))
 }

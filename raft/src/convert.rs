@@ -1,4 +1,4 @@
-//! Between openraft's types and the protobuf that goes to disk and over the wire (A9).
+//! Conversions between openraft's types and the protobuf storage and wire formats (A9).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use crate::types::{
     StoredMembership, Vote,
 };
 
-/// Bytes that should be one of our messages and are not: damage, or a newer version's.
+/// A message that cannot be decoded because it is corrupted or comes from a newer version.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot decode a stored or received {what}: {detail}")]
 pub(crate) struct MalformedMessage {
@@ -60,7 +60,7 @@ pub(crate) fn vote_proto(vote: &Vote) -> proto::Vote {
     }
 }
 
-/// A vote that a message must carry.
+/// Converts a required vote field.
 pub(crate) fn required_vote(found: Option<&proto::Vote>) -> Result<Vote, MalformedMessage> {
     found.map(vote).ok_or_else(|| MalformedMessage::new("vote", "the field is missing"))
 }
@@ -121,7 +121,7 @@ pub(crate) fn stored_membership_proto(stored: &StoredMembership) -> proto::Store
     proto::StoredMembership { log_id, membership: Some(membership_proto(stored.membership())) }
 }
 
-/// The bytes of an entry, as they are stored and sent.
+/// Encodes an entry in its storage and wire format.
 pub(crate) fn encode_entry(entry: &ReplicatedEntry) -> bytes::Bytes {
     let payload = match &entry.payload {
         Payload::Blank => proto::log_entry::Payload::Blank(true),
@@ -135,7 +135,7 @@ pub(crate) fn encode_entry(entry: &ReplicatedEntry) -> bytes::Bytes {
         .into()
 }
 
-/// The entry that `bytes` hold; a batch inside shares them.
+/// Decodes an entry. Its batch payload shares `bytes` instead of copying them.
 pub(crate) fn decode_entry(bytes: bytes::Bytes) -> Result<ReplicatedEntry, MalformedMessage> {
     let message =
         proto::LogEntry::decode(bytes).map_err(|e| MalformedMessage::new("log entry", e))?;

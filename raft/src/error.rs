@@ -1,56 +1,57 @@
-//! Why a request has no answer.
+//! Errors of reads and writes.
 
 use std::time::Duration;
 
-/// A request that replication could not answer. Each says whether it may have taken effect.
+/// A request that failed in the replication layer. Each variant says whether the request may have
+/// taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// No leader is known, or the known one cannot be reached. Nothing happened.
+    /// No leader is known or reachable. The request had no effect.
     #[error(
         "no leader is reachable: an election is in progress, or this node is partitioned from \
          the majority"
     )]
     NoLeader,
-    /// The leader cannot reach a majority. Nothing happened.
+    /// The leader cannot reach a majority. The request had no effect.
     #[error("the cluster has no quorum: a majority of the voters is unreachable or recovering")]
     QuorumLost,
-    /// Too much is waiting already. Nothing happened.
+    /// Too many requests are queued. The request had no effect.
     #[error("too many requests are queued: retry later")]
     Overloaded,
-    /// The request was handed over and no answer came in time: it may have taken effect, or may
-    /// yet.
+    /// The request was submitted, but no response arrived in time. It may have taken effect or may
+    /// still do so.
     #[error("the outcome of the request is unknown: retry with the same Idempotency-Key")]
     OutcomeUnknown,
-    /// The time ran out before the request was taken, or before this node had reached the revision
-    /// asked for.
+    /// The deadline passed before the request was accepted, or before this node reached the
+    /// requested revision.
     #[error("{0}")]
     DeadlineExceeded(String),
-    /// The revision asked for has not been reached by the cluster.
+    /// The cluster has not reached the requested revision.
     #[error("the requested revision is ahead of the cluster's current revision {current}")]
     RevisionAhead {
-        /// The revision reached.
+        /// The cluster's current revision.
         current: u64,
     },
     /// This node's state is older than the request allows.
     #[error("this node's data is too stale because it last heard from a leader {} ms ago: retry on \
              another node, or raise `max_staleness_ms`", age.as_millis())]
     TooStale {
-        /// How old it may be.
+        /// An upper bound on the state's age.
         age: Duration,
     },
-    /// This node cannot vouch for its data and is ending.
+    /// This node cannot trust its data and is exiting.
     #[error("this node has stopped: {0}")]
     Fenced(String),
     /// This node is stopping.
     #[error("this node is stopping: retry on another node")]
     ShuttingDown,
-    /// The command is larger than a command may be.
+    /// The command exceeds the size limit.
     #[error("{0}")]
     TooLarge(String),
 }
 
 impl Error {
-    /// The published word for it.
+    /// The public error code.
     pub fn code(&self) -> &'static str {
         match self {
             Self::NoLeader => "no_leader",
@@ -66,7 +67,7 @@ impl Error {
         }
     }
 
-    /// How long to wait before trying again, where that helps.
+    /// How long to wait before retrying, if waiting helps.
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::RevisionAhead { .. } | Self::TooLarge(_) | Self::OutcomeUnknown => None,

@@ -1,11 +1,11 @@
-//! The fence: a node that can no longer vouch for its data answers nothing more and ends (A7).
+//! Fencing: a node that cannot trust its data stops serving requests and exits (A7).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use tokio::sync::watch;
 
-/// Tells the whole node that it must end, and why. The first reason stands. Cheap to clone.
+/// Signals the whole node to exit, and why. Only the first reason is kept. Cheap to clone.
 #[derive(Clone)]
 pub struct Fence {
     reason: Arc<watch::Sender<Option<Arc<str>>>>,
@@ -43,14 +43,14 @@ impl Fence {
         drop(self.before_exit.set(Box::new(hook)));
     }
 
-    /// Ends a node that is no member of its cluster any more.
+    /// Shuts down a node that was removed from its cluster.
     pub(crate) fn retire(&self, reason: &str) {
         if self.set(reason) {
             tracing::warn!(reason, "this node is shutting down");
         }
     }
 
-    /// Notes the reason; false when there is one already.
+    /// Sets the reason. Returns false if one was already set.
     fn set(&self, reason: &str) -> bool {
         self.reason.send_if_modified(|current| {
             if current.is_some() {
@@ -68,7 +68,7 @@ impl Fence {
         if self.fenced.load(Ordering::Acquire) { self.reason.borrow().clone() } else { None }
     }
 
-    /// Waits until the node is fenced; gives the reason.
+    /// Waits until the node is fenced, and returns the reason.
     pub async fn fenced(&self) -> Arc<str> {
         let mut changes = self.reason.subscribe();
         loop {
@@ -88,7 +88,7 @@ mod tests {
 
     use super::*;
 
-    /// Notes what a request would find at the moment at which a waiting task is woken.
+    /// Records whether requests are already rejected when a waiting task is woken.
     struct FenceWaker {
         fence: Fence,
         refuses: Arc<AtomicBool>,

@@ -1,5 +1,5 @@
-//! Fuzzing: entry points to private decoders for the targets in `cluster-tests/fuzz`. Not part of
-//! the interface.
+//! Exposes private decoders to the fuzz targets in `cluster-tests/fuzz`. Not part of the public
+//! API.
 
 use aerodb_proto as proto;
 use bytes::Bytes;
@@ -8,20 +8,20 @@ use prost::Message;
 use crate::snapshot::manifest as snapshot;
 use crate::{convert, network};
 
-/// Reads an entry of the log as it is stored and sent, and writes it again.
+/// Decodes and re-encodes a log entry.
 ///
 /// # Errors
-/// When it is none.
+/// If `bytes` is not a valid entry.
 pub fn log_entry(bytes: &[u8]) -> Result<Vec<u8>, String> {
     let entry =
         convert::decode_entry(Bytes::copy_from_slice(bytes)).map_err(|error| error.to_string())?;
     Ok(convert::encode_entry(&entry).to_vec())
 }
 
-/// Reads the manifest of a snapshot, as it comes from another node, and judges it.
+/// Decodes and validates a snapshot manifest received from another node.
 ///
 /// # Errors
-/// When it is none, or one that could not have been made.
+/// If the manifest is malformed or invalid.
 pub fn manifest(bytes: &[u8]) -> Result<(), String> {
     let manifest = proto::SnapshotManifest::decode(bytes).map_err(|error| error.to_string())?;
     snapshot::check(&manifest).map_err(|error| error.to_string())?;
@@ -33,10 +33,10 @@ pub fn manifest(bytes: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads what a leader sends to a follower.
+/// Decodes an append request from a leader.
 ///
 /// # Errors
-/// When it is nothing that a leader sends.
+/// If `bytes` is not a valid request.
 pub fn append(bytes: &[u8]) -> Result<(), String> {
     let request = proto::AppendRequest::decode(bytes).map_err(|error| error.to_string())?;
     network::append_from_wire(request).map(drop).map_err(|status| status.message().to_owned())

@@ -24,8 +24,7 @@ pub(crate) fn follow(raft: &Raft) -> watch::Receiver<Leadership> {
         move || {
             let metrics = metrics.borrow_watched();
             let (term, voted_for) = (metrics.vote.leader_id.term, metrics.vote.leader_id.voted_for);
-            // A leader that has just been started again finds on its disk that it leads, and does
-            // so no more.
+            // A restarted leader finds its own committed vote on disk, but no longer leads.
             let former = voted_for == metrics.id && !metrics.state.is_leader();
             (term, voted_for, metrics.vote.committed && !former)
         }

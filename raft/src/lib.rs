@@ -67,5 +67,5 @@ pub use start::startup_status::StartupStatus;
 pub use start::{Services, StartError, start};
 pub use time::clock::{Clock, SystemClock};
 
-/// Raft over this crate's state machine.
+/// openraft instantiated with this crate's state machine.
 pub(crate) type Raft = openraft::Raft<types::TypeConfig, state_machine::StateMachine>;

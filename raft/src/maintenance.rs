@@ -1,27 +1,28 @@
-//! Planned work on a node: it stops serving clients and leading before it stops or restarts.
+//! Planned maintenance: a node stops serving clients and gives up leadership before it stops or
+//! restarts.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Planned work on a node.
+/// A maintenance operation on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MaintenanceKind {
     /// The node stops serving clients, and its process stays up.
     Drain,
     /// Its process restarts.
     Restart,
-    /// The node finishes its requests and takes no more; then the others remove it.
+    /// The node finishes its requests and accepts no new ones. It is then removed from the cluster.
     Leave,
-    /// The node refuses requests of apps until it is resumed. It replicates and votes meanwhile.
+    /// The node rejects application requests until it is resumed, but still replicates and votes.
     Pause,
-    /// The node takes requests of apps again.
+    /// The node accepts application requests again.
     Resume,
 }
 
 impl MaintenanceKind {
-    /// The work as log lines name it.
+    /// The operation's name in logs.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -34,19 +35,19 @@ impl MaintenanceKind {
     }
 }
 
-/// The plans for this node.
+/// This node's pending maintenance and serving state.
 #[derive(Debug, Default)]
 pub(crate) struct MaintenancePlans {
     next: Mutex<Option<MaintenanceKind>>,
     changed: Notify,
-    /// Whether clients are to go elsewhere.
+    /// Whether clients should use another node.
     leaving: AtomicBool,
-    /// Whether apps are to go elsewhere until the node is resumed. A request for a pause writes it,
-    /// so that the next request counts it, and so does the program. The other members see it, and
-    /// this node leads only while no other can.
+    /// Whether applications should use another node until this one is resumed. The server sets it,
+    /// and so does a pause request, so that the next request already sees it. It is reported to
+    /// other members. A paused node leads only while no other node can.
     paused: AtomicBool,
-    /// Whether requests of clients are taken, or still under way. The program writes it; a node
-    /// that is to go is not removed before.
+    /// Whether client requests are accepted or still in flight. Set by the server. The node is not
+    /// removed while this is true.
     serving: AtomicBool,
 }
 
@@ -59,7 +60,7 @@ impl MaintenancePlans {
         self.changed.notify_one();
     }
 
-    /// Waits for the next plan and takes it. Only one task may wait.
+    /// Waits for the next maintenance request and consumes it. Only one task may wait.
     pub(crate) async fn planned(&self) -> MaintenanceKind {
         loop {
             let next = self.next.lock().take();
@@ -70,7 +71,7 @@ impl MaintenancePlans {
         }
     }
 
-    /// Clients are to go elsewhere from now on.
+    /// Marks the node as leaving, so that clients use another node.
     pub(crate) fn begin_leaving(&self) {
         self.leaving.store(true, Ordering::Release);
     }

@@ -1,10 +1,10 @@
-//! Figures of replication for Prometheus.
+//! Prometheus metrics of replication.
 
 use prometheus::{
     Gauge, GaugeVec, Histogram, HistogramOpts, IntCounter, IntGauge, IntGaugeVec, Opts, Registry,
 };
 
-/// The figures that replication keeps. Created once a process.
+/// Replication metrics. Created once per process.
 pub(crate) struct Metrics {
     pub(crate) term: IntGauge,
     pub(crate) is_leader: IntGauge,
@@ -35,7 +35,7 @@ pub(crate) struct Metrics {
     pub(crate) messages_dropped: IntCounter,
 }
 
-/// Seconds from 50 µs to 1 s.
+/// Histogram buckets from 50 µs to 1 s.
 const SECONDS: &[f64] = &[
     0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5,
     1.0,
@@ -45,7 +45,7 @@ const BYTES: &[f64] =
     &[256.0, 1024.0, 4096.0, 16_384.0, 65_536.0, 262_144.0, 1_048_576.0, 4_194_304.0, 16_777_216.0];
 
 impl Metrics {
-    /// Creates the figures and registers them.
+    /// Creates and registers the metrics.
     pub(crate) fn new(registry: &Registry) -> prometheus::Result<Self> {
         let gauge = |name: &str, help: &str| register(registry, IntGauge::new(name, help)?);
         let histogram = |name: &str, help: &str, buckets: &[f64]| {

@@ -1,4 +1,4 @@
-//! A running node: its parts, and what they tell together.
+//! The components of a running node, and the status derived from them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -38,19 +38,19 @@ use crate::time::clock::Clock;
 use crate::time::cluster_clock::ClusterClock;
 use crate::time::lag::{CommitReports, LagClock};
 
-/// A running node. Its fields are grouped by what they serve, so that a function can take the part
+/// A running node. Its fields are grouped by purpose, so that a function can borrow only the group
 /// that it needs.
 pub(crate) struct RaftNode {
-    /// The options that the node was started with, and the id that it has or was given. Never
-    /// changed once it runs.
+    /// The startup options, including the configured or assigned node ID. Immutable once the node
+    /// runs.
     pub(crate) options: Options,
     /// Data on this node's disk.
     pub(crate) storage: NodeStorage,
-    /// The other nodes.
+    /// Communication with other nodes.
     pub(crate) network: NodeNetwork,
     /// Raft, and the reads and writes that go through it.
     pub(crate) consensus: NodeConsensus,
-    /// Time, figures and background work.
+    /// Time, metrics and background tasks.
     pub(crate) upkeep: NodeUpkeep,
 }
 
@@ -59,139 +59,134 @@ pub(crate) struct NodeStorage {
     /// The state. The state machine applies committed entries to it; reads take views of it, and
     /// the proposer decides against it.
     pub(crate) engine: Arc<Engine>,
-    /// Raft's log. Raft appends and purges; upkeep measures it, to know when a snapshot is due.
+    /// The Raft log. Raft appends and purges; upkeep measures its size to schedule snapshots.
     pub(crate) log: LogStore,
-    /// The store that holds the log, and what this node notes about itself: its id, its cluster's,
-    /// and whether it is still learning after its data was lost. The start and upkeep write that.
+    /// The store that holds the log and this node's own records: its ID, the cluster ID, and
+    /// whether it is recovering from data loss. Startup and upkeep write those records.
     pub(crate) log_db: Arc<dyn KvStore>,
-    /// The last applied entry. The state machine sends it after each batch; reads wait on it until
-    /// this node has what they must show.
+    /// The last applied entry, published by the state machine after each batch. Reads wait on it
+    /// until this node is sufficiently up to date.
     pub(crate) applied: watch::Receiver<AppliedPosition>,
     /// The applied revision. The state machine sends it directly, because a relaying task would
     /// wake a worker thread for every write even if no subscriber is waiting.
     pub(crate) revision: watch::Receiver<u64>,
-    /// The revision of the applied catalog. The state machine sends it; index builds and the expiry
-    /// of documents wait on it, so that they sleep while there is nothing to do.
+    /// The revision of the applied catalog, published by the state machine. Index builds and
+    /// document expiry wait on it, so that they sleep while idle.
     pub(crate) catalog: watch::Receiver<u64>,
-    /// Whether the files that documents refer to are here. The user of this crate writes it
-    /// (`Handle::note_files`); the leader asks for it before a node votes or another one goes.
+    /// Whether this node has the files that documents refer to. Set through `Handle::note_files`.
+    /// The leader checks it before it makes a node a voter or removes another one.
     pub(crate) files: Mutex<FileStatus>,
-    /// The random number that names the data folder, drawn when the folder was new. By it the
-    /// leader gives one folder one id, however often it asks to join.
+    /// A random number that identifies the data directory, generated at its creation. The leader
+    /// uses it to assign the same node ID to repeated join requests.
     pub(crate) incarnation: u64,
-    /// Runs work that waits for the disk, and consensus, on threads of their own. Handed in, so
-    /// that a simulation needs no threads.
+    /// Runs blocking disk I/O and consensus on separate threads. Injected, so that a simulation
+    /// needs no threads.
     pub(crate) spawner: Arc<dyn Spawner>,
-    /// Damage, repairs and scrubs. The start and the scrub write it; the status reports it.
+    /// Corruption, repairs and scrubs. Updated by startup and the scrub, and reported in the
+    /// status.
     pub(crate) integrity: Arc<Integrity>,
-    /// Set by whatever finds that this node cannot vouch for its data (A7). Requests check it, and
-    /// the process waits on it, to end.
+    /// Set by any component that finds this node's data untrustworthy (A7). Requests check it, and
+    /// the process exits once it is set.
     pub(crate) fence: Fence,
 }
 
-/// The other nodes.
+/// Communication with other nodes.
 pub(crate) struct NodeNetwork {
-    /// Opens and accepts connections. Handed in; it knows when this node's certificate expires.
+    /// Opens and accepts connections, and knows when this node's certificate expires. Injected.
     pub(crate) connector: Arc<dyn Connector>,
-    /// The ids of this node and of its cluster, which every message carries. Upkeep sets the
-    /// cluster's once it is known; clients are served from then on.
+    /// The node and cluster IDs, which every message carries. Upkeep sets the cluster ID once it is
+    /// known; clients are served from then on.
     pub(crate) identity: Arc<NodeIdentity>,
-    /// Certificate names by node. Reconciling takes them over from `_nodes`; the peer port refuses
-    /// senders that do not fit.
+    /// Certificate names by node, loaded from `_nodes` by the reconciler. The peer port rejects
+    /// senders whose certificate does not match.
     pub(crate) names: CertificateNames,
     /// Members, their addresses, and clients for them. Follows Raft's membership.
     pub(crate) peers: Peers,
-    /// Messages between services of different nodes. The peer port puts in what arrives; services
-    /// wait for it.
+    /// Messages between services on different nodes. The peer port delivers them to the services'
+    /// inboxes.
     pub(crate) messages: Messages,
-    /// Snapshots that are sent. Raft's network client writes their progress; the log is kept while
-    /// there are any.
+    /// Outgoing snapshot transfers, updated by Raft's network client. The log is retained while any
+    /// is running.
     pub(crate) transfers: Arc<OutgoingTransfers>,
-    /// The snapshot that is received. The peer port writes it; the topology shows its progress.
+    /// The incoming snapshot. The peer port writes it, and the topology shows its progress.
     pub(crate) incoming: Arc<SnapshotReceiver>,
 }
 
 /// Raft, and the reads and writes that go through it.
 pub(crate) struct NodeConsensus {
-    /// This node's id, by which it knows whether it leads.
+    /// This node's ID, for checking whether it is the leader.
     pub(crate) node_id: u64,
-    /// Raft itself. Its own task writes its metrics, from which the leader learns how far each
-    /// follower is.
+    /// The openraft instance. Its metrics give the leader each follower's progress.
     pub(crate) raft: Raft,
-    /// Whether this node takes votes and entries. Shut until the start has found out what the node
-    /// may have forgotten; the peer port asks it.
+    /// Whether the peer port accepts vote requests and entries. Closed until startup has determined
+    /// what the node may have forgotten.
     pub(crate) gate: Arc<VoteGate>,
-    /// The leader and its term. A task that follows Raft sends it; background work of the leader
-    /// waits on it, and so does a promotion.
+    /// The current leader and term, published by a task that watches Raft. The leader's background
+    /// tasks and promotions wait on it.
     pub(crate) leadership: watch::Receiver<Leadership>,
-    /// This node as a voter: it says in which term it stands behind a leader. The leader asks for
-    /// that to confirm its own reads, and reads of this node send it along.
+    /// Reports the term in which this node supports a leader. The leader requests it to confirm its
+    /// own reads, and this node's ReadIndex requests include it.
     pub(crate) voter: Voter,
-    /// Read indexes of this node as the leader. Other nodes' reads wait on its rounds.
+    /// ReadIndex rounds that this node runs as the leader. Other nodes' reads wait on them.
     pub(crate) leader_reads: LeaderReads,
-    /// Read indexes from whichever node leads. Reads of this node wait on its rounds.
+    /// ReadIndex rounds against the current leader. This node's reads wait on them.
     pub(crate) reads: ReadIndexClient,
-    /// Decides commands while this node leads. Other nodes forward theirs to it; a promotion stops
-    /// it, so that no write is lost.
+    /// Decides commands while this node leads, including those forwarded by other nodes. A
+    /// promotion pauses it so that no write is lost.
     pub(crate) proposer: Proposer,
-    /// Is told how long traced commands of other nodes took here. The user of this crate sets it;
-    /// the peer port hands it on with each command.
+    /// Receives the timings of traced commands forwarded by other nodes. The user of this crate
+    /// sets it, and the peer port attaches it to each command.
     pub(crate) observer: OnceLock<CommandObserver>,
-    /// Sends this node's commands to the leader, and again if an answer is lost. Requests wait on
-    /// it.
+    /// Sends this node's commands to the leader, and resends them if a response is lost.
     pub(crate) submitter: Submitter,
-    /// Held during a promotion and during a change of the membership: each would cut the other off.
+    /// Held during a promotion or membership change, because each would interrupt the other.
     pub(crate) promoting: tokio::sync::Mutex<()>,
-    /// Held while it is decided which node may join or has to go, so that each decision sees the
-    /// one before.
+    /// Serializes join and removal decisions, so that each sees the previous one.
     pub(crate) joining: tokio::sync::Mutex<()>,
-    /// True while a node whose data was lost learns what the others know. The start clears it; the
-    /// voter follows it, and members see it as `recovering`.
+    /// True while a node that lost data catches up from the others. Startup clears it, the voter
+    /// watches it, and other members see it as `recovering`.
     pub(crate) relearning: watch::Sender<bool>,
 }
 
-/// Time, figures and background work.
+/// Time, metrics and background tasks.
 pub(crate) struct NodeUpkeep {
-    /// This node's own clock. Handed in; ages are measured by its monotonic part.
+    /// The local clock. Injected; ages are measured in its monotonic time.
     pub(crate) clock: Arc<dyn Clock>,
-    /// The cluster's time. Upkeep compares it with the voters' clocks; documents expire by it.
+    /// Cluster time, which determines document expiry. Upkeep compares it with the voters' clocks.
     pub(crate) time: Arc<ClusterClock>,
-    /// Unpredictable randomness, for ids and secrets. Handed in.
+    /// Secure randomness for IDs and secrets. Injected.
     pub(crate) random: Random,
-    /// Figures for the operator. All parts write them.
+    /// Prometheus metrics, updated by all components.
     pub(crate) metrics: Arc<Metrics>,
-    /// Processor time, memory and disk space of this process. Upkeep measures them; the topology
-    /// shows them.
+    /// CPU time, memory and disk space of this process. Upkeep measures them for the topology.
     pub(crate) process: ProcessStats,
-    /// Planned work on this node. A member or an operator notes it; the program waits on it, to
-    /// drain, pause or restart.
+    /// Maintenance requested by a member or an operator. The server waits on it to drain, pause or
+    /// restart.
     pub(crate) plans: MaintenancePlans,
-    /// The last status of each other member. Upkeep asks for it; promotions, changes of members and
-    /// the topology go by it.
+    /// The latest status of each other member, polled by upkeep. Used by promotions, membership
+    /// changes and the topology.
     pub(crate) member_reports: Mutex<BTreeMap<u64, MemberReport>>,
-    /// Commit indexes reported by leaders that a majority confirmed. Upkeep notes them; they date
-    /// stale reads on a follower.
+    /// Commit indexes reported by leaders with a quorum. Upkeep records them, and a follower
+    /// derives the age of stale reads from them.
     pub(crate) commit_reports: Mutex<CommitReports>,
-    /// The latest time at which a majority stood behind a leader, as far as this node knows: this
-    /// node, or one that has reported so. Readiness and metrics go by it.
+    /// The last time at which a leader had a quorum, as observed by this node or reported to it.
+    /// Used by readiness and metrics.
     pub(crate) last_quorum: Mutex<Option<Duration>>,
-    /// When the log reached which index. Upkeep notes it; it turns entries that are missing into
-    /// time.
+    /// When the log reached each index. Upkeep records it to convert lag from entries to time.
     pub(crate) lag_clock: Mutex<LagClock>,
-    /// The lag of all members in the last hour. Upkeep adds a sample now and then; the dashboard
-    /// draws it.
+    /// The lag of all members over the last hour, sampled by upkeep for the dashboard.
     pub(crate) lag_samples: Mutex<VecDeque<LagSample>>,
-    /// True once this node has caught up with what the cluster had committed when it started.
-    /// Upkeep sets it; the node is not ready before, and its stale reads have no age.
+    /// Set by upkeep once this node has applied what the cluster had committed when it started.
+    /// Until then, the node is not ready and its stale reads report no age.
     pub(crate) recovered: watch::Sender<bool>,
-    /// True once this node's own command gave the cluster its id and key. Upkeep sets it; the
-    /// program reads it, to show the key once.
+    /// Set by upkeep if this node's own command gave the cluster its ID and key. The server then
+    /// shows the key once.
     pub(crate) named_cluster: watch::Sender<bool>,
-    /// Cancelled by `Handle::shutdown`. All background work waits on it, and ends.
+    /// Cancelled by `Handle::shutdown` to stop all background tasks.
     pub(crate) stop: CancellationToken,
-    /// When the node started, by the monotonic clock: its uptime follows from it.
+    /// The start time on the monotonic clock, for computing uptime.
     pub(crate) started: Duration,
-    /// When the node started, milliseconds since the epoch: members report it.
+    /// The start time in Unix milliseconds, as reported in the status.
     pub(crate) started_ms: u64,
 }
 
@@ -204,7 +199,7 @@ impl NodeConsensus {
         Some(openraft_rt::Instant::elapsed(&*acked))
     }
 
-    /// The entry up to which the leader knows the log of `node` to agree.
+    /// The last index at which the log of `node` is known to match the leader's.
     pub(crate) fn matched(&self, node: u64) -> Option<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -212,12 +207,12 @@ impl NodeConsensus {
         matched.as_ref().map(|id| id.index())
     }
 
-    /// Entries that `node` is known to lack; only on the leader.
+    /// The number of entries that `node` lacks. Only available on the leader.
     pub(crate) fn replication_lag(&self, node: u64) -> Option<u64> {
         Some(self.last_index().saturating_sub(self.matched(node)?))
     }
 
-    /// The end of this node's log.
+    /// The last index of this node's log.
     pub(crate) fn last_index(&self) -> u64 {
         self.raft.metrics().borrow_watched().last_log_index.unwrap_or(0)
     }
@@ -251,7 +246,7 @@ impl RaftNode {
             .or(metrics.local_committed.as_ref())
             .map(convert::log_id_proto);
         let age_ms = |age: Duration| age.as_micros().div_ceil(1_000) as u64;
-        // One lock for both: a second one within the same expression would wait for the first.
+        // Lock once for both fields: locking twice in one expression would deadlock.
         let (fetches_files, chunks_missing) = {
             let files = self.storage.files.lock();
             (files.fetching, files.missing)
@@ -316,7 +311,7 @@ impl RaftNode {
         drop(self.consensus.relearning.subscribe().wait_for(|relearning| !relearning).await);
     }
 
-    /// Bytes of an entry of the log, on the average.
+    /// The average size of a log entry.
     pub(crate) fn average_entry_bytes(&self) -> u64 {
         let entries =
             self.consensus.last_index().saturating_sub(self.storage.log.first_index()) + 1;

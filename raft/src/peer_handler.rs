@@ -21,14 +21,14 @@ use crate::propose::{AttemptId, PendingCommand, ProposeResult, ReplySender};
 use crate::start::startup_status::StartupStatus;
 use crate::start::survey::LearnedMembership;
 
-/// Bytes that one message of answers gathers; one answer may be bigger, and ends its message.
+/// The target size of a batch of responses. The last response in a batch may exceed it.
 const ANSWERS_BYTES: usize = 64 << 10;
 
-/// Answers the requests of other nodes. Before the node runs, the answers have its identity and
-/// what it found in its data folder.
+/// Handles requests from other nodes. During startup, its responses contain only the node's
+/// identity and what it found in its data directory.
 pub(crate) struct Handler {
     found: proto::StatusResponse,
-    /// Messages from members to a node without data.
+    /// The membership that members send to a node without data.
     told: Arc<LearnedMembership>,
     identity: Arc<NodeIdentity>,
     starting: StartupStatus,
@@ -36,8 +36,8 @@ pub(crate) struct Handler {
 }
 
 impl Handler {
-    /// `found`: what the data folder holds. A member that looks for new nodes must not take a node
-    /// that is still starting for one.
+    /// `found` describes the data directory, so that a member looking for new nodes does not
+    /// mistake a starting node for one.
     pub(crate) fn new(
         found: proto::StatusResponse,
         identity: Arc<NodeIdentity>,
@@ -46,12 +46,12 @@ impl Handler {
         Self { found, told: Arc::default(), identity, starting, node: OnceLock::new() }
     }
 
-    /// Messages received from members before the node runs.
+    /// The membership received from members during startup.
     pub(crate) fn told(&self) -> Arc<LearnedMembership> {
         self.told.clone()
     }
 
-    /// The node runs from now on.
+    /// Attaches the node once it is running.
     pub(crate) fn attach(&self, node: Arc<RaftNode>) {
         drop(self.node.set(node));
     }
@@ -102,8 +102,8 @@ impl PeerHandler for Handler {
             loop {
                 let request = tokio::select! {
                     biased;
-                    // The stream of answers has ended. Dropping the requests tells the sender to
-                    // open another one.
+                    // The response stream has ended. Dropping the requests tells the sender to open
+                    // a new stream.
                     () = answers.closed() => break,
                     request = requests.next() => request,
                 };
@@ -292,7 +292,7 @@ impl PeerHandler for Handler {
     }
 }
 
-/// Answers that have come together go together.
+/// Batches responses that are ready at the same time.
 fn gathered(
     given: mpsc::UnboundedReceiver<proto::ForwardedAnswer>,
 ) -> impl Stream<Item = Result<proto::ForwardResponse, Status>> {

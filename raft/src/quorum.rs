@@ -1,8 +1,8 @@
-//! Whether a majority stands behind a leader, as far as this node knows.
+//! Tracks whether a leader has a quorum, as far as this node knows.
 //!
-//! Raft's role does not tell: a leader that has lost its majority goes on as the leader, and so do
-//! its followers behind it. The age of the last quorum tells. A leader knows it from the answers to
-//! its heartbeats, the others from what leaders report.
+//! The Raft role is not enough: a leader that has lost its majority remains the leader, and its
+//! followers keep following it. The age of the last quorum is used instead. A leader derives it
+//! from heartbeat responses, and other nodes from the leader's reports.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,22 +12,22 @@ use tokio::time::sleep;
 use crate::members::reports;
 use crate::node::{NodeUpkeep, RaftNode};
 
-/// After so much time without a quorum it counts as lost, at least: readiness follows within 3 s.
+/// The minimum time without a quorum before it counts as lost. Readiness follows within 3 s.
 const AGE_MAX: Duration = Duration::from_millis(2_000);
-/// The same as a multiple of `election_max`, where heartbeats are rarer than usual.
+/// The same limit as a multiple of `election_max`, for clusters with infrequent heartbeats.
 const ELECTIONS_MAX: u32 = 3;
 /// How often a write that waits for a leader checks for quorum loss.
 const LOSS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl RaftNode {
-    /// The age from which on a quorum counts as lost.
+    /// The age beyond which a quorum counts as lost.
     pub(crate) fn quorum_age_max(&self) -> Duration {
         AGE_MAX.max(self.options.election_max * ELECTIONS_MAX)
     }
 
-    /// On the leader: the time since it heard from as many voters as, with itself, make a majority.
-    /// `None` before the first entry of its own term is applied: until then it may lack entries
-    /// that its predecessor had acknowledged.
+    /// On the leader, the time since it last heard from a majority, counting itself. `None` until
+    /// the first entry of its term is applied, because it may still lack entries that its
+    /// predecessor acknowledged.
     pub(crate) fn quorum_age(&self) -> Option<Duration> {
         let (leadership, applied) =
             (*self.consensus.leadership.borrow(), *self.storage.applied.borrow());
@@ -39,7 +39,7 @@ impl RaftNode {
         self.majority_answer_age()
     }
 
-    /// The time since a majority, this node with it, last answered heartbeats of this node.
+    /// The time since a majority, including this node, last acknowledged its heartbeats.
     pub(crate) fn majority_answer_age(&self) -> Option<Duration> {
         let voters = self.network.peers.voters();
         let others = voters.iter().filter(|&&id| id != self.options.node_id);
@@ -52,15 +52,15 @@ impl RaftNode {
         }
     }
 
-    /// Whether this node leads, and a majority stands behind it.
+    /// Whether this node is the leader and has a quorum.
     pub(crate) fn leads_majority(&self) -> bool {
         self.quorum_age().is_some_and(|age| age <= self.quorum_age_max())
     }
 
-    /// Whether a majority stands behind a leader: this node, or one that has reported so.
+    /// Whether this node or another one has recently led with a quorum.
     pub(crate) fn has_quorum(&self) -> bool {
         let now = self.upkeep.clock.monotonic();
-        // Noted, so that it counts for a while after another node has taken over.
+        // Recorded so that it still counts for a while after another node takes over.
         if let Some(age) = self.quorum_age() {
             self.upkeep.note_quorum(now.saturating_sub(age));
         }
@@ -95,7 +95,7 @@ impl RaftNode {
     }
 
     fn is_quorum_loss_suspected(&self) -> bool {
-        // Every write passes here. In a healthy cluster the first comparison decides.
+        // Every write runs this check. In a healthy cluster, the first comparison returns early.
         let last = self.upkeep.last_quorum.lock().unwrap_or(self.upkeep.started);
         let age = self.upkeep.clock.monotonic().saturating_sub(last);
         if age <= self.quorum_age_max() || self.has_quorum() {
@@ -117,7 +117,7 @@ impl RaftNode {
         self.upkeep.member_reports.lock().get(&id).is_some_and(|report| report.status.recovering)
     }
 
-    /// Why there is no quorum, for a person.
+    /// A human-readable explanation of why there is no quorum.
     pub(crate) fn no_quorum_reason(&self) -> String {
         let (voters, reached) = (self.network.peers.voters(), self.upkeep.reachable_members());
         let is_silent = |id: &&u64| **id != self.options.node_id && !reached.contains(*id);
@@ -134,7 +134,7 @@ impl RaftNode {
 }
 
 impl NodeUpkeep {
-    /// Notes that a majority stood behind a leader at `at`, on this node's monotonic clock.
+    /// Records that a leader had a quorum at `at`, on this node's monotonic clock.
     pub(crate) fn note_quorum(&self, at: Duration) {
         let mut last = self.last_quorum.lock();
         *last = (*last).max(Some(at));

@@ -1,4 +1,4 @@
-//! The engine as openraft's state machine: apply, and snapshots.
+//! Adapts the engine to openraft's state machine interface: apply and snapshots.
 
 use std::io;
 use std::sync::Arc;
@@ -22,13 +22,13 @@ use crate::types::{
     EntryResult, LogId, Payload, ReplicatedEntry, SnapshotMeta, StoredMembership, TypeConfig,
 };
 
-/// Entries applied in one batch at most.
+/// The maximum number of entries applied in one batch.
 const BATCH_ENTRIES_MAX: usize = 128;
-/// Bytes of effects behind which a batch ends. Its writes take several times as much memory.
+/// A batch ends once its effects reach this size. Its writes use several times as much memory.
 const BATCH_BYTES_MAX: usize = 4 << 20;
-/// Bytes of effects that are applied where Raft runs. They say little of the work: to delete a
-/// document takes a hundred of them and copies all of the document to history. So many are a score
-/// of documents at most, which heartbeats can wait for however large those are.
+/// The maximum size of effects applied on the consensus thread. Size is a poor measure of work: a
+/// 100-byte delete copies the whole document to history. This limit allows about 20 documents,
+/// which heartbeats can wait for whatever their size.
 const BYTES_HERE_MAX: usize = 2 << 10;
 
 /// The state machine that openraft drives. Clones share the state.
@@ -46,12 +46,12 @@ pub(crate) struct StateMachine {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) fence: Fence,
-    /// Learns the cluster's feature level.
+    /// Updated with the cluster's feature level.
     pub(crate) identity: Arc<NodeIdentity>,
 }
 
 impl StateMachine {
-    /// A storage error ends the node; openraft hears of it too.
+    /// Fences the node after a storage error, and returns the error for openraft.
     fn fatal(&self, error: impl std::fmt::Display) -> io::Error {
         self.fence.fence(&error.to_string());
         io::Error::other(error.to_string())
@@ -85,7 +85,7 @@ fn send_if_changed(sender: &watch::Sender<u64>, revision: u64) {
     sender.send_if_modified(|known| std::mem::replace(known, revision) != revision);
 }
 
-/// Whether applying these takes so little that heartbeats can wait for it.
+/// Whether these entries apply quickly enough for heartbeats to wait for them.
 fn is_little(entries: &[ReplicatedEntry]) -> bool {
     entries.iter().map(effect_bytes).sum::<usize>() <= BYTES_HERE_MAX
 }
@@ -146,8 +146,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
             let length = batch_length(ready.iter().map(|(entry, _)| entry));
             let (entries, responders): (Vec<_>, Vec<_>) = ready.drain(..length).unzip();
-            // Usually a few microseconds of memory, less than another thread would take to wake.
-            // Much at once, and what the storage makes wait, must not be where heartbeats run.
+            // Apply usually takes a few microseconds in memory, less than waking another thread.
+            // Large batches and write stalls must not block the consensus thread.
             let applied = if !is_little(&entries) || self.engine.is_stalled() {
                 let here = self.clone();
                 run_blocking(self.spawner.as_ref(), move || here.apply_batch(&entries)).await?
@@ -176,8 +176,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         snapshot: SnapshotDir,
     ) -> Result<(), io::Error> {
         let (store, engine) = (self.snapshots.clone(), self.engine.clone());
-        // First the snapshot becomes durable as the current one, then the state: a crash in between
-        // finds a snapshot that is newer than the state, and installs it at the start.
+        // Make the snapshot durable as the current one before replacing the state. After a crash in
+        // between, startup finds a snapshot newer than the state and installs it.
         let installed = run_blocking(self.spawner.as_ref(), move || -> io::Result<()> {
             let snapshot = store.adopt(snapshot)?;
             Ok(engine.install(snapshot.path())?)
@@ -243,8 +243,8 @@ mod tests {
         LogId, Payload, ReplicatedEntry, SnapshotMeta, StoredMembership, TypeConfig,
     };
 
-    /// The real state machine, for a suite that leaves out indexes: they are filled with blank
-    /// entries first. Raft never leaves one out, and the engine takes it for damage.
+    /// Wraps the real state machine for a test suite that skips indexes, and fills the gaps with
+    /// blank entries. Raft never skips an index, so the engine treats a gap as corruption.
     struct GaplessStateMachine(StateMachine);
 
     impl GaplessStateMachine {
@@ -316,8 +316,8 @@ mod tests {
         }
     }
 
-    /// Heartbeats wait for what is little: thirty deletes of large documents take a thread of their
-    /// own.
+    /// Only small batches may delay heartbeats: thirty deletes of large documents run on another
+    /// thread.
     #[test]
     fn small_batches_are_applied_beside_heartbeats_and_large_ones_are_not() {
         use crate::types::Proposal;
@@ -329,7 +329,7 @@ mod tests {
         assert!(super::is_little(&entries(20)) && !super::is_little(&entries(30)));
     }
 
-    /// A node that starts again finds up to 256 MiB of entries to apply.
+    /// A restarted node may have up to 256 MiB of entries to apply.
     #[test]
     fn batches_are_bounded_by_their_bytes() {
         use crate::types::Proposal;

@@ -1,4 +1,4 @@
-//! The types that openraft is run with, under short names. They stay inside this crate (A9, A10).
+//! Short aliases for openraft's types, private to this crate (A9, A10).
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::runtime::openraft_runtime::Runtime;
 
 openraft::declare_raft_types!(
-    /// Text-book Raft: log ids are (term, index), one leader a term.
+    /// Standard Raft: log IDs are (term, index), with one leader per term.
     pub(crate) TypeConfig:
         D = Proposal,
         R = EntryResult,
@@ -58,7 +58,7 @@ pub(crate) enum EntryResult {
     Internal,
     /// An application entry took effect.
     Effective,
-    /// An application entry did not build on what it found: it changed nothing, on any node (rule
+    /// An application entry was decided against a different state, so every node ignores it (rule
     /// 2).
     Void,
 }
@@ -66,9 +66,9 @@ pub(crate) enum EntryResult {
 /// A member's addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MemberAddresses {
-    /// Where clients reach it: host:port.
+    /// The client address, as host:port.
     pub(crate) http_addr: String,
-    /// Where the other nodes reach it: host:port.
+    /// The peer address, as host:port.
     pub(crate) peer_addr: String,
 }
 

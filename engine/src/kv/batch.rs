@@ -1,4 +1,4 @@
-//! Writes that happen together or not at all.
+//! Atomic write batches.
 
 use bytes::Bytes;
 
@@ -9,27 +9,27 @@ use super::Cf;
 pub enum StoreWrite {
     /// Sets `key` to `value`.
     Put {
-        /// Where.
+        /// The column family.
         cf: Cf,
-        /// Which key.
+        /// The key.
         key: Vec<u8>,
         /// Its new value.
         value: Bytes,
     },
     /// Removes `key`; it need not exist.
     Delete {
-        /// Where.
+        /// The column family.
         cf: Cf,
-        /// Which key.
+        /// The key.
         key: Vec<u8>,
     },
     /// Removes all keys in `from..to`.
     DeleteRange {
-        /// Where.
+        /// The column family.
         cf: Cf,
-        /// The first key to go.
+        /// The inclusive start of the range.
         from: Vec<u8>,
-        /// The first key to stay.
+        /// The exclusive end of the range.
         to: Vec<u8>,
     },
 }
@@ -56,8 +56,7 @@ impl WriteBatch {
         self.writes.push(StoreWrite::Delete { cf, key: key.into() });
     }
 
-    /// Adds the deletion of all keys in `from..to`; `from` is not behind `to`, or the whole batch
-    /// is refused.
+    /// Adds the deletion of all keys in `from..to`. If `from > to`, the whole batch is rejected.
     pub fn delete_range(&mut self, cf: Cf, from: impl Into<Vec<u8>>, to: impl Into<Vec<u8>>) {
         self.writes.push(StoreWrite::DeleteRange { cf, from: from.into(), to: to.into() });
     }
@@ -76,7 +75,7 @@ impl WriteBatch {
         self.writes.append(&mut other.writes);
     }
 
-    /// The writes to `cf`, and all others.
+    /// Splits the batch into the writes to `cf` and all others.
     pub(crate) fn split(self, cf: Cf) -> (Self, Self) {
         let is_of = |write: &StoreWrite| match write {
             StoreWrite::Put { cf: of, .. }
@@ -89,7 +88,7 @@ impl WriteBatch {
 
     /// Upper bound of RocksDB's buffer for these writes, in bytes, so that it is allocated once.
     pub(crate) fn bytes_max(&self) -> usize {
-        // The head of a batch; and of each write its kind, its family and two lengths.
+        // The batch header, and each write's type, column family and two lengths.
         const HEAD: usize = 12;
         const EACH: usize = 16;
         let of = |write: &StoreWrite| match write {

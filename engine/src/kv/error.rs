@@ -1,24 +1,24 @@
 //! Errors of the key-value store.
 
-/// Kind of error, as far as callers treat it differently.
+/// The kinds of error that callers handle differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreErrorKind {
-    /// The data on disk is damaged: a checksum or a structure does not hold.
+    /// The data on disk is corrupted: a checksum or structure is invalid.
     Corruption,
-    /// The disk has no room left.
+    /// The disk is full.
     NoSpace,
-    /// The folder is in use by another process.
+    /// The directory is in use by another process.
     Busy,
     /// Reading or writing failed.
     Io,
-    /// A call that this store does not take: our own mistake.
+    /// An invalid call, which indicates a bug in the caller.
     Misuse,
-    /// It would have taken the disk, or long, which was not wanted. The only kind that says nothing
-    /// against the store.
+    /// A memory-only read would need disk I/O or take too long. This is the only kind that does not
+    /// indicate a fault.
     NotInMemory,
 }
 
-/// A storage error. It is never retried (A7): what was asked may or may not have happened.
+/// A storage error. It is never retried (A7), because the operation may or may not have happened.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{what}: {detail}")]
 pub struct Error {
@@ -26,17 +26,17 @@ pub struct Error {
     pub kind: StoreErrorKind,
     /// The failed operation.
     pub what: &'static str,
-    /// The storage engine's own words.
+    /// The storage engine's error message.
     pub detail: String,
 }
 
 impl Error {
-    /// An error of `kind` met while doing `what`.
+    /// Creates an error of `kind` for the operation `what`.
     pub fn new(kind: StoreErrorKind, what: &'static str, detail: impl Into<String>) -> Self {
         Self { kind, what, detail: detail.into() }
     }
 
-    /// Damaged data: `detail` says which.
+    /// Creates a corruption error. `detail` identifies the damaged data.
     pub fn corruption(what: &'static str, detail: impl Into<String>) -> Self {
         Self::new(StoreErrorKind::Corruption, what, detail)
     }

@@ -1,4 +1,4 @@
-//! Stores that report every error at once, in reads of clients as in apply (A7).
+//! Store wrappers that report every error immediately, whether in a client's read or in apply (A7).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,15 +11,15 @@ use super::{
 /// Called with an error before it is returned.
 pub type OnError = Arc<dyn Fn(&Error) + Send + Sync>;
 
-/// An environment that tells of every error that one of its stores meets. Stores opened for reading
-/// only are left out: their callers expect damaged files.
+/// An environment that reports every error of its stores. Read-only stores are excluded, because
+/// their callers expect damaged files.
 pub struct ErrorReportingEnv {
     env: Arc<dyn StoreEnv>,
     on_error: OnError,
 }
 
 impl ErrorReportingEnv {
-    /// Stores of `env`, whose errors are told to `on_error`.
+    /// Wraps `env` so that its stores report their errors to `on_error`.
     pub fn new(env: Arc<dyn StoreEnv>, on_error: OnError) -> Self {
         Self { env, on_error }
     }
@@ -50,7 +50,7 @@ impl StoreEnv for ErrorReportingEnv {
     }
 }
 
-/// Something whose errors are told.
+/// A store, snapshot or scan that reports its errors.
 struct ErrorReporting<T> {
     inner: T,
     on_error: OnError,

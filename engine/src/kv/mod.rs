@@ -1,10 +1,8 @@
-//! The ordered key-value store beneath everything: the one interface through which AeroDB names a
-//! storage engine (A10). Production is RocksDB ([`rocks`]); a deterministic simulation hands in
-//! another [`StoreEnv`].
+//! The ordered key-value store: AeroDB's only interface to a storage engine (A10). Production uses
+//! RocksDB ([`rocks`]); a deterministic simulation injects another [`StoreEnv`].
 //!
-//! The interface is narrow on purpose: atomic batches, consistent snapshots, ordered scans, and a
-//! precise word for what is durable. Calls block, so asynchronous tasks must run them on a suitable
-//! thread.
+//! The interface is deliberately narrow: atomic batches, consistent snapshots, ordered scans, and
+//! precise durability guarantees. Calls block, so async tasks must run them on a suitable thread.
 
 mod batch;
 mod error;
@@ -21,7 +19,7 @@ pub use fail_stop::{ErrorReportingEnv, OnError};
 /// The result of a storage call.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// Bytes that are loaded with one batch, where a store knows no cheaper way.
+/// The batch size of a bulk load, for stores without a cheaper mechanism.
 const LOAD_BATCH_BYTES: usize = 4 << 20;
 
 /// A column family: the position of its name in [`StoreOptions::families`].
@@ -31,8 +29,7 @@ pub struct Cf(pub u8);
 /// Durability of a batch of writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WalMode {
-    /// A write-ahead log is kept; [`KvStore::write`] with `sync` returns once the batch would be
-    /// found after a power cut.
+    /// With a write-ahead log: [`KvStore::write`] with `sync` returns once the batch is durable.
     WriteAhead,
     /// No write-ahead log: a batch becomes durable with the next flush, which covers all column
     /// families atomically.
@@ -46,7 +43,7 @@ pub struct StoreOptions {
     pub families: &'static [&'static str],
     /// How batches become durable.
     pub logging: WalMode,
-    /// Memory for writes that are not flushed yet, bytes, per column family.
+    /// The size of each column family's write buffer (memtable).
     pub write_buffer_bytes: usize,
 }
 
@@ -55,7 +52,7 @@ pub trait StoreEnv: Send + Sync + 'static {
     /// Opens the store in `dir`, creating it when missing.
     ///
     /// # Errors
-    /// When the folder cannot be used, is in use by another process, or its content is damaged.
+    /// If the directory cannot be used, is in use by another process, or is corrupted.
     fn open(&self, dir: &Path, spec: &StoreOptions) -> Result<Arc<dyn KvStore>>;
 
     /// Opens the store in `dir` for reading only; it must exist.
@@ -115,10 +112,10 @@ pub trait KvStore: Send + Sync + 'static {
     /// The newest value of `key`.
     ///
     /// # Errors
-    /// Any error means that the node can no longer vouch for its data (A7).
+    /// Any error means that the node can no longer trust its data (A7).
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Vec<u8>>>;
 
-    /// The value of `key` that would be found after a power cut now.
+    /// The value of `key` that would survive a power failure now.
     ///
     /// # Errors
     /// As [`KvStore::get`].
@@ -128,11 +125,11 @@ pub trait KvStore: Send + Sync + 'static {
     /// return.
     ///
     /// # Errors
-    /// After an error nothing is known about what is durable: the process must end (A7).
+    /// After an error, what is durable is unknown, so the process must exit (A7).
     fn write(&self, batch: WriteBatch, sync: bool) -> Result<()>;
 
-    /// Adds `pairs`, which come in the order of their keys, where `cf` has none between the first
-    /// and the last of them. Cheaper than writes; durable with the next flush.
+    /// Bulk-loads `pairs`, which must be sorted by key and span a range in which `cf` has no keys.
+    /// Cheaper than writes; durable with the next flush.
     ///
     /// # Errors
     /// As [`KvStore::write`], and when `pairs` cannot be read.
@@ -168,30 +165,30 @@ pub trait KvStore: Send + Sync + 'static {
     /// As [`KvStore::write`].
     fn flush(&self) -> Result<()>;
 
-    /// Writes a copy of the store to the new folder `dir`, durable on return. Files are shared by
-    /// hard links.
+    /// Durably writes a copy of the store to the new directory `dir`. Files are shared by hard
+    /// links.
     ///
     /// # Errors
-    /// When `dir` exists or cannot be written; the store itself is unharmed.
+    /// If `dir` exists or cannot be written. The store itself is unaffected.
     fn checkpoint(&self, dir: &Path) -> Result<()>;
 
-    /// True while a write would have to wait, because flushes or compactions do not keep up.
+    /// Whether writes are stalled because flushes or compactions are behind.
     fn is_stalled(&self) -> bool;
 
-    /// Flushed tables that wait for their compaction beyond the usual number, in the family that
-    /// has most. It grows while writes outrun compactions, and long before they stall.
+    /// The number of flushed tables awaiting compaction beyond the usual number, in the family with
+    /// the most. It grows while writes outpace compactions, long before they stall.
     fn compaction_backlog(&self) -> u32 {
         0
     }
 
-    /// Errors that the store met in the background (a failed flush reaches no writer when there is
-    /// no log).
+    /// The number of background errors. Without a write-ahead log, a failed flush is not reported
+    /// to any writer.
     fn background_errors(&self) -> u64;
 
-    /// Figures for metrics: name (fixed, lower case, with its unit last) and value.
+    /// Statistics for metrics, as pairs of name (fixed, lowercase, with its unit last) and value.
     fn figures(&self) -> Vec<(&'static str, f64)>;
 
-    /// Waits until no flush or compaction is under way or due.
+    /// Waits until no flush or compaction is running or pending.
     #[cfg(test)]
     fn wait_for_compactions(&self) {}
 }
@@ -204,7 +201,7 @@ pub trait KvSnapshot: Send + Sync {
     /// As [`KvStore::get`].
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Vec<u8>>>;
 
-    /// The values of `keys` in this view, in their order: cheaper than one after the other.
+    /// The values of `keys` in this view, in the same order. Cheaper than separate lookups.
     ///
     /// # Errors
     /// As [`KvStore::get`].
@@ -212,7 +209,7 @@ pub trait KvSnapshot: Send + Sync {
         keys.iter().map(|key| self.get(cf, key)).collect()
     }
 
-    /// About how many bytes the pairs in `from..to` take, on disk and in memory.
+    /// The approximate size of the pairs in `from..to`, on disk and in memory.
     ///
     /// # Errors
     /// As [`KvStore::get`].
@@ -224,7 +221,7 @@ pub trait KvSnapshot: Send + Sync {
         Ok(bytes)
     }
 
-    /// The part that is not on disk yet. Zero if a store cannot tell.
+    /// The unflushed data in `from..to`. Zero if the store cannot tell.
     ///
     /// # Errors
     /// As [`KvStore::get`].
@@ -235,28 +232,26 @@ pub trait KvSnapshot: Send + Sync {
     /// Scans keys in `from..to` (bytes, `to` exclusive), ascending, or descending with `reverse`.
     fn scan<'a>(&'a self, cf: Cf, from: &[u8], to: &[u8], reverse: bool) -> Box<dyn KvScan + 'a>;
 
-    /// Scans several ranges of keys, ascending, one behind the other; they are disjoint and in
-    /// order. Cheaper than a scan of each.
+    /// Scans several sorted, disjoint key ranges in ascending order. Cheaper than separate scans.
     fn scan_ranges<'a>(&'a self, cf: Cf, ranges: Vec<KeyRange>) -> Box<dyn KvScan + 'a> {
         Box::new(ChainedScan { snapshot: self, cf, ranges: ranges.into_iter(), running: None })
     }
 
-    /// This snapshot for callers that must not wait. Data that is not in memory is an error there,
-    /// of the kind [`StoreErrorKind::NotInMemory`], and so is what lies behind very many removed
-    /// keys.
+    /// A memory-only version of this snapshot, for callers that must not block. A read fails with
+    /// [`StoreErrorKind::NotInMemory`] if it needs disk I/O or would skip too many tombstones.
     fn in_memory(&self) -> Arc<dyn KvSnapshot>;
 }
 
-/// Approximate data between two keys that is not on disk yet.
+/// An estimate of the unflushed data in a key range.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UnflushedData {
     /// Size in memory. On disk it may be a fraction of that.
     pub bytes: u64,
-    /// How many pairs. Each version of one counts, and so does a removal.
+    /// The number of pairs, counting every version and tombstone.
     pub pairs: u64,
 }
 
-/// Keys from the first one up to, not including, the second.
+/// A half-open key range: an inclusive start and an exclusive end.
 pub type KeyRange = (Vec<u8>, Vec<u8>);
 
 /// A key and its value, borrowed from a [`KvScan`].
@@ -267,11 +262,11 @@ pub trait KvScan {
     /// The next pair, or `None` at the end.
     ///
     /// # Errors
-    /// As [`KvStore::get`]; a scan that met an error never looks like one that ended.
+    /// As [`KvStore::get`]. A failed scan never appears to have reached its end.
     fn next(&mut self) -> Result<Option<KeyValue<'_>>>;
 }
 
-/// A scan of one range after the other.
+/// Scans several ranges in sequence.
 struct ChainedScan<'a, S: ?Sized> {
     snapshot: &'a S,
     cf: Cf,
@@ -279,7 +274,7 @@ struct ChainedScan<'a, S: ?Sized> {
     running: Option<PeekedScan<'a>>,
 }
 
-/// A scan, and the pair that it gave last.
+/// A scan and the last pair that it returned.
 struct PeekedScan<'a> {
     scan: Box<dyn KvScan + 'a>,
     key: Vec<u8>,

@@ -1,4 +1,4 @@
-//! RocksDB behind the [`KvStore`] interface. The only module that names RocksDB (A10).
+//! The RocksDB implementation of [`KvStore`]. This is the only module that uses RocksDB (A10).
 
 mod framing;
 mod integrity;
@@ -25,48 +25,48 @@ use super::{
     StoreOptions, StoreWrite, UnflushedData, WalMode, WriteBatch,
 };
 
-/// The part of a write buffer that is a filter for its keys: ten bits a key of an index's entries.
+/// The fraction of a memtable used for its Bloom filter: ten bits per key for index entries.
 const MEMTABLE_BLOOM_RATIO: f64 = 0.015;
-/// Bytes of a block of the state's tables, before it is compressed: some fifty documents of a few
-/// hundred bytes. Scans then read fewer blocks than with RocksDB's 4 KiB. A lookup of a key that is
-/// not cached reads four times as much, so documents that are read one by one have a cache of their
-/// own (`document_cache`).
+/// The uncompressed block size of the state's tables: about fifty documents of a few hundred bytes.
+/// Scans read fewer blocks than with RocksDB's 4 KiB. An uncached point lookup reads four times as
+/// much, so individually read documents have their own cache (`document_cache`).
 const BLOCK_BYTES: usize = 16 << 10;
-/// Removed keys that an in-memory scan passes over, one after the other, before it is left to
-/// callers that may wait.
+/// The maximum number of consecutive tombstones that a memory-only scan skips before it defers to a
+/// caller that may block.
 const SKIPPED_AT_ONCE_MAX: u64 = 4_096;
 
-/// Tables of level 0 that are no backlog: four are compacted together, and more come meanwhile.
+/// The number of L0 tables that is not a backlog: four are compacted together, and more arrive
+/// meanwhile.
 const FLUSHED_TABLES_USUAL: u64 = 6;
-/// Write buffers that the level below level 0 aims at. A flushed table spans nearly all keys, so
-/// each compaction of level 0 writes that whole level again.
+/// The target size of the level below L0, in write buffers. A flushed table spans nearly all keys,
+/// so each L0 compaction rewrites that whole level.
 const BASE_LEVEL_BUFFERS: u64 = 2;
 /// After a snapshot is released, RocksDB rewrites each bottommost table to drop the versions that
 /// the snapshot may have retained. Reads take snapshots all the time, and few retain anything.
 /// Without this delay, an import would compact the state twice as much, and rewrite tables of the
 /// log that are about to be deleted.
 const LAST_LEVEL_DELAY: &str = "bottommost_file_compaction_delay=3600";
-/// Flushes and compactions at one time: one for two processors, within these bounds. More would
-/// compete with the log's fsync and with requests.
+/// The bounds on concurrent flushes and compactions, of which there is one per two cores. More
+/// would compete with the log's fsync and with requests.
 const BACKGROUND_JOBS: (usize, usize) = (2, 8);
 
-/// Bytes of the cache of stores that are opened for reading only: a copy that is read from end to
-/// end must not drive out what clients ask for.
+/// The size of the separate cache for read-only stores, so that scanning a copy does not evict the
+/// data that clients use.
 const COPIES_CACHE_BYTES: usize = 8 << 20;
 
-/// The write buffer of a family that nothing is written to: the least that RocksDB takes.
+/// The write buffer size of an unused column family: RocksDB's minimum.
 const EMPTY_BUFFER_BYTES: usize = 64 << 10;
 
-/// Memory of the options with which a table is written that is then loaded.
+/// The write buffer and cache size in the options for writing a bulk-load table.
 const LOAD_BUFFER_BYTES: usize = 1 << 20;
 
-/// Tables that this process has begun to load: each has a name of its own.
+/// Counts bulk-load tables, to give each a unique file name.
 static TABLES_LOADED: AtomicU64 = AtomicU64::new(0);
 
 /// Opens RocksDB stores that share one block cache.
 pub struct RocksEnv {
     cache: Cache,
-    /// Of stores that are opened for reading only.
+    /// The cache of read-only stores.
     copies_cache: Cache,
 }
 
@@ -109,20 +109,19 @@ impl RocksEnv {
         let delayed = Options::default().get_options_from_string(LAST_LEVEL_DELAY);
         let mut options = delayed.expect("RocksDB knows the option");
         match spec.logging {
-            // A log's tables are short-lived, and looked into for what is there: neither pays.
+            // Log tables are short-lived and are only searched for keys that exist, so neither
+            // compression nor Bloom filters pay off.
             WalMode::WriteAhead => options.set_compression_type(DBCompressionType::None),
             WalMode::None => {
                 block.set_block_size(BLOCK_BYTES);
                 block.set_bloom_filter(10.0, false);
-                // Most keys that are looked for are not among those written last: a new id, what an
-                // index has not yet.
+                // Most lookups miss the memtable, such as those for a new ID or index entry.
                 options.set_memtable_whole_key_filtering(true);
                 options.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_RATIO);
-                // zstd makes a million documents of 250 bytes and their indexes a fifth smaller;
-                // while many are inserted it takes a tenth to a sixth of all processor time, for
-                // writing every document again with each compaction of its level. Newly flushed
-                // tables are soon read again to be merged into the next level, so they are not
-                // compressed.
+                // zstd makes a million 250-byte documents and their indexes 20% smaller, but uses
+                // 10 to 17% of all CPU time during bulk inserts, because each compaction of a level
+                // rewrites its documents. Newly flushed tables are not compressed, because they are
+                // soon merged into the next level.
                 options
                     .set_compression_per_level(&[DBCompressionType::None, DBCompressionType::Lz4]);
                 let base_bytes = spec.write_buffer_bytes as u64 * BASE_LEVEL_BUFFERS;
@@ -140,8 +139,8 @@ impl RocksEnv {
             .families
             .iter()
             .map(|name| ColumnFamilyDescriptor::new(*name, Self::family_options(spec, cache)));
-        // RocksDB insists on a family of its own called `default`. It stays empty, so its buffer,
-        // whose filter takes memory from the start, is the smallest.
+        // RocksDB requires a column family named `default`. It stays empty, so it gets the smallest
+        // write buffer, whose Bloom filter is allocated up front.
         let mut empty = Self::family_options(spec, cache);
         empty.set_write_buffer_size(EMPTY_BUFFER_BYTES);
         named.chain([ColumnFamilyDescriptor::new("default", empty)]).collect()
@@ -150,7 +149,7 @@ impl RocksEnv {
     /// Opens a checkpoint, or a store that is not open, for reading.
     fn open_copy(&self, dir: &Path, spec: &StoreOptions, mut options: Options) -> Result<DB> {
         options.create_if_missing(false);
-        // Each further thread would get a heap of its own, which keeps what it has once held.
+        // Each additional thread would get its own malloc arena, which retains freed memory.
         options.set_max_file_opening_threads(1);
         let families = Self::descriptors(spec, &self.copies_cache);
         DB::open_cf_descriptors_read_only(&options, dir, families, false)
@@ -204,14 +203,14 @@ impl RocksStore {
         family(&self.db, self.families, cf)
     }
 
-    /// A figure of each family that RocksDB knows it of.
+    /// The value of `property` for each column family that has it.
     fn of_families(&self, property: &str) -> impl Iterator<Item = u64> {
         (0..self.families.len())
             .filter_map(|n| self.family(Cf(n as u8)).ok())
             .filter_map(move |cf| self.db.property_int_value_cf(cf, property).ok().flatten())
     }
 
-    /// A figure of the whole store; 0 when RocksDB does not know it.
+    /// A store-wide property, or 0 if RocksDB does not have it.
     fn property(&self, name: &str) -> u64 {
         self.db.property_int_value(name).ok().flatten().unwrap_or(0)
     }
@@ -251,10 +250,10 @@ impl KvStore for RocksStore {
                 }
             }
         }
-        // Without hints where a batch's next key belongs (`memtable_insert_hint_per_batch`): while
-        // another thread writes, RocksDB follows those of keys for the ranges that go, too, which
-        // are in a list of their own, and loses what it puts into the wrong one (as it did with
-        // prefixes: https://github.com/facebook/rocksdb/pull/12558).
+        // Do not enable `memtable_insert_hint_per_batch`. With a concurrent writer, RocksDB reuses
+        // the hints of point keys for range deletes, which have a separate list, and loses what it
+        // inserts into the wrong list (as it did with prefixes:
+        // https://github.com/facebook/rocksdb/pull/12558).
         let mut options = WriteOptions::default();
         match self.logging {
             WalMode::WriteAhead => options.set_sync(sync),
@@ -274,10 +273,9 @@ impl KvStore for RocksStore {
         }
     }
 
-    /// As a table that is written beside the others and then taken over: nothing is sorted or
-    /// compacted.
+    /// Writes an SST file and ingests it, which avoids sorting and compaction.
     fn load(&self, cf: Cf, pairs: &mut dyn KvScan) -> Result<()> {
-        // A table without pairs cannot be finished.
+        // RocksDB cannot finish an empty table.
         let Some((key, value)) = pairs.next()? else { return Ok(()) };
         let family = self.family(cf)?;
         let failed = |failure: rocksdb::Error| error("loading", &failure);
@@ -407,7 +405,7 @@ impl RocksSnapshot {
         options
     }
 
-    /// An iterator between two keys, which stands at none yet.
+    /// An unpositioned iterator over `from..to`.
     fn iterator(
         &self,
         cf: Cf,
@@ -436,8 +434,8 @@ impl KvSnapshot for RocksSnapshot {
 
     fn get_many(&self, cf: Cf, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>> {
         if !self.reads_disk {
-            // RocksDB's own does read the disk, and where it does not, takes a key whose block is
-            // not there for an empty value.
+            // RocksDB's multi-get can read from disk even in this mode. When it does not, it
+            // returns an empty value for a key whose block is not cached.
             return keys.iter().map(|key| self.get(cf, key)).collect();
         }
         let db = self.view.borrow_owner();
@@ -493,15 +491,14 @@ impl KvSnapshot for RocksSnapshot {
 struct RocksScan<'a> {
     iterator: RawIterator<'a>,
     reverse: bool,
-    /// True until the first pair was handed out.
+    /// True until the first pair has been returned.
     fresh: bool,
     reads_disk: bool,
 }
 
 impl KvScan for RocksScan<'_> {
     fn next(&mut self) -> Result<Option<KeyValue<'_>>> {
-        // Each of these asks RocksDB by itself whether there is a pair, and without one does
-        // nothing.
+        // `prev` and `next` check validity themselves, and do nothing past the end.
         if self.fresh {
             self.fresh = false;
         } else if self.reverse {
@@ -536,8 +533,7 @@ impl KvScan for FailedScan {
     }
 }
 
-/// An error of a read. That something is missing in memory is one of those only that want nothing
-/// else.
+/// Converts a read error. `Incomplete` means `NotInMemory` only for memory-only reads.
 fn read_error(reads_disk: bool, what: &'static str, native: &rocksdb::Error) -> Error {
     match native.kind() {
         rocksdb::ErrorKind::Incomplete if !reads_disk => Error::new(
@@ -562,7 +558,7 @@ fn error(what: &'static str, error: &rocksdb::Error) -> Error {
         rocksdb::ErrorKind::Corruption => StoreErrorKind::Corruption,
         rocksdb::ErrorKind::Busy => StoreErrorKind::Busy,
         _ if detail.contains("No space left") => StoreErrorKind::NoSpace,
-        // By another process, or by this one.
+        // The store is locked by another process or by this one.
         _ if detail.contains("While lock file")
             || detail.contains("lock hold by current process") =>
         {

@@ -1,8 +1,8 @@
 //! Checks the record framing of write-ahead logs and the MANIFEST before RocksDB opens them.
 //!
-//! RocksDB (11.8) cannot be trusted with damaged logs. It takes a damaged length for a torn write
-//! and drops the rest of the file, skips zeroed blocks silently, and loops forever on a record
-//! whose type claims that the file is recycled.
+//! RocksDB (11.8) mishandles damaged logs. It mistakes a damaged length for a torn write and drops
+//! the rest of the file, skips zeroed blocks silently, and loops forever on a record whose type
+//! claims that the file is recycled.
 //!
 //! The format: a file consists of 32 KiB blocks. Each fragment has a 7-byte header (masked CRC-32C
 //! of type and content, length, type), and none starts in the last 6 bytes of a block. A record is

@@ -1,4 +1,4 @@
-//! A scan of several ranges of keys by one iterator: to make an iterator takes longer than to find
+//! Scans several key ranges with one iterator, because creating an iterator costs more than reading
 //! a few pairs with it.
 
 use rocksdb::ErrorKind;
@@ -6,21 +6,21 @@ use rocksdb::ErrorKind;
 use super::{RawIterator, RocksSnapshot, SKIPPED_AT_ONCE_MAX};
 use crate::kv::{Cf, KeyRange, KeyValue, KvScan, Result};
 
-/// Ranges that are scanned one behind the other.
+/// A scan of several ranges in sequence.
 pub(super) struct MultiRangeScan<'a> {
     snapshot: &'a RocksSnapshot,
     cf: Cf,
-    /// Over all ranges. To see where a range ends it goes on to the next key, and gives up behind
-    /// very many removed ones: they may lie between two ranges, where a scan of each would not
-    /// read.
+    /// The iterator over all ranges. It finds a range's end by advancing to the next key, and gives
+    /// up after too many tombstones, because they may lie between two ranges, where separate scans
+    /// would not read.
     shared: RawIterator<'a>,
-    /// Over the rest of the current range, once the shared one has given up in it.
+    /// A fallback iterator over the rest of the current range, used once `shared` has given up.
     alone: Option<RawIterator<'a>>,
     /// The next ranges.
     ranges: std::vec::IntoIter<KeyRange>,
-    /// The rest of the current range: behind the pair that was given last.
+    /// The rest of the current range, after the last returned pair.
     rest: KeyRange,
-    /// An iterator stands at a pair of the current range.
+    /// Whether an iterator is positioned at a pair in the current range.
     is_within: bool,
 }
 
@@ -44,7 +44,8 @@ impl<'a> MultiRangeScan<'a> {
         Ok(Some(Self { snapshot, cf, shared, alone: None, ranges, rest, is_within: false }))
     }
 
-    /// Whether the iterator stands at a pair of the current range; false at its end.
+    /// Returns whether the iterator is at a pair in the current range, falling back to `alone` if
+    /// needed.
     fn settle(&mut self) -> Result<bool> {
         let (from, to) = &mut self.rest;
         if self.alone.is_none() {
@@ -88,7 +89,7 @@ impl KvScan for MultiRangeScan<'_> {
         }
         while !self.is_within {
             let Some(range) = self.ranges.next() else { return Ok(None) };
-            // The shared iterator may stand at the first key of this range already.
+            // The shared iterator may already be at the first key of this range.
             let is_there = self.alone.take().is_none()
                 && self.shared.key().is_some_and(|key| *key >= *range.0);
             if !is_there {

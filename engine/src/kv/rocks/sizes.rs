@@ -1,5 +1,5 @@
-//! How much lies between two keys, what is in memory only too. The `rocksdb` crate tells what is on
-//! disk; the rest is known to RocksDB's C interface alone.
+//! Size estimates for key ranges, including memtables. The `rocksdb` crate reports only data on
+//! disk, so this uses RocksDB's C API.
 
 use std::ffi::c_char;
 use std::ptr;
@@ -9,7 +9,7 @@ use rocksdb::{AsColumnFamilyRef, AsRawPtr, ColumnFamily, DB};
 
 use super::super::{Error, Result, StoreErrorKind, UnflushedData};
 
-/// Behind all keys that there are: none begins with so many of the greatest byte.
+/// An upper bound on all keys: none starts with this many `0xff` bytes.
 const KEYS_END: [u8; 32] = [u8::MAX; 32];
 
 const FILES: u32 = ffi::rocksdb_size_approximation_flags_include_files;
@@ -20,7 +20,7 @@ pub(super) fn bytes_between(db: &DB, family: &ColumnFamily, from: &[u8], to: &[u
     approximate(db, family, from, to, FILES | MEMORY)
 }
 
-/// The part that is in memory only.
+/// Estimates the data in `from..to` that is only in memtables.
 pub(super) fn unflushed_between(
     db: &DB,
     family: &ColumnFamily,
@@ -31,8 +31,8 @@ pub(super) fn unflushed_between(
     if bytes == 0 {
         return Ok(UnflushedData::default());
     }
-    // RocksDB estimates how many pairs there are, and tells what so many of the family take on
-    // average.
+    // RocksDB's size is an estimated pair count times the family's average pair size, so the count
+    // can be recovered from it.
     let all_bytes = approximate(db, family, &[], &KEYS_END, MEMORY)?.max(bytes);
     let count = |name| db.property_int_value_cf(family, name).ok().flatten().unwrap_or(0);
     let all_pairs =
@@ -48,8 +48,8 @@ fn approximate(db: &DB, family: &ColumnFamily, from: &[u8], to: &[u8], of: u32) 
     let (from_key, from_len) = (from.as_ptr().cast::<c_char>(), from.len());
     let (to_key, to_len) = (to.as_ptr().cast::<c_char>(), to.len());
     let (mut bytes, mut error) = (0, ptr::null_mut());
-    // SAFETY: the database and the family are borrowed, and so are both keys, of which there is one
-    // each, as the count says. RocksDB keeps none of these pointers.
+    // SAFETY: the database, the family and both keys are borrowed, and the count of 1 matches the
+    // single range. RocksDB retains none of these pointers.
     unsafe {
         ffi::rocksdb_approximate_sizes_cf_with_flags(
             db.as_raw_ptr(),
@@ -67,8 +67,7 @@ fn approximate(db: &DB, family: &ColumnFamily, from: &[u8], to: &[u8], of: u32) 
     if error.is_null() {
         return Ok(bytes);
     }
-    // SAFETY: an error is a text that ends with a zero; it belongs to the caller, which frees it
-    // once.
+    // SAFETY: an error is a NUL-terminated string that the caller owns and frees once.
     let detail = unsafe {
         let detail = std::ffi::CStr::from_ptr(error).to_string_lossy().into_owned();
         ffi::rocksdb_free(error.cast());

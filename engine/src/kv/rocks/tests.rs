@@ -29,8 +29,8 @@ fn store() -> (Arc<dyn KvStore>, TempDir) {
     (open(dir.path(), WalMode::None), dir)
 }
 
-/// Writes the steps as one batch: `key=value`, `-key`, or `from..to` to be deleted; `B:` in front
-/// means the second family.
+/// Writes the steps as one batch: `key=value` puts, `-key` deletes, and `from..to` deletes a range.
+/// The prefix `B:` selects the second column family.
 fn write(store: &dyn KvStore, steps: &str) {
     let mut batch = WriteBatch::new();
     for step in steps.split_whitespace() {
@@ -81,7 +81,7 @@ fn zstd_compressed_tables_are_readable() {
     assert_eq!(all(&*store, A), expected.join(" "));
 }
 
-/// Ranges between and within which few, many or all keys were removed.
+/// Covers ranges with few, many or all keys deleted within and between them.
 #[test]
 fn scan_ranges_equals_a_scan_of_each_range() {
     let (store, _dir) = store();
@@ -136,8 +136,8 @@ fn scan_ranges_equals_a_scan_of_each_range() {
     assert_eq!(error.kind, StoreErrorKind::NotInMemory);
 }
 
-/// Many keys at once, in memory and in tables, deleted and overwritten: as one after the other, and
-/// as of the snapshot.
+/// A multi-get matches single gets at the snapshot, for keys in memtables and tables, including
+/// deleted and overwritten ones.
 #[test]
 fn get_many_equals_single_gets() {
     let (store, _dir) = store();
@@ -158,8 +158,8 @@ fn get_many_equals_single_gets() {
     assert_eq!(snapshot.get_many(A, &[]).unwrap(), Vec::<Option<Vec<u8>>>::new());
 }
 
-/// Batches of several threads at one time, each with puts and a range that goes: RocksDB puts them
-/// into memory side by side.
+/// Several threads write batches of puts and range deletes, which RocksDB inserts into the memtable
+/// concurrently.
 #[test]
 fn range_deletes_work_beside_concurrent_writes() {
     const THREADS: usize = 4;
@@ -250,7 +250,7 @@ fn scans_keep_to_their_bounds() {
     }
 }
 
-/// A kill leaves nothing before a flush, and all column families together after it.
+/// A crash keeps nothing before a flush, and all column families after it.
 #[test]
 fn flush_makes_writes_durable_without_a_wal() {
     let (store, dir) = store();

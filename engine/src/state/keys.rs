@@ -1,5 +1,6 @@
-//! Keys of the state. Numbers are big-endian, so that byte order is their order; every key of a
-//! document begins with its collection, so that collections can be placed and dropped as ranges.
+//! The state's key formats. Numbers are big-endian, so that byte order matches numeric order. Every
+//! document key starts with its collection, so that collections can be placed and dropped as
+//! ranges.
 //!
 //! ```text
 //! doc      collection:u32 id
@@ -23,7 +24,7 @@ pub(crate) const BACKUP: &[u8] = b"B";
 const COLLECTION: u8 = b'c';
 const DROPPED: u8 = b'd';
 const SESSION: u8 = b's';
-/// Not `o`: a record for each command stood there before the first release.
+/// Not `o`, which held one record per command before the first release.
 const OUTCOMES: u8 = b'O';
 const NODE: u8 = b'n';
 const IDEMPOTENCY: u8 = b'i';
@@ -38,12 +39,12 @@ fn key(parts: &[&[u8]]) -> Vec<u8> {
     parts.concat()
 }
 
-/// Where all keys of `collection` begin, in `doc`, `history` and `change`.
+/// The prefix of all keys of `collection` in `doc`, `history` and `change`.
 pub(crate) fn collection_prefix(collection: u32) -> Vec<u8> {
     collection.to_be_bytes().to_vec()
 }
 
-/// Where the keys of the next collection begin.
+/// The exclusive upper bound of the keys of `collection`.
 pub(crate) fn collection_end(collection: u32) -> Vec<u8> {
     match collection.checked_add(1) {
         Some(next) => next.to_be_bytes().to_vec(),
@@ -55,23 +56,23 @@ pub(crate) fn doc(collection: u32, id: &[u8]) -> Vec<u8> {
     doc_parts(&collection.to_be_bytes(), id).concat()
 }
 
-/// Parts of a `doc` key; `collection`: the bytes of its number.
+/// The parts of a `doc` key. `collection` is the big-endian collection ID.
 pub(crate) fn doc_parts<'k>(collection: &'k [u8; 4], id: &'k [u8]) -> [&'k [u8]; 2] {
     [collection, id]
 }
 
-/// The suffix that gives the least possible ID after another one, because IDs contain no NUL.
+/// The suffix that turns an ID into its smallest successor, because IDs contain no NUL.
 pub(crate) const BEHIND_ID: u8 = 1;
-/// Where ids end: no text holds this byte.
+/// An upper bound on all IDs, because UTF-8 never contains this byte.
 const IDS_END: u8 = u8::MAX;
 
-/// All ids, or those behind one, as a stretch of bytes that ids lie in.
+/// The byte range of all IDs after `id`, or of all IDs if it is `None`.
 pub(crate) fn ids_behind(id: Option<&str>) -> (Vec<u8>, Vec<u8>) {
     let from = id.map_or_else(Vec::new, |id| [id.as_bytes(), &[BEHIND_ID]].concat());
     (from, ids_end())
 }
 
-/// Where ids end.
+/// The exclusive upper bound of all IDs.
 pub(crate) fn ids_end() -> Vec<u8> {
     vec![IDS_END]
 }
@@ -85,12 +86,12 @@ pub(crate) fn history(collection: u32, id: &[u8], from: u64) -> Vec<u8> {
     key(&[&collection.to_be_bytes(), id, &[0], &(!from).to_be_bytes()])
 }
 
-/// Where the history of one document begins (its newest version).
+/// The start of a document's history, where its newest version is.
 pub(crate) fn history_of(collection: u32, id: &[u8]) -> Vec<u8> {
     key(&[&collection.to_be_bytes(), id, &[0]])
 }
 
-/// Where the history of one document ends.
+/// The exclusive end of a document's history.
 pub(crate) fn history_end(collection: u32, id: &[u8]) -> Vec<u8> {
     key(&[&collection.to_be_bytes(), id, &[BEHIND_ID]])
 }
@@ -112,12 +113,12 @@ pub(crate) fn change_parts(key: &[u8]) -> Option<(u64, u32)> {
     Some((u64::from_be_bytes(*revision), u32::from_be_bytes(position.try_into().ok()?)))
 }
 
-/// Where the entries of an index begin, in `index` and `index_history`.
+/// The prefix of an index's entries in `index` and `index_history`.
 pub(crate) fn index_prefix(collection: u32, index: u32) -> Vec<u8> {
     key(&[&collection.to_be_bytes(), &index.to_be_bytes()])
 }
 
-/// Where the entries of an index end.
+/// The exclusive upper bound of an index's entries.
 pub(crate) fn index_end(collection: u32, index: u32) -> Vec<u8> {
     match index.checked_add(1) {
         Some(next) => index_prefix(collection, next),
@@ -134,7 +135,7 @@ pub(crate) fn index_parts(key: &[u8]) -> &[u8] {
     key.get(8..).unwrap_or_default()
 }
 
-/// A former entry, by the entry's key.
+/// The `index_history` key of a former entry, given its `index` key.
 pub(crate) fn index_past(entry: &[u8], added: u64) -> Vec<u8> {
     key(&[entry, &[0], &added.to_be_bytes()])
 }
@@ -154,15 +155,15 @@ pub(crate) fn index_counts(collection: u32, index: u32) -> Vec<u8> {
     key(&[&[INDEX_COUNTS], &collection.to_be_bytes(), &index.to_be_bytes()])
 }
 
-/// In the place of an index's id: the walk of the check of a schema. No index has this id.
+/// The pseudo index ID of the schema validation scan. No index has this ID.
 pub(crate) const SCHEMA_WALK: u32 = 0;
 
-/// How far a walk through a collection's documents has come, for an index or the check of a schema.
+/// The progress of an index build's or schema validation's scan of a collection.
 pub(crate) fn walk_progress(collection: u32, index: u32) -> Vec<u8> {
     key(&[&[WALK_PROGRESS], &collection.to_be_bytes(), &index.to_be_bytes()])
 }
 
-/// Ranges in `meta` of what is kept for each index of a collection.
+/// The ranges in `meta` of a collection's per-index records.
 pub(crate) fn index_notes(collection: u32) -> [(Vec<u8>, Vec<u8>); 2] {
     let range = |tag: u8| {
         (key(&[&[tag], &collection.to_be_bytes()]), key(&[&[tag], &collection_end(collection)]))
@@ -196,13 +197,13 @@ pub(crate) fn session(id: u64) -> Vec<u8> {
     key(&[&[SESSION], &id.to_be_bytes()])
 }
 
-/// Outcomes of one entry for one session, by the largest of their numbers.
+/// The outcomes of one log entry for one session, keyed by their largest sequence number.
 pub(crate) fn outcomes(session: u64, largest: u64) -> Vec<u8> {
     key(&[&[OUTCOMES], &session.to_be_bytes(), &largest.to_be_bytes()])
 }
 
-/// Keys of [`outcomes`] whose largest number is at least `number`: one of them holds that of
-/// `number`, if any does.
+/// The keys of [`outcomes`] whose largest number is at least `number`. If the outcome of `number`
+/// is stored, it is under one of them.
 pub(crate) fn outcomes_from(session: u64, number: u64) -> (Vec<u8>, Vec<u8>) {
     (outcomes(session, number), key(&[&[OUTCOMES], &(session + 1).to_be_bytes()]))
 }
@@ -226,7 +227,7 @@ pub(crate) fn idempotency(digest: &[u8]) -> Vec<u8> {
     key(&[&[IDEMPOTENCY], digest])
 }
 
-/// Finds idempotency records by age.
+/// Indexes idempotency records by time.
 pub(crate) fn idempotency_time(time_ms: u64, digest: &[u8]) -> Vec<u8> {
     key(&[&[IDEMPOTENCY_TIME], &time_ms.to_be_bytes(), digest])
 }
@@ -259,7 +260,7 @@ pub(crate) fn revision_times_until(second: u64) -> (Vec<u8>, Vec<u8>) {
     (vec![REVISION_TIME], revision_time(second.saturating_add(1)))
 }
 
-/// True for keys that each node trims by itself, so that they are no part of the digest.
+/// Whether each node trims this key independently, which excludes it from the digest.
 pub(crate) fn is_local(key: &[u8]) -> bool {
     matches!(key.first(), Some(&REVISION_TIME | &DROPPED))
 }

@@ -15,21 +15,21 @@ pub(crate) const DOC: Cf = Cf(0);
 pub(crate) const INDEX: Cf = Cf(1);
 /// The event log: what changed at which revision.
 pub(crate) const CHANGE: Cf = Cf(2);
-/// Earlier versions, each with the interval in which it held.
+/// Earlier versions, each with the revision interval in which it was current.
 pub(crate) const HISTORY: Cf = Cf(3);
-/// Former index entries, each with the interval in which it held.
+/// Former index entries, each with the revision interval in which it was current.
 pub(crate) const INDEX_HISTORY: Cf = Cf(4);
 /// Counters, membership, catalog, sessions, idempotency.
 pub(crate) const META: Cf = Cf(5);
 
-/// How the state's store is opened. The Raft log is its write-ahead log.
+/// The options of the state's store. The Raft log serves as its write-ahead log.
 pub(crate) const SPEC: StoreOptions = StoreOptions {
     families: &["doc", "index", "change", "history", "index_history", "meta"],
     logging: WalMode::None,
     write_buffer_bytes: 32 << 20,
 };
 
-/// The revision below which nothing of `collection` is kept.
+/// The revision below which the history of `collection` is not retained.
 pub(crate) fn watermark(snapshot: &dyn KvSnapshot, collection: u32) -> Result<u64, Error> {
     let bytes = snapshot.get(META, &keys::watermark(collection))?;
     Ok(bytes.map(|bytes| record::number(&bytes)).transpose()?.unwrap_or(0))
@@ -38,7 +38,7 @@ pub(crate) fn watermark(snapshot: &dyn KvSnapshot, collection: u32) -> Result<u6
 /// Reads from `meta`.
 type GetMeta<'a> = &'a dyn Fn(&[u8]) -> kv::Result<Option<Vec<u8>>>;
 
-/// Figures of a collection.
+/// Reads the statistics of a collection.
 pub(crate) fn collection_counts(
     get: GetMeta<'_>,
     collection: u32,
@@ -47,7 +47,7 @@ pub(crate) fn collection_counts(
     CollectionCounts::decode(&*bytes).map_err(|e| Error::malformed("collection statistics", e))
 }
 
-/// Figures of an index.
+/// Reads the statistics of an index.
 pub(crate) fn index_counts(
     get: GetMeta<'_>,
     collection: u32,

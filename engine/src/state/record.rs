@@ -1,5 +1,5 @@
-//! Values of the state. Documents keep the JSON that a reader gets behind a small fixed header, so
-//! that a point read copies bytes and parses nothing.
+//! The state's value formats. A document is a small fixed header followed by the JSON that readers
+//! receive, so a point read copies bytes without parsing.
 
 use bytes::{Buf, Bytes};
 
@@ -7,9 +7,9 @@ use crate::index::EntryRole;
 use crate::kv::Error;
 
 const VERSION: u8 = 1;
-/// Of an event that names former index entries.
+/// The format version of an event that lists former index entries.
 const VERSION_WITH_ENTRIES: u8 = 2;
-/// Of an event with the bytes of history that were written up to there.
+/// The format version of an event that includes the cumulative size of history.
 const VERSION_WITH_BYTES: u8 = 3;
 const VERSION_WITH_BYTES_AND_ENTRIES: u8 = 4;
 /// Size of an event's key before its id.
@@ -21,7 +21,7 @@ const CHANGE_HEADER_BYTES: usize = 18;
 pub(crate) struct DocumentRecord {
     /// The revision that wrote this version.
     pub(crate) revision: u64,
-    /// When the document was created, milliseconds since the epoch.
+    /// The document's creation time, in Unix milliseconds.
     pub(crate) created_ms: u64,
     /// The final JSON.
     pub(crate) body: Bytes,
@@ -46,25 +46,25 @@ impl DocumentRecord {
     pub(crate) fn decode(bytes: impl Into<Bytes>) -> Result<Self, Error> {
         let mut body: Bytes = bytes.into();
         let (revision, created_ms) = Self::header(&body)?;
-        // Where it lies: a slice would be a second owner.
+        // Advance in place, because slicing would create a second owner of the buffer.
         body.advance(Self::HEADER);
         Ok(Self { revision, created_ms, body })
     }
 
-    /// The revision and the body, where they lie.
+    /// Returns the revision and the body without copying.
     pub(crate) fn split(bytes: &[u8]) -> Result<(u64, &[u8]), Error> {
         let (revision, _) = Self::header(bytes)?;
         Ok((revision, &bytes[Self::HEADER..]))
     }
 
-    /// The revision and the time of creation; there is a whole header when they are found.
+    /// Returns the revision and creation time. Success implies that the header is complete.
     fn header(bytes: &[u8]) -> Result<(u64, u64), Error> {
         let header = (bytes.first() == Some(&VERSION)).then(|| word(bytes, 1).zip(word(bytes, 9)));
         header.flatten().ok_or_else(|| damaged("document"))
     }
 }
 
-/// An earlier version: it held from the revision in its key up to, not including, `to`.
+/// An earlier version, which was current from the revision in its key until `to` (exclusive).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct HistoryRecord {
     /// The revision that replaced or deleted this version.
@@ -86,12 +86,12 @@ impl HistoryRecord {
         Ok(Self { to, document: DocumentRecord::decode(bytes.split_off(8))? })
     }
 
-    /// The end of the interval, and the document as [`DocumentRecord`] encodes it, where it lies.
+    /// Returns the end of the interval and the encoded [`DocumentRecord`] without copying.
     pub(crate) fn split(bytes: &[u8]) -> Result<(u64, &[u8]), Error> {
         Ok((Self::decode_to(bytes)?, &bytes[8..]))
     }
 
-    /// Only the end of the interval: most readers need no more.
+    /// Decodes only the end of the interval, which is all that most readers need.
     pub(crate) fn decode_to(bytes: &[u8]) -> Result<u64, Error> {
         word(bytes, 0).ok_or_else(|| damaged("earlier version"))
     }
@@ -104,21 +104,22 @@ pub enum ChangeKind {
     Insert,
     /// It was replaced or patched.
     Update,
-    /// It is gone.
+    /// It was deleted.
     Delete,
 }
 
-/// An event of the feed; the images are in `doc` and `history`.
+/// A change feed event. The before and after images are in `doc` and `history`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ChangeRecord {
     pub(crate) kind: ChangeKind,
-    /// The revision of the version before; 0 when there was none.
+    /// The revision of the previous version, or 0 if there was none.
     pub(crate) previous: u64,
     pub(crate) id: Bytes,
-    /// Bytes of history that were written in the collection ([`ChangeRecord::bytes`]), up to this
-    /// event and with it; 0: written before there was a count.
+    /// The cumulative size of the collection's history ([`ChangeRecord::bytes`]) up to and
+    /// including this event, or 0 if the event predates this counter.
     pub(crate) written: u64,
-    /// Keys in `index_history` of the entries that went with it: they are collected with the event.
+    /// The `index_history` keys of the entries that this change removed. They are garbage-collected
+    /// with the event.
     pub(crate) former_entries: Vec<Vec<u8>>,
 }
 
@@ -196,8 +197,8 @@ impl ChangeRecord {
     }
 }
 
-/// An entry of an index: the revision that added it, or for a former one the revision that removed
-/// it, and its role.
+/// The value of an index entry: its role, and the revision that added it or, for a former entry,
+/// removed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct IndexEntry {
     pub(crate) revision: u64,
@@ -221,7 +222,7 @@ impl IndexEntry {
     }
 }
 
-/// A number that is a value by itself: a watermark, a session, the last revision of a second.
+/// Decodes a value that is a single number: a watermark, a session ID or a second's last revision.
 pub(crate) fn number(bytes: &[u8]) -> Result<u64, Error> {
     Ok(u64::from_be_bytes(bytes.try_into().map_err(|_| damaged("number"))?))
 }

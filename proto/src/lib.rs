@@ -34,6 +34,8 @@ pub const FEATURE_LEVEL_9: u32 = 9;
 /// The value of `Index::replaces` that makes a `CreateIndex` command rebuild the existing text
 /// index of the same name. It is never stored.
 pub const REPLACES_BY_NAME: u32 = u32::MAX;
+/// The SQLSTATE of a table in `SqlDefinitions::unavailable`. Its HTTP status is 503.
+pub const SQLSTATE_UNAVAILABLE: &str = "57P03";
 /// The level from which on events say how many bytes of history were written up to them: below it,
 /// no node writes that down.
 pub const FEATURE_LEVEL_HISTORY_BYTES: u32 = 4;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use aerodb_proto::SqlFailure;
+use aerodb_proto::{SQLSTATE_UNAVAILABLE, SqlFailure};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -84,6 +84,7 @@ fn choose_status(failure: &SqlFailure, is_anonymous: bool) -> u16 {
         "PGRST116" => return 406,
         CUSTOM_RESPONSE => return parse_custom_response(failure).map_or(500, |custom| custom.1),
         "42501" if is_anonymous => return 401,
+        SQLSTATE_UNAVAILABLE => return 503,
         _ => {}
     }
     match sqlstate.split_at_checked(2).unwrap_or_default() {

@@ -167,16 +167,20 @@ fn is_allowed(who: &Principal, caller: &proto::Caller, command: &Command) -> boo
         }),
         // Grants, and the caller's rights on each table, are checked while a call runs.
         Op::RunSql(run) => run.call.is_some() || who.is_developer(),
-        // Developers apply SQL definitions this way. Project pushes are for owners, and so are the
-        // settings of the cluster that they write as documents. A migration stores its progress.
-        Op::ChangeCatalog(change) => {
-            let last = change.changes.last().and_then(|last| last.change.as_ref());
-            let transactions = change.documents.iter().flat_map(|write| &write.transaction);
-            let mut operations = transactions.flat_map(|transaction| &transaction.operations);
-            who.is_developer()
-                && matches!(last, Some(proto::catalog_change::Change::ChangeSql(_)))
-                && operations.all(|operation| operation.collection == "_sql_migrations")
+        Op::ChangeCatalog(change) => who.is_developer() && is_sql_change(change),
+        Op::ApplyMigration(apply) => {
+            who.is_developer() && apply.catalog.as_ref().is_some_and(is_sql_change)
         }
         _ => false,
     }
+}
+
+/// Developers apply SQL definitions this way. Project pushes are for owners, and so are the
+/// settings of the cluster that they write as documents. A migration stores its progress.
+fn is_sql_change(change: &proto::ChangeCatalog) -> bool {
+    let last = change.changes.last().and_then(|last| last.change.as_ref());
+    let transactions = change.documents.iter().flat_map(|write| &write.transaction);
+    let mut operations = transactions.flat_map(|transaction| &transaction.operations);
+    matches!(last, Some(proto::catalog_change::Change::ChangeSql(_)))
+        && operations.all(|operation| operation.collection == crate::sql::MIGRATIONS.name)
 }

@@ -132,6 +132,8 @@ impl<'w> PolicyGuard<'w> {
         if let Some(known) = self.known.borrow().get(&key) {
             return Ok(known.clone());
         }
+        crate::sql::check_available(overlay.catalog(), &to.name, self.who)
+            .map_err(|error| crate::sql::to_refusal(&error))?;
         let Some(policies) = overlay.catalog().policies(to.id) else {
             return Ok(Rc::new(DocumentAccess::Closed));
         };

@@ -26,6 +26,7 @@ mod idempotency;
 mod index_rebuilds;
 mod indexes;
 mod levels;
+mod migration;
 mod numbers;
 mod overlay;
 mod policies;
@@ -323,6 +324,7 @@ impl Decider {
             }
             Op::PurgeCollection(id) => snapshots::purge(&mut writer, *id)?,
             Op::RunSql(run) => sql::run(&mut writer, run, command)?,
+            Op::ApplyMigration(apply) => migration::apply(&mut writer, apply, command)?,
         };
         let decision = overlay.sql.add_catalog_effects(decision);
         if matches!(decision, OperationDecision::Change { .. }) {

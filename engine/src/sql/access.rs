@@ -1,7 +1,7 @@
 //! The caller as SQL sees it, and its access to tables before policies apply.
 
-use aerodb_proto::SqlClosedAccess;
-use aerodb_sql::{SqlCaller, SqlError, SqlResult};
+use aerodb_proto::{SQLSTATE_UNAVAILABLE, SqlClosedAccess};
+use aerodb_sql::{ErrorKind, SqlCaller, SqlError, SqlResult};
 
 use super::errors::{unsupported, with_hint};
 use super::tables::{MappedTable, TableKind};
@@ -70,7 +70,9 @@ pub(crate) fn decide_access(
     is_definer: bool,
 ) -> SqlResult<Option<DocumentAccess>> {
     use AccessOperation::{Delete, Insert, Select};
-    use TableKind::{AuthIdentities, AuthUsers, CronJobs, CronRuns, StorageBuckets};
+    use TableKind::{
+        AuthIdentities, AuthUsers, CronJobs, CronRuns, MigrationHistory, StorageBuckets,
+    };
     let is_allowed = match (table.kind, who) {
         _ if is_definer => true,
         (TableKind::Collection | TableKind::StorageObjects, _) if who.is_bound_by_policies() => {
@@ -85,6 +87,7 @@ pub(crate) fn decide_access(
         }
         // Commands of jobs often contain secrets.
         (CronJobs | CronRuns, _) => who.is_developer(),
+        (MigrationHistory, _) => who.is_developer(),
         (AuthUsers | AuthIdentities, _) if operation != Select => who.is_developer(),
         (kind, Principal::Scoped(_)) if kind != TableKind::Collection => false,
         _ => who.may(operation, &table.collection),
@@ -100,6 +103,10 @@ pub(crate) fn decide_access(
                 "Use cron.schedule, cron.alter_job or cron.unschedule.",
             ))
         }
+        (MigrationHistory, _) if operation != Select => Err(unsupported(
+            "SQL cannot change supabase_migrations.schema_migrations",
+            "Use `aerodb migration mark`.",
+        )),
         (StorageBuckets, _) if operation != Select => Err(unsupported(
             "SQL cannot change storage.buckets outside a migration",
             "Use the storage API at /storage/v1.",
@@ -142,17 +149,35 @@ fn find_closed_access<'c>(
     })
 }
 
+/// Fails if an unfinished migration has closed `collection` to `who`. Exception blocks cannot catch
+/// the error, so that it never turns into an empty result.
+pub(crate) fn check_available(
+    catalog: &Catalog,
+    collection: &str,
+    who: &Principal,
+) -> SqlResult<()> {
+    let version = catalog.sql_definitions().and_then(|it| it.unavailable.get(collection));
+    let Some(version) = version.filter(|_| who.is_bound_by_policies()) else { return Ok(()) };
+    let message = format!(
+        "table \"{collection}\" is unavailable until migration {version} is finished or reverted"
+    );
+    let hint = "Retry later. If the migration has failed, an operator must resume or revert it.";
+    let error = SqlError::new(SQLSTATE_UNAVAILABLE, message).with_kind(ErrorKind::Unsupported);
+    Err(with_hint(error, hint))
+}
+
 /// Fails if PostgreSQL rejects `operation` on `collection` before it reads a row.
 ///
 /// # Errors
 /// `42501` if `who` lacks a privilege on the table or on something that its policies use, and
-/// `42P17` if these are recursive.
+/// `42P17` if these are recursive. `57P03` while a migration has closed the table.
 pub fn check_privilege(
     catalog: &Catalog,
     collection: &str,
     who: &Principal,
     operation: AccessOperation,
 ) -> SqlResult<()> {
+    check_available(catalog, collection, who)?;
     if let Principal::User(user) = who
         && let Some(role) = find_custom_role(user)
         && let Some(definitions) = catalog.sql_definitions().filter(|it| it.postgres_rules)

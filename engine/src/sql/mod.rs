@@ -12,6 +12,7 @@ mod execute;
 mod explain;
 mod field_privileges;
 mod input;
+mod migration_history;
 mod named_types;
 mod narrowing;
 mod random;
@@ -27,10 +28,10 @@ mod typed_column;
 mod user_rows;
 mod values;
 
-pub(crate) use access::decide_access;
 pub use access::{
     affects_no_rows, authorize_definer, check_privilege, describe_caller, is_delete_unread,
 };
+pub(crate) use access::{check_available, decide_access};
 pub use aerodb_sql as interpreter;
 pub(crate) use cache::SchemaCache;
 pub use comparison::{ColumnComparison, JsonStep, quote_string};
@@ -40,6 +41,7 @@ pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTE
 pub use explain::{ExplainMode, SqlInspection};
 pub(crate) use explain::{ScanReport, record_policy_lookup};
 pub(crate) use field_privileges::authorize_fields;
+pub use migration_history::{MIGRATION_LEDGER_ID, MIGRATIONS};
 pub use narrowing::is_indexable;
 pub(crate) use narrowing::narrow_conditions;
 pub use random::SqlRandom;

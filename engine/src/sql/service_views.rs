@@ -1,5 +1,6 @@
-//! Supabase's relations in the schemas `auth`, `storage` and `cron`, as views of system
-//! collections. They show only the listed members, and so no password hashes, tokens or keys.
+//! Supabase's relations in the schemas `auth`, `storage`, `cron` and `supabase_migrations`, as
+//! views of system collections. They show only the listed members, and so no password hashes,
+//! tokens or keys.
 
 use aerodb_proto::Collection;
 use aerodb_sql::{
@@ -9,6 +10,7 @@ use aerodb_sql::{
 
 use super::access::refuse_object_write;
 use super::cron_jobs::{CRON_JOBS, CRON_RUNS};
+use super::migration_history::MIGRATIONS;
 use super::rows::is_header;
 use super::tables::{ID_FIELD, MappedTable, TableDraft, TableKind};
 use super::values::{StoredForm, read_value, to_sql_json};
@@ -18,13 +20,14 @@ use crate::json::Value;
 use crate::policy::AUTHENTICATED;
 
 /// Each view with its schema, its name and its collection.
-pub(super) const SERVICE_VIEWS: [(TableKind, &str, &str, &str); 6] = [
+pub(super) const SERVICE_VIEWS: [(TableKind, &str, &str, &str); 7] = [
     (TableKind::AuthUsers, "auth", "users", USERS.name),
     (TableKind::StorageObjects, "storage", "objects", OBJECTS_COLLECTION),
     (TableKind::AuthIdentities, "auth", "identities", USERS.name),
     (TableKind::StorageBuckets, "storage", "buckets", "_buckets"),
     (TableKind::CronJobs, "cron", "job", CRON_JOBS.name),
     (TableKind::CronRuns, "cron", "job_run_details", CRON_RUNS.name),
+    (TableKind::MigrationHistory, "supabase_migrations", "schema_migrations", MIGRATIONS.name),
 ];
 
 /// The end of the year 9999, which is the latest timestamp of SQL.
@@ -135,6 +138,14 @@ fn list_columns(kind: TableKind) -> Vec<ViewColumn> {
             ("start_time", TimestampTz, None),
             ("end_time", TimestampTz, None),
         ],
+        // `migration_history` reads these by position.
+        TableKind::MigrationHistory => {
+            vec![
+                ("version", Text, None),
+                ("statements", Text.to_array(), None),
+                ("name", Text, None),
+            ]
+        }
     }
 }
 

@@ -37,6 +37,8 @@ pub enum TableKind {
     CronJobs,
     /// `cron.job_run_details`, a view of `_cron_runs`.
     CronRuns,
+    /// `supabase_migrations.schema_migrations`, a view of the ledger in `_sql_migrations`.
+    MigrationHistory,
 }
 
 impl TableKind {

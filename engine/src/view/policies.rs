@@ -57,6 +57,8 @@ impl StateView {
                 DocumentAccess::Closed
             });
         }
+        crate::sql::check_available(&self.catalog, &collection.name, who)
+            .map_err(|error| QueryError::Policy(Box::new(crate::sql::to_refusal(&error))))?;
         let Some(policies) = self.catalog.policies(collection.id) else {
             return Ok(DocumentAccess::Closed);
         };

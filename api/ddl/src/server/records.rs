@@ -90,6 +90,7 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         roles: model.describe_roles(),
         client_rules: model.describe_client_rules(),
         sequence_usage: model.describe_sequence_usage(),
+        unavailable: Default::default(),
         source: String::new(),
     }
 }

@@ -1,12 +1,14 @@
 //! Errors that SQL raised: the code `sql_error` and the member `sql` of a problem.
 
-use aerodb_proto::SqlFailure;
+use aerodb_proto::{SQLSTATE_UNAVAILABLE, SqlFailure};
 use serde_json::{Map, Value};
 
 use super::{Code, Problem, cut};
 
 /// The member of a problem that describes the error in PostgreSQL's terms.
 const MEMBER: &str = "sql";
+/// When a client should retry a request for an unavailable table.
+const UNAVAILABLE_RETRY_MS: u64 = 1_000;
 
 impl From<SqlFailure> for Problem {
     fn from(failure: SqlFailure) -> Self {
@@ -42,6 +44,9 @@ impl Problem {
         ] {
             self = self.with_sql_member(name, value);
         }
+        if failure.sqlstate == SQLSTATE_UNAVAILABLE {
+            self.0.retry_after_ms.get_or_insert(UNAVAILABLE_RETRY_MS);
+        }
         self.0.sql = Some(failure);
         self
     }
@@ -60,6 +65,7 @@ impl Problem {
         match self.sql().filter(|_| self.code() == Code::SqlError)?.sqlstate.as_str() {
             "42501" => Some(403),
             "23503" | "23505" => Some(409),
+            SQLSTATE_UNAVAILABLE => Some(503),
             _ => None,
         }
     }

@@ -14,6 +14,7 @@ use crate::filter::Filter;
 use crate::index::{EntryDecoder, EntryRole};
 use crate::matcher::FilterMatcher;
 use crate::packed_keys::PackedKeys;
+use crate::sql::migration_history::read_history_rows;
 use crate::sql::tables::TableKind;
 use crate::sql::user_rows::read_user_rows;
 use crate::state::keys;
@@ -204,6 +205,10 @@ impl<'a> PageReader<'a> {
             // The auth service limits the size of a user, so it can be charged for afterwards.
             self.meter.convert(steps_min, |charge| charge(bytes))?;
             return rows.into_iter().try_for_each(|row| self.add_row(row));
+        }
+        if table.kind == TableKind::MigrationHistory {
+            self.meter.spend(body.len() / DECODED_BYTES_PER_STEP)?;
+            return read_history_rows(body)?.into_iter().try_for_each(|row| self.add_row(row));
         }
         let row = match &mut self.decoder {
             Some(decoder) => decoder.decode_document(table, id, body, self.meter)?,

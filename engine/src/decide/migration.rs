@@ -1,0 +1,52 @@
+//! Decides `ApplyMigration`: definitions, then data statements that see them, in one overlay. The
+//! migration's record is among the documents of the catalog change, so all three commit together.
+
+use aerodb_proto::{self as proto, ApplyMigration, Command, RunSql};
+
+use super::documents::{DecideError, OverlayWriter};
+use super::overlay::Overlay;
+use super::{OperationDecision, catalog_change, recent_changes, refusal, sql};
+
+pub(super) fn apply(
+    writer: &mut OverlayWriter<'_>,
+    migration: &ApplyMigration,
+    command: &Command,
+) -> Result<OperationDecision, DecideError> {
+    writer.overlay.require_level(proto::FEATURE_LEVEL_9, "An atomic migration")?;
+    for name in &migration.unchanged_collections {
+        check_unchanged(writer.overlay, name, migration.checked_revision)?;
+    }
+    let Some(change) = &migration.catalog else {
+        return Err(refusal("invalid_request", "the migration has no catalog change").into());
+    };
+    let defined = catalog_change::change(writer, change)?;
+    let request = RunSql { statements: migration.statements.clone(), ..RunSql::default() };
+    let written = sql::run(writer, &request, command);
+    // The tracked indexes belong to the staged catalog, which may be discarded.
+    writer.overlay.forget_changed_keys();
+    // System collections that the statements create have higher IDs than the new tables.
+    Ok(match (defined, writer.overlay.sql.add_catalog_effects(written?)) {
+        (
+            OperationDecision::Change { mut effects, .. },
+            OperationDecision::Change { effects: documents, result },
+        ) => {
+            effects.extend(documents);
+            OperationDecision::Change { effects, result }
+        }
+        (defined @ OperationDecision::Change { .. }, _) => defined,
+        (_, written) => written,
+    })
+}
+
+fn check_unchanged(overlay: &Overlay, name: &str, revision: u64) -> Result<(), DecideError> {
+    let Some(collection) = overlay.catalog().get(name) else { return Ok(()) };
+    // With a limit of zero events, the first one is a refusal.
+    match recent_changes::changed_since(overlay, collection.id, revision, 0) {
+        Ok(_) if overlay.pending_since(collection.id, revision).next().is_none() => Ok(()),
+        Err(DecideError::Failed(error)) => Err(error.into()),
+        _ => {
+            let detail = format!("collection {name:?} has changed since revision {revision}");
+            Err(refusal("conflict", detail).into())
+        }
+    }
+}

@@ -5802,6 +5802,13 @@ export interface components {
             /** @description One value for each step; null where there are no samples. */
             values: (number | null)[];
         };
+        /** @description Whether a file takes effect completely or not at all. */
+        MigrationAtomicity: {
+            is_atomic: boolean;
+            /** @description Why it is not atomic, or the condition under which it is. */
+            remark?: string | null;
+            version: string;
+        };
         /**
          * @description The phase of an unfinished migration.
          * @enum {string}
@@ -7649,6 +7656,8 @@ export interface components {
         /** @description The migrations of a cluster. */
         SqlMigrationStatus: {
             applied: components["schemas"]["AppliedMigration"][];
+            /** @description For `check`, whether each file is atomic. */
+            atomicity: components["schemas"]["MigrationAtomicity"][];
             /** @description For `advance`, the buckets that a `ready` migration still needs. */
             buckets: Record<string, never>[];
             current?: null | components["schemas"]["MigrationProgress"];
@@ -7659,7 +7668,7 @@ export interface components {
             dangers: string[];
             /** @description For `check`, whether a file rewrites a table, changes buckets or has a planned block. */
             needs_migration: boolean;
-            /** @description For `check`, the notices about the definitions. */
+            /** @description For `check`, the notices about the definitions. For `start`, why an atomic file needs steps. */
             notices: string[];
             /** @description For `revert`, the collections to restore from the snapshot. */
             restores: string[];

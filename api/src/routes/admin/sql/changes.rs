@@ -31,9 +31,9 @@ use aerodb_api_postgrest::QueriesProject;
 /// The collection whose policies `storage.objects` has.
 pub(in crate::routes::admin) const OBJECTS: &str = "_objects";
 /// How often definitions are planned while other requests change the catalog.
-const ATTEMPTS_MAX: u32 = 20;
+pub(super) const ATTEMPTS_MAX: u32 = 20;
 /// The pause before the next attempt grows by this much, so that index builds can finish.
-const RETRY_STEP: Duration = Duration::from_millis(20);
+pub(super) const RETRY_STEP: Duration = Duration::from_millis(20);
 
 /// Definitions that have been committed.
 pub(super) struct AppliedDefinitions {

@@ -1,10 +1,14 @@
-//! `/admin/sql/migrations`: applies SQL migrations in steps, and records them.
+//! `/admin/sql/migrations`: applies SQL migrations, and records them.
 //!
-//! A migration is planned once ([`planning`]) and stored ([`records`]). Each step commits together
-//! with the migration's progress, on the condition that the progress has not changed, so a step
-//! takes effect once however many clients drive it ([`runner`]). Access that the migration changes
-//! stays closed until its last step ([`definitions`]).
+//! A migration is planned once ([`planning`]). If it fits into one command, that also records it
+//! ([`atomic`]). Otherwise its plan is stored ([`records`]). Each step then commits together with
+//! the migration's progress, on the condition that the progress has not changed, so a step takes
+//! effect once however many clients drive it ([`runner`]). Access that the migration changes stays
+//! closed until its last step ([`definitions`]). After a failure, it is undone if that loses
+//! nothing ([`abandonment`]).
 
+mod abandonment;
+mod atomic;
 mod definitions;
 mod planning;
 mod records;
@@ -31,6 +35,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
+use atomic::MigrationAtomicity;
 use records::{AppliedMigration, MigrationLedger, MigrationProgress, compute_checksum};
 use runner::MigrationRunner;
 
@@ -56,13 +61,14 @@ pub(crate) enum SqlMigrationRequest {
     Check { files: Vec<SqlMigrationFile> },
     /// Records the files as applied without running them.
     Mark { files: Vec<SqlMigrationFile> },
-    /// Plans a file and makes it the current migration. `snapshot` has the rows for a revert.
+    /// Applies an atomic file, or makes another one the current migration. `snapshot` has the rows
+    /// for a revert.
     Start { file: SqlMigrationFile, snapshot: String },
     /// Runs steps of the current migration for about two seconds.
     Advance { version: String },
     /// Records a migration that is `ready`, after the client has created its buckets.
     Finish { version: String },
-    /// Forgets the current migration if it has changed nothing.
+    /// Undoes and forgets the current migration if that discards no rows or values.
     Abandon { version: String },
     /// Restores the earlier definitions. The client then restores `restores` from the snapshot.
     Revert { version: String },
@@ -76,13 +82,15 @@ pub(crate) struct SqlMigrationStatus {
     applied: Vec<AppliedMigration>,
     /// The migration that has started and not finished.
     current: Option<MigrationProgress>,
-    /// For `check`, the notices about the definitions.
+    /// For `check`, the notices about the definitions. For `start`, why an atomic file needs steps.
     notices: Vec<String>,
     /// For `check`, whether a file rewrites a table, changes buckets or has a planned block.
     needs_migration: bool,
     /// For `check`, the statements that can destroy existing data: dropped tables and columns, and
     /// deletions.
     dangers: Vec<String>,
+    /// For `check`, whether each file is atomic.
+    atomicity: Vec<MigrationAtomicity>,
     /// For `advance`, the buckets that a `ready` migration still needs.
     #[schema(value_type = Vec<Object>)]
     buckets: Vec<Value>,
@@ -166,7 +174,7 @@ pub(in crate::routes::admin) async fn change(
         }
         SqlMigrationRequest::Start { file, snapshot } => {
             check_labels(&[&file.version, &file.name, &snapshot])?;
-            runner.start(view, file, snapshot).await?;
+            status.notices = runner.start(view, file, snapshot).await?;
         }
         SqlMigrationRequest::Advance { version } => {
             status.buckets = runner.advance(&version).await?

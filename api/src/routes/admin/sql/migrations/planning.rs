@@ -14,6 +14,7 @@ use aerodb_engine::sql::interpreter::{SqlError, SqlResult};
 use super::super::errors::convert_error;
 use super::super::redaction::contains_word;
 use super::super::{builds, changes, stored};
+use super::atomic::describe_atomicity;
 use super::definitions::{compute_fingerprint, compute_view_fingerprint};
 use super::records::MigrationPlan;
 use super::{SqlMigrationFile, SqlMigrationStatus};
@@ -52,8 +53,12 @@ pub(super) fn check_files(
         Some(users) => view.stats(&users)?.documents > 0,
         None => false,
     };
+    let mut atomicity = Vec::new();
     for file in files {
-        let script = cluster.plan_file(file)?.script;
+        let populated = cluster.inputs.populated.clone();
+        let plan = cluster.plan_file(file)?;
+        atomicity.push(describe_atomicity(&file.version, &plan, &populated, view.feature_level()));
+        let script = plan.script;
         if has_users || !cluster.populated_at_start.is_empty() {
             let deletes = script.steps.iter().filter(|step| can_delete_rows(&step.action));
             let describe = |step: &MigrationStep| {
@@ -76,6 +81,7 @@ pub(super) fn check_files(
     Ok(SqlMigrationStatus {
         notices: cluster.notices.split_off(skipped),
         needs_migration,
+        atomicity,
         dangers: cluster.dangers.into_iter().take(NOTICES_MAX).collect(),
         ..SqlMigrationStatus::default()
     })
@@ -145,6 +151,7 @@ pub(super) fn plan_start(
         plan.open_functions.extend(before.definitions.views.iter().map(compute_view_fingerprint));
     }
     plan.affected = list_affected(view, &before, &file.sql, &plan);
+    plan.start_revision = view.revision();
     Ok(plan)
 }
 
@@ -212,6 +219,9 @@ impl<'a> SimulatedCluster<'a> {
                 if change.is_recreated || stored::is_drop(change) {
                     planned.affected.insert(change.name.clone());
                 }
+                if starts_build(change) {
+                    planned.builds.insert(change.name.clone());
+                }
                 if populated_at_start.contains(&change.name) {
                     let loss = describe_loss(before, change);
                     dangers.extend(loss.map(|loss| format!("{}: {loss}", file.version)));
@@ -226,6 +236,17 @@ impl<'a> SimulatedCluster<'a> {
             .map_err(|error| convert_error(&error).with("version", file.version.as_str()))?;
         Ok(MigrationPlan { script, file_policies: file_policies.unwrap_or_default(), ..planned })
     }
+}
+
+/// Whether `change` gives an existing collection an index, a reference or a schema, which take
+/// effect only after a pass over its documents.
+fn starts_build(change: &CollectionChange) -> bool {
+    let versions = change.before.as_ref().zip(change.after.as_ref());
+    versions.filter(|_| !change.is_recreated).is_some_and(|(before, after)| {
+        after.indexes.iter().any(|it| !before.indexes.contains(it))
+            || after.references.iter().any(|it| !before.references.contains(it))
+            || after.definition.get("schema") != before.definition.get("schema")
+    })
 }
 
 /// Whether `change` removes a trigger or a check, which a later step may be meant to restore.

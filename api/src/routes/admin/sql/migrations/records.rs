@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_ddl::MigrationSteps;
 use aerodb_engine::StateView;
-use aerodb_engine::prepare::{SystemCollection, SystemWrite};
+use aerodb_engine::prepare::SystemWrite;
+use aerodb_engine::sql::{MIGRATION_LEDGER_ID, MIGRATIONS};
 use aerodb_proto::precondition::Kind as Condition;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -15,9 +16,6 @@ use utoipa::ToSchema;
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_http::error::Problem;
 
-const MIGRATIONS: SystemCollection =
-    SystemCollection { name: "_sql_migrations", indexes: &[], history_seconds: 0 };
-const LEDGER_ID: &str = "ledger";
 /// Only one migration can insert this document.
 const PROGRESS_ID: &str = "progress";
 /// The part of a plan that one document holds. Escaping can double it.
@@ -92,6 +90,9 @@ pub(super) struct RunState {
     pub(super) cursor: Option<String>,
     /// How often the batches of the current step were halved.
     pub(super) halvings: u32,
+    /// Whether the current step did not fit into one transaction.
+    #[serde(default)]
+    pub(super) is_batched: bool,
     /// The grantees of closed functions, by the checksum of their source.
     pub(super) withheld: BTreeMap<String, Vec<String>>,
     chunk_count: usize,
@@ -113,6 +114,12 @@ pub(super) struct MigrationPlan {
     pub(super) file_policies: Vec<Value>,
     /// The existing collections whose rows the migration can change.
     pub(super) affected: BTreeSet<String>,
+    /// The existing collections whose rows are indexed or validated in the background.
+    #[serde(skip)]
+    pub(super) builds: BTreeSet<String>,
+    /// The revision on which the migration was planned.
+    #[serde(default)]
+    pub(super) start_revision: u64,
 }
 
 pub(super) fn compute_checksum(text: &str) -> String {
@@ -134,7 +141,7 @@ pub(super) fn read_progress(view: &StateView) -> Result<Option<MigrationProgress
 
 impl MigrationLedger {
     pub(super) fn read(view: &StateView) -> Result<Self, Problem> {
-        let (applied, revision) = read::<Vec<AppliedMigration>>(view, LEDGER_ID)?.unzip();
+        let (applied, revision) = read::<Vec<AppliedMigration>>(view, MIGRATION_LEDGER_ID)?.unzip();
         Ok(Self { applied: applied.unwrap_or_default(), revision })
     }
 
@@ -147,11 +154,29 @@ impl MigrationLedger {
     /// Stores the ledger, unless it has changed since it was read.
     pub(super) fn save(&self, write: SystemWrite) -> Result<SystemWrite, Problem> {
         let condition = self.revision.map_or(Condition::IfAbsent(true), Condition::IfRevision);
-        Ok(write.put(&MIGRATIONS, LEDGER_ID, &encode(&self.applied)?)?.when(condition))
+        Ok(write.put(&MIGRATIONS, MIGRATION_LEDGER_ID, &encode(&self.applied)?)?.when(condition))
+    }
+}
+
+impl MigrationProgress {
+    /// The entry of the ledger for this migration.
+    pub(super) fn to_applied(&self, now_ms: u64) -> AppliedMigration {
+        AppliedMigration {
+            version: self.version.clone(),
+            name: self.name.clone(),
+            checksum: self.checksum.clone(),
+            applied_at: aerodb_engine::rfc3339(now_ms),
+            is_marked: false,
+        }
     }
 }
 
 impl RunState {
+    /// A write that fails if there is a current migration.
+    pub(super) fn require_none() -> Result<SystemWrite, Problem> {
+        Ok(SystemWrite::new().get(&MIGRATIONS, PROGRESS_ID)?.when(Condition::IfAbsent(true)))
+    }
+
     pub(super) fn read(view: &StateView) -> Result<Option<Self>, Problem> {
         Ok(read::<Self>(view, PROGRESS_ID)?.map(|(run, revision)| Self { revision, ..run }))
     }
@@ -186,6 +211,7 @@ impl RunState {
     pub(super) fn finish_step(mut self) -> Self {
         self.progress.step += 1;
         (self.progress.batches, self.cursor, self.halvings) = (0, None, 0);
+        self.is_batched = false;
         self
     }
 

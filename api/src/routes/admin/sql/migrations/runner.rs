@@ -9,19 +9,20 @@ use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
+use proto::catalog_change::Change;
+use proto::command::Op;
 use serde_json::{Value, json};
 
 use super::super::builds::StartedBuilds;
 use super::super::errors::sql_problem;
 use super::super::{builds, changes, run_planner};
+use super::atomic::AtomicOutcome;
 use super::records::{
-    AppliedMigration, MigrationLedger, MigrationPhase, MigrationPlan, MigrationProgress, RunState,
-    compute_checksum,
+    MigrationLedger, MigrationPhase, MigrationPlan, MigrationProgress, RunState, compute_checksum,
 };
 use super::{SqlMigrationFile, definitions, planning, report_unfinished};
-use aerodb_api_core::audit::with_audit_entry;
+use aerodb_api_core::audit::{with_audit_entry, write_with_audit_entry};
 use aerodb_api_core::caller::Caller;
-use aerodb_api_core::catalog_change::{CatalogChangeSet, change_catalog};
 use aerodb_api_core::sql::{SqlMode, SqlRequest, run_sql};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -37,10 +38,10 @@ const VERIFY_BATCH_ROWS_MAX: u64 = 8_192;
 
 /// The current migration in one view.
 #[derive(Clone)]
-struct CurrentMigration {
-    view: Arc<StateView>,
-    run: RunState,
-    plan: Arc<MigrationPlan>,
+pub(super) struct CurrentMigration {
+    pub(super) view: Arc<StateView>,
+    pub(super) run: RunState,
+    pub(super) plan: Arc<MigrationPlan>,
 }
 
 /// Serves one request.
@@ -60,42 +61,74 @@ impl MigrationRunner<'_> {
         Ok(run.map(|run| (view, run)))
     }
 
-    async fn read_current(&self, version: &str) -> Result<Option<CurrentMigration>, Problem> {
+    pub(super) async fn read_current(
+        &self,
+        version: &str,
+    ) -> Result<Option<CurrentMigration>, Problem> {
         let Some((view, run)) = self.read_run(version).await? else { return Ok(None) };
         let plan = Arc::new(run.read_plan(&view)?);
         Ok(Some(CurrentMigration { view, run, plan }))
     }
 
-    /// Does nothing if the file has been started or applied.
+    /// Does nothing if the file has been started or applied. Returns warnings.
     pub(super) async fn start(
         &self,
-        view: Arc<StateView>,
+        mut view: Arc<StateView>,
         file: SqlMigrationFile,
         snapshot: String,
-    ) -> Result<(), Problem> {
-        let checksum = compute_checksum(&file.sql);
-        if is_started(&view, &file.version, &checksum)? {
-            return Ok(());
-        }
-        let (ledger, state, planned) =
-            (MigrationLedger::read(&view)?, self.state.clone(), file.clone());
-        let caller = self.caller.clone();
-        let plan = move || planning::plan_start(&state, &caller, &view, &planned);
-        let plan = run_planner(self.state, self.caller, plan).await?;
+    ) -> Result<Vec<String>, Problem> {
+        let (checksum, mut attempts) = (compute_checksum(&file.sql), 0);
         let progress = MigrationProgress {
             version: file.version.clone(),
-            name: file.name,
+            name: file.name.clone(),
             checksum: checksum.clone(),
             snapshot,
-            step_count: plan.script.steps.len(),
-            affected: plan.affected.iter().cloned().collect(),
             ..MigrationProgress::default()
         };
+        // An error means nothing if another request has started the file in the meantime.
+        let mut failure: Option<Problem> = None;
+        while !is_started(&view, &file.version, &checksum)? {
+            if let Some(problem) = failure.take()
+                && (problem.code() != Code::Conflict || attempts == changes::ATTEMPTS_MAX)
+            {
+                return Err(problem);
+            }
+            match self.try_start(view, &file, progress.clone()).await {
+                Ok(warnings) => return Ok(warnings),
+                Err(problem) => failure = Some(problem),
+            }
+            tokio::time::sleep(changes::RETRY_STEP * attempts).await;
+            attempts += 1;
+            view = self.state.read(self.caller, ReadConsistency::Linearizable).await?.0;
+        }
+        Ok(Vec::new())
+    }
+
+    async fn try_start(
+        &self,
+        view: Arc<StateView>,
+        file: &SqlMigrationFile,
+        mut progress: MigrationProgress,
+    ) -> Result<Vec<String>, Problem> {
+        let (state, caller) = (self.state.clone(), self.caller.clone());
+        let (planned, file) = (view.clone(), file.clone());
+        let plan = move || planning::plan_start(&state, &caller, &planned, &file);
+        let plan = Arc::new(run_planner(self.state, self.caller, plan).await?);
+        let warnings = match self.apply_atomically(&view, &plan, &progress).await? {
+            AtomicOutcome::Applied => return Ok(Vec::new()),
+            AtomicOutcome::NeedsSteps => Vec::new(),
+            AtomicOutcome::TooLarge(problem) => vec![format!(
+                "migration {} does not fit into one transaction, so it runs in steps: {}",
+                progress.version,
+                problem.detail()
+            )],
+        };
+        progress.step_count = plan.script.steps.len();
+        progress.affected = plan.affected.iter().cloned().collect();
         // The ledger's condition fails if another client has applied a file since the view.
-        let write = ledger.save(RunState::create(progress, &plan)?)?;
-        let Err(problem) = self.submit(write).await else { return Ok(()) };
-        let (view, _) = self.state.read(self.caller, ReadConsistency::Linearizable).await?;
-        if is_started(&view, &file.version, &checksum)? { Ok(()) } else { Err(problem) }
+        self.submit(MigrationLedger::read(&view)?.save(RunState::create(progress, &plan)?)?)
+            .await?;
+        Ok(warnings)
     }
 
     /// Runs steps for a while. Returns the buckets to create once all have run.
@@ -172,6 +205,11 @@ impl MigrationRunner<'_> {
                 run_sql(self.state, self.caller, request).await?;
                 return self.submit(run.clone().finish_step().save()?).await;
             }
+            StepAction::Write { rows, head, fires_triggers }
+                if !run.is_batched && run.progress.batches == 0 =>
+            {
+                return self.write_all(run, &rows, &head, fires_triggers).await;
+            }
             StepAction::Write { rows, head, fires_triggers } => {
                 self.write_batch(run, &rows, &head, fires_triggers).await
             }
@@ -202,18 +240,40 @@ impl MigrationRunner<'_> {
         + 'static,
     ) -> Result<(StartedBuilds, u64), Problem> {
         let (state, planned) = (self.state.clone(), current.clone());
-        let (list, mut documents) = run_planner(self.state, self.caller, move || {
+        let (list, documents) = run_planner(self.state, self.caller, move || {
             let (plan, documents) = plan(&planned)?;
             Ok((changes::list_changes(&state, &planned.view, &plan)?, documents))
         })
         .await?;
+        let (started, progress) = (StartedBuilds::of(&list), &current.run.progress);
+        let rest = proto::ApplyMigration::default();
+        Ok((started, self.commit((list, documents), rest, action, progress).await?))
+    }
+
+    /// Commits catalog changes and documents, with the statements and conditions of `rest`, which
+    /// need feature level 9. Returns the revision.
+    pub(super) async fn commit(
+        &self,
+        (list, mut documents): (Vec<Change>, SystemWrite),
+        rest: proto::ApplyMigration,
+        action: &str,
+        progress: &MigrationProgress,
+    ) -> Result<u64, Problem> {
         if list.iter().any(changes::references_users) {
             documents = documents.create(&USERS)?;
         }
-        let started = StartedBuilds::of(&list);
-        let set = CatalogChangeSet { changes: list, documents };
-        let entry = (action, "sql", describe_for_audit(&current.run.progress));
-        Ok((started, change_catalog(self.state, self.caller, None, set, entry).await?.revision))
+        let changes = list.into_iter().map(|change| proto::CatalogChange { change: Some(change) });
+        let catalog = proto::ChangeCatalog {
+            changes: changes.collect(),
+            documents: Some(documents.message()),
+        };
+        let op = if rest.statements.is_empty() && rest.unchanged_collections.is_empty() {
+            Op::ChangeCatalog(catalog)
+        } else {
+            Op::ApplyMigration(proto::ApplyMigration { catalog: Some(catalog), ..rest })
+        };
+        let entry = (action, "sql", describe_for_audit(progress));
+        Ok(write_with_audit_entry(self.state, self.caller, (None, op), entry).await?.revision)
     }
 
     /// Runs a step's statements in one transaction, or each alone if that exceeds a limit.
@@ -251,7 +311,7 @@ impl MigrationRunner<'_> {
         }
         let sql = proto::RunSql { statements, ..Default::default() };
         let command = proto::Command {
-            op: Some(proto::command::Op::RunSql(sql)),
+            op: Some(Op::RunSql(sql)),
             skips_triggers: !fires_triggers,
             audit: Some(write.message()),
             ..Default::default()
@@ -265,7 +325,7 @@ impl MigrationRunner<'_> {
     }
 
     /// The first value of a query's first row, which must be a string.
-    async fn query_string(&self, query: String) -> Result<Option<String>, Problem> {
+    pub(super) async fn query_string(&self, query: String) -> Result<Option<String>, Problem> {
         let sql = proto::RunSql { statements: vec![query], ..Default::default() };
         let request = SqlRequest { mode: SqlMode::ReadOnly, ..SqlRequest::new(sql) };
         let outcome = run_sql(self.state, self.caller, request).await?;
@@ -307,6 +367,26 @@ impl MigrationRunner<'_> {
         Ok((condition, if next.cursor.is_none() { next.finish_step() } else { next }))
     }
 
+    /// Writes all rows of a step in one transaction, or switches the step to batches. An attempt
+    /// that timed out cannot commit after that, because the progress has changed.
+    async fn write_all(
+        &self,
+        run: &RunState,
+        rows: &RowSelection,
+        head: &str,
+        fires_triggers: bool,
+    ) -> Result<(), Problem> {
+        let statement = format!("{head} where ({})", rows.filter);
+        match self.write(vec![statement], fires_triggers, run.clone().finish_step()).await {
+            Err(problem) if exceeds_limit(&problem) || is_too_slow(&problem) => {
+                let mut batched = run.clone();
+                batched.is_batched = true;
+                self.submit(batched.save()?).await
+            }
+            result => result,
+        }
+    }
+
     async fn write_batch(
         &self,
         run: &RunState,
@@ -342,25 +422,12 @@ impl MigrationRunner<'_> {
             return Err(report_unfinished(progress));
         }
         let mut ledger = MigrationLedger::read(&view)?;
-        ledger.record(AppliedMigration {
-            version: progress.version.clone(),
-            name: progress.name.clone(),
-            checksum: progress.checksum.clone(),
-            applied_at: aerodb_engine::rfc3339(self.state.now_ms()),
-            is_marked: false,
-        });
+        ledger.record(progress.to_applied(self.state.now_ms()));
         let (write, detail) = (ledger.save(run.remove()?)?, describe_for_audit(progress));
         let write = with_audit_entry(write, self.caller, "sql_migration_applied", "sql", detail)?;
         let result = self.submit(write).await;
         // Another client may have finished it first.
         if self.read_run(version).await?.is_none() { Ok(()) } else { result }
-    }
-
-    pub(super) async fn abandon(&self, version: &str) -> Result<(), Problem> {
-        match self.read_run(version).await? {
-            Some((_, run)) if !run.progress.has_changes => self.submit(run.remove()?).await,
-            _ => Ok(()),
-        }
     }
 
     /// Restores the definitions, and returns the collections whose rows have to be restored.
@@ -394,6 +461,15 @@ impl MigrationRunner<'_> {
         };
         let (started, revision) =
             self.define(&current, "sql_migration_reverted", plan_revert).await?;
+        self.wait_for_constraints(&started, revision).await
+    }
+
+    /// Waits until the constraints that a revert has restored at `revision` are enforced.
+    pub(super) async fn wait_for_constraints(
+        &self,
+        started: &StartedBuilds,
+        revision: u64,
+    ) -> Result<(), Problem> {
         // Rows that were written while a constraint was missing can violate it.
         let advice = "the migration was reverted, but this constraint is not enforced; drop it, \
                       fix the rows and create it again";
@@ -416,11 +492,17 @@ fn is_started(view: &StateView, version: &str, checksum: &str) -> Result<bool, P
     Err(sql_problem("55000", format!("migration {version} has already run with other content")))
 }
 
-fn exceeds_limit(problem: &Problem) -> bool {
+pub(super) fn exceeds_limit(problem: &Problem) -> bool {
     problem.status() == 413
+        || problem.code() == Code::QueryTooExpensive
         || problem.sql().is_some_and(|it| ["54000", "53200"].contains(&it.sqlstate.as_str()))
 }
 
-fn describe_for_audit(progress: &MigrationProgress) -> Value {
+/// Whether a large transaction could not commit in time, as on a table that others keep writing to.
+pub(super) fn is_too_slow(problem: &Problem) -> bool {
+    [429, 504].contains(&problem.status().as_u16())
+}
+
+pub(super) fn describe_for_audit(progress: &MigrationProgress) -> Value {
     json!({ "migration": progress.version, "name": progress.name, "checksum": progress.checksum })
 }

@@ -1,0 +1,137 @@
+//! Undoes a failed migration without asking, which is safe only if no write is lost.
+//!
+//! A migration that has written or dropped rows needs its snapshot, so it is left to the operator.
+//! Otherwise the earlier definitions are enough, unless a client has relied on the new ones.
+
+use aerodb_ddl::CollectionChange;
+use aerodb_engine::StateView;
+use aerodb_proto as proto;
+use proto::{SqlColumn, SqlColumnSource};
+
+use super::super::builds::StartedBuilds;
+use super::super::{changes, run_planner, stored};
+use super::definitions;
+use super::records::MigrationPhase;
+use super::runner::{CurrentMigration, MigrationRunner};
+use aerodb_api_http::error::{Code, Problem};
+
+/// How often the rows are examined while clients keep writing to them.
+const ATTEMPTS_MAX: u32 = 4;
+
+/// A table in which a revert can discard or invalidate what clients have written.
+struct EndangeredTable {
+    collection: String,
+    /// Returns a string if a row is affected.
+    query: String,
+}
+
+impl MigrationRunner<'_> {
+    /// Leaves the migration unfinished if it cannot be undone safely.
+    pub(super) async fn abandon(&self, version: &str) -> Result<(), Problem> {
+        for attempt in 0..ATTEMPTS_MAX {
+            let Some(current) = self.read_current(version).await? else { return Ok(()) };
+            let progress = &current.run.progress;
+            if !progress.has_changes {
+                return self.submit(current.run.remove()?).await;
+            }
+            if progress.has_writes || progress.phase == MigrationPhase::Reverting {
+                return Ok(());
+            }
+            // Tables that nobody has written to need no scan, however large they are.
+            match self.undo_definitions(&current, attempt > 0).await {
+                Err(problem) if problem.code() == Code::Conflict => {}
+                result => return result,
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails with `conflict` if an endangered table was written after its rows were examined, or,
+    /// without `examines_rows`, after the migration started.
+    async fn undo_definitions(
+        &self,
+        current: &CurrentMigration,
+        examines_rows: bool,
+    ) -> Result<(), Problem> {
+        let (state, planned) = (self.state.clone(), current.clone());
+        let (list, endangered) = run_planner(self.state, self.caller, move || {
+            let CurrentMigration { view, run, plan } = &planned;
+            let plan = definitions::plan_revert(view, plan, run, false)?;
+            let endangered = plan.collections.iter().filter_map(|it| find_danger(view, it));
+            Ok((changes::list_changes(&state, view, &plan)?, endangered.collect::<Vec<_>>()))
+        })
+        .await?;
+        let CurrentMigration { view, run, plan } = current;
+        if !endangered.is_empty() && view.feature_level() < proto::FEATURE_LEVEL_9 {
+            return Ok(());
+        }
+        for table in endangered.iter().filter(|_| examines_rows) {
+            // A query that fails proves nothing.
+            if !matches!(self.query_string(table.query.clone()).await, Ok(None)) {
+                return Ok(());
+            }
+        }
+        let conditions = proto::ApplyMigration {
+            unchanged_collections: endangered.into_iter().map(|it| it.collection).collect(),
+            checked_revision: if examines_rows { view.revision() } else { plan.start_revision },
+            ..Default::default()
+        };
+        let (started, change) = (StartedBuilds::of(&list), (list, run.remove()?));
+        let revision = self.commit(change, conditions, "sql_migration_reverted", &run.progress);
+        self.wait_for_constraints(&started, revision.await?).await
+    }
+}
+
+fn quote(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+/// `change` is a part of the revert.
+fn find_danger(view: &StateView, change: &CollectionChange) -> Option<EndangeredTable> {
+    change.before.as_ref()?;
+    let collection = view.collection(&change.name)?;
+    let live = collection.sql_table.as_deref()?;
+    // A row that was written under looser rules need not satisfy the earlier ones.
+    let earlier = change.table.as_ref().filter(|earlier| {
+        !(stored::is_drop(change) || change.is_recreated || change.adds_constraint())
+            && earlier.checks.iter().all(|it| live.checks.contains(it))
+            && earlier.foreign_keys.iter().all(|it| live.foreign_keys.contains(it))
+            && earlier.columns.iter().all(|it| live.columns.iter().any(|now| implies(now, it)))
+    });
+    let conditions: Vec<String> = match earlier {
+        Some(earlier) => {
+            let is_added = |it: &&SqlColumn| earlier.columns.iter().all(|old| old.name != it.name);
+            live.columns.iter().filter(is_added).filter_map(render_is_assigned).collect()
+        }
+        None => vec!["true".to_owned()],
+    };
+    if conditions.is_empty() {
+        return None;
+    }
+    let table = view.sql_schema().table(collection.id).map(|it| &it.table.definition);
+    // Without a name the query fails, which counts as an affected row.
+    let name = table.map(|it| format!("{}.{}", quote(&it.schema), quote(&it.name)));
+    let (name, condition) = (name.unwrap_or_default(), conditions.join(" or "));
+    let query = format!("select 'affected'::text from {name} where {condition} limit 1");
+    Some(EndangeredTable { collection: change.name.clone(), query })
+}
+
+/// Whether every value of the column `now` is valid for its `earlier` definition.
+fn implies(now: &SqlColumn, earlier: &SqlColumn) -> bool {
+    (&now.name, &now.sql_type, &now.enum_labels)
+        == (&earlier.name, &earlier.sql_type, &earlier.enum_labels)
+        && (now.not_null || !earlier.not_null)
+}
+
+/// The condition that a client has chosen the value of `column`. `None` if it cannot.
+fn render_is_assigned(column: &SqlColumn) -> Option<String> {
+    let SqlColumn { name, sql_type, expression, .. } = column;
+    let name = quote(name);
+    match column.source() {
+        SqlColumnSource::Generated => None,
+        SqlColumnSource::Default if !expression.is_empty() => {
+            Some(format!("{name}::text is distinct from (({expression})::{sql_type})::text"))
+        }
+        _ => Some(format!("{name} is not null")),
+    }
+}

@@ -37,8 +37,8 @@ pub trait SourceProject: Send {
         None
     }
 
-    /// The versions of the migration files that the source has applied, as far as it records them.
-    fn list_applied_migrations(&mut self) -> Result<Vec<String>, SourceError> {
+    /// The version and name of each migration file that the source records as applied.
+    fn list_applied_migrations(&mut self) -> Result<Vec<(String, String)>, SourceError> {
         Ok(Vec::new())
     }
 

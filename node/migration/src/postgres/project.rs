@@ -274,9 +274,13 @@ impl SourceProject for PostgresProject {
         Some(adoption)
     }
 
-    fn list_applied_migrations(&mut self) -> Result<Vec<String>, SourceError> {
+    fn list_applied_migrations(&mut self) -> Result<Vec<(String, String)>, SourceError> {
         let mut rows = self.table("supabase_migrations", "schema_migrations");
-        let versions = std::iter::from_fn(|| rows.next_named(|row| Ok(row.text("version"))));
+        let versions = std::iter::from_fn(|| {
+            rows.next_named(|row| {
+                Ok(row.text("version").map(|it| (it, row.text("name").unwrap_or_default())))
+            })
+        });
         versions.filter_map(Result::transpose).collect()
     }
 

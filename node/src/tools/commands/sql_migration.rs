@@ -1,6 +1,7 @@
 //! `aerodb migration up | status | resume | revert | mark`.
 
 mod development;
+mod directory;
 mod files;
 mod project;
 mod session;
@@ -12,7 +13,9 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 pub(super) use self::development::DevMigrator;
-use self::files::{FileState, MigrationFile, UNKNOWN_HISTORY, compare_files, read_seed};
+use self::files::{
+    FileState, MigrationFile, MigrationStatus, UNKNOWN_HISTORY, compare_files, read_seed,
+};
 use self::project::MigrationProject;
 use self::session::MigrationSession;
 pub(crate) use self::single::CheckedMigration;
@@ -37,7 +40,7 @@ pub(crate) enum MigrationCommand {
         /// may have applied
         #[arg(long)]
         include_all: bool,
-        /// Check the pending files without changing anything
+        /// Check the pending files and report which are atomic, without changing anything
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
@@ -60,7 +63,7 @@ pub(crate) enum MigrationCommand {
     },
     /// Record files as applied without running them, as after `aerodb move`
     Mark {
-        /// Last version to record; changed files up to it get their new checksum
+        /// Last version to record, or the version of a changed file whose new content to accept
         #[arg(value_name = "VERSION")]
         through: String,
         #[command(flatten)]
@@ -98,7 +101,8 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
             report(output, if dry_run { "checked" } else { "applied" }, &versions)
         }
         MigrationCommand::Status(source) => {
-            let files = MigrationProject::read(&session, &source.dir).await?.files;
+            let MigrationProject { files, skipped, .. } =
+                MigrationProject::read(&session, &source.dir).await?;
             let status = session.read().await?;
             let rows = compare_files(&files, &status);
             let mut table = TextTable::new(
@@ -110,7 +114,8 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
             if let Some(current) = &status.current {
                 output.hint(current.describe());
             }
-            let result = json!({ "migrations": rows, "current": status.current });
+            let result =
+                json!({ "migrations": rows, "current": status.current, "skipped": skipped });
             Ok(output.result(&result, || table.to_string())?)
         }
         MigrationCommand::Resume { .. } => {
@@ -134,17 +139,32 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
             report(output, "reverted", &[current.version])
         }
         MigrationCommand::Mark { through, source } => {
-            let mut files = MigrationProject::read(&session, &source.dir).await?.files;
-            let Some(last) = files.iter().position(|file| file.version == through) else {
-                return Err(UserError::usage(format!("no file has the version {through}")).into());
-            };
-            files.truncate(last + 1);
-            let status = session.read().await?;
-            files.retain(|file| status.find_state(file) != FileState::Applied);
+            let files = MigrationProject::read(&session, &source.dir).await?.files;
+            let files = select_marked(files, &through, &session.read().await?)?;
             session.send(&json!({ "action": "mark", "files": files }), &files).await?;
             report(output, "marked", &list_versions(&files))
         }
     }
+}
+
+/// The files that `mark` records. A file that never ran is among them only if the user must have
+/// meant it: it is `through`, or it lies between the latest applied file and `through`.
+fn select_marked(
+    mut files: Vec<MigrationFile>,
+    through: &str,
+    status: &MigrationStatus,
+) -> Result<Vec<MigrationFile>, UserError> {
+    let Some(last) = files.iter().position(|file| file.version == through) else {
+        return Err(UserError::usage(format!("no file has the version {through}")));
+    };
+    let is_new = status.find_state(&files[last]) == FileState::Pending;
+    files.truncate(last + 1);
+    files.retain(|file| match status.find_state(file) {
+        FileState::Applied => false,
+        FileState::Pending if is_new && !file.is_duplicate => true,
+        _ => file.version == through,
+    });
+    Ok(files)
 }
 
 fn list_versions(files: &[MigrationFile]) -> Vec<String> {
@@ -172,6 +192,10 @@ async fn list_pending(
                 "has changed since it ran",
                 "restore the file. If it is unfinished, revert it; if it is applied, `aerodb \
                  migration mark` accepts the new content",
+            ),
+            FileState::Pending | FileState::OutOfOrder if file.is_duplicate => (
+                "has the version of another file, which the Supabase CLI does not allow",
+                "give it a version of its own",
             ),
             FileState::OutOfOrder if !include_all => (
                 "is older than an applied migration",
@@ -222,8 +246,12 @@ async fn apply_pending(
                 continue;
             }
         }
-        for notice in checked?.notices {
+        let checked = checked?;
+        for notice in checked.notices {
             session.output.note(format!("WARNING:  {notice}"));
+        }
+        for file in checked.atomicity.iter().filter(|_| is_dry_run) {
+            session.output.note(file.describe());
         }
         break pending;
     };
@@ -249,19 +277,19 @@ async fn apply_pending(
     Ok(applied)
 }
 
-/// Records the `versions` that the source of `aerodb move` has applied. If there are none, it
-/// records that they are unknown.
+/// Records the `versions` that the source of `aerodb move` has applied, each with its name. If
+/// there are none, it records that they are unknown.
 pub(crate) async fn record_source_history(
     client: &ClusterClient,
-    mut versions: Vec<String>,
+    mut versions: Vec<(String, String)>,
     output: CommandOutput,
 ) -> anyhow::Result<()> {
     let session = MigrationSession { client, output };
     if versions.is_empty() {
-        versions.push(UNKNOWN_HISTORY.to_owned());
+        versions.push((UNKNOWN_HISTORY.to_owned(), String::new()));
     }
     let status = session.read().await?;
-    versions.retain(|version| status.applied.iter().all(|it| it.version != *version));
+    versions.retain(|(version, _)| status.applied.iter().all(|it| it.version != *version));
     let files: Vec<_> = versions.into_iter().map(MigrationFile::of_source).collect();
     if !files.is_empty() {
         session.send(&json!({ "action": "mark", "files": files }), &files).await?;

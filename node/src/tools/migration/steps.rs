@@ -112,9 +112,6 @@ impl ProjectMove<'_> {
                 "the source has no migration history: run `aerodb migration mark` before `aerodb \
                  migration up`",
             );
-            if !has_rules {
-                return Ok(());
-            }
         }
         record_source_history(self.transfer.client(), versions, self.transfer.output).await
     }

@@ -1,6 +1,5 @@
-//! Reads migration files, and compares them with the cluster's records.
+//! Migration files, and how they compare with the cluster's records.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -8,7 +7,6 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use crate::shared::exit::UserError;
-use crate::shared::output::CommandOutput;
 use crate::tools::commands::sql::read_script;
 
 /// The start of a seed's version.
@@ -17,26 +15,27 @@ pub(super) const SEED_PREFIX: &str = "seed-";
 pub(super) const UNKNOWN_HISTORY: &str = "source-history-unknown";
 /// Stands for any content of a file that the source of `aerodb move` has applied.
 const SOURCE_CONTENT: &str = "-- applied in the source of aerodb move";
-/// The Supabase CLI skips a first file `VERSION_init.sql` from before this day.
-const FIRST_APPLIED_INIT: &str = "20211209";
 /// The hexadecimal digits of a checksum that identify a seed.
 const SEED_DIGITS: usize = 12;
 /// What can follow the version in a file name.
-const SEPARATORS: [char; 2] = ['_', '-'];
+pub(super) const SEPARATORS: [char; 2] = ['_', '-'];
 /// The length of `YYYYMMDD`.
 const DATE_DIGITS: usize = 8;
 /// The length of `YYYYMMDDHHMMSS`.
-const TIMESTAMP_DIGITS: usize = 14;
+pub(super) const TIMESTAMP_DIGITS: usize = 14;
 
 /// A file, as the server takes it.
 #[derive(Clone, Default, Serialize)]
 pub(super) struct MigrationFile {
     pub(super) version: String,
-    name: String,
+    pub(super) name: String,
     pub(super) sql: String,
     /// The name of the file in the directory.
     #[serde(skip)]
-    file_name: String,
+    pub(super) file_name: String,
+    /// Another file has its version, which the Supabase CLI would refuse.
+    #[serde(skip)]
+    pub(super) is_duplicate: bool,
     /// The default grants are revoked before it runs.
     #[serde(skip)]
     pub(super) ends_default_grants: bool,
@@ -51,8 +50,16 @@ pub(super) struct MigrationStatus {
     pub(super) notices: Vec<String>,
     pub(super) needs_migration: bool,
     pub(super) dangers: Vec<String>,
+    pub(super) atomicity: Vec<FileAtomicity>,
     pub(super) buckets: Vec<Value>,
     pub(super) restores: Vec<String>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct FileAtomicity {
+    version: String,
+    is_atomic: bool,
+    remark: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -113,6 +120,19 @@ impl FileState {
     }
 }
 
+impl FileAtomicity {
+    pub(super) fn describe(&self) -> String {
+        let Self { version, is_atomic, remark } = self;
+        match (is_atomic, remark) {
+            (true, None) => format!("{version} is atomic"),
+            (true, Some(condition)) => format!("{version} is atomic {condition}"),
+            (false, reason) => {
+                format!("{version} is not atomic: {}", reason.as_deref().unwrap_or_default())
+            }
+        }
+    }
+}
+
 impl CurrentMigration {
     pub(super) fn describe(&self) -> String {
         let Self { version, phase, step, step_count, batches, .. } = self;
@@ -146,22 +166,13 @@ impl MigrationFile {
         }
     }
 
-    pub(super) fn of_source(version: String) -> Self {
-        Self { version, sql: SOURCE_CONTENT.to_owned(), ..Self::default() }
+    pub(super) fn of_source((version, name): (String, String)) -> Self {
+        Self { version, name, sql: SOURCE_CONTENT.to_owned(), ..Self::default() }
     }
 
     /// Whether its version starts with `day`, written as `YYYYMMDD`, or with a later one.
     pub(super) fn is_dated_from(&self, day: &str) -> bool {
         parse_version(&self.version) >= parse_version(&format!("{day}000000"))
-    }
-
-    /// Whether the Supabase CLI runs it.
-    fn is_run_by_supabase(&self, is_first: bool) -> bool {
-        let is_old_init = is_first
-            && self.name == "init"
-            && self.version.len() == TIMESTAMP_DIGITS
-            && !self.is_dated_from(FIRST_APPLIED_INIT);
-        self.file_name == format!("{}_{}.sql", self.version, self.name) && !is_old_init
     }
 
     pub(super) fn label(&self) -> String {
@@ -170,6 +181,13 @@ impl MigrationFile {
 }
 
 impl MigrationStatus {
+    /// The version, name and checksum of each migration that is applied or unfinished.
+    pub(super) fn list_records(&self) -> Vec<[&str; 3]> {
+        let applied = self.applied.iter().map(|it| [&it.version, &it.name, &it.checksum]);
+        let current = self.current.iter().map(|it| [&it.version, &it.name, &it.checksum]);
+        applied.chain(current).map(|record| record.map(String::as_str)).collect()
+    }
+
     /// Whether `aerodb move` filled the cluster, and it is still unknown whether that covers
     /// `file`. The source cannot have applied a file whose version is a time after the move.
     pub(super) fn may_have_run_in_source(&self, file: &MigrationFile) -> bool {
@@ -202,71 +220,15 @@ impl MigrationStatus {
 /// The place of a version in the order. Seeds and scripts have none. Counters are ordered as
 /// numbers. A date without a full time follows the longer versions that start with it, as its file
 /// name does.
-fn parse_version(version: &str) -> Option<u128> {
+pub(super) fn parse_version(version: &str) -> Option<u128> {
     let digits = version.split(SEPARATORS).next().unwrap_or_default();
     let width = if digits.len() >= DATE_DIGITS { TIMESTAMP_DIGITS } else { 0 };
     let is_number = digits.bytes().all(|byte| byte.is_ascii_digit());
     format!("{digits:9<width$}").parse().ok().filter(|_| is_number)
 }
 
-fn compute_checksum(text: &str) -> String {
+pub(super) fn compute_checksum(text: &str) -> String {
     Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
-}
-
-/// The files of `directory`, in the order of their versions. `is_supabase` leaves out those that
-/// the Supabase CLI skips.
-pub(super) fn read_directory(
-    directory: &Path,
-    is_supabase: bool,
-    output: CommandOutput,
-) -> Result<Vec<MigrationFile>, UserError> {
-    let unreadable = |error: std::io::Error| {
-        let what = format!("cannot read the directory {}", directory.display());
-        UserError::usage(what).why(error.to_string()).remedy("specify it with --dir")
-    };
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(directory).map_err(unreadable)? {
-        let path = entry.map_err(unreadable)?.path();
-        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-        if stem.starts_with('.')
-            || path.is_dir()
-            || !path.extension().is_some_and(|it| it.eq_ignore_ascii_case("sql"))
-        {
-            continue;
-        }
-        let (version, name) = stem.split_once(SEPARATORS).unwrap_or((&*stem, ""));
-        if parse_version(version).is_none() {
-            output.note(format!("skipping {}: expected VERSION_NAME.sql", path.display()));
-            continue;
-        }
-        let (version, name) = (version.to_owned(), name.to_owned());
-        let file_name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        files.push(MigrationFile {
-            version,
-            name,
-            sql: read_script(&path)?,
-            file_name,
-            ..Default::default()
-        });
-    }
-    files.sort_by_cached_key(|file| (parse_version(&file.version), file.file_name.clone()));
-    let mut is_first = true;
-    files.retain(|file| {
-        let is_kept = !is_supabase || file.is_run_by_supabase(std::mem::take(&mut is_first));
-        if !is_kept {
-            output.note(format!(
-                "skipping {}, as the Supabase CLI does: rename it to apply it",
-                file.label()
-            ));
-        }
-        is_kept
-    });
-    // Files can share a version, such as a date. Their names tell the later ones apart.
-    let mut versions = BTreeSet::new();
-    for file in files.iter_mut().filter(|file| !versions.insert(file.version.clone())) {
-        file.version = format!("{}_{}", file.version, file.name);
-    }
-    Ok(files)
 }
 
 /// Reads a seed file. Its version depends on its content, so each content runs once.

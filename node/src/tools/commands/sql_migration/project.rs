@@ -4,7 +4,8 @@ use std::path::Path;
 
 use anyhow::Context;
 
-use super::files::{MigrationFile, read_directory};
+use super::directory::{MigrationDirectory, SkippedFile};
+use super::files::MigrationFile;
 use super::session::MigrationSession;
 use super::{apply_pending, list_pending};
 use crate::tools::commands::project::wants_postgres_rules;
@@ -17,6 +18,7 @@ const LAST_DEFAULT_GRANTS: &str = "20261030";
 pub(super) struct MigrationProject<'a> {
     directory: &'a Path,
     pub(super) files: Vec<MigrationFile>,
+    pub(super) skipped: Vec<SkippedFile>,
     rules: PostgresRules,
 }
 
@@ -31,12 +33,13 @@ impl<'a> MigrationProject<'a> {
         } else {
             PostgresRules::Off
         };
-        let is_supabase = rules != PostgresRules::Off && root.join(CONFIG_FILE).exists();
-        Ok(Self {
-            directory,
-            files: read_directory(directory, is_supabase, session.output)?,
-            rules,
-        })
+        let (status, is_supabase) = (session.read().await?, root.join(CONFIG_FILE).exists());
+        let MigrationDirectory { files, skipped } =
+            MigrationDirectory::read(directory, &status.list_records(), is_supabase)?;
+        for SkippedFile { file, reason } in &skipped {
+            session.output.note(format!("skipping {file}: {reason}"));
+        }
+        Ok(Self { directory, files, skipped, rules })
     }
 
     /// Applies the pending files and `config.toml`, and returns the versions. Restrictions come

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::files::{CurrentMigration, MigrationFile, MigrationStatus};
-use crate::shared::client::{ApiRequest, ClusterClient, Error, segment};
+use crate::shared::client::{ApiRequest, ClusterClient, Error, Problem, segment};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::tools::commands::sql::render_error;
@@ -17,6 +17,8 @@ const BUCKETS: &str = "/storage/v1/bucket";
 const RUN_SNAPSHOT_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
 /// How often a restore is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The advice after a failure that has left nothing behind.
+const UNCHANGED: &str = "it was rolled back; fix the cause and run it again";
 
 pub(super) struct MigrationSession<'a> {
     pub(super) client: &'a ClusterClient,
@@ -29,6 +31,20 @@ fn has_status(error: &Error, status: u16) -> bool {
     error
         .problem()
         .is_some_and(|it| it.status == status || it.body["statusCode"] == in_body.as_str())
+}
+
+/// Whether the cluster, and not the file, has caused the error.
+fn is_temporary(error: &Error) -> bool {
+    error.problem().is_none_or(|problem| [429, 503, 504].contains(&problem.status))
+}
+
+fn describe_failure(version: &str, problem: &Problem) -> UserError {
+    let line = problem.body["step_line"].as_u64().map(|line| format!(" at line {line}"));
+    let what = format!("migration {version} failed{}", line.unwrap_or_default());
+    UserError::failed(what).why(match problem.body["sql"]["sqlstate"].as_str() {
+        Some(sqlstate) => format!("{} (SQLSTATE {sqlstate})", problem.reason()),
+        None => problem.reason(),
+    })
 }
 
 impl MigrationSession<'_> {
@@ -57,16 +73,18 @@ impl MigrationSession<'_> {
         body: &Value,
         files: &[MigrationFile],
     ) -> anyhow::Result<MigrationStatus> {
-        self.post(body).await.map_err(|error| {
-            let located = error.problem().filter(|_| !self.output.is_json()).and_then(|problem| {
-                let file = files.iter().find(|file| problem.body["version"] == file.version)?;
-                Some(format!("{}: {}", file.label(), render_error(problem, &file.sql)))
-            });
-            match located {
-                Some(message) => UserError::failed(message).into(),
-                None => error.into(),
-            }
-        })
+        self.post(body).await.map_err(|error| self.locate_error(error, files))
+    }
+
+    fn locate_error(&self, error: Error, files: &[MigrationFile]) -> anyhow::Error {
+        let located = error.problem().filter(|_| !self.output.is_json()).and_then(|problem| {
+            let file = files.iter().find(|file| problem.body["version"] == file.version)?;
+            Some(format!("{}: {}", file.label(), render_error(problem, &file.sql)))
+        });
+        match located {
+            Some(message) => UserError::failed(message).into(),
+            None => error.into(),
+        }
     }
 
     async fn take_snapshot(&self, prefix: &str, until: Option<String>) -> anyhow::Result<String> {
@@ -102,11 +120,20 @@ impl MigrationSession<'_> {
     pub(super) async fn apply(&self, file: &MigrationFile) -> anyhow::Result<()> {
         let snapshot = self.take_snapshot("migration-step", None).await?;
         let start = json!({ "action": "start", "file": file, "snapshot": snapshot });
-        let started = self.send(&start, std::slice::from_ref(file)).await;
+        let started = self.post(&start).await;
         if self.read().await?.current.is_none_or(|current| current.snapshot != snapshot) {
             self.delete_snapshot(&snapshot).await;
         }
-        started?;
+        let started = started.map_err(|error| match error.problem() {
+            // An atomic file has failed.
+            Some(problem) if problem.body["step_line"].is_u64() && !is_temporary(&error) => {
+                describe_failure(&file.version, problem).remedy(UNCHANGED).into()
+            }
+            _ => self.locate_error(error, std::slice::from_ref(file)),
+        });
+        for notice in started?.notices {
+            self.output.note(format!("WARNING:  {notice}"));
+        }
         self.complete(&file.version).await
     }
 
@@ -140,30 +167,30 @@ impl MigrationSession<'_> {
         }
     }
 
+    /// Has the cluster undo the migration if that is safe.
     async fn explain_failure(&self, version: &str, error: Error) -> anyhow::Error {
-        let Some(problem) = error.problem() else {
+        let Some(problem) = error.problem().filter(|_| !is_temporary(&error)) else {
             self.output.note("The migration is unfinished; run `aerodb migration resume`.");
             return error.into();
         };
-        let line = problem.body["step_line"].as_u64().map(|line| format!(" at line {line}"));
-        let what = format!("migration {version} failed{}", line.unwrap_or_default());
-        let sql = &problem.body["sql"];
-        let failure = UserError::failed(what).why(match sql["sqlstate"].as_str() {
-            Some(sqlstate) => format!("{} (SQLSTATE {sqlstate})", problem.reason()),
-            None => problem.reason(),
-        });
+        let failure = describe_failure(version, problem);
         if let Ok(current) = self.require_current().await
-            && self.act("abandon", version).await.is_ok_and(|status| status.current.is_none())
+            && current.version == version
         {
-            self.delete_snapshot(&current.snapshot).await;
-            return failure.remedy("it changed nothing; fix the cause and run it again").into();
+            if let Err(error) = self.act("abandon", version).await {
+                self.output.note(format!("warning: while undoing the migration: {error}"));
+            }
+            if self.read().await.is_ok_and(|status| status.current.is_none()) {
+                self.delete_snapshot(&current.snapshot).await;
+                return failure.remedy(UNCHANGED).into();
+            }
         }
         let remedy = if ["index_failed", "reference_failed"].contains(&problem.code().as_str()) {
             "run `aerodb migration revert`, fix the rows and apply the file again. The table stays \
-             closed until then"
+             unavailable until then"
         } else {
             "fix the rows and run `aerodb migration resume`, or run `aerodb migration revert`. \
-             Tables and functions whose access it changes stay closed until then"
+             Tables and functions whose access it changes stay unavailable until then"
         };
         failure.remedy(remedy).into()
     }

@@ -69,7 +69,22 @@ impl TestProject {
 
 async fn count_visible_rows(client: &TestClient, table: &str) -> usize {
     let response = client.with_token(None).get(&format!("/rest/v1/{table}")).await.unwrap();
-    response.body.as_array().map_or(0, Vec::len)
+    response.ok().unwrap().body.as_array().unwrap().len()
+}
+
+/// Checks that reads and writes of an anonymous caller get 503, on both APIs.
+async fn expect_unavailable(client: &TestClient, table: &str) {
+    let anonymous = client.with_token(None);
+    for path in [format!("/rest/v1/{table}"), format!("/api/{table}")] {
+        let inserted = anonymous.post(&path, &json!({})).await.unwrap();
+        for response in [anonymous.get(&path).await.unwrap(), inserted] {
+            assert!(
+                response.status == 503 && response.header("retry-after").is_some(),
+                "{response}"
+            );
+            assert!(response.body.to_string().contains("until migration 20"), "{response}");
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,8 +124,19 @@ async fn migrations_are_checked_recorded_and_applied_once() {
     project.write("30_later.sql", "select 2;");
     project.run(&cluster, &["status"], 0, &["out of order", "changed"]).await;
     project.run(&cluster, &["up"], 1, &["15_old.sql is older"]).await;
-    project.run(&cluster, &["mark", "30"], 0, &["marked 15, 30"]).await;
-    project.run(&cluster, &["up"], 0, &["no pending"]).await;
+    // Accepting a changed file does not record one that never ran.
+    project.run(&cluster, &["mark", "30"], 0, &["marked 30"]).await;
+    project.run(&cluster, &["up"], 1, &["15_old.sql is older"]).await;
+    project.run(&cluster, &["mark", "15"], 0, &["marked 15"]).await;
+    project.write("10_items_down.sql", "drop table items;");
+    project.run(&cluster, &["up"], 0, &["no pending", "skipping 10_items_down.sql"]).await;
+
+    let history = "select version, name from supabase_migrations.schema_migrations order by 1";
+    let expected = json!([["10", "items"], ["15", "old"], ["20", "reshape"], ["30", "later"]]);
+    assert_eq!(client.query_rows(history).await.unwrap(), expected);
+    let deleted =
+        client.run_sql("delete from supabase_migrations.schema_migrations").await.unwrap();
+    assert_eq!(deleted.body["sql"]["sqlstate"], "0A000", "{}", deleted.body);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -126,7 +152,7 @@ async fn a_failed_migration_stays_closed_and_is_reverted_or_resumed() {
          alter table secrets enable row level security;",
     );
     project.run(&cluster, &["up"], 1, &["line 4", "23514"]).await;
-    assert_eq!(count_visible_rows(&client, "secrets").await, 0);
+    expect_unavailable(&client, "secrets").await;
     assert_eq!(count_visible_rows(&client, "items").await, 5);
     check(&cluster, &["sql", "create table other (id text primary key)"], 1, &["unfinished"]).await;
 
@@ -147,6 +173,17 @@ async fn a_failed_migration_stays_closed_and_is_reverted_or_resumed() {
 async fn a_backfill_writes_each_row_once_when_the_leader_is_killed() {
     let cluster = Cluster::start(3, Options::unproxied()).await.unwrap();
     let project = TestProject::create(&cluster, 4_500).await;
+    // A limit of 300 rows for each transaction forces batches on a small table.
+    let limit = "
+        create function limit_rows() returns trigger language plpgsql as $$
+        declare n int := coalesce(nullif(current_setting('test.rows', true), ''), '0')::int + 1;
+        begin
+          if n > 300 then raise exception 'too many rows' using errcode = '54000'; end if;
+          perform set_config('test.rows', n::text, true);
+          return new;
+        end $$;
+        create trigger limit_rows before update on items for each row execute function limit_rows()";
+    cluster.define_sql(limit).await.unwrap();
     project.write(
         "20_backfill.sql",
         "alter table items add column size int not null default 1;
@@ -226,7 +263,7 @@ async fn an_unfinished_migration_refuses_what_would_reopen_or_corrupt_it() {
          alter table drafts enable row level security;",
     );
     project.run(&cluster, &["up"], 1, &["line 2"]).await;
-    assert_eq!(count_visible_rows(&client, "drafts").await, 0);
+    expect_unavailable(&client, "drafts").await;
     let anonymous = client.with_token(None);
     assert!(anonymous.call_rpc("count_items", &json!({})).await.unwrap().ok().is_err());
     let refused = client.run_sql("update items set amount = 9 where id = 1").await.unwrap();
@@ -291,16 +328,66 @@ async fn blocks_mix_definitions_rows_and_buckets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_stays_closed_while_its_new_unique_index_is_not_enforced() {
+async fn a_failed_file_is_reverted_unless_that_discards_a_write() {
     let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
     let (project, client) = (TestProject::create(&cluster, 5).await, cluster.client(1));
-    project.write("20_unique.sql", "create unique index items_hits on items (hits);");
-    project.run(&cluster, &["up"], 1, &["items_hits"]).await;
-    assert_eq!(count_visible_rows(&client, "items").await, 0);
-    // No policy allows deletes, so they affect no row, except that a closed table refuses them.
     let anonymous = client.with_token(None);
-    assert_eq!(anonymous.delete("/rest/v1/items?id=eq.1").await.unwrap().status, 401);
-    check(&cluster, &["migration", "revert", "--yes"], 0, &["reverted 20"]).await;
-    assert_eq!(anonymous.delete("/rest/v1/items?id=eq.1").await.unwrap().status, 204);
+    let sql = "create table tags (id int primary key);
+               alter table items add column color text;
+               create unique index items_hits on items (hits);";
+    project.write("20_unique.sql", sql);
+    project.run(&cluster, &["up", "--dry-run"], 0, &["20 is not atomic"]).await;
+    project.run(&cluster, &["up"], 1, &["items_hits", "rolled back"]).await;
     assert_eq!(count_visible_rows(&client, "items").await, 5);
+    assert!(client.query_rows("select color from items").await.is_err());
+
+    for (write, is_kept) in [
+        ("update items set label = 'new' where id = 1", false),
+        ("update items set color = 'red' where id = 1", true),
+        ("insert into tags values (1)", true),
+    ] {
+        // The write comes between the failure and the command's request to undo the file.
+        let file = json!({ "version": "20", "name": "unique", "sql": sql });
+        let start = json!({ "action": "start", "file": file, "snapshot": "unused" });
+        client.post("/admin/sql/migrations", &start).await.unwrap().ok().unwrap();
+        let advance = json!({ "action": "advance", "version": "20" });
+        while client.post("/admin/sql/migrations", &advance).await.unwrap().status == 200 {}
+        client.query_rows(write).await.unwrap();
+        let advice = if is_kept { "aerodb migration revert" } else { "rolled back" };
+        project.run(&cluster, &["up"], 1, &[advice]).await;
+        if is_kept {
+            expect_unavailable(&client, "items").await;
+            assert_eq!(anonymous.delete("/rest/v1/items?id=eq.1").await.unwrap().status, 503);
+            check(&cluster, &["migration", "revert", "--yes"], 0, &["reverted 20"]).await;
+        }
+        // No policy allows deletes, so they affect no row.
+        assert_eq!(anonymous.delete("/rest/v1/items?id=eq.1").await.unwrap().status, 204);
+    }
+    let label = client.query_rows("select label from items where id = 1").await.unwrap();
+    assert_eq!(label, json!([["new"]]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dropped_table_survives_an_atomic_file_and_returns_with_a_revert() {
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
+    let (project, client) = (TestProject::create(&cluster, 1).await, cluster.client(1));
+    let drafts = "
+        create type stage as enum ('new', 'old');
+        create table drafts (
+          id bigint generated by default as identity primary key, number serial, stage stage);
+        insert into drafts (stage) values ('new'), ('old')";
+    cluster.define_sql(drafts).await.unwrap();
+    let failing = "drop table drafts;\ndrop type stage;\ninsert into items (id) values (1);";
+    project.write("20_merge.sql", failing);
+    project.run(&cluster, &["up", "--dry-run"], 0, &["20 is atomic"]).await;
+    project.run(&cluster, &["up"], 1, &["line 3", "23505", "rolled back"]).await;
+    assert_eq!(client.query_rows("select count(*) from drafts").await.unwrap(), json!([[2]]));
+
+    project.write("20_merge.sql", format!("{failing}\ncreate table later (id int primary key);"));
+    project.run(&cluster, &["up"], 1, &["line 3", "aerodb migration revert"]).await;
+    check(&cluster, &["migration", "revert", "--yes"], 0, &["reverted 20"]).await;
+    project.write("20_merge.sql", "insert into drafts (stage) values ('new');");
+    project.run(&cluster, &["up"], 0, &["applied 20"]).await;
+    let rows = client.query_rows("select * from drafts order by id").await.unwrap();
+    assert_eq!(rows, json!([[1, 1, "new"], [2, 2, "old"], [3, 3, "new"]]));
 }

@@ -9,6 +9,7 @@ mod exposed_schemas;
 mod extensions;
 mod filters;
 mod indexes;
+mod migration_files;
 mod oracle;
 mod outbound;
 mod persistence;

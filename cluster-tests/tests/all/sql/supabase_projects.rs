@@ -130,6 +130,11 @@ async fn only_an_empty_cluster_gets_the_rules() -> Result<()> {
     let output = used.run(MOVE, 0).await?;
     assert!(output.contains("auth.enable_signup") && !output.contains(UNCHANGED), "{output}");
     assert_eq!(used.read_definitions().await?["postgres_rules"], false);
+    // The files are treated alike without the rules.
+    used.write("supabase/migrations/1_old.sql", "delete from books")?;
+    used.write("supabase/migrations/2-manual.sql", "delete from books")?;
+    let output = used.run(UP, 1).await?;
+    assert!(output.contains("may have run already") && output.contains("skipping 2-"), "{output}");
 
     let new = ProjectFixture::start(&[]).await?;
     for command in ["init", "project pull", "project push", "project push --delete --yes"] {
@@ -141,7 +146,8 @@ async fn only_an_empty_cluster_gets_the_rules() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_that_the_source_applied_do_not_run_again() -> Result<()> {
-    let history = "COPY supabase_migrations.schema_migrations (version) FROM stdin;\n1\n\\.\n";
+    let history =
+        "COPY supabase_migrations.schema_migrations (version, name) FROM stdin;\n1\told\n\\.\n";
     for history in [history, ""] {
         let project = ProjectFixture::with_dump(history).await?;
         project.run(MOVE, 0).await?;
@@ -153,6 +159,8 @@ async fn files_that_the_source_applied_do_not_run_again() -> Result<()> {
         }
         project.run(UP, 0).await?;
         assert_eq!(project.count("/rest/v1/books").await?, 3);
+        let names = "select name from supabase_migrations.schema_migrations order by version";
+        assert_eq!(project.service.query_rows(names).await?, json!([["old"], ["new"]]));
     }
     let project = ProjectFixture::with_dump("").await?;
     project.run(MOVE, 0).await?;

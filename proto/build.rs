@@ -17,7 +17,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         config = config.boxed(format!("aerodb.v1.Collection.{rare}"));
     }
     config = config.boxed("aerodb.v1.CollectionInfo.collection").boxed("aerodb.v1.Refusal.sql");
-    config = config.boxed("aerodb.v1.Command.cron_run");
+    config = config.boxed("aerodb.v1.Command.cron_run").boxed("aerodb.v1.ChangeSettings.columns");
     config.compile_fds(descriptors)?;
     Ok(())
 }

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aerodb_proto::{Collection, RevisionRange, SqlDefinitions};
+use aerodb_proto::{Collection, ColumnChange, RevisionRange, SqlDefinitions};
 use aerodb_sql::RowOperation;
 use prost::Message;
 
+use crate::column_changes;
 use crate::credential::USERS;
 use crate::date_time::InCollection;
 use crate::error::Error;
@@ -18,6 +19,7 @@ use crate::policy::CollectionPolicies;
 use crate::schema::Schema;
 use crate::schema::versions::SchemaVersions;
 use crate::sql::{OBJECTS_COLLECTION, SQL_COLLECTION, SchemaCache, SqlSchema};
+use crate::state::record::DocumentRecord;
 use crate::state::{META, keys};
 
 /// The id of the system collection of API keys.
@@ -49,6 +51,8 @@ pub struct Catalog {
     /// Revisions at which a restore had written only a part, for each collection that has some, by
     /// its id.
     unsettled: BTreeMap<u32, Vec<RevisionRange>>,
+    /// The column changes that alter stored versions, for each table that has some, by its ID.
+    column_changes: BTreeMap<u32, Arc<[ColumnChange]>>,
     sql: SchemaCache,
 }
 
@@ -160,6 +164,34 @@ impl Catalog {
         let Some(unsettled) = self.unsettled.get(&collection) else { return revision };
         let range = unsettled.iter().find(|range| (range.first..=range.last).contains(&revision));
         range.map_or(revision, |range| range.first - 1)
+    }
+
+    /// The changes that [`column_changes::upgrade_body`] applies to the versions of a collection.
+    #[inline]
+    pub(crate) fn column_changes(&self, collection: u32) -> &[ColumnChange] {
+        self.column_changes.get(&collection).map_or(&[], |changes| changes)
+    }
+
+    /// A stored version with the collection's current columns.
+    #[inline]
+    pub(crate) fn upgrade_record(
+        &self,
+        collection: u32,
+        mut record: Option<DocumentRecord>,
+    ) -> Result<Option<DocumentRecord>, Error> {
+        if let Some(record) = &mut record {
+            column_changes::upgrade_record(self.column_changes(collection), record)?;
+        }
+        Ok(record)
+    }
+
+    /// A catalog through which the rows of `collection` have the columns that they had at
+    /// `revision`. The indexes and policies of that collection do not match them.
+    pub(crate) fn with_columns_at(&self, collection: u32, revision: u64) -> Self {
+        let earlier = self.column_changes(collection).iter().filter(|it| it.revision <= revision);
+        let mut catalog = self.clone();
+        catalog.column_changes.insert(collection, earlier.cloned().collect());
+        catalog
     }
 
     /// Whether a restore is writing to a collection.
@@ -306,6 +338,13 @@ impl Catalog {
             true => drop(self.unsettled.remove(&collection.id)),
             false => drop(self.unsettled.insert(collection.id, unsettled)),
         }
+        let changes = collection.column_changes.iter().filter(|it| column_changes::alters_rows(it));
+        let changes: Arc<[ColumnChange]> = changes.cloned().collect();
+        if changes.is_empty() {
+            self.column_changes.remove(&collection.id);
+        } else {
+            self.column_changes.insert(collection.id, changes);
+        }
         // This looks at the references of all collections.
         if !has_same_references {
             // While a dropped one comes back, what it refers to must stay.
@@ -324,6 +363,7 @@ impl Catalog {
             self.policies.remove(&collection.id);
             self.defaults.remove(&collection.id);
             self.unsettled.remove(&collection.id);
+            self.column_changes.remove(&collection.id);
             self.relate(collection.id, true);
             self.sql = self.sql.succeed();
         }

@@ -9,6 +9,7 @@ pub mod apply;
 pub mod audit_chain;
 mod body;
 mod catalog;
+pub mod column_changes;
 pub mod credential;
 mod date_time;
 pub mod decide;

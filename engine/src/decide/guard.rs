@@ -433,7 +433,8 @@ impl OverlayWriter<'_> {
         let snapshot = self.overlay.snapshot();
         let applied = snapshot.get(DOC, &keys::doc(to.id, id.as_bytes())).map_err(Error::from)?;
         let applied = applied.map(DocumentRecord::decode).transpose().map_err(Error::from)?;
-        if let Some(applied) = applied.filter(|applied| applied.revision <= revision) {
+        let applied = applied.filter(|applied| applied.revision <= revision);
+        if let Some(applied) = self.overlay.catalog().upgrade_record(to.id, applied)? {
             return self.is_visible(to, &applied);
         }
         let (from, end) = (
@@ -446,8 +447,9 @@ impl OverlayWriter<'_> {
             .map_err(Error::from)?
             .map(|(_, value)| HistoryRecord::decode(value.to_vec()))
             .transpose();
-        match former.map_err(Error::from)? {
-            Some(former) => self.is_visible(to, &former.document),
+        let former = former.map_err(Error::from)?.map(|former| former.document);
+        match self.overlay.catalog().upgrade_record(to.id, former)? {
+            Some(former) => self.is_visible(to, &former),
             None => Ok(false),
         }
     }

@@ -67,6 +67,7 @@ use guard::PolicyGuard;
 pub use numbers::{NUMBER_MAX, is_made_up, read_last_id, take_ids, take_ids_before, taken_ids};
 use overlay::Overlay;
 pub use preview::{preview_insert, preview_update};
+pub(crate) use references::name_reference;
 pub use sessions::CommandNumber;
 pub use sql::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub use sql_definitions::detach_copy;

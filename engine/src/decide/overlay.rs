@@ -6,6 +6,7 @@
 //! [`Overlay::discard`].
 
 mod changed_keys;
+mod pending_columns;
 mod write_log;
 
 use std::cell::RefCell;
@@ -54,6 +55,8 @@ pub(super) struct Overlay {
     pub(super) sql: SqlState,
     catalog: Arc<Catalog>,
     staged_catalog: Option<Catalog>,
+    /// The bodies that pending documents had before the staged column changes.
+    upgraded_bodies: Vec<(DocKey, Bytes)>,
     /// As the command being decided leaves it.
     next_collection_id: u32,
     /// After the last command that was accepted.
@@ -135,6 +138,7 @@ impl Overlay {
             feature_level: current.meta.level_in_force(),
             catalog: current.catalog.clone(),
             staged_catalog: None,
+            upgraded_bodies: Vec::new(),
             idempotency: HashMap::default(),
             idempotency_bytes: current.meta.idempotency_bytes,
             outcomes: HashMap::default(),
@@ -220,7 +224,7 @@ impl Overlay {
             found.push(known.cloned().flatten());
         }
         for (place, document) in places.into_iter().zip(self.engine.current().documents(&keys)?) {
-            found[place] = document;
+            found[place] = self.catalog().upgrade_record(collection, document)?;
         }
         Ok(found)
     }
@@ -271,7 +275,10 @@ impl Overlay {
     fn decided(&self, collection: u32, id: &str) -> Result<Option<DocumentRecord>, Error> {
         match self.pending(collection, id) {
             Some(pending) => Ok(pending.clone()),
-            None => self.engine.current().document(&keys::doc(collection, id.as_bytes())),
+            None => {
+                let stored = self.engine.current().document(&keys::doc(collection, id.as_bytes()));
+                self.catalog().upgrade_record(collection, stored?)
+            }
         }
     }
 
@@ -572,6 +579,7 @@ impl Overlay {
             catalog.revision = revision;
             self.sizes = CollectionSizes::new(&catalog);
             self.catalog = Arc::new(catalog);
+            self.upgraded_bodies.clear();
             self.forget_changed_keys();
         }
     }
@@ -590,6 +598,7 @@ impl Overlay {
         self.staged_progress.clear();
         self.next_collection_id = self.decided_collection_id;
         self.staged_catalog = None;
+        self.restore_pending();
     }
 
     pub(super) fn idempotency(&self, digest: &[u8]) -> Result<Option<IdempotencyRecord>, Error> {

@@ -128,7 +128,10 @@ fn decided_bytes(overlay: &mut Overlay, collection: u32) -> Result<u64, Error> {
         let applied = applied.map(DocumentRecord::decode).transpose()?;
         bytes = (bytes + stored_bytes(pending)).saturating_sub(stored_bytes(applied.as_ref()));
     }
-    overlay.sizes.bytes.insert(collection, bytes);
+    // After a column change, decide does not see the stored size of the versions that it replaces.
+    if overlay.catalog().column_changes(collection).is_empty() {
+        overlay.sizes.bytes.insert(collection, bytes);
+    }
     Ok(bytes)
 }
 

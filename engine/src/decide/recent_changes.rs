@@ -22,6 +22,13 @@ pub(super) fn changed_since(
     events_max: usize,
 ) -> Result<BTreeSet<String>, DecideError> {
     check_kept(overlay, collection, revision)?;
+    // A column change alters every document, and has no events.
+    if overlay.catalog().column_changes(collection).last().is_some_and(|it| it.revision > revision)
+    {
+        let detail =
+            "the table's columns changed after the request was prepared: retry the request";
+        return Err(refusal("prepared_too_early", detail).into());
+    }
     let snapshot = overlay.snapshot();
     let (from, end) =
         (keys::change(collection, revision.saturating_add(1), 0), keys::collection_end(collection));

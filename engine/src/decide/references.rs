@@ -21,6 +21,7 @@ use std::sync::Arc;
 use aerodb_proto as proto;
 use proto::{Refusal, Violation};
 
+pub(crate) use declare::name_reference;
 pub(super) use declare::{create_references, replace_references};
 pub(super) use pending::{PendingReferrers, ReferrerScan, entries, referring};
 

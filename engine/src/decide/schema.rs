@@ -17,7 +17,7 @@ use proto::{
 
 use super::documents::{CommitStamp, DecideError, TargetCollection};
 use super::overlay::Overlay;
-use super::{OperationDecision, date_times, indexes, references, refusal};
+use super::{OperationDecision, date_times, indexes, references, refusal, sql_definitions};
 use crate::limits::Limits;
 use crate::schema::{Schema, ValidationFailure, integer_references};
 use crate::state::keys::SCHEMA_WALK;
@@ -80,6 +80,10 @@ pub(super) fn change(
         _ => indexes::writable(overlay, &change.collection, "nothing was changed")?,
     };
     let mut after = before.clone();
+    let mut cleared = match &change.columns {
+        Some(columns) => sql_definitions::change_columns(overlay, &mut after, columns, place)?,
+        None => Vec::new(),
+    };
     if let Some(seconds) = change.history_retention_seconds {
         after.history_retention_seconds = seconds;
     }
@@ -112,12 +116,16 @@ pub(super) fn change(
     } else if let Some(wanted) = wanted(&before, change)? {
         set(&mut after, wanted, place);
     }
-    let mut cleared = match &change.references {
-        Some(wanted) => {
-            references::replace_references(overlay, &mut after, &wanted.references, place, limits)?
-        }
-        None => Vec::new(),
-    };
+    // The earlier schema describes other columns, and the planner knows that the rows fit this one.
+    if after.column_changes != before.column_changes
+        && let Some(next) = after.next_schema.take_if(|it| it.created_revision == place.revision)
+    {
+        after.schema = Some(next);
+    }
+    if let Some(wanted) = &change.references {
+        let wanted = &wanted.references;
+        cleared.extend(references::replace_references(overlay, &mut after, wanted, place, limits)?);
+    }
     if change.schema.is_some() {
         cleared.extend(date_times::retry_failed(&mut after));
     }
@@ -152,7 +160,11 @@ pub(super) fn change(
         // Documents are held against the schema in another way now.
         after.schema_version = place.revision;
     }
-    indexes::replace_collection(overlay, after, place, cleared, effects)
+    let decision = indexes::replace_collection(overlay, after, place, cleared, effects)?;
+    if change.columns.is_some() {
+        overlay.upgrade_pending(before.id, place.revision)?;
+    }
+    Ok(decision)
 }
 
 /// The defaults that a command asks for; none where they are empty.

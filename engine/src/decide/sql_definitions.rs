@@ -10,10 +10,11 @@ use aerodb_proto::{
 use aerodb_sql::SqlError;
 use prost::Message;
 
-use super::documents::{self, DecideError, OverlayWriter};
+use super::documents::{self, CommitStamp, DecideError, OverlayWriter};
 use super::overlay::Overlay;
 use super::{refusal, snapshots, system};
 use crate::catalog::is_system;
+use crate::column_changes::{self, ColumnChangeError};
 use crate::engine::decode_meta;
 use crate::field_access::name_field;
 use crate::levels;
@@ -63,6 +64,29 @@ pub(super) fn check_empty_tables(overlay: &Overlay, change: &ChangeSql) -> Resul
         }
     }
     Ok(())
+}
+
+/// Records added, renamed and dropped columns in `collection`. Returns the indexes whose entries
+/// must be deleted.
+pub(super) fn change_columns(
+    overlay: &Overlay,
+    collection: &mut Collection,
+    columns: &proto::ChangeColumns,
+    stamp: CommitStamp,
+) -> Result<Vec<u32>, DecideError> {
+    overlay.require_level(proto::FEATURE_LEVEL_9, "Changing columns without a rewrite")?;
+    let latest = collection.column_changes.last().map_or(0, |change| change.revision);
+    let mut pending = overlay.pending_since(collection.id, 0).filter_map(|(_, it)| it);
+    // The overlay has upgraded these documents, and no longer has the values that a revert needs.
+    if columns.revert_revision.is_some() && pending.any(|it| it.revision < latest) {
+        let detail = "earlier writes to the table are still being applied: retry the request";
+        return Err(refusal("conflict", detail).into());
+    }
+    column_changes::change_columns(collection, columns, stamp.revision).map_err(|error| match error
+    {
+        ColumnChangeError::Storage(error) => error.into(),
+        ColumnChangeError::TooMany(_) => refusal("too_large", error.to_string()).into(),
+    })
 }
 
 /// Whether `change` removes a column of `collection`, whose values SQL then no longer shows.
@@ -149,7 +173,8 @@ fn change_table(
 fn track_dropped_fields(before: &Collection, after: &mut Collection, revision: u64) {
     let [old, new]: [BTreeSet<String>; 2] =
         [before, &*after].map(|it| list_sql_columns(it).iter().map(name_field).cloned().collect());
-    if after.dropped_fields.iter().any(|field| new.contains(field)) {
+    let vacated = after.column_changes.iter().filter(|it| it.revision == revision);
+    if vacated.map(|it| &it.from).chain(&after.dropped_fields).any(|field| new.contains(field)) {
         after.client_history_start = revision;
         after.dropped_fields.retain(|field| !new.contains(field));
     }
@@ -234,6 +259,7 @@ fn check_rpc_names(
 /// name the original table, so it cannot keep them. Policies alone may allow writes that those
 /// triggers and checks refused, so the copy's policies allow only reads.
 pub fn detach_copy(copy: &mut Collection) {
+    copy.column_changes.clear();
     if copy.sql_table.take().is_none() {
         return;
     }

@@ -213,7 +213,11 @@ impl MappedTable {
         Ok(())
     }
 
-    fn write_column(&self, at: usize, value: &SqlValue) -> SqlResult<Value> {
+    /// The JSON that stores `value` in the column at position `at`.
+    ///
+    /// # Errors
+    /// When the value cannot be stored.
+    pub fn write_column(&self, at: usize, value: &SqlValue) -> SqlResult<Value> {
         let column_type = &self.table.definition.columns[at].column_type;
         let storage = &self.layout.columns[at];
         store_value(value, column_type, storage.form, storage.is_exact)

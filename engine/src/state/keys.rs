@@ -77,6 +77,11 @@ pub(crate) fn ids_end() -> Vec<u8> {
     vec![IDS_END]
 }
 
+/// The collection in a `doc` key.
+pub(crate) fn doc_collection(key: &[u8]) -> u32 {
+    key.first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes))
+}
+
 /// The id in a `doc` key.
 pub(crate) fn doc_id(key: &[u8]) -> &[u8] {
     key.get(4..).unwrap_or_default()

@@ -50,6 +50,7 @@ use statistics::StatisticsCache;
 pub use crate::state::record::ChangeKind;
 
 use crate::catalog::{API_KEYS, Catalog, is_system};
+use crate::column_changes;
 use crate::credential::{CredentialError, Principal, SERVICE_KEYS, identify};
 use crate::derived_cache::DerivedCache;
 use crate::document_cache::DocumentCache;
@@ -338,14 +339,27 @@ impl StateView {
 
     fn document(&self, collection: u32, id: &[u8]) -> Result<Option<DocumentRecord>, QueryError> {
         let key = keys::doc(collection, id);
-        if let Some(document) = self.unless_newer(self.document_cache.get(&key))? {
-            return Ok(Some(document));
+        let mut found = self.unless_newer(self.document_cache.get(&key))?;
+        if found.is_none() {
+            let stored = self.snapshot.get(DOC, &key)?;
+            found = stored.map(|stored| self.to_cache(&key, stored)).transpose()?;
         }
-        self.snapshot.get(DOC, &key)?.map(|stored| self.to_cache(&key, stored)).transpose()
+        Ok(self.catalog.upgrade_record(collection, found)?)
     }
 
-    /// Several documents, in the order of their `keys`.
+    /// Several documents of one collection, in the order of their `keys`.
     fn documents(&self, keys: &PackedKeys) -> Result<Vec<Option<DocumentRecord>>, QueryError> {
+        let mut found = self.read_stored(keys)?;
+        let collection = keys.iter().next().map_or(0, keys::doc_collection);
+        let changes = self.catalog.column_changes(collection);
+        for record in found.iter_mut().flatten() {
+            column_changes::upgrade_record(changes, record)?;
+        }
+        Ok(found)
+    }
+
+    /// Several documents as they were written, in the order of their `keys`.
+    fn read_stored(&self, keys: &PackedKeys) -> Result<Vec<Option<DocumentRecord>>, QueryError> {
         let mut keys: Vec<&[u8]> = keys.iter().collect();
         let found =
             self.document_cache.get_many(&keys).into_iter().map(|cached| self.unless_newer(cached));

@@ -6,6 +6,7 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlDefinitions, SqlTableSchema};
 use aerodb_sql::SqlError;
 
+use super::column_edits::{EditedTable, follow_edits};
 use super::cursor::{advise, exceed, refuse};
 use super::foreign_keys::check_key_targets;
 use super::index_forms::{SERVES_NO_QUERY, choose_forms};
@@ -17,7 +18,7 @@ use super::model::{
 use super::reader::DefinitionReader;
 use super::records::{describe_definitions, describe_native, describe_table};
 use super::render::{quote_key, render_definitions, render_table};
-use super::rewrites::{TableVersion, describe_rewrite};
+use super::rewrites::{ExistingRows, TableVersion, describe_rewrite};
 use super::row_constraints::list_triggered;
 use super::translate::translate_model;
 use super::validate::{bind_expressions, check_storage, run_probe};
@@ -82,19 +83,37 @@ pub(super) fn plan_changes(
             table: Some(record.clone()),
             is_recreated: before.is_some(),
             requires_empty: None,
+            columns: None,
         };
         let (old_table, old_record) = (old.model.tables.get(key), old.find_record(&after.name));
         if let (Some(before), Some(old_table), Some(old_record)) = (before, old_table, old_record)
             && !(is_incremental && table.is_new)
         {
-            let from = TableVersion { model: &old.model, table: old_table, record: old_record };
+            let (compiled, now_micros) = (&wanted.compiled, old.stored.now_micros);
+            let (mut followed, mut initial) = (None, None);
+            if is_incremental && !old.stored.is_below_level_9 {
+                let (stored, wanted) = (old_record, record);
+                let edited = EditedTable { key, table, stored, wanted, compiled, now_micros };
+                let (columns, values) = edited.plan_columns();
+                (change.columns, initial) = (columns, Some(values));
+                followed = Some(follow_edits(&reader.model, key, old_record));
+            }
+            let known = followed.as_ref().unwrap_or(old_record);
+            let from = TableVersion { model: &old.model, table: old_table, record: known };
             let to = TableVersion { model: &reader.model, table, record };
-            let rewrite = describe_rewrite(key, from, to, &wanted.compiled);
+            let rows = ExistingRows { initial: initial.as_ref(), compiled, now_micros };
+            let rewrite = describe_rewrite(key, from, to, rows);
             change.requires_empty = rewrite.or_else(|| unverified.get(key).cloned());
             let differs =
                 |member: &&str| before.definition.get(*member) != after.definition.get(*member);
             change.is_recreated = ["ids", "id_name"].iter().any(differs);
-            if old_record == record && is_same(before, after) && change.requires_empty.is_none() {
+            if change.is_recreated {
+                let reason =
+                    || format!("renaming the key of {} requires it to be empty", after.name);
+                change.requires_empty.get_or_insert_with(reason);
+            }
+            let affects_rows = change.requires_empty.is_some() || change.columns.is_some();
+            if old_record == record && is_same(before, after) && !affects_rows {
                 continue;
             }
         } else if before.is_some() && !is_incremental {
@@ -167,7 +186,13 @@ fn add_row_constraints(
                      migration checks its rows (`aerodb sql --batched`)",
                     describe_key(key)
                 );
-                unverified.insert(key.clone(), reason);
+                // A renamed column changes the function, but not what the rows satisfy.
+                let is_renamed = !old.stored.is_below_level_9
+                    && constraint.index.origin.is_none()
+                    && !table.column_edits.is_empty();
+                if !is_renamed {
+                    unverified.insert(key.clone(), reason);
+                }
             }
             record.triggers.push(trigger);
             wanted.definitions.functions.push(function);

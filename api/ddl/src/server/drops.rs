@@ -217,7 +217,7 @@ impl DefinitionReader {
         table.columns.retain(|column| column.name != name);
         table.column_grants.rename_column(name, None);
         table.inexact_columns.remove(name);
-        table.rewritten_columns.insert(name.to_owned());
+        table.column_edits.push(super::column_edits::ColumnEdit::Drop(name.to_owned()));
         table.checks.retain(|check| !mentions(&check.expression, name));
         table.foreign_keys.retain(|key| key.columns.iter().all(|column| column != name));
         table.indexes.retain(|index| {

@@ -8,6 +8,7 @@ pub(crate) mod api_settings;
 mod blocks;
 mod catalog_views;
 mod changes;
+mod column_edits;
 mod column_grants;
 mod constraints;
 mod cursor;
@@ -55,7 +56,7 @@ mod views;
 
 use std::collections::BTreeMap;
 
-use aerodb_proto::{SqlDefinitions, SqlNotice, SqlTableSchema};
+use aerodb_proto::{ChangeColumns, SqlDefinitions, SqlNotice, SqlTableSchema};
 use aerodb_sql::{SqlError, SqlResult, contain_panics};
 use serde_json::Value;
 
@@ -85,8 +86,12 @@ pub struct StoredCatalog {
     pub definitions: SqlDefinitions,
     /// All user collections, including those that SQL did not create.
     pub collections: Vec<StoredCollection>,
-    /// Whether new indexes must have forms that nodes at feature level 8 can maintain.
+    /// Whether new indexes must have forms that nodes at feature level 8 can maintain, and column
+    /// changes must rewrite the rows.
     pub is_below_level_9: bool,
+    /// The time that existing rows get in an added column with the default `now()`, in microseconds
+    /// since 1970.
+    pub now_micros: i64,
 }
 
 /// A user collection.
@@ -157,6 +162,8 @@ pub struct CollectionChange {
     pub is_recreated: bool,
     /// The error message for a collection with documents, if the change needs an empty one.
     pub requires_empty: Option<String>,
+    /// The columns that are added, renamed and dropped without rewriting the rows.
+    pub columns: Option<ChangeColumns>,
 }
 
 /// Plans statements that change the stored definitions, in their order.

@@ -126,7 +126,9 @@ pub(super) struct ModelTable {
     pub(super) origin: StatementOrigin,
     /// One of the current statements created it.
     pub(super) is_new: bool,
-    /// The columns whose stored values the current statements discard or convert.
+    /// The columns that the current statements add, rename and drop, in order.
+    pub(super) column_edits: Vec<super::column_edits::ColumnEdit>,
+    /// The columns whose stored values the current statements convert.
     pub(super) rewritten_columns: BTreeSet<String>,
     /// The stored columns that are not exact. `source` does not show this, so that a table which
     /// is created from it is exact.

@@ -12,7 +12,9 @@ use super::load::load_stored;
 use super::model::DefinitionModel;
 use super::reader::DefinitionReader;
 use super::translate::translate_model;
-use super::{DefinitionError, DefinitionPlan, ScriptStatement, SqlFile, StoredCatalog};
+use super::{
+    CollectionChange, DefinitionError, DefinitionPlan, ScriptStatement, SqlFile, StoredCatalog,
+};
 use crate::ProjectPlan;
 
 /// The results of one kind that are kept.
@@ -119,6 +121,10 @@ pub(super) fn plan_once(
         return Ok(entry.1.clone());
     }
     let planned = plan()?;
-    PLANS.add((stored.clone(), texts), planned.clone());
+    // The value of an added column can depend on the time, which is not part of the key.
+    let has_value = |it: &CollectionChange| it.list_column_changes().any(|it| !it.value.is_empty());
+    if !planned.collections.iter().any(has_value) {
+        PLANS.add((stored.clone(), texts), planned.clone());
+    }
     Ok(planned)
 }

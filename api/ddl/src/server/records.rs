@@ -225,7 +225,11 @@ fn find_own_field(table: &ModelTable, column: &str) -> Option<&'static str> {
     if is_id(table, column) { Some("id") } else { (column == "id").then_some(ID_COLUMN_FIELD) }
 }
 
-fn describe_column(model: &DefinitionModel, table: &ModelTable, column: &ModelColumn) -> SqlColumn {
+pub(super) fn describe_column(
+    model: &DefinitionModel,
+    table: &ModelTable,
+    column: &ModelColumn,
+) -> SqlColumn {
     let domain = model.find_domain(&column.column_type);
     let (base, is_id) = (model.resolve_type(&column.column_type), is_id(table, &column.name));
     let next_value = |sequence: &ObjectKey| {

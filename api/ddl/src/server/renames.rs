@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use aerodb_sql::{SqlError, SqlResult};
 
+use super::column_edits::ColumnEdit;
 use super::cursor::{StatementCursor, refuse};
 use super::model::{ObjectKey, ValueSource};
 use super::query_names::{QueryNames, apply_edits};
@@ -82,8 +83,12 @@ impl DefinitionReader {
         self.rename_trigger_column(key, &from, &to)?;
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         table.require_column(&from)?.name.clone_from(&to);
-        table.inexact_columns.remove(from.as_str());
-        table.rewritten_columns.extend([from.clone(), to.clone()]);
+        for columns in [&mut table.inexact_columns, &mut table.rewritten_columns] {
+            if columns.remove(&from) {
+                columns.insert(to.clone());
+            }
+        }
+        table.column_edits.push(ColumnEdit::Rename { from: from.clone(), to: to.clone() });
         table.column_grants.rename_column(&from, Some(&to));
         let rename = |name: &mut String| {
             if *name == from {
@@ -118,7 +123,7 @@ impl DefinitionReader {
 }
 
 /// Replaces a column in an expression that reads only the table `key`.
-fn replace_column(expression: &str, key: &ObjectKey, from: &str, to: &str) -> String {
+pub(super) fn replace_column(expression: &str, key: &ObjectKey, from: &str, to: &str) -> String {
     let tokens = tokenize(expression);
     let names = QueryNames::read(&tokens, Some(key));
     let uses = names.find_columns(from, |_| Some(true)).into_iter();

@@ -4,9 +4,10 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlForeignKey, SqlTableSchema};
 use aerodb_sql::SqlValue;
 
+use super::column_edits::{ColumnEdit, InitialValue, InitialValues, follow_column};
 use super::model::{DefinitionModel, ModelTable, ObjectKey, describe_key, mentions};
 use super::render::{quote_always, quote_name};
-use super::validate::run_probe;
+use super::validate::evaluate_constant;
 use crate::definitions::tokens::tokenize;
 
 /// A table before or after the statements.
@@ -15,6 +16,34 @@ pub(super) struct TableVersion<'t> {
     pub(super) model: &'t DefinitionModel,
     pub(super) table: &'t ModelTable,
     pub(super) record: &'t SqlTableSchema,
+}
+
+/// What is known about the rows that a table already has.
+#[derive(Clone, Copy)]
+pub(super) struct ExistingRows<'t> {
+    /// What they have in the added columns, if the catalog maps their columns. The old record then
+    /// has the new names, and lacks the dropped columns.
+    pub(super) initial: Option<&'t InitialValues>,
+    pub(super) compiled: &'t SqlSchema,
+    pub(super) now_micros: i64,
+}
+
+impl<'t> ExistingRows<'t> {
+    fn find_value(self, added: &SqlColumn) -> &'t InitialValue {
+        match self.initial.and_then(|all| all.get(&added.name)) {
+            Some(value) => value,
+            None if added.source() == SqlColumnSource::Plain => &InitialValue::Null,
+            None => &InitialValue::Computed,
+        }
+    }
+
+    fn must_be_filled(self, added: &SqlColumn) -> bool {
+        match self.find_value(added) {
+            InitialValue::Null => added.not_null,
+            InitialValue::Constant(_) => false,
+            InitialValue::Computed => true,
+        }
+    }
 }
 
 impl<'t> TableVersion<'t> {
@@ -41,32 +70,34 @@ pub(super) fn describe_rewrite(
     key: &ObjectKey,
     old: TableVersion<'_>,
     new: TableVersion<'_>,
-    compiled: &SqlSchema,
+    rows: ExistingRows<'_>,
 ) -> Option<String> {
     const COPY: &str = "create a new table and copy the rows";
     let (change, alternative) = if old.record.primary_key != new.record.primary_key {
         ("changing the primary key".to_owned(), COPY)
     } else if changes_id_counter(old.record, new.record) {
         ("changing the sequence of the primary key".to_owned(), COPY)
-    } else if let Some(change) = find_changed_column(old, new) {
+    } else if let Some(change) = find_changed_column(old, new, rows.initial.is_some()) {
         change
     } else if let Some(foreign_key) = list_new_keys(Some(old.record), new.record)
         .find(|it| it.columns.iter().all(|name| old.find_column(name).is_some()))
     {
         (format!("validating foreign key {}", foreign_key.name), COPY)
-    } else if let Some(column) = new.record.columns.iter().find(|column| {
-        old.find_column(&column.name).is_none()
-            && (column.not_null || column.source() != SqlColumnSource::Plain)
-    }) {
+    } else if let Some(column) = new
+        .record
+        .columns
+        .iter()
+        .find(|column| old.find_column(&column.name).is_none() && rows.must_be_filled(column))
+    {
         (
-            format!("adding column {} with a default, an expression or NOT NULL", column.name),
+            format!("computing or validating the values of the new column {}", column.name),
             "add a nullable column, then set its default in another request and update the rows",
         )
     } else {
         let known: Vec<_> = old.list_valid_checks().map(|it| normalize(&it.expression)).collect();
         let check = new.list_valid_checks().find(|check| {
             !known.contains(&normalize(&check.expression))
-                && !holds_for_new_columns(key, check, old, new, compiled)
+                && !holds_for_new_columns(key, check, old, new, rows)
         })?;
         (
             format!("validating check {}", check.name),
@@ -112,6 +143,7 @@ pub(super) fn list_new_keys<'t>(
 fn find_changed_column(
     old: TableVersion<'_>,
     new: TableVersion<'_>,
+    maps_columns: bool,
 ) -> Option<(String, &'static str)> {
     const REPLACE: &str = "add a new column and copy the values";
     old.record.columns.iter().find_map(|before| {
@@ -119,14 +151,22 @@ fn find_changed_column(
         let Some(after) = new.find_column(name) else {
             return Some((format!("dropping column {name}"), "set it to NULL and stop using it"));
         };
+        let edits = if maps_columns { &new.table.column_edits[..] } else { &[] };
+        let mut stored = old.table.columns.iter().map(|column| column.name.as_str());
+        let stored = stored.find(|it| follow_column(edits, it) == Some(name.as_str()));
+        let is_replaced = |edit: &ColumnEdit| match edit {
+            ColumnEdit::Rename { from: gone, .. } | ColumnEdit::Drop(gone) => gone == name,
+            ColumnEdit::Add(_) => false,
+        };
         let labels: std::collections::BTreeSet<_> = new.find_labels(name).iter().collect();
         let is_generated = |column: &SqlColumn| column.source() == SqlColumnSource::Generated;
         // Labels are stored as strings, whatever their type is called.
         let is_same_enum = !before.enum_labels.is_empty()
             && before.sql_type.ends_with(']') == after.sql_type.ends_with(']');
         if new.table.rewritten_columns.contains(name)
+            || (!maps_columns && new.table.column_edits.iter().any(is_replaced))
             || !(is_same_enum || is_widened(&before.sql_type, &after.sql_type))
-            || old.find_labels(name).iter().any(|label| !labels.contains(label))
+            || old.find_labels(stored.unwrap_or(name)).iter().any(|label| !labels.contains(label))
         {
             Some((format!("replacing column {name} or changing its type"), REPLACE))
         } else if before.stores_integer_id != after.stores_integer_id {
@@ -162,25 +202,28 @@ fn normalize(expression: &str) -> Vec<&str> {
     tokenize(expression).iter().map(|token| &expression[token.offset..token.end]).collect()
 }
 
-/// Whether a check reads only new columns, and accepts the nulls that existing rows have there.
+/// Whether a check reads only new columns, and accepts the values that existing rows have there.
 fn holds_for_new_columns(
     key: &ObjectKey,
     check: &SqlCheck,
     old: TableVersion<'_>,
     new: TableVersion<'_>,
-    compiled: &SqlSchema,
+    rows: ExistingRows<'_>,
 ) -> bool {
     let added = new.record.columns.iter().filter(|it| old.find_column(&it.name).is_none());
-    let nulls: Vec<_> = added
-        .filter(|column| mentions(&check.expression, &column.name))
-        .map(|column| format!("null::{} as {}", column.sql_type, quote_always(&column.name)))
-        .collect();
+    let select = |column: &SqlColumn| match rows.find_value(column) {
+        InitialValue::Constant(value) => format!("{value} as {}", quote_always(&column.name)),
+        _ => format!("null::{} as {}", column.sql_type, quote_always(&column.name)),
+    };
+    let values: Vec<_> =
+        added.filter(|column| mentions(&check.expression, &column.name)).map(select).collect();
     // The query fails if the check also reads an old column.
     let (expression, table) = (&check.expression, quote_name(&key.1));
     let query =
-        format!("select ({expression}) is not false from (select {}) {table}", nulls.join(", "));
-    !nulls.is_empty()
-        && run_probe(compiled, &query).is_ok_and(|result| {
-            matches!(result.rows.first().and_then(|row| row.first()), Some(SqlValue::Bool(true)))
-        })
+        format!("select ({expression}) is not false from (select {}) {table}", values.join(", "));
+    !values.is_empty()
+        && matches!(
+            evaluate_constant(rows.compiled, &query, rows.now_micros),
+            Some(SqlValue::Bool(true))
+        )
 }

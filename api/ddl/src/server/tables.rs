@@ -2,6 +2,7 @@
 
 use aerodb_sql::{SqlError, SqlResult};
 
+use super::column_edits::ColumnEdit;
 use super::cursor::{StatementCursor, advise, exceed, refuse};
 use super::model::{
     ColumnType, ElementType, ModelColumn, ModelTable, ObjectKey, ValueSource, describe_key,
@@ -11,6 +12,7 @@ use super::postgres_rules::read_storage_parameters;
 use super::reader::{
     DefinitionReader, read_owner, report_duplicate_relation, report_missing_relation,
 };
+use super::records::describe_column;
 use super::type_changes::read_new_key;
 use crate::definitions::COLLECTIONS_MAX;
 use crate::definitions::names::is_app_schema;
@@ -179,6 +181,14 @@ impl DefinitionReader {
         Ok(())
     }
 
+    /// Records the definition with which the table's last column was added.
+    fn record_added_column(&mut self, key: &ObjectKey) -> SqlResult<()> {
+        let table = self.model.tables.get(key);
+        let added = table.and_then(|it| Some(describe_column(&self.model, it, it.columns.last()?)));
+        self.edit_table(key, USE_COLLECTION_API)?.column_edits.extend(added.map(ColumnEdit::Add));
+        Ok(())
+    }
+
     fn edit_column(&mut self, key: &ObjectKey, name: &str) -> SqlResult<&mut ModelColumn> {
         self.edit_table(key, USE_COLLECTION_API)?.require_column(name)
     }
@@ -291,7 +301,8 @@ impl DefinitionReader {
                 let name = ahead.read_name()?;
                 if table.find_column(&name).is_none() {
                     self.qualify_captured(key, &name)?;
-                    return self.add_column(cursor, key);
+                    self.add_column(cursor, key)?;
+                    return self.record_added_column(key);
                 }
                 cursor.take_until(&[","]);
                 self.fail_unless(is_optional, report_duplicate_column(&name, key))

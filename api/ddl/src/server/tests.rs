@@ -255,7 +255,16 @@ fn only_changes_to_existing_rows_require_an_empty_table() {
         ("add column color text", false),
         ("add column color text check (color in ('red', 'blue'))", false),
         ("add column color text check (color is not null)", true),
-        ("add column color text default 'red'", true),
+        ("add column color text not null default 'red' check (color <> '')", false),
+        ("add column color text default 'red' check (color <> 'red')", true),
+        ("add column color text default 'red', alter color drop default", false),
+        ("add column color text, alter color set default 'red', alter color set not null", true),
+        ("add column color varchar(2) default 'red'", true),
+        ("add column color text not null", true),
+        ("add column seen timestamptz not null default now()", false),
+        ("add column code uuid default gen_random_uuid()", true),
+        ("add column number serial", true),
+        ("rename column size to weight", false),
         ("alter column body set default ''", false),
         ("alter column body set not null", true),
         ("alter column body type text", false),
@@ -263,8 +272,8 @@ fn only_changes_to_existing_rows_require_an_empty_table() {
         ("add check (size < 9)", true),
         ("add check (size < 9) not valid", false),
         ("add unique (body)", false),
-        ("drop column tags", true),
-        ("drop column tags, add column tags text[]", true),
+        ("drop column tags", false),
+        ("drop column tags, add column tags text[]", false),
         ("add foreign key (position) references boards", true),
         ("add foreign key (body) references boards (name)", true),
         ("add column label text references boards (name)", false),
@@ -275,6 +284,12 @@ fn only_changes_to_existing_rows_require_an_empty_table() {
             requires_empty,
             "{action}"
         );
+    }
+    let older = StoredCatalog { is_below_level_9: true, ..stored.clone() };
+    for action in ["add a int default 1", "rename size to a", "drop tags, add tags text[]"] {
+        let plan = try_plan(&older, &format!("alter table notes {action}")).unwrap();
+        let change = find_change(&plan, "notes");
+        assert!(change.requires_empty.is_some() && change.columns.is_none(), "{action}");
     }
     let plan = try_plan(&stored, "alter type mood add value 'idle' before 'busy'").unwrap();
     assert_eq!(find_change(&plan, "notes").requires_empty, None);

@@ -4,7 +4,7 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlColumnSource, SqlTableSchema};
 use aerodb_sql::{
     QueryResult, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter,
-    SqlResult, SqlSession, SqlStatement,
+    SqlResult, SqlSession, SqlStatement, SqlValue,
 };
 
 use super::cursor::refuse;
@@ -139,25 +139,57 @@ pub(super) fn run_probe_within(
     query: &str,
     limits: SqlLimits,
 ) -> SqlResult<QueryResult> {
-    let caller = SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true };
-    let statement = SqlStatement::parse(query)?;
-    SqlSession::new(compiled.catalog(), &mut EmptyHost(caller), limits).execute(&statement, &[])
+    EmptyHost::new(0).run(compiled, query, limits)
+}
+
+/// The value of a query. `None` if it fails, reads a table or uses randomness.
+pub(super) fn evaluate_constant(
+    compiled: &SqlSchema,
+    query: &str,
+    now_micros: i64,
+) -> Option<SqlValue> {
+    let mut host = EmptyHost::new(now_micros);
+    let result = host.run(compiled, query, PROBE_LIMITS).ok()?;
+    result.rows.first()?.first().filter(|_| !host.is_volatile).cloned()
 }
 
 /// A database without rows.
-struct EmptyHost(SqlCaller);
+struct EmptyHost {
+    caller: SqlCaller,
+    now_micros: i64,
+    /// A real database could have given another result.
+    is_volatile: bool,
+}
+
+impl EmptyHost {
+    fn new(now_micros: i64) -> Self {
+        let caller = SqlCaller { role: "postgres".to_owned(), claims: None, is_owner: true };
+        Self { caller, now_micros, is_volatile: false }
+    }
+
+    fn run(
+        &mut self,
+        compiled: &SqlSchema,
+        query: &str,
+        limits: SqlLimits,
+    ) -> SqlResult<QueryResult> {
+        let statement = SqlStatement::parse(query)?;
+        SqlSession::new(compiled.catalog(), self, limits).execute(&statement, &[])
+    }
+}
 
 impl SqlHost for EmptyHost {
     fn now_micros(&self) -> i64 {
-        0
+        self.now_micros
     }
 
     fn fill_random(&mut self, bytes: &mut [u8]) {
+        self.is_volatile = true;
         bytes.fill(0);
     }
 
     fn caller(&self) -> &SqlCaller {
-        &self.0
+        &self.caller
     }
 
     fn authorize_fields(&self, _uses: &[aerodb_sql::FieldUse]) -> SqlResult<()> {
@@ -171,6 +203,7 @@ impl SqlHost for EmptyHost {
     fn set_definer(&mut self, _is_definer: bool) {}
 
     fn scan(&mut self, _request: &ScanRequest<'_>, _meter: &mut SqlMeter) -> SqlResult<ScanPage> {
+        self.is_volatile = true;
         Ok(ScanPage::default())
     }
 }

@@ -399,6 +399,7 @@ fn settings(
             None => None,
         },
         lacking_indexes: Vec::new(),
+        columns: None,
         trained_index: None,
         quota_bytes: change.quota_bytes.map(stored_quota).transpose()?,
         audit: change.audit.map(|audit| proto::AuditScope::from(audit).into()),

@@ -142,7 +142,7 @@ fn add(
     collection.next_index_id += 1;
     let index = proto::Index {
         id: collection.next_index_id,
-        name: free_name(collection, &field),
+        name: name_reference(collection, &field),
         fields: vec![proto::IndexField { path: field, descending: false }],
         state: IndexState::Building.into(),
         created_revision: place.revision,
@@ -154,7 +154,7 @@ fn add(
 }
 
 /// A name that follows from the field and from what is there.
-fn free_name(collection: &Collection, field: &str) -> String {
+pub(crate) fn name_reference(collection: &Collection, field: &str) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() || c == '_' || c == '-' { c } else { '_' };
     let stem: String = field.chars().take(NAME_FIELD_MAX).map(plain).collect();
     let taken = |name: &String| collection.indexes.iter().any(|index| index.name == *name);

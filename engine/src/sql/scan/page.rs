@@ -9,6 +9,7 @@ use super::columns::{ColumnDecoder, DECODED_BYTES_PER_STEP, decode_row, has_exac
 use super::key_walk::{KeyWalk, WalkedKey, parse_id};
 use super::planning::ScannedTable;
 use super::{SEEK_STEPS, ScanError};
+use crate::column_changes::upgrade_body;
 use crate::error::Error;
 use crate::filter::Filter;
 use crate::index::{EntryDecoder, EntryRole};
@@ -113,6 +114,7 @@ impl<'a> PageReader<'a> {
         let covering = index.as_deref().filter(|_| is_index_only);
         let is_exact = covering.is_some_and(|index| has_exact_types(table, index));
         let mut entries = covering.filter(|it| is_exact || it.holds_values).map(EntryDecoder::new);
+        let changes = source.catalog().column_changes(self.scanned.collection.id);
         let is_complete = walk.visit_keys::<ScanError>(source, |key| {
             match (key.applied, &mut entries) {
                 (None, _) if index.is_some() && !self.changed_ids.insert(key.id.to_owned()) => {
@@ -121,11 +123,9 @@ impl<'a> PageReader<'a> {
                 (None, _) => self.fetch_alone(key.id)?,
                 (Some(stored), _) if index.is_none() => {
                     self.examined += 1;
-                    self.visit_document(
-                        key.id,
-                        DocumentRecord::split(stored).map_err(Error::from)?.1,
-                        false,
-                    )?;
+                    let (revision, body) = DocumentRecord::split(stored).map_err(Error::from)?;
+                    let upgraded = upgrade_body(changes, revision, body)?;
+                    self.visit_document(key.id, upgraded.as_deref().unwrap_or(body), false)?;
                 }
                 (Some(_), None) => self.queue_document(key.id.as_bytes())?,
                 (Some(stored), Some(entries)) => {

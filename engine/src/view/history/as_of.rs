@@ -2,8 +2,9 @@
 
 use std::cmp::Ordering;
 
-use aerodb_proto::Collection;
+use aerodb_proto::{Collection, ColumnChange};
 
+use crate::column_changes::{upgrade_body, upgrade_record};
 use crate::error::Error;
 use crate::index::EntryRange;
 use crate::packed_keys::PackedKeys;
@@ -93,7 +94,8 @@ impl StateView {
         if revision >= self.revision() {
             return Ok(None);
         }
-        Ok(self.former_at(collection, id, revision)?.map(DocumentRecord::decode).transpose()?)
+        let former = self.former_at(collection, id, revision)?.map(DocumentRecord::decode);
+        Ok(self.catalog.upgrade_record(collection, former.transpose()?)?)
     }
 
     /// The latest version of a document; of a deleted one the last that it had.
@@ -108,7 +110,43 @@ impl StateView {
         let (from, to) = (keys::history_of(collection, id), keys::history_end(collection, id));
         let mut scan = self.snapshot.scan(HISTORY, &from, &to, false);
         let Some((_, value)) = scan.next()? else { return Ok(None) };
-        Ok(Some(HistoryRecord::decode(value.to_vec())?.document))
+        self.decode_former(collection, value.to_vec()).map(Some)
+    }
+
+    /// The version in a value of `history`, with the collection's current columns.
+    pub(in crate::view) fn decode_former(
+        &self,
+        collection: u32,
+        value: Vec<u8>,
+    ) -> Result<DocumentRecord, QueryError> {
+        let mut record = HistoryRecord::decode(value)?.document;
+        upgrade_record(self.catalog.column_changes(collection), &mut record)?;
+        Ok(record)
+    }
+
+    /// The revision of the oldest version of `collection` that this node stores, or the current one
+    /// if it has none. It reads all versions.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn find_oldest_revision(&self, collection: &Collection) -> Result<u64, QueryError> {
+        let (from, to) =
+            (keys::collection_prefix(collection.id), keys::collection_end(collection.id));
+        let mut oldest = self.revision();
+        for family in [DOC, HISTORY] {
+            let mut scan = self.snapshot.scan(family, &from, &to, false);
+            while let Some((_, value)) = scan.next()? {
+                let record = if family == DOC { value } else { HistoryRecord::split(value)?.1 };
+                oldest = oldest.min(DocumentRecord::split(record)?.0);
+            }
+        }
+        Ok(oldest)
+    }
+
+    /// This view, in which the rows of `collection` have the columns that they had at `revision`.
+    pub(in crate::view) fn with_columns_at(&self, collection: u32, revision: u64) -> Self {
+        let catalog = self.catalog.with_columns_at(collection, revision).into();
+        Self { catalog, ..self.with_snapshot(self.snapshot.clone()) }
     }
 
     /// The former version of a document at `revision`, as [`DocumentRecord`] encodes it.
@@ -141,7 +179,16 @@ impl StateView {
         // At the view's own revision every document is its latest version: history is not needed.
         let past = revision < self.meta.revision;
         let former = past.then(|| FormerVersions::new(self, collection, (from, to), reverse));
-        DocumentsAt { revision, reverse, latest, former, from_former: false }
+        let changes = self.catalog.column_changes(collection);
+        DocumentsAt {
+            revision,
+            reverse,
+            latest,
+            former,
+            from_former: false,
+            changes,
+            upgraded: None,
+        }
     }
 
     /// An estimate of the documents with ids in these ranges.
@@ -173,6 +220,9 @@ pub(in crate::view) struct DocumentsAt<'a> {
     former: Option<FormerVersions<'a>>,
     /// The source of the current document.
     from_former: bool,
+    changes: &'a [ColumnChange],
+    /// The body of the current document, if `changes` alter it.
+    upgraded: Option<Vec<u8>>,
 }
 
 /// Earlier versions in a merge.
@@ -201,6 +251,16 @@ impl<'a> DocumentsAt<'a> {
 
     /// Advances to the next document; false at the end.
     pub(in crate::view) fn advance(&mut self) -> Result<bool, QueryError> {
+        let is_found = self.advance_stored()?;
+        if is_found && !self.changes.is_empty() {
+            let stored = self.lend_stored()?;
+            self.upgraded = upgrade_body(self.changes, stored.revision, stored.body)?;
+        }
+        Ok(is_found)
+    }
+
+    #[inline]
+    fn advance_stored(&mut self) -> Result<bool, QueryError> {
         loop {
             let latest = self.latest.head()?.map(|(key, _)| keys::doc_id(key));
             let former = self.former.as_mut().map(FormerVersions::next_id).transpose()?.flatten();
@@ -230,6 +290,12 @@ impl<'a> DocumentsAt<'a> {
 
     /// The current document.
     pub(in crate::view) fn lend(&self) -> Result<BorrowedDocument<'_>, QueryError> {
+        let stored = self.lend_stored()?;
+        Ok(BorrowedDocument { body: self.upgraded.as_deref().unwrap_or(stored.body), ..stored })
+    }
+
+    #[inline]
+    fn lend_stored(&self) -> Result<BorrowedDocument<'_>, QueryError> {
         if let Some(former) = self.former.as_ref().filter(|_| self.from_former) {
             return former.lend();
         }

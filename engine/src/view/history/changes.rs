@@ -5,7 +5,7 @@ use aerodb_proto::Collection;
 
 use crate::credential::{CLIENT_KEYS, SERVICE_KEYS};
 use crate::planted;
-use crate::state::record::{self, HistoryRecord};
+use crate::state::record;
 use crate::state::{CHANGE, HISTORY, keys};
 use crate::view::{ChangeKind, QueryError, StateView};
 
@@ -222,6 +222,6 @@ impl StateView {
         }
         let past =
             self.snapshot.get(HISTORY, &keys::history(collection, id.as_bytes(), revision))?;
-        Ok(past.map(HistoryRecord::decode).transpose()?.map(|past| past.document.body))
+        past.map(|past| Ok(self.decode_former(collection, past)?.body)).transpose()
     }
 }

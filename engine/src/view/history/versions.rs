@@ -173,7 +173,7 @@ impl StateView {
             if *access == DocumentAccess::Open && page.is_full() {
                 return Ok(());
             }
-            let body = HistoryRecord::decode(value.to_vec())?.document.body;
+            let body = self.decode_former(collection, value.to_vec())?.body;
             if !access.admits(&body)? {
                 continue;
             }

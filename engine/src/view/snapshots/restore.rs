@@ -31,6 +31,23 @@ impl StateView {
         job: &RestoreJob,
         documents_max: usize,
     ) -> Result<RestoreWork, QueryError> {
+        // Another collection has the snapshot's columns, whatever its source has become since.
+        let mut view: Option<Self> = None;
+        for target in &job.collections {
+            let restore = self.catalog.by_id(target.id).and_then(|marked| marked.restore());
+            if let Some(restore) = restore.filter(|restore| restore.source_id != target.id) {
+                let base = view.as_ref().unwrap_or(self);
+                view = Some(base.with_columns_at(restore.source_id, restore.source_revision));
+            }
+        }
+        view.as_ref().unwrap_or(self).find_restore_work(job, documents_max)
+    }
+
+    fn find_restore_work(
+        &self,
+        job: &RestoreJob,
+        documents_max: usize,
+    ) -> Result<RestoreWork, QueryError> {
         let mut end = EndRestore { job: job.id.clone(), ..EndRestore::default() };
         if job.state == RestoreState::Checking {
             (end.problems, end.problem_count) = obstacles::find(self, job)?;

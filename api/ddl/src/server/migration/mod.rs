@@ -18,8 +18,8 @@ pub use data::list_write_targets;
 use super::cursor::{StatementCursor, refuse};
 use super::script::{START, classify_statement};
 use super::{
-    BlockContext, CollectionChange, DefinitionError, DefinitionPlan, ScriptStatement,
-    StatementKind, StoredCatalog, classify_script, plan_statements, run_guarded,
+    BlockContext, DefinitionError, DefinitionPlan, ScriptStatement, StatementKind, StoredCatalog,
+    classify_script, plan_statements, run_guarded,
 };
 use crate::definitions::tokens::{TokenCursor, tokenize};
 
@@ -128,16 +128,6 @@ pub struct MigrationInputs {
     pub uncertain: BTreeSet<String>,
     /// The time, randomness and buckets.
     pub blocks: BlockContext,
-}
-
-impl CollectionChange {
-    /// Whether it adds a unique index or a foreign key, which existing rows can violate.
-    pub fn adds_constraint(&self) -> bool {
-        self.before.as_ref().zip(self.after.as_ref()).is_some_and(|(before, after)| {
-            after.indexes.iter().any(|it| it["unique"] == true && !before.indexes.contains(it))
-                || after.references.iter().any(|it| !before.references.contains(it))
-        })
-    }
 }
 
 /// Checks a plan, and returns the catalog that it leaves.

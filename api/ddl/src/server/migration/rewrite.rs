@@ -1,9 +1,12 @@
 //! The steps that bring a table's existing rows in line with a changed definition.
+//!
+//! Only clusters below feature level 9 rewrite rows to rename or drop a column.
 
 use aerodb_proto::{SqlCheck, SqlColumn, SqlColumnSource, SqlTableSchema};
 use aerodb_sql::{SourcePosition, SqlError, SqlResult};
 
 use super::super::changes::StoredState;
+use super::super::column_edits::follow_column;
 use super::super::cursor::StatementCursor;
 use super::super::foreign_keys::render_violation;
 use super::super::model::{DefinitionModel, ModelTable, ObjectKey, name_collection};
@@ -168,6 +171,7 @@ fn can_rewrite(old: &TableState, new: &TableState, moved: Option<&ColumnMove>) -
             && after.is_none_or(|after| {
                 after.sql_type == before.sql_type
                     && !new.table.rewritten_columns.contains(&before.name)
+                    && follow_column(&new.table.column_edits, &before.name).is_some()
             })
     };
     old.record.primary_key == new.record.primary_key
@@ -193,7 +197,10 @@ impl MigrationPlanner<'_, '_> {
             .zip(TableState::find(&reader.model, &collection));
         let moved = read_move(&text);
         let is_recreated = plan.collections.iter().any(|it| it.is_recreated);
-        let is_possible = rewrites.is_empty() && !is_recreated;
+        // The catalog makes every rename and drop that a move of values could make.
+        let mut mapped = plan.collections.iter().flat_map(|it| it.list_column_changes());
+        let moves_mapped = moved.is_some() && mapped.next().is_some();
+        let is_possible = rewrites.is_empty() && !is_recreated && !moves_mapped;
         let states =
             states.filter(|(old, new)| is_possible && can_rewrite(old, new, moved.as_ref()));
         let actions = states.and_then(|(old, new)| match &moved {

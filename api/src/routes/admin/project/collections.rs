@@ -243,6 +243,7 @@ impl CollectionDefinition {
             defaults: differs("defaults").then(|| new.defaults.clone()),
             lacking_indexes: Vec::new(),
             trained_index: None,
+            columns: None,
             quota_bytes: changed(old.quota_bytes, new.quota_bytes),
             audit: differs("audit").then_some(new.audit),
         };

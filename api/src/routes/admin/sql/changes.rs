@@ -17,6 +17,7 @@ use super::super::project::collections::CollectionDefinition;
 use super::super::project::policies;
 use super::super::references;
 use super::builds::{StartedBuilds, list_unenforced};
+use super::columns::RemappedTable;
 use super::errors::{OBJECT, sql_problem};
 use super::undo::DefinitionUndo;
 use super::{native, run_planner, stored};
@@ -81,7 +82,7 @@ pub(super) async fn apply(
             let plan = plan(&catalog)?;
             check_plan(&planning, &view, &catalog, &plan)?;
             let changes = list_changes(&planning, &view, &plan)?;
-            let undo = DefinitionUndo::new(&catalog, &plan);
+            let undo = DefinitionUndo::new(&catalog, &plan, revision);
             Ok((changes, undo, [plan.notices, list_unenforced(&view)].concat()))
         })
         .await?;
@@ -201,13 +202,23 @@ pub(in crate::routes::admin) fn check_empty(
     view: &StateView,
     change: &CollectionChange,
 ) -> Result<(), Problem> {
-    if let (Some(message), Some(collection)) =
-        (&change.requires_empty, view.collection(&change.name))
-        && view.stats(&collection)?.documents > 0
+    if let Some(message) = &change.requires_empty
+        && has_rows(view, &change.name)?
     {
         return Err(sql_problem("55000", message.clone()));
     }
     Ok(())
+}
+
+/// Whether the collection `name` exists and has documents.
+pub(super) fn has_rows(view: &StateView, name: &str) -> Result<bool, Problem> {
+    let Some(collection) = view.collection(name) else { return Ok(false) };
+    Ok(view.stats(&collection)?.documents > 0)
+}
+
+/// Refuses a plan that needs an empty table which has rows in `view`.
+pub(super) fn check_all_empty(view: &StateView, plan: &DefinitionPlan) -> Result<(), Problem> {
+    plan.collections.iter().try_for_each(|change| check_empty(view, change))
 }
 
 pub(super) fn list_changes(
@@ -256,8 +267,12 @@ fn list_table_changes(
     let existing = change.before.as_ref().zip(view.collection(name));
     // `DROP TABLE` followed by `CREATE TABLE` starts over, unlike a change of the primary key.
     let existing = existing.filter(|_| !change.is_recreated || change.requires_empty.is_some());
-    let (own, own_policies) = match &existing {
-        Some((before, live)) => (
+    let columns = change.columns.as_ref().filter(|_| !change.is_recreated);
+    let remapped =
+        existing.clone().map(|(before, it)| RemappedTable::new(view, it, before, columns));
+    let remapped = remapped.transpose()?;
+    let (own, own_policies) = match &remapped {
+        Some(RemappedTable { before, live, .. }) => (
             native::remove_table(CollectionDefinition::of(live).file()?, before),
             native::remove_policies(policies::file(&live.policies)?, &before.policies),
         ),
@@ -266,21 +281,25 @@ fn list_table_changes(
     let wanted = CollectionDefinition::read(name, native::add_table(own, after)?, state)?;
     let wanted_policies =
         policies::read(&native::add_policies(own_policies, &after.policies)?, state)?;
-    let Some((before, live)) = existing.filter(|_| !change.is_recreated) else {
+    let Some(((_, stored), remapped)) = existing.zip(remapped).filter(|_| !change.is_recreated)
+    else {
         let mut changes = wanted.creation();
         changes.extend(policies::changes(name, &[], &wanted_policies)?);
         return Ok((Vec::new(), changes));
     };
-    let released = CollectionDefinition::of(&live).without_references_to(recreated);
-    let releases = released.changes_from(&CollectionDefinition::of(&live))?;
-    let mut changes = wanted.changes_from(&released)?;
+    let release =
+        |it: &proto::Collection| CollectionDefinition::of(it).without_references_to(recreated);
+    let releases = release(&stored).changes_from(&CollectionDefinition::of(&stored))?;
+    let RemappedTable { before, live, .. } = &remapped;
+    let mut changes = wanted.changes_from(&release(live))?;
     // Failed references are in no collection file either. Declaring the references again removes
     // them, or validates those that are still wanted.
-    if references::failed(&live).is_some() && before.references != after.references {
+    if references::failed(live).is_some() && before.references != after.references {
         changes.push(wanted.redeclare_references());
     }
-    changes.extend(list_failed_index_drops(&live, &before.indexes, &after.indexes));
+    changes.extend(list_failed_index_drops(live, &before.indexes, &after.indexes));
     changes.extend(policies::changes(name, &live.policies, &wanted_policies)?);
+    remapped.add_to(&mut changes);
     Ok((releases, changes))
 }
 

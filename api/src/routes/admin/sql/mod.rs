@@ -6,6 +6,7 @@
 pub(super) mod adopt;
 mod builds;
 pub(super) mod changes;
+mod columns;
 mod errors;
 pub(super) mod guard;
 mod inspection;

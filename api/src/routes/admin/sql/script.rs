@@ -158,6 +158,7 @@ impl CheckedScript {
     ) -> Result<Vec<proto::SqlNotice>, ScriptFailure> {
         let (mut catalog, mut notices) = (None, Vec::new());
         let (mut starts, mut snapshots) = (Vec::new(), Vec::new());
+        let mut has_changed_rows = false;
         let has_gaps = self.transactions.iter().filter(|found| found.is_definition).count() > 1;
         let take_snapshot = |catalog: &StoredCatalog, plan: Option<&DefinitionPlan>| {
             AccessSnapshot::take(catalog, plan)
@@ -171,6 +172,16 @@ impl CheckedScript {
             let plan = self
                 .plan_definitions(catalog, transaction.statements.clone())
                 .and_then(|plan| changes::check_plan(state, view, catalog, &plan).map(|()| plan))
+                .and_then(|plan| {
+                    // A script that reshapes a table must not stop halfway for lack of a rewrite.
+                    if has_changed_rows {
+                        changes::check_all_empty(view, &plan)?;
+                    }
+                    for change in plan.collections.iter().filter(|it| it.changes_rows()) {
+                        has_changed_rows |= changes::has_rows(view, &change.name)?;
+                    }
+                    Ok(plan)
+                })
                 .map_err(|problem| {
                     ScriptFailure::of_definitions(problem, transaction, &self.statements)
                         .with_nothing_committed()

@@ -45,6 +45,7 @@ pub(in crate::routes::admin) fn read_catalog(view: &StateView) -> StoredCatalog 
         definitions: view.sql_definitions(),
         collections: collections.collect(),
         is_below_level_9: view.feature_level() < proto::FEATURE_LEVEL_9,
+        now_micros: view.time_ms().cast_signed() * 1_000,
     }
 }
 
@@ -73,7 +74,7 @@ pub(in crate::routes::admin) fn apply_plan(
         collections.push(StoredCollection { name, table, has_integer_ids });
     }
     let definitions = plan.definitions.as_ref().unwrap_or(&stored.definitions).clone();
-    StoredCatalog { definitions, collections, is_below_level_9: stored.is_below_level_9 }
+    StoredCatalog { definitions, collections, ..*stored }
 }
 
 /// Compiles `stored` for the interpreter, reusing the parsed statements of `view`.

@@ -18,6 +18,8 @@ use aerodb_api_http::error::Problem;
 pub(super) struct DefinitionUndo {
     before: SqlScripts,
     after: SqlScripts,
+    /// The revision at which the transaction was planned.
+    revision: u64,
 }
 
 impl DefinitionUndo {
@@ -27,6 +29,7 @@ impl DefinitionUndo {
         catalog: &StoredCatalog,
         plan: &DefinitionPlan,
     ) -> Result<(), Problem> {
+        Self::check_dropped_columns(view, plan)?;
         let (mut dropped, mut constrained) = (None, None);
         for change in &plan.collections {
             let (Some(_), Some(live)) = (&change.before, view.collection(&change.name)) else {
@@ -58,9 +61,31 @@ impl DefinitionUndo {
         Err(sql_problem("0A000", message))
     }
 
-    pub(super) fn new(catalog: &StoredCatalog, plan: &DefinitionPlan) -> Self {
+    /// Refuses a plan that may have to be undone and drops a column. Rows that are written until
+    /// then would lose their values.
+    pub(super) fn check_dropped_columns(
+        view: &StateView,
+        plan: &DefinitionPlan,
+    ) -> Result<(), Problem> {
+        let (mut drops, mut constrains) = (false, false);
+        for change in &plan.collections {
+            if changes::has_rows(view, &change.name)? {
+                drops |= change.drops_column();
+                constrains |= change.adds_constraint();
+            }
+        }
+        if drops && constrains {
+            let message = "dropping a column and validating a constraint in one transaction \
+                           requires a migration (`aerodb sql --batched`); otherwise put the drop \
+                           between BEGIN and COMMIT";
+            return Err(sql_problem("55000", message));
+        }
+        Ok(())
+    }
+
+    pub(super) fn new(catalog: &StoredCatalog, plan: &DefinitionPlan, revision: u64) -> Self {
         let after = stored::render_scripts(&stored::apply_plan(catalog, plan));
-        Self { before: stored::render_scripts(catalog), after }
+        Self { before: stored::render_scripts(catalog), after, revision }
     }
 
     /// Restores the earlier definitions, unless another request has changed the same ones since.
@@ -92,6 +117,7 @@ impl DefinitionUndo {
         for change in plan.collections.iter_mut().filter(|change| !change.is_recreated) {
             change.requires_empty = None;
         }
+        plan.revert_columns(self.revision);
         Ok(plan)
     }
 }

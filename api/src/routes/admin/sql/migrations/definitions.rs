@@ -164,7 +164,8 @@ pub(super) fn plan_step(
     run.progress.has_changes = true;
     plan.file_policies_before.clone_from(&migration.file_policies);
     for change in &mut plan.collections {
-        run.progress.has_writes |= change.is_recreated || stored::is_drop(change);
+        run.progress.has_writes |=
+            change.is_recreated || stored::is_drop(change) || change.drops_column();
         if is_rewrite && !change.is_recreated {
             change.requires_empty = None;
         }
@@ -204,6 +205,7 @@ pub(super) fn plan_revert(
     let files: Vec<_> = scripts.iter().map(|(name, content)| SqlFile { name, content }).collect();
     let mut plan = plan_files(&catalog, &files).map_err(|failure| convert_error(&failure.error))?;
     complete_plan(&catalog, migration, &mut plan)?;
+    plan.revert_columns(migration.revision);
     if run.progress.step < run.progress.step_count {
         // The last step has not replaced them yet.
         plan.file_policies_before.clone_from(&migration.file_policies);

@@ -13,6 +13,7 @@ use aerodb_engine::sql::interpreter::{SqlError, SqlResult};
 
 use super::super::errors::convert_error;
 use super::super::redaction::contains_word;
+use super::super::undo::DefinitionUndo;
 use super::super::{builds, changes, stored};
 use super::atomic::describe_atomicity;
 use super::definitions::{compute_fingerprint, compute_view_fingerprint};
@@ -38,6 +39,8 @@ struct SimulatedCluster<'a> {
     populated_at_start: BTreeSet<String>,
     /// How the files can destroy those rows.
     dangers: BTreeSet<String>,
+    /// A step drops a column and adds a constraint, which only a migration can undo.
+    drops_before_validation: bool,
 }
 
 /// Plans `files` in order, and returns the fields of the status that describe a check.
@@ -68,6 +71,7 @@ pub(super) fn check_files(
         }
         let mut actions = script.steps.iter().map(|step| &step.action);
         needs_migration |= script.has_expansions
+            || cluster.drops_before_validation
             || actions.any(|it| {
                 matches!(
                     it,
@@ -116,7 +120,7 @@ pub(super) fn plan_start(
 ) -> Result<MigrationPlan, Problem> {
     let mut cluster = SimulatedCluster::read(state, caller, view)?;
     let before = cluster.catalog.clone();
-    let mut plan = cluster.plan_file(file)?;
+    let mut plan = MigrationPlan { revision: view.revision(), ..cluster.plan_file(file)? };
     let is_move =
         |it: &MigrationStep| matches!(it.action, StepAction::Define { temporary: Some(_), .. });
     let has_moves = plan.script.steps.iter().any(is_move);
@@ -187,11 +191,13 @@ impl<'a> SimulatedCluster<'a> {
             notices: Vec::new(),
             populated_at_start,
             dangers: BTreeSet::new(),
+            drops_before_validation: false,
         })
     }
 
     fn plan_file(&mut self, file: &SqlMigrationFile) -> Result<MigrationPlan, Problem> {
-        let Self { state, view, catalog, inputs, notices, populated_at_start, dangers } = self;
+        let Self { state, view, catalog, inputs, notices, populated_at_start, dangers, .. } = self;
+        let drops_before_validation = &mut self.drops_before_validation;
         let (scripts, mut planned) = (stored::render_scripts(catalog), MigrationPlan::default());
         let mut file_policies = None;
         let mut review = |before: &StoredCatalog,
@@ -216,7 +222,7 @@ impl<'a> SimulatedCluster<'a> {
                 {
                     planned.closed.insert(change.name.clone());
                 }
-                if change.is_recreated || stored::is_drop(change) {
+                if change.is_recreated || stored::is_drop(change) || change.drops_column() {
                     planned.affected.insert(change.name.clone());
                 }
                 if starts_build(change) {
@@ -227,6 +233,7 @@ impl<'a> SimulatedCluster<'a> {
                     dangers.extend(loss.map(|loss| format!("{}: {loss}", file.version)));
                 }
             }
+            *drops_before_validation |= DefinitionUndo::check_dropped_columns(view, plan).is_err();
             let warnings = plan.notices.iter().filter(|notice| notice.level == "warning");
             notices.extend(warnings.map(|it| format!("{}: {}", file.version, it.message)));
             Ok(stored::apply_plan(before, plan))

@@ -60,6 +60,7 @@ mod s3;
 mod sockets;
 pub(crate) mod sources;
 mod sql;
+mod sql_columns;
 mod sql_inspection;
 mod starting;
 mod storage;

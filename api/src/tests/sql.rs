@@ -24,7 +24,7 @@ impl TestApi {
     }
 
     /// Runs a script that must fail, and returns the member `sql` of the error.
-    async fn fail_sql(&self, sql: &str, status: u16) -> Value {
+    pub(super) async fn fail_sql(&self, sql: &str, status: u16) -> Value {
         self.send_sql(json!({ "sql": sql })).await.refused(status, "sql_error")["sql"].clone()
     }
 

@@ -28,6 +28,7 @@ mod audit;
 mod backup_documents;
 mod bulk;
 mod catalog_change;
+mod column_changes;
 mod date_times;
 mod delays;
 mod documents;

@@ -79,12 +79,13 @@ async function droppedColumnsStayHidden() {
     insert into letters values ('a', '', ''), ('b', 'greeting', 'confidential')`)
   const showing = await watchHistory("letters")
   migrate("alter table letters drop column sender; grant select on letters to anon")
+  await sql("update letters set body = body || '!'")
   assert.deepEqual(await showing("confidential"), [])
   assert.deepEqual(await showing("greeting"), Object.keys(showing.routes))
   const filter = encodeURIComponent('{"sender":"confidential"}')
   assert.equal((await request(`${showing.routes.list}&filter=${filter}`)).status, 403)
   const { events } = await subscribe(connect(), "letters", { resume: { since: showing.revision } })
-  await until("the rewritten rows", () => events.length === 2)
+  await until("the updated rows", () => events.length === 2)
   assert.doesNotMatch(JSON.stringify(events), /confidential/)
   await sql("alter table letters add column sender text")
   assert.deepEqual(await showing("confidential"), [])
@@ -95,9 +96,10 @@ async function droppedValuesDoNotReturn() {
     create table cards (id text primary key, pin text, code text);
     insert into cards values ('a', 'old pin', 'old code')`)
   await admin("POST", "/admin/snapshots", { name: "cards" })
-  migrate("alter table cards drop column pin")
+  migrate("alter table cards drop column pin; update cards set code = null")
   await admin("POST", "/admin/snapshots/cards/restore", { collections: ["cards"] })
-  await until("the restore", async () => (await admin("GET", "/api/cards/a")).pin)
+  await until("the restore", async () => (await admin("GET", "/api/cards/a")).code)
+  assert.equal((await admin("GET", "/api/cards/a")).pin, undefined)
   const operations = [{ op: "get", collection: "cards", id: "a" }]
   for (const call of [["/api/cards"], ["/rest/v1/cards"], ["/transactions", { body: { operations } }]]) {
     assert.deepEqual((await request(...call)).text.match(/old \w+/g), ["old code"], call[0])

@@ -205,7 +205,7 @@ pub(super) fn plan_revert(
     let files: Vec<_> = scripts.iter().map(|(name, content)| SqlFile { name, content }).collect();
     let mut plan = plan_files(&catalog, &files).map_err(|failure| convert_error(&failure.error))?;
     complete_plan(&catalog, migration, &mut plan)?;
-    plan.revert_columns(migration.revision);
+    plan.revert_columns(migration.start_revision);
     if run.progress.step < run.progress.step_count {
         // The last step has not replaced them yet.
         plan.file_policies_before.clone_from(&migration.file_policies);

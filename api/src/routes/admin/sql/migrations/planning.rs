@@ -120,7 +120,7 @@ pub(super) fn plan_start(
 ) -> Result<MigrationPlan, Problem> {
     let mut cluster = SimulatedCluster::read(state, caller, view)?;
     let before = cluster.catalog.clone();
-    let mut plan = MigrationPlan { revision: view.revision(), ..cluster.plan_file(file)? };
+    let mut plan = MigrationPlan { start_revision: view.revision(), ..cluster.plan_file(file)? };
     let is_move =
         |it: &MigrationStep| matches!(it.action, StepAction::Define { temporary: Some(_), .. });
     let has_moves = plan.script.steps.iter().any(is_move);

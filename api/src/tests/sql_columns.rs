@@ -1,0 +1,92 @@
+//! `ALTER TABLE` on tables with rows: columns change at once, and no row is written.
+
+use serde_json::json;
+
+use super::*;
+
+const TASKS: &str = "
+    create table lists (id int primary key);
+    create table tasks (id int primary key, list int references lists, title text, secret text,
+      due timestamptz, rank int check (rank > 0));
+    create unique index one_title on tasks (list, title) where rank > 1;
+    create index by_due on tasks (due);
+    create index by_secret on tasks (secret);
+    alter table tasks enable row level security;
+    create policy ranked on tasks using (rank = 2);
+    insert into lists values (1);
+    insert into tasks values (1, 1, 'a', 'hush', '2030-01-01', 2), (2, 1, 'b', 'hush', null, 3)";
+
+impl TestApi {
+    async fn read_anonymously(&self, path: &str) -> Value {
+        self.ask("GET", path, None, "").await.json()
+    }
+
+    /// The ID of each index of `tasks`, which changes when the index is built again.
+    fn list_index_ids(&self) -> Vec<u32> {
+        let tasks = self.state.local().unwrap().collection("tasks").unwrap();
+        tasks.indexes.iter().map(|index| index.id).collect()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn renamed_columns_keep_their_values_indexes_and_policies() {
+    let api = TestApi::start().await;
+    api.run_sql(TASKS).await;
+    let indexes = api.list_index_ids();
+    api.run_sql(
+        "alter table tasks rename list to parent; alter table tasks rename title to label;
+         alter table tasks rename rank to title; alter table tasks rename due to deadline",
+    )
+    .await;
+    assert_eq!(api.list_index_ids(), indexes);
+    let path = "/rest/v1/tasks?select=label,title,lists(id)&deadline=gt.2029-12-31T00:00:00Z";
+    let expected = json!([{ "label": "a", "title": 2, "lists": { "id": 1 } }]);
+    assert_eq!(api.read_anonymously(path).await, expected);
+    for (values, status, sqlstate) in
+        [("1, 'a', 2", 409, "23505"), ("7, 'c', 2", 409, "23503"), ("1, 'c', 0", 400, "23514")]
+    {
+        let insert = format!("insert into tasks (id, parent, label, title) values (3, {values})");
+        assert_eq!(api.fail_sql(&insert, status).await["sqlstate"], sqlstate);
+    }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn existing_rows_get_the_first_default_and_never_a_dropped_value() {
+    let api = TestApi::start().await;
+    api.run_sql(TASKS).await;
+    api.run_sql("update tasks set title = 'c' where id = 2").await;
+    let written = api.get("/api/tasks/2").await.json()["_revision"].clone();
+    api.run_sql(
+        "alter table tasks drop secret, add secret text not null default 'open',
+           add seen timestamptz not null default now(), add price numeric(6, 2) default 1.5;
+         alter table tasks alter secret set default 'later';
+         create index by_secret on tasks (secret)",
+    )
+    .await;
+    assert_eq!(api.get("/api/tasks/2").await.json()["_revision"], written);
+    api.run_sql("insert into tasks (id) values (3); update tasks set rank = 4 where id = 1").await;
+    let rows = "select secret, seen > '2020-01-01', price::text from tasks order by id";
+    let expected = json!([["open", true, "1.50"], ["open", true, "1.50"], ["later", true, "1.50"]]);
+    assert_eq!(api.run_sql(rows).await, expected);
+    assert_eq!(api.run_sql("select count(*) from tasks where secret = 'open'").await, json!([[2]]));
+    for path in ["/api/tasks", "/api/tasks/2/_history", "/rest/v1/tasks"] {
+        let body = api.get(path).await.json().to_string();
+        assert!(body.contains("open") && !body.contains("hush"), "{path}: {body}");
+    }
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_violated_constraint_undoes_the_column_changes_of_its_transaction() {
+    let api = TestApi::start().await;
+    api.run_sql(TASKS).await;
+    let before = api.get("/api/tasks").await.json()["items"].clone();
+    let sql = "alter table tasks rename list to parent;
+               alter table tasks add code int default 1 unique";
+    assert_eq!(api.fail_sql(sql, 409).await["sqlstate"], "23505");
+    assert_eq!(api.get("/api/tasks").await.json()["items"], before);
+    let sql = "alter table tasks drop secret, add unique (list)";
+    assert_eq!(api.fail_sql(sql, 400).await["sqlstate"], "55000");
+    api.end().await;
+}

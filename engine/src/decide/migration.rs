@@ -41,7 +41,7 @@ pub(super) fn apply(
 fn check_unchanged(overlay: &Overlay, name: &str, revision: u64) -> Result<(), DecideError> {
     let Some(collection) = overlay.catalog().get(name) else { return Ok(()) };
     // With a limit of zero events, the first one is a refusal.
-    match recent_changes::changed_since(overlay, collection.id, revision, 0) {
+    match recent_changes::list_written(overlay, collection.id, revision, 0) {
         Ok(_) if overlay.pending_since(collection.id, revision).next().is_none() => Ok(()),
         Err(DecideError::Failed(error)) => Err(error.into()),
         _ => {

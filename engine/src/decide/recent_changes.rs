@@ -21,7 +21,6 @@ pub(super) fn changed_since(
     revision: u64,
     events_max: usize,
 ) -> Result<BTreeSet<String>, DecideError> {
-    check_kept(overlay, collection, revision)?;
     // A column change alters every document, and has no events.
     if overlay.catalog().column_changes(collection).last().is_some_and(|it| it.revision > revision)
     {
@@ -29,6 +28,17 @@ pub(super) fn changed_since(
             "the table's columns changed after the request was prepared: retry the request";
         return Err(refusal("prepared_too_early", detail).into());
     }
+    list_written(overlay, collection, revision, events_max)
+}
+
+/// Like [`changed_since`], but only for writes: it ignores column changes.
+pub(super) fn list_written(
+    overlay: &Overlay,
+    collection: u32,
+    revision: u64,
+    events_max: usize,
+) -> Result<BTreeSet<String>, DecideError> {
+    check_kept(overlay, collection, revision)?;
     let snapshot = overlay.snapshot();
     let (from, end) =
         (keys::change(collection, revision.saturating_add(1), 0), keys::collection_end(collection));

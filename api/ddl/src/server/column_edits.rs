@@ -203,6 +203,17 @@ impl CollectionChange {
 
     /// Whether it adds a unique index or a foreign key, which existing rows can violate.
     pub fn adds_constraint(&self) -> bool {
+        self.adds_reference_or(|index| index["unique"] == true)
+    }
+
+    /// Whether it adds any index or foreign key to an existing collection.
+    pub fn adds_index(&self) -> bool {
+        self.adds_reference_or(|_| true)
+    }
+
+    /// Whether it adds a reference, or an index that `counts`. One that follows a renamed column is
+    /// not new.
+    fn adds_reference_or(&self, counts: impl Fn(&serde_json::Value) -> bool) -> bool {
         let Some((before, after)) = self.before.as_ref().zip(self.after.as_ref()) else {
             return false;
         };
@@ -218,7 +229,7 @@ impl CollectionChange {
                 self.follow_filter(filter);
             }
         }
-        after.indexes.iter().any(|it| it["unique"] == true && !indexes.contains(it))
+        after.indexes.iter().any(|it| counts(it) && !indexes.contains(it))
             || after.references.iter().any(|it| !references.contains(it))
     }
 

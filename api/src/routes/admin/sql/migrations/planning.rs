@@ -120,7 +120,7 @@ pub(super) fn plan_start(
 ) -> Result<MigrationPlan, Problem> {
     let mut cluster = SimulatedCluster::read(state, caller, view)?;
     let before = cluster.catalog.clone();
-    let mut plan = MigrationPlan { start_revision: view.revision(), ..cluster.plan_file(file)? };
+    let mut plan = cluster.plan_file(file)?;
     let is_move =
         |it: &MigrationStep| matches!(it.action, StepAction::Define { temporary: Some(_), .. });
     let has_moves = plan.script.steps.iter().any(is_move);
@@ -250,9 +250,9 @@ impl<'a> SimulatedCluster<'a> {
 fn starts_build(change: &CollectionChange) -> bool {
     let versions = change.before.as_ref().zip(change.after.as_ref());
     versions.filter(|_| !change.is_recreated).is_some_and(|(before, after)| {
-        after.indexes.iter().any(|it| !before.indexes.contains(it))
-            || after.references.iter().any(|it| !before.references.contains(it))
-            || after.definition.get("schema") != before.definition.get("schema")
+        // A column change puts its schema in force at once.
+        let has_new_schema = after.definition.get("schema") != before.definition.get("schema");
+        change.adds_index() || (has_new_schema && change.columns.is_none())
     })
 }
 

@@ -334,15 +334,18 @@ async fn a_failed_file_is_reverted_unless_that_discards_a_write() {
     let anonymous = client.with_token(None);
     let sql = "create table tags (id int primary key);
                alter table items add column color text;
+               alter table items rename column amount to price;
                create unique index items_hits on items (hits);";
-    project.write("20_unique.sql", sql);
+    project.write("20_unique.sql", format!("alter table items drop column label; {sql}"));
     project.run(&cluster, &["up", "--dry-run"], 0, &["20 is not atomic"]).await;
     project.run(&cluster, &["up"], 1, &["items_hits", "rolled back"]).await;
     assert_eq!(count_visible_rows(&client, "items").await, 5);
     assert!(client.query_rows("select color from items").await.is_err());
+    assert_eq!(client.query_rows("select count(label) from items").await.unwrap(), json!([[5]]));
 
+    project.write("20_unique.sql", sql);
     for (write, is_kept) in [
-        ("update items set label = 'new' where id = 1", false),
+        ("update items set price = 'new' where id = 1", false),
         ("update items set color = 'red' where id = 1", true),
         ("insert into tags values (1)", true),
     ] {
@@ -363,8 +366,8 @@ async fn a_failed_file_is_reverted_unless_that_discards_a_write() {
         // No policy allows deletes, so they affect no row.
         assert_eq!(anonymous.delete("/rest/v1/items?id=eq.1").await.unwrap().status, 204);
     }
-    let label = client.query_rows("select label from items where id = 1").await.unwrap();
-    assert_eq!(label, json!([["new"]]));
+    let amount = client.query_rows("select amount from items where id = 1").await.unwrap();
+    assert_eq!(amount, json!([["new"]]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

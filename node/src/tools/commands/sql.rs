@@ -50,7 +50,7 @@ pub(crate) struct SqlCommand {
     /// Run queries with the rights of this user: an ID, an email address, or anon
     #[arg(long, value_name = "USER", conflicts_with = "batched")]
     as_user: Option<String>,
-    /// Run the script as a resumable migration, in batches instead of atomically
+    /// Run the script as a migration, which uses batches if one transaction is not enough
     #[arg(long, conflicts_with = "read_only")]
     batched: bool,
     #[command(flatten)]

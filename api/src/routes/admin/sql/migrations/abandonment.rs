@@ -1,10 +1,11 @@
 //! Undoes a failed migration without asking, which is safe only if no write is lost.
 //!
-//! A migration that has written or dropped rows needs its snapshot, so it is left to the operator.
-//! Otherwise the earlier definitions are enough, unless a client has relied on the new ones.
+//! A migration that has written rows or dropped a table needs its snapshot, so it is left to the
+//! operator. Otherwise the earlier definitions are enough, unless a client has used the new ones.
 
 use aerodb_ddl::CollectionChange;
 use aerodb_engine::StateView;
+use aerodb_engine::column_changes::follow_field;
 use aerodb_proto as proto;
 use proto::{SqlColumn, SqlColumnSource};
 
@@ -34,7 +35,8 @@ impl MigrationRunner<'_> {
             if !progress.has_changes {
                 return self.submit(current.run.remove()?).await;
             }
-            if progress.has_writes || progress.phase == MigrationPhase::Reverting {
+            let needs_snapshot = progress.has_writes && !current.run.only_drops_columns;
+            if needs_snapshot || progress.phase == MigrationPhase::Reverting {
                 return Ok(());
             }
             // Tables that nobody has written to need no scan, however large they are.
@@ -56,8 +58,9 @@ impl MigrationRunner<'_> {
         let (state, planned) = (self.state.clone(), current.clone());
         let (list, endangered) = run_planner(self.state, self.caller, move || {
             let CurrentMigration { view, run, plan } = &planned;
-            let plan = definitions::plan_revert(view, plan, run, false)?;
-            let endangered = plan.collections.iter().filter_map(|it| find_danger(view, it));
+            let (start, plan) =
+                (plan.start_revision, definitions::plan_revert(view, plan, run, false)?);
+            let endangered = plan.collections.iter().filter_map(|it| find_danger(view, it, start));
             Ok((changes::list_changes(&state, view, &plan)?, endangered.collect::<Vec<_>>()))
         })
         .await?;
@@ -86,22 +89,30 @@ fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// `change` is a part of the revert.
-fn find_danger(view: &StateView, change: &CollectionChange) -> Option<EndangeredTable> {
+/// `change` is a part of the revert to the revision `start`.
+fn find_danger(view: &StateView, change: &CollectionChange, start: u64) -> Option<EndangeredTable> {
     change.before.as_ref()?;
     let collection = view.collection(&change.name)?;
     let live = collection.sql_table.as_deref()?;
+    let find_current = |earlier: &SqlColumn| {
+        let name = follow_field(&collection, &earlier.name, start)?;
+        live.columns.iter().find(|now| now.name == name)
+    };
     // A row that was written under looser rules need not satisfy the earlier ones.
     let earlier = change.table.as_ref().filter(|earlier| {
         !(stored::is_drop(change) || change.is_recreated || change.adds_constraint())
             && earlier.checks.iter().all(|it| live.checks.contains(it))
             && earlier.foreign_keys.iter().all(|it| live.foreign_keys.contains(it))
-            && earlier.columns.iter().all(|it| live.columns.iter().any(|now| implies(now, it)))
+            && earlier.columns.iter().all(|it| find_current(it).is_some_and(|now| implies(now, it)))
     });
     let conditions: Vec<String> = match earlier {
         Some(earlier) => {
-            let is_added = |it: &&SqlColumn| earlier.columns.iter().all(|old| old.name != it.name);
-            live.columns.iter().filter(is_added).filter_map(render_is_assigned).collect()
+            let kept: Vec<_> = earlier.columns.iter().filter_map(find_current).collect();
+            live.columns
+                .iter()
+                .filter(|it| !kept.contains(it))
+                .filter_map(render_is_assigned)
+                .collect()
         }
         None => vec!["true".to_owned()],
     };
@@ -118,8 +129,7 @@ fn find_danger(view: &StateView, change: &CollectionChange) -> Option<Endangered
 
 /// Whether every value of the column `now` is valid for its `earlier` definition.
 fn implies(now: &SqlColumn, earlier: &SqlColumn) -> bool {
-    (&now.name, &now.sql_type, &now.enum_labels)
-        == (&earlier.name, &earlier.sql_type, &earlier.enum_labels)
+    (&now.sql_type, &now.enum_labels) == (&earlier.sql_type, &earlier.enum_labels)
         && (now.not_null || !earlier.not_null)
 }
 

@@ -164,8 +164,11 @@ pub(super) fn plan_step(
     run.progress.has_changes = true;
     plan.file_policies_before.clone_from(&migration.file_policies);
     for change in &mut plan.collections {
-        run.progress.has_writes |=
-            change.is_recreated || stored::is_drop(change) || change.drops_column();
+        if change.is_recreated || stored::is_drop(change) {
+            (run.progress.has_writes, run.only_drops_columns) = (true, false);
+        } else if change.drops_column() && !run.progress.has_writes {
+            (run.progress.has_writes, run.only_drops_columns) = (true, true);
+        }
         if is_rewrite && !change.is_recreated {
             change.requires_empty = None;
         }

@@ -93,6 +93,10 @@ pub(super) struct RunState {
     /// Whether the current step did not fit into one transaction.
     #[serde(default)]
     pub(super) is_batched: bool,
+    /// Whether `has_writes` is true only because of dropped columns, which the catalog can restore
+    /// in rows that have not been written since.
+    #[serde(default)]
+    pub(super) only_drops_columns: bool,
     /// The grantees of closed functions, by the checksum of their source.
     pub(super) withheld: BTreeMap<String, Vec<String>>,
     chunk_count: usize,

@@ -304,6 +304,7 @@ impl MigrationRunner<'_> {
         self.state.acquire_write()?;
         let unchanged = next.save()?;
         (next.progress.has_changes, next.progress.has_writes) = (true, true);
+        next.only_drops_columns = false;
         let mut write = next.save()?;
         if next.progress.batches <= 1 {
             let detail = describe_for_audit(&next.progress);

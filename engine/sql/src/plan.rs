@@ -273,6 +273,16 @@ pub(crate) struct SearchPlan {
     pub(crate) field: TableField,
     pub(crate) distance: Option<&'static str>,
     pub(crate) operand: BoundExpr,
+    pub(crate) conversion: TextConversion,
+}
+
+/// How the field of a text search becomes a `tsvector`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TextConversion {
+    /// The field is the operand itself.
+    Implicit,
+    /// By `to_tsvector`, in a language that is known if it is a constant.
+    Explicit(Option<aerodb_search::text::TextLanguage>),
 }
 
 #[derive(Clone, Debug)]

@@ -11,14 +11,22 @@ use super::documents::{CommitStamp, DecideError};
 use super::overlay::Overlay;
 use super::{OperationDecision, indexes, refusal};
 
-/// `text` with the latest tokenizer that all nodes at `feature_level` support.
+/// `text` with the latest tokenizer that all nodes at `feature_level` support, unless it has
+/// PostgreSQL's.
 pub(super) fn with_latest_tokenizer(text: TextIndex, feature_level: u32) -> TextIndex {
+    if has_postgres_tokenizer(&text) {
+        return text;
+    }
     let version = if feature_level >= proto::FEATURE_LEVEL_8 {
         TokenizerVersion::V2
     } else {
         TokenizerVersion::V1
     };
     TextIndex { analysis_version: version.number(), ..text }
+}
+
+pub(super) fn has_postgres_tokenizer(text: &TextIndex) -> bool {
+    text.analysis_version == TokenizerVersion::Postgres.number()
 }
 
 /// Starts a rebuild of the text index `name`. Does nothing if one is already in progress, and

@@ -255,6 +255,9 @@ pub(super) fn create(
     if new.replaces == proto::REPLACES_BY_NAME {
         return index_rebuilds::begin_rebuild(overlay, collection, &new.name, place);
     }
+    if new.text.as_ref().is_some_and(index_rebuilds::has_postgres_tokenizer) {
+        overlay.require_level(proto::FEATURE_LEVEL_9, "A text index with PostgreSQL's rules")?;
+    }
     let level = overlay.feature_level();
     new.text = new.text.map(|text| index_rebuilds::with_latest_tokenizer(text, level));
     if collection.indexes.iter().any(|index| index.name == new.name) {

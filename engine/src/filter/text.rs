@@ -5,27 +5,29 @@
 //! field, by those of English, or of the language that the search names.
 
 use std::convert::Infallible;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use aerodb_proto::{Collection, Index, IndexState, TextIndex, VectorIndex};
 use aerodb_search::text::{SearchSyntax, TextAnalysis, TextLanguage, TextSearch};
 use aerodb_search::vectors::VectorDistance;
 
 use super::{ElemMatch, FieldTest, Filter, FilterCondition, NearTest};
-use crate::index::analysis;
+use crate::index::{analysis, name_analysis};
 use crate::json::{FieldPath, Value};
+use crate::order::list_sql_columns;
 
 /// Where nothing names another language.
-static ENGLISH: LazyLock<Arc<TextAnalysis>> =
-    LazyLock::new(|| Arc::new(TextAnalysis::of(TextLanguage::English)));
+fn load_english() -> Arc<TextAnalysis> {
+    TextAnalysis::load(TextLanguage::English, false)
+}
 
 /// A search, as a test of a field.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TextTest {
     /// What is searched.
     pub(crate) search: TextSearch,
-    /// The language that was asked for.
-    language: Option<TextLanguage>,
+    /// The name of the analysis that was asked for.
+    language: Option<String>,
     /// Whether a word that no text has may stand for one that differs by a letter.
     pub(crate) is_forgiving: bool,
 }
@@ -65,10 +67,8 @@ impl TextTest {
             }
             _ => {}
         }
-        let analysis = match language {
-            None => ENGLISH.clone(),
-            Some(language) => Arc::new(TextAnalysis::of(language)),
-        };
+        let analysis = language.clone().unwrap_or_else(load_english);
+        let language = language.map(|analysis| analysis.name());
         let search = TextSearch::new(text.ok_or(SHAPE)?, syntax, analysis);
         let search = search.map_err(|error| error.to_string())?;
         Ok(Self { search, language, is_forgiving })
@@ -85,7 +85,7 @@ impl TextTest {
         }
         let mut members = vec![("search".to_owned(), text)];
         members.push(("syntax".to_owned(), Value::from(self.search.syntax().name())));
-        let language = self.language.map(|language| Value::from(language.name()));
+        let language = self.language.as_deref().map(Value::from);
         members.extend(language.map(|language| ("language".to_owned(), language)));
         if self.is_forgiving {
             // Older nodes do not know the name `fuzzy`.
@@ -101,7 +101,7 @@ impl TextTest {
 
     /// Whether it may be asked of an index with this language.
     fn takes(&self, index: &TextIndex) -> bool {
-        self.language.is_none_or(|language| language.name() == index.language)
+        self.language.as_ref().is_none_or(|language| *language == name_analysis(index))
     }
 
     /// Reads texts as `index` does.
@@ -113,9 +113,9 @@ impl TextTest {
     }
 }
 
-/// The language with this name.
-pub(crate) fn read_language(name: &str) -> Result<TextLanguage, String> {
-    TextLanguage::from_name(name).ok_or_else(|| {
+/// The analysis for the language with this name.
+pub(crate) fn read_language(name: &str) -> Result<Arc<TextAnalysis>, String> {
+    TextAnalysis::from_name(name).ok_or_else(|| {
         let known = TextLanguage::ALL.map(TextLanguage::name).join(", ");
         let name: String = name.chars().take(32).collect();
         format!("unsupported text search language `{name}`; expected one of {known}")
@@ -137,7 +137,7 @@ type SearchVisitor<'v, E> = dyn FnMut(&[FieldPath], &mut TextTest) -> Result<(),
 impl Filter {
     /// A filter that asks for `words`, to show what an index is asked.
     pub(crate) fn of_words(words: &str) -> Self {
-        let search = TextSearch::new(words, SearchSyntax::Web, ENGLISH.clone());
+        let search = TextSearch::new(words, SearchSyntax::Web, load_english());
         let condition = |search| {
             let test = TextTest { search, language: None, is_forgiving: false };
             FilterCondition::Text(TextCondition { test, fields: Vec::new() })
@@ -226,7 +226,11 @@ impl Filter {
     pub(crate) fn searching_as(mut self, collection: &Collection) -> Self {
         if self.has_search() {
             let kept = || followed(collection);
-            let texts = kept().filter_map(|index| Some((&*index.name, index.text.as_ref()?)));
+            // A SQL column hides the name of an index.
+            let texts = kept().filter_map(|index| {
+                let is_hidden = list_sql_columns(collection).iter().any(|it| it.name == index.name);
+                Some((if is_hidden { "" } else { index.name.as_str() }, index.text.as_ref()?))
+            });
             follow(&mut self, &texts.collect::<Vec<_>>());
             let vectors: Vec<&VectorIndex> =
                 kept().filter_map(|index| index.vector.as_ref()).collect();

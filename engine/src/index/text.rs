@@ -115,6 +115,12 @@ pub(crate) fn analysis(definition: &proto::TextIndex) -> Result<TextAnalysis, Er
     Ok(TextAnalysis::new(version, language, definition.stop_words.iter().cloned()))
 }
 
+/// The language of a text index as requests name it, such as `postgresql:english`.
+pub fn name_analysis(definition: &proto::TextIndex) -> String {
+    let version = TokenizerVersion::from_number(definition.analysis_version);
+    [version.map_or("", TokenizerVersion::name_prefix), &definition.language].concat()
+}
+
 /// The texts that `path` reaches, also as elements of arrays.
 pub(crate) fn texts_at<'v>(path: &FieldPath, document: &'v Value) -> Vec<&'v str> {
     let mut texts = Vec::new();

@@ -1,6 +1,7 @@
 //! The comparison of a column with a literal, as a `/rest/v1` filter states it. Tables, views and
 //! function results all take its meaning from the SQL that is rendered here.
 
+use aerodb_search::text::{SearchSyntax, TextAnalysis};
 use aerodb_sql::{SqlError, SqlResult, SqlType};
 
 /// The operators whose right side is one literal.
@@ -43,7 +44,7 @@ pub struct ColumnComparison {
     pub steps: Vec<JsonStep>,
     /// Whether the last step is `->>`.
     pub as_text: bool,
-    /// A SQL operator, `in` or `is`.
+    /// A SQL operator, `in`, `is`, or the result of [`Self::name_search`].
     pub operator: String,
     /// The literal. It is an array for `in`, and a keyword for `is`.
     pub literal: String,
@@ -55,6 +56,21 @@ pub fn quote_string(text: &str) -> String {
 }
 
 impl ColumnComparison {
+    /// The operator for a text search of a JSON value.
+    pub fn name_search(syntax: SearchSyntax, analysis: &TextAnalysis) -> String {
+        format!("@@ {} {}", syntax.name(), analysis.name())
+    }
+
+    fn render_search(&self, subject: &str) -> Option<String> {
+        let (syntax, configuration) = self.operator.strip_prefix("@@ ")?.split_once(' ')?;
+        let function = SearchSyntax::from_name(syntax)?.sql_function();
+        let (configuration, query) = (quote_string(configuration), quote_string(&self.literal));
+        let cast = if self.as_text { "" } else { "::jsonb" };
+        Some(format!(
+            "to_tsvector({configuration}, {subject}{cast}) @@ {function}({configuration}, {query})"
+        ))
+    }
+
     /// The left side, given the SQL of the column.
     pub(crate) fn render_subject(&self, column: &str, column_type: &SqlType) -> String {
         let is_json = matches!(column_type, SqlType::Json | SqlType::Jsonb);
@@ -93,7 +109,7 @@ impl ColumnComparison {
             operator if BINARY_OPERATORS.contains(&operator) => {
                 Ok(format!("{subject} {operator} {}", quote_string(literal)))
             }
-            _ => Err(SqlError::new("42883", "operator does not exist")),
+            _ => self.render_search(&subject).ok_or_else(|| SqlError::new("42883", "operator does not exist")),
         }
     }
 }

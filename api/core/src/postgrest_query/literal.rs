@@ -58,6 +58,8 @@ pub struct TableSchema {
     date_times: Vec<String>,
     /// The time that `now` stands for in a filter.
     pub(super) now_ms: Option<u64>,
+    /// Text searches of SQL columns have PostgreSQL's meaning.
+    pub(super) has_postgres_rules: bool,
 }
 
 impl TableSchema {
@@ -72,7 +74,8 @@ impl TableSchema {
         collection: &proto::Collection,
         now_ms: Option<u64>,
     ) -> Self {
-        let mut types = Self { now_ms, ..Self::of(collection) };
+        let has_postgres_rules = catalog.has_postgres_rules();
+        let mut types = Self { now_ms, has_postgres_rules, ..Self::of(collection) };
         if types.sql_columns.is_empty() {
             types.date_times = collection.date_time_fields().to_vec();
         } else if let Some(stored) = catalog.get(&collection.name)
@@ -109,8 +112,9 @@ impl TableSchema {
         let id_name = Some(collection.id_name.clone()).filter(|name| !name.is_empty());
         let texts =
             || collection.indexes.iter().filter_map(|index| Some((index, index.text.as_ref()?)));
-        // An indexed field takes precedence over an index with the same name.
+        // A column or an indexed field takes precedence over an index with the same name.
         let is_field = |name: &str| {
+            list_sql_columns(collection).iter().any(|column| column.name == name) ||
             texts().any(|(_, text)| text.fields.iter().any(|field| field.path == name))
         };
         let names = texts().map(|(index, _)| index.name.clone());

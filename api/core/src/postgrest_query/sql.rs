@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use aerodb_engine::search::text::SearchSyntax;
+use aerodb_engine::search::text::TextLanguage;
 use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType};
 use aerodb_engine::sql::{ColumnComparison, quote_string};
 
@@ -197,26 +197,25 @@ impl SqlRelation<'_> {
         compared: &ColumnCondition,
         column_type: &SqlType,
     ) -> Result<String, QuerySyntaxError> {
-        let column = if compared.searches_json(column_type) {
-            format!("to_tsvector(to_jsonb({}))", self.render_column(&compared.path, false))
-        } else {
-            self.render_column(&compared.path, compared.path.contains('.'))
-        };
-        let value = quote_string(&compared.operand);
-        Ok(match compared.operator {
+        let (syntax, language) = match compared.operator {
             ColumnOperator::Text { is_forgiving: true, .. } => return Err(refuse("fuzzy search")),
-            ColumnOperator::Text { syntax, language, .. } => {
-                let function = match syntax {
-                    SearchSyntax::Expression => "to_tsquery",
-                    SearchSyntax::Plain => "plainto_tsquery",
-                    SearchSyntax::Phrase => "phraseto_tsquery",
-                    SearchSyntax::Web => "websearch_to_tsquery",
-                };
-                let language = language.map(|it| quote_string(it.name()) + ", ");
-                format!("{column} @@ {function}({}{value})", language.unwrap_or_default())
-            }
+            ColumnOperator::Text { syntax, language, .. } => (syntax, language.unwrap_or_default()),
             _ => return Err(refuse("`near` or `within`")),
-        })
+        };
+        let (path, configuration) = (&compared.path, quote_string(language.name()));
+        let is_json = compared.searches_json(column_type) || compared.as_text == Some(false);
+        let column = self.render_column(path, !is_json && path.contains('.'));
+        let vector = if is_json {
+            format!("to_tsvector({configuration}, to_jsonb({column}))")
+        } else if language == TextLanguage::default() {
+            column
+        } else {
+            let cast = if *column_type == SqlType::Dynamic { "::text" } else { "" };
+            // `@@` alone would convert the column with the default configuration.
+            format!("to_tsvector({configuration}, {column}{cast})")
+        };
+        let (function, query) = (syntax.sql_function(), quote_string(&compared.operand));
+        Ok(format!("{vector} @@ {function}({configuration}, {query})"))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Translates `hnsw`, `ivfflat` and `gin` indexes into vector and text indexes.
 
+use aerodb_engine::search::text::{TextAnalysis, TextLanguage};
 use serde_json::{Value, json};
 
 use super::model::{
@@ -22,7 +23,7 @@ pub(super) fn add_search_indexes(model: &DefinitionModel, plan: &mut ProjectPlan
             continue;
         };
         for index in table.indexes.iter().filter(|index| !index.is_unique) {
-            let Some((kind, definition)) = describe_index(table, index) else { continue };
+            let Some((kind, definition)) = describe_index(table, index, model.postgres_rules) else { continue };
             collection.notes.retain(|note| note.subject != format!("index {}", index.name));
             if collection.indexes.iter().all(|known| known[kind] != definition) {
                 let is_taken = |name: &str| collection.indexes.iter().any(|it| it["name"] == name);
@@ -35,9 +36,10 @@ pub(super) fn add_search_indexes(model: &DefinitionModel, plan: &mut ProjectPlan
 }
 
 /// The member of a native index that makes it a search index, and its value.
-fn describe_index(table: &ModelTable, index: &ModelIndex) -> Option<(&'static str, Value)> {
+fn describe_index(table: &ModelTable, index: &ModelIndex, has_postgres_rules: bool) -> Option<(&'static str, Value)> {
     let [key] = &index.keys[..] else { return None };
-    let describe_text = |column: &ModelColumn, language: String| {
+    let describe_text = |column: &ModelColumn, language: TextLanguage| {
+        let language = TextAnalysis::load(language, has_postgres_rules).name();
         ("text", json!({ "fields": [{ "path": column.name, "weight": 1 }], "language": language }))
     };
     match index.method.as_str() {
@@ -95,12 +97,10 @@ fn find_searched_column(tokens: &[SqlToken]) -> Option<&str> {
 }
 
 /// The language of the first call of `to_tsvector`. `None` if text indexes do not have it.
-fn find_language(tokens: &[SqlToken]) -> Option<String> {
+fn find_language(tokens: &[SqlToken]) -> Option<TextLanguage> {
     let written = tokens.windows(3).find_map(|call| {
         let is_call = call[0].name() == Some("to_tsvector") && call[2].kind == TokenKind::Literal;
         is_call.then_some(call[2].text.as_str())
     });
-    let language =
-        aerodb_engine::search::text::TextLanguage::from_name(written.unwrap_or(DEFAULT_LANGUAGE));
-    language.map(|language| language.name().to_owned())
+    TextLanguage::from_name(written.unwrap_or(DEFAULT_LANGUAGE))
 }

@@ -112,8 +112,9 @@ impl From<proto::TextIndex> for TextIndexSpec {
     fn from(text: proto::TextIndex) -> Self {
         let field =
             |field: proto::TextField| TextFieldSpec { path: field.path, weight: field.weight };
+        let language = aerodb_engine::index::name_analysis(&text);
         let fields = text.fields.into_iter().map(field).collect();
-        Self { fields, language: text.language, stop_words: text.stop_words }
+        Self { fields, language, stop_words: text.stop_words }
     }
 }
 

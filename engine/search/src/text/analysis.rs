@@ -3,13 +3,14 @@
 use std::collections::HashSet;
 use std::fmt;
 use std::ops::Range;
+use std::sync::{Arc, OnceLock};
 
 use rust_stemmers::Stemmer;
 
 use super::language::TextLanguage;
 use super::term::{COMPOUND_LETTERS_MIN, PART_LETTERS_MIN, compound_part, whole_form};
 use super::version::TokenizerVersion;
-use super::{accents, fold, punctuation};
+use super::{accents, fold, postgres, punctuation};
 
 /// Letters of a word that count; whatever follows them is passed over.
 const WORD_LETTERS_MAX: usize = 64;
@@ -87,6 +88,42 @@ impl TextAnalysis {
         Self::new(TokenizerVersion::LATEST, language, language.stop_words().map(str::to_owned))
     }
 
+    /// The rules of PostgreSQL's configuration for `language` if `is_postgres`, and otherwise
+    /// those of [`Self::of`].
+    pub fn load(language: TextLanguage, is_postgres: bool) -> Arc<Self> {
+        static LOADED: [[OnceLock<Arc<TextAnalysis>>; TextLanguage::ALL.len()]; 2] =
+            [const { [const { OnceLock::new() }; TextLanguage::ALL.len()] }; 2];
+        let build = || {
+            Arc::new(if is_postgres {
+                Self::new(TokenizerVersion::Postgres, language, [])
+            } else {
+                Self::of(language)
+            })
+        };
+        LOADED[usize::from(is_postgres)][language as usize].get_or_init(build).clone()
+    }
+
+    /// The rules with this name: a language, or PostgreSQL's for it, as in `postgresql:english`.
+    pub fn from_name(name: &str) -> Option<Arc<Self>> {
+        let language = name.strip_prefix(TokenizerVersion::Postgres.name_prefix());
+        Some(Self::load(TextLanguage::from_name(language.unwrap_or(name))?, language.is_some()))
+    }
+
+    /// The name that [`Self::from_name`] reads.
+    pub fn name(&self) -> String {
+        [self.version.name_prefix(), self.language.name()].concat()
+    }
+
+    /// Whether these are the rules of PostgreSQL, whose stop words are fixed.
+    pub fn is_postgres(&self) -> bool {
+        self.version == TokenizerVersion::Postgres
+    }
+
+    /// Whether a word is also found inside compound words.
+    pub(super) fn splits_compounds(&self) -> bool {
+        self.language.has_compounds() && !self.is_postgres()
+    }
+
     /// The rules of an index definition.
     pub fn new(
         version: TokenizerVersion,
@@ -113,7 +150,7 @@ impl TextAnalysis {
     /// only ASCII operators.
     pub(super) fn normalize_operators(&self, query: &str) -> String {
         match self.version {
-            TokenizerVersion::V1 => query.to_owned(),
+            TokenizerVersion::V1 | TokenizerVersion::Postgres => query.to_owned(),
             TokenizerVersion::V2 => query.chars().map(punctuation::to_ascii_operator).collect(),
         }
     }
@@ -154,6 +191,12 @@ impl TextAnalysis {
 
     /// Calls `visit` with each word of `text`: where it begins, how it is written, and the word.
     pub(super) fn each_word_at(&self, text: &str, visit: &mut dyn FnMut(usize, &str, Word)) {
+        if self.is_postgres() {
+            return postgres::each_lexeme(self.language, text, &mut |found| {
+                let written = &text[found.range.clone()];
+                visit(found.range.start, written, postgres::convert_to_word(written, found.lexeme));
+            });
+        }
         // Consecutive words with a hyphen or an apostrophe between them.
         let mut chain: Vec<LocatedWord> = Vec::new();
         let mut at = 0;
@@ -249,7 +292,7 @@ impl TextAnalysis {
         let kind = if self.stop_words.contains(&form) { WordKind::Stop } else { WordKind::Single };
         let stem = self.stem(&lower, &form);
         let restored = match self.version {
-            TokenizerVersion::V1 => None,
+            TokenizerVersion::V1 | TokenizerVersion::Postgres => None,
             TokenizerVersion::V2 => accents::restore_suffix(self.language, &form),
         };
         // This depends only on `form`, so all spellings of a word share it.
@@ -274,6 +317,7 @@ impl TextAnalysis {
     pub fn each_term(&self, word: &Word, add: &mut dyn FnMut(&str)) {
         match word.kind {
             WordKind::Stop => {}
+            _ if self.is_postgres() => add(&word.stem),
             WordKind::Single | WordKind::Joined => {
                 for stem in word.stems() {
                     add(stem);

@@ -206,8 +206,7 @@ impl OperatorReader<'_> {
     }
 
     fn wrong(&self, problem: &str) -> SearchError {
-        let place = self.text[..self.text.len() - self.rest.len()].chars().count() + 1;
-        SearchError::Syntax(format!("{problem} (at character {place} of the search query)"))
+        SearchError::locate(problem, self.text, self.rest)
     }
 }
 

@@ -33,7 +33,7 @@ pub enum TextLanguage {
 }
 
 impl TextLanguage {
-    /// All languages.
+    /// All languages, in the order of their declaration. Stored `tsvector` values depend on it.
     pub const ALL: [Self; 19] = [
         Self::Simple,
         Self::Arabic,

@@ -6,9 +6,13 @@ use super::search::{SearchNode, TextSearch};
 use super::term::{COMPOUND_LETTERS_MIN, INNER_LETTERS_MIN, PART_LETTERS_MIN};
 
 impl TextSearch {
-    /// Whether `texts` together have what the search asks for. The words of a phrase stand in one
-    /// of them.
+    /// Whether `texts` together have what the search asks for. The words of a phrase must be in
+    /// one of them, except under PostgreSQL's rules, which concatenate them.
     pub fn matches<'t>(&self, texts: impl IntoIterator<Item = &'t str>) -> bool {
+        if let Some(query) = &self.postgres_query {
+            let value = texts.into_iter().collect::<Vec<_>>().join("\n");
+            return query.matches(self.analysis().language(), &value);
+        }
         let Some(root) = &self.root else { return false };
         let read_words = |text: &str| match &self.prefilter {
             Some(prefilter) => prefilter.select_words(self.analysis(), text),
@@ -52,7 +56,7 @@ pub(super) fn is_found(wanted: &Word, word: &Word, analysis: &TextAnalysis) -> b
         | (WordKind::Single | WordKind::Joined, WordKind::Stop) => false,
         _ if wanted.stems().any(|stem| word.stems().any(|other| other == stem)) => true,
         (WordKind::Single | WordKind::Joined, WordKind::Single)
-            if analysis.language().has_compounds() =>
+            if analysis.splits_compounds() =>
         {
             wanted.stems().any(|stem| has_part(&word.stem, stem))
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::analysis::{TextAnalysis, Word, WordKind};
 use super::expression;
 use super::phrase::joined_at;
+use super::postgres::{QueryNode, parse_query};
 use super::prefilter::WordPrefilter;
 use super::term::{INNER_LETTERS_MIN, TermGroup, TermRange, compound_part, whole_form};
 
@@ -43,6 +44,16 @@ impl SearchSyntax {
         }
     }
 
+    /// The SQL function that parses it.
+    pub const fn sql_function(self) -> &'static str {
+        match self {
+            Self::Web => "websearch_to_tsquery",
+            Self::Plain => "plainto_tsquery",
+            Self::Phrase => "phraseto_tsquery",
+            Self::Expression => "to_tsquery",
+        }
+    }
+
     /// The syntax with this name.
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Web, Self::Plain, Self::Phrase, Self::Expression]
@@ -63,6 +74,26 @@ pub enum SearchError {
     /// An expression that ends early, or has an operator in a wrong place.
     #[error("{0}")]
     Syntax(String),
+    /// A language whose stems differ from PostgreSQL's.
+    #[error("PostgreSQL's text search configuration \"{0}\" is not supported: use \"simple\"")]
+    UnsupportedLanguage(&'static str),
+}
+
+impl SearchError {
+    /// A syntax error at the start of `rest`, which is a suffix of `query`.
+    pub(super) fn locate(problem: &str, query: &str, rest: &str) -> Self {
+        let position = query[..query.len() - rest.len()].chars().count() + 1;
+        Self::Syntax(format!("{problem} (at character {position} of the search query)"))
+    }
+
+    /// The SQLSTATE that reports it.
+    pub const fn sqlstate(&self) -> &'static str {
+        match self {
+            Self::TooManyWords => "54000",
+            Self::Syntax(_) => "42601",
+            Self::UnsupportedLanguage(_) => "0A000",
+        }
+    }
 }
 
 /// A search, ready to be asked of texts.
@@ -75,6 +106,8 @@ pub struct TextSearch {
     pub(crate) root: Option<SearchNode>,
     /// `None` if any word of a text may match.
     pub(super) prefilter: Option<Arc<WordPrefilter>>,
+    /// Under PostgreSQL's rules, this decides what matches, and `root` only approximates it.
+    pub(super) postgres_query: Option<Arc<QueryNode>>,
 }
 
 /// A part of a search.
@@ -106,6 +139,11 @@ impl TextSearch {
         if text.len() > SEARCH_BYTES_MAX {
             return Err(SearchError::TooManyWords);
         }
+        if analysis.is_postgres() {
+            let postgres_query = parse_query(analysis.language(), text, syntax)?.map(Arc::new);
+            let (text, root) = (text.to_owned(), postgres_query.as_ref().map(|it| it.widen()));
+            return Ok(Self { text, syntax, analysis, root, prefilter: None, postgres_query });
+        }
         let root = match syntax {
             SearchSyntax::Web => expression::web(&analysis.normalize_operators(text), &analysis),
             SearchSyntax::Plain => SearchNode::all_words(&analysis.search_words(text)),
@@ -119,7 +157,7 @@ impl TextSearch {
         let prefilter =
             root.as_ref().and_then(|root| WordPrefilter::new(root, analysis.language()));
         let prefilter = prefilter.map(Arc::new);
-        Ok(Self { text: text.to_owned(), syntax, analysis, root, prefilter })
+        Ok(Self { text: text.to_owned(), syntax, analysis, root, prefilter, postgres_query: None })
     }
 
     /// The search as it was written.
@@ -144,7 +182,7 @@ impl TextSearch {
             return self;
         }
         let other = Self::new(&self.text, self.syntax, analysis.clone());
-        other.unwrap_or(Self { root: None, ..self })
+        other.unwrap_or(Self { root: None, postgres_query: None, ..self })
     }
 
     /// Groups of terms, of each of which every text has one that the search finds. None: no term
@@ -156,7 +194,7 @@ impl TextSearch {
             // Each of them alone leads to all texts.
             groups.truncate(SEARCH_WORDS_MAX);
             if let (SearchNode::Word(word), [only]) = (root, &mut groups[..]) {
-                only.is_exact = word.kind == WordKind::Single && only.ranges.len() == 1;
+                only.is_exact = word.kind == WordKind::Single && only.ranges.len() == 1 && self.postgres_query.as_ref().is_none_or(|it| it.is_decided_by_terms());
             }
         }
         groups
@@ -165,7 +203,10 @@ impl TextSearch {
     /// Whether a text matches exactly if it has a term of each of [`TextSearch::groups`], so that
     /// an index can decide the search without the text.
     pub fn is_decided_by_terms(&self) -> bool {
-        self.root.as_ref().is_some_and(|root| root.is_decided_by_terms(&self.analysis))
+        match &self.postgres_query {
+            Some(query) => query.is_decided_by_terms(),
+            None => self.root.as_ref().is_some_and(|root| root.is_decided_by_terms(&self.analysis)),
+        }
     }
 
     /// The terms of each word that speaks for a text.
@@ -356,7 +397,7 @@ fn groups_of(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
         WordKind::Single | WordKind::Joined => {
             let exact = |stem: &str| TermRange::Exact(stem.to_owned());
             let mut ranges: Vec<TermRange> = word.stems().map(exact).collect();
-            if analysis.language().has_compounds() {
+            if analysis.splits_compounds() {
                 let inner = word.stems().filter(|stem| stem.chars().count() >= INNER_LETTERS_MIN);
                 ranges.extend(inner.map(|stem| TermRange::Beginning(compound_part(stem))));
             }
@@ -380,6 +421,9 @@ fn groups_of(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
 fn groups_of_beginning(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
     if word.kind == WordKind::Run {
         return groups_of(word, analysis);
+    }
+    if analysis.is_postgres() {
+        return vec![TermGroup::new(vec![TermRange::Beginning(word.stem.clone())])];
     }
     let form = &word.form;
     // A stem may be shorter than what is asked for, and another word than the whole one.

@@ -43,7 +43,10 @@ impl TextSearch {
         let (mut replaced, mut end) = (String::new(), 0);
         for (position, (range, word)) in ranges.iter().zip(&words).enumerate() {
             let letters = word.form.chars().count();
-            if word.kind != WordKind::Single || !(LETTERS_MIN..=LETTERS_MAX).contains(&letters) {
+            let is_correctable =
+                word.kind == WordKind::Single && (LETTERS_MIN..=LETTERS_MAX).contains(&letters);
+            // In PostgreSQL's rules, the parts of a hyphenated word follow the whole.
+            if !is_correctable || range.start < end {
                 continue;
             }
             let is_last = position + 1 == words.len();

@@ -8,6 +8,8 @@ pub enum TokenizerVersion {
     /// Also keeps `C++` and `C#` whole, indexes `KX-450` as `KX450` too, accepts typographic
     /// punctuation, and stems suffixes that were typed without their accents.
     V2 = 2,
+    /// The lexemes of PostgreSQL's configurations. It is used only where it is asked for.
+    Postgres = 3,
 }
 
 impl TokenizerVersion {
@@ -19,8 +21,13 @@ impl TokenizerVersion {
         self as u32
     }
 
+    /// What precedes the language in the name of an analysis, as in `postgresql:english`.
+    pub const fn name_prefix(self) -> &'static str {
+        if matches!(self, Self::Postgres) { "postgresql:" } else { "" }
+    }
+
     /// The version with this number, if this binary supports it.
     pub fn from_number(number: u32) -> Option<Self> {
-        [Self::V1, Self::V2].into_iter().find(|version| version.number() == number)
+        [Self::V1, Self::V2, Self::Postgres].into_iter().find(|version| version.number() == number)
     }
 }

@@ -1,11 +1,13 @@
 //! Finds the conditions and orders that a text or vector index can serve.
 
+use aerodb_search::text::TextLanguage;
+
 use super::optimize::{reads_any, substitute};
 use crate::builtins::find_overloads;
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::tree::JoinKind;
-use crate::{SqlType, TableField};
+use crate::{SqlType, SqlValue, TableField};
 
 /// The distance operators, with the names that vector indexes use.
 const DISTANCES: [(&str, &str); 3] = [("<=>", "cosine"), ("<->", "euclidean"), ("<#>", "product")];
@@ -13,6 +15,14 @@ const DISTANCES: [(&str, &str); 3] = [("<=>", "cosine"), ("<->", "euclidean"), (
 /// Whether `expr` calls the built-in function or operator `name`.
 pub(super) fn is_call_of(expr: &BoundExpr, name: &str) -> bool {
     matches!(expr.kind, ExprKind::BuiltIn(called) if find_overloads(name).contains(called))
+}
+
+fn find_language(configuration: &BoundExpr) -> Option<TextLanguage> {
+    match &configuration.kind {
+        ExprKind::Constant(SqlValue::Text(name)) => TextLanguage::from_name(name),
+        ExprKind::Cast(..) => find_language(configuration.operands.first()?),
+        _ => None,
+    }
 }
 
 impl ScanPlan {
@@ -23,12 +33,17 @@ impl ScanPlan {
         if !is_call_of(condition, "@@") || !self.is_known(query) {
             return None;
         }
-        let text = if is_call_of(text, "to_tsvector") { text.operands.last()? } else { text };
+        let (text, conversion) = match &text.operands[..] {
+            _ if !is_call_of(text, "to_tsvector") => (text, TextConversion::Implicit),
+            [configuration, text] => (text, TextConversion::Explicit(find_language(configuration))),
+            operands => (operands.last()?, TextConversion::Explicit(Some(TextLanguage::English))),
+        };
         // A text index does not have the strings inside a JSON object.
         if text.result == SqlType::Jsonb {
             return None;
         }
-        Some(SearchPlan { field: self.find_field(text)?, distance: None, operand: query.clone() })
+        let field = self.find_field(text)?;
+ Some(SearchPlan { field, distance: None, operand: query.clone(), conversion })
     }
 
     fn find_vector_field(&self, expr: &BoundExpr) -> Option<TableField> {
@@ -41,7 +56,8 @@ impl ScanPlan {
         let (_, distance) = DISTANCES.into_iter().find(|(symbol, _)| is_call_of(key, symbol))?;
         [(a, b), (b, a)].into_iter().find_map(|(column, vector)| {
             let field = self.find_vector_field(column).filter(|_| self.is_known(vector))?;
-            Some(SearchPlan { field, distance: Some(distance), operand: vector.clone() })
+            let (operand, conversion) = (vector.clone(), TextConversion::Implicit);
+Some(SearchPlan { field, distance: Some(distance), operand, conversion })
         })
     }
 }

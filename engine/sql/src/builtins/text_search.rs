@@ -1,22 +1,28 @@
 //! Full-text search with the tokenizer and stemmers of AeroDB's text indexes.
 //!
 //! A `tsvector` is text: one line for each source, after an optional weight mark. A text index on
-//! such a column therefore finds exactly what `@@` matches. A `tsquery` is a row with the language,
-//! the syntax and the query as it was written.
+//! such a column therefore finds exactly what `@@` matches. A `tsquery` is a row with the name of
+//! the analysis, the syntax and the query as it was written.
+//!
+//! With `aerodb.postgres_rules`, a configuration stands for PostgreSQL's analysis, and each line
+//! also records its language.
 
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock};
 
-use aerodb_search::text::{SearchError, SearchSyntax, TextAnalysis, TextLanguage, TextSearch};
+use aerodb_search::text::{
+    SearchError, SearchSyntax, TextAnalysis, TextLanguage, TextSearch, WEIGHT_MARKS, build_vector,
+    is_vector,
+};
 
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, Bool, Real, Text};
 use crate::{JsonValue, RowType, SqlResult, SqlType};
 
 /// PostgreSQL's `default_text_search_config` in a Supabase project.
-const DEFAULT_LANGUAGE: &str = "english";
+const DEFAULT_LANGUAGE: TextLanguage = TextLanguage::English;
 /// Each label of `setweight`, the control character that marks it, and its weight in a rank.
 const WEIGHTS: [(&str, char, f32); 4] =
-    [("a", '\u{1}', 1.0), ("b", '\u{2}', 0.4), ("c", '\u{3}', 0.2), ("d", '\u{4}', 0.1)];
+    [("a", WEIGHT_MARKS[0], 1.0), ("b", WEIGHT_MARKS[1], 0.4), ("c", WEIGHT_MARKS[2], 0.2), ("d", WEIGHT_MARKS[3], 0.1)];
 /// The weight of a line without a mark.
 const DEFAULT_WEIGHT: f32 = WEIGHTS[3].2;
 /// The sum of 1/n², by which `ts_rank` scales the occurrences of one word.
@@ -37,29 +43,26 @@ pub(crate) fn text_query_type() -> SqlType {
     SqlType::Row(QUERY_FIELDS.clone())
 }
 
-fn load_analysis(name: &str) -> SqlResult<Arc<TextAnalysis>> {
-    static ANALYSES: [OnceLock<Arc<TextAnalysis>>; TextLanguage::ALL.len()] =
-        [const { OnceLock::new() }; TextLanguage::ALL.len()];
-    let wanted = TextLanguage::from_name(name);
-    let mut all = TextLanguage::ALL.into_iter().zip(&ANALYSES);
-    let Some((language, cached)) = all.find(|(language, _)| Some(*language) == wanted) else {
-        bail!("42704", "text search configuration \"{name}\" does not exist");
-    };
-    Ok(cached.get_or_init(|| Arc::new(TextAnalysis::of(language))).clone())
-}
-
 /// The search that a `tsquery` stands for. `None` if it is null or was not built by a function.
 pub(crate) fn read_text_query(query: &SqlValue) -> Option<TextSearch> {
     let [Text(language), Text(syntax), Text(text)] = query.items() else { return None };
-    TextSearch::new(text, SearchSyntax::from_name(syntax)?, load_analysis(language).ok()?).ok()
+    TextSearch::new(text, SearchSyntax::from_name(syntax)?, TextAnalysis::from_name(language)?).ok()
 }
 
-/// The optional configuration and the text of a call.
-fn split_arguments(arguments: &[SqlValue]) -> (&str, &str) {
-    match arguments {
-        [language, text] => (language.str(), text.str()),
-        _ => (DEFAULT_LANGUAGE, arguments[0].str()),
-    }
+/// The analysis that the optional configuration of a call stands for, and its last argument.
+fn split_arguments<'v>(
+    context: &CallContext<'_, '_>,
+    arguments: &'v [SqlValue],
+) -> SqlResult<(Arc<TextAnalysis>, &'v SqlValue)> {
+    let (name, value) = match arguments {
+        [configuration, value] => (configuration.str(), value),
+        _ => (DEFAULT_LANGUAGE.name(), &arguments[0]),
+    };
+    let Some(named) = TextAnalysis::from_name(name) else {
+        bail!("42704", "text search configuration \"{name}\" does not exist");
+    };
+    let is_postgres = named.is_postgres() || context.session.catalog.has_postgres_rules;
+    Ok((TextAnalysis::load(named.language(), is_postgres), value))
 }
 
 fn build_query(
@@ -67,15 +70,17 @@ fn build_query(
     arguments: &[SqlValue],
     syntax: SearchSyntax,
 ) -> SqlResult<SqlValue> {
-    let (language, text) = split_arguments(arguments);
+    let (analysis, text) = split_arguments(context, arguments)?;
+    let text = text.str();
     context.meter().spend(text.len() / ANALYZED_BYTES_PER_STEP)?;
     context.meter().check_memory(text.len() * QUERY_EXPANSION)?;
-    let search = TextSearch::new(text, syntax, load_analysis(language)?);
+    let search = TextSearch::new(text, syntax, analysis);
     let search = search.map_err(|cause| match cause {
-        SearchError::TooManyWords => error!("54000", "{cause}"),
-        SearchError::Syntax(_) => error!("42601", "syntax error in tsquery: {cause}"),
+        SearchError::Syntax(_) => error!(cause.sqlstate(), "syntax error in tsquery: {cause}"),
+        _ => error!(cause.sqlstate(), "{cause}"),
     })?;
-    let parts = [search.analysis().language().name(), syntax.name(), text];
+    let name = search.analysis().name();
+    let parts = [name.as_str(), syntax.name(), text];
     Ok(SqlValue::row(&QUERY_FIELDS, parts.map(SqlValue::text).into()))
 }
 
@@ -97,8 +102,40 @@ fn test_match(
     text: &SqlValue,
     query: &SqlValue,
 ) -> SqlResult<SqlValue> {
-    let search = prepare_match(context, text, query)?;
-    Ok(Bool(search.is_some_and(|search| search.matches([text.str()]))))
+    let Some(search) = prepare_match(context, text, query)? else { return Ok(Bool(false)) };
+    let (analysis, text) = (search.analysis(), text.str());
+    // PostgreSQL converts plain text with the default configuration. A vector that was stored
+    // without its language ends with a line break, and is read in the language of the query.
+    if analysis.is_postgres()
+        && analysis.language() != DEFAULT_LANGUAGE
+        && !text.ends_with('\n')
+        && !is_vector(text)
+    {
+        let vector = build_vector(DEFAULT_LANGUAGE, [text].into_iter());
+        return Ok(Bool(search.matches([vector.as_str()])));
+    }
+    Ok(Bool(search.matches([text])))
+}
+
+fn format_vector(analysis: &TextAnalysis, strings: &[&str]) -> SqlValue {
+    SqlValue::text(if analysis.is_postgres() {
+        build_vector(analysis.language(), strings.iter().copied())
+    } else {
+        strings.iter().map(|text| text.replace(char::is_control, " ") + "\n").collect()
+    })
+}
+
+/// A vector is returned unchanged, because `/rest/v1` cannot tell one from text in a view.
+fn convert_text(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    let (analysis, text) = split_arguments(context, arguments)?;
+    if analysis.is_postgres() {
+        context.meter().spend(text.str().len() / ANALYZED_BYTES_PER_STEP)?;
+        context.meter().check_memory(text.str().len() * DOCUMENT_EXPANSION)?;
+        if is_vector(text.str()) {
+            return Ok(text.clone());
+        }
+    }
+    Ok(format_vector(&analysis, &[text.str()]))
 }
 
 /// A `tsvector` of the strings in a JSON value, without its keys.
@@ -106,20 +143,18 @@ fn collect_strings(
     context: &mut CallContext<'_, '_>,
     arguments: &[SqlValue],
 ) -> SqlResult<SqlValue> {
-    if let [language, _] = arguments {
-        load_analysis(language.str())?;
-    }
-    let (mut pending, mut lines) = (vec![arguments[arguments.len() - 1].json()], String::new());
+    let (analysis, json) = split_arguments(context, arguments)?;
+    let (mut pending, mut strings) = (vec![json.json()], Vec::<&str>::new());
     while let Some(json) = pending.pop() {
         context.meter().spend(1)?;
         match json {
-            JsonValue::String(text) => lines += &(text.replace(char::is_control, " ") + "\n"),
+            JsonValue::String(text) => strings.push(text),
             JsonValue::Array(items) => pending.extend(items.iter().rev()),
             JsonValue::Object(members) => pending.extend(members.iter().rev().map(|it| &it.1)),
             _ => {}
         }
     }
-    Ok(SqlValue::text(lines))
+    Ok(format_vector(&analysis, &strings))
 }
 
 fn set_weight(_: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
@@ -130,7 +165,7 @@ fn set_weight(_: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<
     let mut weighted = String::new();
     for line in arguments[0].str().lines() {
         weighted.push(*mark);
-        weighted.push_str(line.trim_start_matches(char::is_control));
+        weighted.extend(line.split(WEIGHT_MARKS));
         weighted.push('\n');
     }
     Ok(SqlValue::text(weighted))
@@ -169,11 +204,7 @@ fn compute_rank(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
 
 pub(super) fn register(r: &mut FunctionRegistry) {
     const QUERY: &str = "text -> tsquery; text, text -> tsquery";
-    r.add("to_tsvector", "text -> text; text, text -> text", |_, a| {
-        let (language, text) = split_arguments(a);
-        load_analysis(language)?;
-        Ok(SqlValue::text(text.replace(char::is_control, " ") + "\n"))
-    });
+    r.add("to_tsvector", "text -> text; text, text -> text", convert_text);
     r.add("to_tsvector", "jsonb -> text; text, jsonb -> text", collect_strings);
     r.add("setweight", "text, text -> text", set_weight);
     r.add("to_tsquery", QUERY, |c, a| build_query(c, a, SearchSyntax::Expression));

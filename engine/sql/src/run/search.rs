@@ -1,8 +1,10 @@
 //! Turns a planned text or vector search into a request to the host.
 
+use aerodb_search::text::TextLanguage;
+
 use super::QueryFrame;
 use crate::builtins::read_text_query;
-use crate::plan::ScanPlan;
+use crate::plan::{ScanPlan, TextConversion};
 use crate::{ScanSearch, SearchKind, SqlResult, SqlSession, SqlValue};
 
 impl SqlSession<'_> {
@@ -26,7 +28,19 @@ impl SqlSession<'_> {
             (Some(_), _) => None,
             (None, query) => read_text_query(&query).map(SearchKind::Text),
         };
-        let search = kind.map(|kind| ScanSearch { field: &plan.field, kind });
+        let mut needs_tsvector = false;
+        // An index analyzes the field in the language of the query, and PostgreSQL does not.
+        if let Some(SearchKind::Text(query)) = &kind
+            && query.analysis().is_postgres()
+        {
+            let language = query.analysis().language();
+            match plan.conversion {
+                TextConversion::Implicit => needs_tsvector = language != TextLanguage::English,
+                TextConversion::Explicit(written) if written == Some(language) => {}
+                TextConversion::Explicit(_) => return Ok(None),
+            }
+        }
+        let search = kind.map(|kind| ScanSearch { field: &plan.field, kind, needs_tsvector });
         Ok(search.filter(|search| self.host.can_search(&scan.table, search)))
     }
 }

@@ -78,17 +78,6 @@ pub(super) fn lower_type(data_type: &ast::DataType) -> SqlResult<TypeSyntax> {
     })
 }
 
-/// Spells a `tsvector` literal of plain words as PostgreSQL does. Any other literal is unchanged.
-fn sort_lexemes(literal: &str) -> String {
-    if literal.contains(['\'', ':', '\\']) {
-        return literal.to_owned();
-    }
-    let mut words: Vec<_> = literal.split_whitespace().collect();
-    words.sort_unstable();
-    words.dedup();
-    words.iter().map(|word| format!("'{word}'")).collect::<Vec<_>>().join(" ")
-}
-
 /// `pg_dump --quote-all-identifiers` writes `"regclass"`, which is not a keyword.
 fn is_regclass(data_type: &ast::DataType) -> bool {
     matches!(data_type, ast::DataType::Regclass) || data_type.to_string() == "\"regclass\""
@@ -479,7 +468,9 @@ impl<'a> TreeLowering<'a> {
                     (SyntaxExpr::Constant(SqlValue::Text(words), SqlType::Unknown), _)
                         if data_type.to_string().eq_ignore_ascii_case("tsvector") =>
                     {
-                        SyntaxExpr::Constant(SqlValue::text(sort_lexemes(&words)), SqlType::Text)
+                        let formatted = aerodb_search::text::format_vector_literal(&words);
+                        let vector = formatted.map_or(SqlValue::Text(words), SqlValue::text);
+                        SyntaxExpr::Constant(vector, SqlType::Text)
                     }
                     (operand, _) => SyntaxExpr::Cast(Box::new(operand), lower_type(data_type)?),
                 }

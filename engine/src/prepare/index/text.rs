@@ -20,8 +20,8 @@ const STOP_WORD_BYTES_MAX: usize = 64;
 /// {"fields":[{"path":"title","weight":3},"body"],"language":"english","stop_words":["the","a"]}
 /// ```
 pub(super) fn text_index(value: &Value) -> Result<proto::TextIndex, Error> {
-    let (mut language, mut stop_words) = (TextLanguage::English, None);
-    let mut fields = Vec::new();
+    let (mut language, mut stop_words) = (TextLanguage::English, None::<Vec<String>>);
+    let (mut fields, mut is_postgres) = (Vec::new(), false);
     match value {
         Value::Array(items) => fields = text_fields(items)?,
         Value::Object(members) => {
@@ -29,8 +29,9 @@ pub(super) fn text_index(value: &Value) -> Result<proto::TextIndex, Error> {
                 match (name.as_str(), value) {
                     ("fields", Value::Array(items)) => fields = text_fields(items)?,
                     ("language", Value::String(name)) => {
-                        language = read_language(name)
+                        let analysis = read_language(name)
                             .map_err(|problem| invalid("/text/language", problem))?;
+                        (language, is_postgres) = (analysis.language(), analysis.is_postgres());
                     }
                     ("stop_words", Value::Null) => {}
                     ("stop_words", Value::Array(items)) => stop_words = Some(words(items)?),
@@ -43,11 +44,16 @@ pub(super) fn text_index(value: &Value) -> Result<proto::TextIndex, Error> {
     if fields.is_empty() {
         return Err(invalid("/text/fields", "a text index must have at least one field"));
     }
+    if is_postgres && !stop_words.get_or_insert_default().is_empty() {
+        let problem = "PostgreSQL's configurations have fixed stop words: omit `stop_words`";
+        return Err(invalid("/text/stop_words", problem));
+    }
     // The list stays with the index, whatever a later version has for the language.
     let stop_words =
         stop_words.unwrap_or_else(|| language.stop_words().map(str::to_owned).collect());
     // Every leader supports version 1. From feature level 8, the leader substitutes the latest.
-    let (analysis_version, language) = (TokenizerVersion::V1.number(), language.name().to_owned());
+    let version = if is_postgres { TokenizerVersion::Postgres } else { TokenizerVersion::V1 };
+    let (analysis_version, language) = (version.number(), language.name().to_owned());
     Ok(proto::TextIndex { analysis_version, language, fields, stop_words })
 }
 

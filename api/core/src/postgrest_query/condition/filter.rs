@@ -44,9 +44,19 @@ fn compare(
     let (path, operator, operand) = (&*compared.path, compared.operator, &*compared.operand);
     // A search can name a full-text index instead of a column.
     let is_index = matches!(operator, ColumnOperator::Text { .. }) && types.is_text_index(path);
+    let mut postgres_analysis = None;
     if !is_index {
         types.check(path)?;
         let column = types.find_typed_column(compared.column())?;
+        if let Some(column) = column.filter(|_| types.has_postgres_rules)
+            && let Some(search) = compared.to_postgres_search(column.column_type)?
+        {
+            if let Some(comparison) = compared.to_json_search(column.column_type, &search) {
+                let filter = column.build_filter(comparison, negated);
+                return filter.map_err(|error| QuerySyntaxError::from_sql(path, &error));
+            }
+            postgres_analysis = Some(search.analysis().name());
+        }
         if column.as_ref().is_some_and(|it| compared.searches_json(it.column_type)) {
             let message = "this request cannot search a whole JSON column: search a path in it, \
                            such as `data->>title`";
@@ -143,8 +153,8 @@ fn compare(
                 ("search".to_owned(), text(operand)),
                 ("syntax".to_owned(), text(syntax.name())),
             ];
-            let language = language.map(|language| ("language".to_owned(), text(language.name())));
-            search.extend(language);
+            let language = postgres_analysis.as_deref().or(language.map(|it| it.name()));
+            search.extend(language.map(|language| ("language".to_owned(), text(language))));
             search.extend(is_forgiving.then(|| ("forgiving".to_owned(), Value::Bool(true))));
             test("$text", Value::Object(search))
         }

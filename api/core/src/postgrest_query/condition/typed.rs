@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use aerodb_engine::search::text::{TextAnalysis, TextSearch};
 use aerodb_engine::sql::interpreter::{RowType, SqlType, StructuredType};
 use aerodb_engine::sql::{ColumnComparison, JsonStep};
 
@@ -68,6 +69,50 @@ impl ColumnCondition {
         matches!(self.operator, ColumnOperator::Text { is_forgiving: false, .. })
             && matches!(column_type, SqlType::Json | SqlType::Jsonb)
             && !self.path.contains('.')
+    }
+
+    /// The text search with PostgreSQL's meaning, unless this is another or a fuzzy condition.
+    pub(super) fn to_postgres_search(
+        &self,
+        column_type: &SqlType,
+    ) -> Result<Option<TextSearch>, QuerySyntaxError> {
+        let ColumnOperator::Text { syntax, language, is_forgiving: false } = self.operator else {
+            return Ok(None);
+        };
+        let reject = |code, message: String| QuerySyntaxError {
+            code,
+            ..QuerySyntaxError::new(&self.path, message)
+        };
+        if matches!(column_type, SqlType::Array(_)) && !self.path.contains('.') {
+            let message = format!("this operator does not exist for the type {column_type}");
+            return Err(reject("42883", message));
+        }
+        let analysis = TextAnalysis::load(language.unwrap_or_default(), true);
+        let search = TextSearch::new(&self.operand, syntax, analysis);
+        search.map(Some).map_err(|error| reject(error.sqlstate(), error.to_string()))
+    }
+
+    /// `search` as a comparison, if it applies to a JSON value.
+    pub(super) fn to_json_search(
+        &self,
+        column_type: &SqlType,
+        search: &TextSearch,
+    ) -> Option<ColumnComparison> {
+        let steps = self.list_steps();
+        (!steps.is_empty() || self.searches_json(column_type)).then(|| ColumnComparison {
+            as_text: !steps.is_empty() && self.as_text.unwrap_or(true),
+            steps,
+            operator: ColumnComparison::name_search(search.syntax(), search.analysis()),
+            literal: self.operand.clone(),
+        })
+    }
+
+    fn list_steps(&self) -> Vec<JsonStep> {
+        let steps = self.path.split('.').skip(1).map(|step| match step.parse() {
+            Ok(index) => JsonStep::Index(index),
+            Err(_) => JsonStep::Key(step.trim_matches('"').to_owned()),
+        });
+        steps.collect()
     }
 
     /// Rejects operators that the type lacks in PostgreSQL, but that could be evaluated.
@@ -143,11 +188,7 @@ impl ColumnCondition {
                 _ => bound_infinity(operand, column_type) + &self.padding,
             },
         };
-        let steps = self.path.split('.').skip(1).map(|step| match step.parse() {
-            Ok(index) => JsonStep::Index(index),
-            Err(_) => JsonStep::Key(step.trim_matches('"').to_owned()),
-        });
-        let steps: Vec<_> = steps.collect();
+        let steps = self.list_steps();
         if steps.is_empty() {
             literal = resolve_times(literal, column_type, now_ms)?;
         }

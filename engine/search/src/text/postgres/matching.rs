@@ -1,0 +1,132 @@
+//! Evaluates a query on a value, as `@@` does.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::query::{Connective, QueryLexeme, QueryNode};
+use super::vector::each_lexeme;
+use crate::text::TextLanguage;
+
+/// The positions of one lexeme that `to_tsvector` keeps. A concatenation keeps one more.
+const POSITIONS_MAX: usize = 255;
+
+/// The occurrences of one lexeme.
+struct LexemeUses {
+    /// Identifies the first of the concatenated vectors that has it.
+    first_offset: i32,
+    /// Each position with its weight. Empty if a literal has omitted them.
+    positions: Vec<(i32, usize)>,
+}
+
+/// The lexemes of a value that a query mentions.
+type FoundLexemes = BTreeMap<String, LexemeUses>;
+
+/// Where a part of a phrase matches.
+#[derive(Default)]
+struct PhraseMatches {
+    /// The positions at which a match ends.
+    ends: BTreeSet<i32>,
+    /// It matches everywhere except at `ends`.
+    is_inverted: bool,
+    /// The distance from the first position of a match to its last.
+    width: i32,
+}
+
+impl PhraseMatches {
+    fn is_empty(&self) -> bool {
+        self.ends.is_empty() && !self.is_inverted
+    }
+}
+
+impl QueryLexeme {
+    fn accepts(&self, lexeme: &str) -> bool {
+        if self.is_prefix { lexeme.starts_with(&self.text) } else { lexeme == self.text }
+    }
+
+    /// Its positions, or `None` if it occurs without any.
+    fn find_positions(&self, found: &FoundLexemes) -> Option<BTreeSet<i32>> {
+        let mut positions = BTreeSet::new();
+        for (_, uses) in found.range(self.text.clone()..).take_while(|it| self.accepts(it.0)) {
+            uses.positions.first()?;
+            let is_accepted = |weight: usize| self.weights == 0 || self.weights & (1 << weight) != 0;
+            positions.extend(uses.positions.iter().filter(|it| is_accepted(it.1)).map(|it| it.0));
+        }
+        Some(positions)
+    }
+}
+
+impl QueryNode {
+    /// Whether `value` matches. `language` applies to text that does not name its own.
+    pub(in crate::text) fn matches(&self, language: TextLanguage, value: &str) -> bool {
+        let mut found = FoundLexemes::new();
+        each_lexeme(language, value, &mut |it| {
+            if !self.mentions(it.lexeme) {
+                return;
+            }
+            let new = LexemeUses { first_offset: it.offset, positions: Vec::new() };
+            let uses = found.entry(it.lexeme.to_owned()).or_insert(new);
+            let is_new = |at: &i32| uses.positions.last().is_none_or(|last| last.0 != *at);
+            if let Some(position) = it.position.filter(is_new)
+                && uses.positions.len() < POSITIONS_MAX + usize::from(it.offset > uses.first_offset)
+            {
+                uses.positions.push((position, it.weight));
+            }
+        });
+        self.holds(&found)
+    }
+
+    fn mentions(&self, lexeme: &str) -> bool {
+        match self {
+            Self::Lexeme(wanted) => wanted.accepts(lexeme),
+            Self::Not(node) => node.mentions(lexeme),
+            Self::Pair(_, sides) => sides.iter().any(|side| side.mentions(lexeme)),
+        }
+    }
+
+    fn holds(&self, found: &FoundLexemes) -> bool {
+        match self {
+            Self::Lexeme(wanted) => wanted.find_positions(found).is_none_or(|it| !it.is_empty()),
+            Self::Not(node) => !node.holds(found),
+            Self::Pair(Connective::And, sides) => sides.iter().all(|side| side.holds(found)),
+            Self::Pair(Connective::Or, sides) => sides.iter().any(|side| side.holds(found)),
+            Self::Pair(..) => self.locate(found).is_some_and(|matches| !matches.is_empty()),
+        }
+    }
+
+    /// Its matches inside a phrase, or `None` if they depend on a lexeme without positions.
+    fn locate(&self, found: &FoundLexemes) -> Option<PhraseMatches> {
+        let (connective, sides) = match self {
+            Self::Lexeme(wanted) => {
+                let ends = wanted.find_positions(found)?;
+                return Some(PhraseMatches { ends, ..PhraseMatches::default() });
+            }
+            Self::Not(node) => {
+                let matches = node.locate(found)?;
+                return Some(PhraseMatches { is_inverted: !matches.is_inverted, ..matches });
+            }
+            Self::Pair(connective, sides) => (*connective, sides),
+        };
+        let [left, right] = sides.each_ref().map(|side| side.locate(found));
+        let is_or = connective == Connective::Or;
+        let empty_count = left.iter().chain(&right).filter(|side| side.is_empty()).count();
+        if empty_count > usize::from(is_or) {
+            return Some(PhraseMatches::default());
+        }
+        let (left, right) = (left?, right?);
+        let [left_width, right_width] =
+            [&left, &right].map(|side| if side.is_empty() { 0 } else { side.width });
+        // Shift both sides to the position at which a match of the pair ends.
+        let (width, right_shift) = match connective {
+            Connective::FollowedBy(distance) => (left_width + distance + right_width, 0),
+            _ => (left_width.max(right_width), (left_width - right_width).max(0)),
+        };
+        let left_shift = width - left_width;
+        let combine = |left: bool, right: bool| if is_or { left || right } else { left && right };
+        let is_inverted = combine(left.is_inverted, right.is_inverted);
+        let ends = left.ends.iter().map(|at| at + left_shift);
+        let ends = ends.chain(right.ends.iter().map(|at| at + right_shift)).filter(|at| {
+            let has = |side: &PhraseMatches, at: i32| side.ends.contains(&at) != side.is_inverted;
+            combine(has(&left, at - left_shift), has(&right, at - right_shift)) != is_inverted
+        });
+        Some(PhraseMatches { ends: ends.collect(), is_inverted, width })
+    }
+}

@@ -1,0 +1,27 @@
+//! The tokenizer version that reproduces the built-in text search configurations of PostgreSQL 15
+//! with a UTF-8 locale.
+//!
+//! `tokens` splits a string, `dictionary` turns a token into a lexeme, `vector` gives the lexemes
+//! of a value their positions, `query` parses the four query syntaxes, and `matching` is `@@`.
+
+mod dictionary;
+mod matching;
+mod query;
+mod stop_words;
+mod tokens;
+mod vector;
+
+pub(super) use query::{QueryNode, parse_query};
+pub(super) use vector::each_lexeme;
+pub use vector::{WEIGHT_MARKS, build_vector, format_vector_literal, is_vector};
+
+use super::analysis::{Word, WordKind};
+
+/// The characters of a lexeme that its index term keeps.
+const TERM_CHARS_MAX: usize = 64;
+
+/// A lexeme as indexes, ranking and excerpts use it. `form` is how it was written.
+pub(super) fn convert_to_word(form: &str, lexeme: &str) -> Word {
+    let (form, stem) = (form.to_lowercase(), lexeme.chars().take(TERM_CHARS_MAX).collect());
+    Word { kind: WordKind::Single, form, stem, plain_stem: None, joined: Vec::new() }
+}

@@ -1,0 +1,306 @@
+//! Parses queries as `to_tsquery`, `plainto_tsquery`, `phraseto_tsquery` and
+//! `websearch_to_tsquery` do.
+
+use super::tokens::{is_alphanumeric, is_space};
+use super::vector::analyze_text;
+use super::{TERM_CHARS_MAX, convert_to_word};
+use crate::text::search::SearchNode;
+use crate::text::{SEARCH_WORDS_MAX, SearchError, SearchSyntax, TextLanguage};
+
+/// The nesting of parentheses and negations.
+const DEPTH_MAX: usize = 32;
+/// The `N` of `<N>`, as in PostgreSQL.
+const DISTANCE_MAX: i32 = 16_384;
+
+/// A `tsquery` without its stop words.
+#[derive(Debug)]
+pub(in crate::text) enum QueryNode {
+    Lexeme(QueryLexeme),
+    Not(Box<QueryNode>),
+    Pair(Connective, Box<[QueryNode; 2]>),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(in crate::text) struct QueryLexeme {
+    pub(super) text: String,
+    pub(super) is_prefix: bool,
+    /// One bit for each accepted weight, from A. Zero accepts all.
+    pub(super) weights: u8,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::text) enum Connective {
+    And,
+    Or,
+    /// The right side starts this many positions after the left side ends.
+    FollowedBy(i32),
+}
+
+impl QueryNode {
+    /// A search for at least the texts that this query matches. It selects index terms and the
+    /// words to rank and highlight.
+    pub(in crate::text) fn widen(&self) -> SearchNode {
+        match self {
+            Self::Lexeme(QueryLexeme { text, is_prefix: true, .. }) => {
+                SearchNode::Beginning(convert_to_word(text, text))
+            }
+            Self::Lexeme(QueryLexeme { text, .. }) => SearchNode::Word(convert_to_word(text, text)),
+            Self::Not(_) => SearchNode::All(Vec::new()),
+            Self::Pair(Connective::Or, sides) => {
+                SearchNode::Any(sides.iter().map(Self::widen).collect())
+            }
+            Self::Pair(_, sides) => SearchNode::All(sides.iter().map(Self::widen).collect()),
+        }
+    }
+
+    /// Whether it asks only that a text has certain index terms.
+    pub(in crate::text) fn is_decided_by_terms(&self) -> bool {
+        match self {
+            Self::Lexeme(it) => !it.is_prefix && it.weights == 0 && it.text.len() < TERM_CHARS_MAX,
+            Self::Pair(Connective::And, sides) => sides.iter().all(Self::is_decided_by_terms),
+            _ => false,
+        }
+    }
+}
+
+/// A part of a query. A stop word is dropped, but still takes its position in a phrase.
+#[derive(Default)]
+struct QueryPart {
+    /// `None` if it has only stop words.
+    node: Option<QueryNode>,
+    /// The positions of dropped words before `node`, and after it.
+    gaps: (i32, i32),
+}
+
+impl QueryPart {
+    fn negate(self) -> Self {
+        Self { node: self.node.map(|node| QueryNode::Not(Box::new(node))), ..self }
+    }
+
+    fn join(self, connective: Connective, right: Self) -> Self {
+        let ((before, left_gap), (right_gap, after)) = (self.gaps, right.gaps);
+        let pair = |connective, sides| Some(QueryNode::Pair(connective, Box::new(sides)));
+        let (node, gaps) = match (connective, self.node, right.node) {
+            (Connective::FollowedBy(distance), left, right) => {
+                let distance = left_gap + distance + right_gap;
+                match (left, right) {
+                    (None, None) => (None, (distance, distance)),
+                    (None, right) => (right, (distance, after)),
+                    (left, None) => (left, (before, distance)),
+                    (Some(left), Some(right)) => {
+                        (pair(Connective::FollowedBy(distance), [left, right]), (before, after))
+                    }
+                }
+            }
+            (_, None, None) => (None, (before.max(after), before.max(after))),
+            (_, None, node) => (node, right.gaps),
+            (_, node, None) => (node, self.gaps),
+            (_, Some(left), Some(right)) => (pair(connective, [left, right]), (0, 0)),
+        };
+        Self { node, gaps }
+    }
+}
+
+/// Parses `text`. A query without lexemes is `None`, and matches nothing.
+pub(in crate::text) fn parse_query(
+    language: TextLanguage,
+    text: &str,
+    syntax: SearchSyntax,
+) -> Result<Option<QueryNode>, SearchError> {
+    if language == TextLanguage::Finnish {
+        return Err(SearchError::UnsupportedLanguage(language.name()));
+    }
+    let mut reader = QueryReader { language, text, rest: text, lexeme_count: 0 };
+    reader.skip_spaces();
+    let plain = QueryLexeme::default();
+    let query = match syntax {
+        _ if reader.rest.is_empty() => return Ok(None),
+        SearchSyntax::Plain => reader.analyze(text, &plain, false)?,
+        SearchSyntax::Phrase => reader.analyze(text, &plain, true)?,
+        SearchSyntax::Web => reader.read_web_query()?,
+        SearchSyntax::Expression => {
+            let query = reader.read_alternatives(0)?;
+            if !reader.rest.is_empty() {
+                return Err(reader.reject("expected `&`, `|` or `<->` between two words"));
+            }
+            query
+        }
+    };
+    Ok(query.node)
+}
+
+fn is_operator(character: char) -> bool {
+    matches!(character, '!' | '&' | '|' | '(' | ')' | '<')
+}
+
+/// Takes a word from the start of `rest`. Unless it is quoted, it ends at a space, a colon or a
+/// character that `is_delimiter`. `None` if it is empty or unfinished.
+pub(super) fn read_operand(rest: &mut &str, is_delimiter: fn(char) -> bool) -> Option<String> {
+    let is_quoted = rest.starts_with('\'');
+    let (mut characters, mut word) = (rest[usize::from(is_quoted)..].chars(), String::new());
+    loop {
+        *rest = characters.as_str();
+        match characters.next() {
+            None if is_quoted => return None,
+            None => break,
+            Some('\\') => word.push(characters.next()?),
+            Some('\'') if is_quoted && rest.starts_with("''") => word.extend(characters.next()),
+            Some('\'') if is_quoted => {
+                *rest = characters.as_str();
+                break;
+            }
+            Some(it) if !is_quoted && (it == ':' || is_space(it) || is_delimiter(it)) => break,
+            Some(it) => word.push(it),
+        }
+    }
+    Some(word).filter(|word| !word.is_empty())
+}
+
+struct QueryReader<'t> {
+    language: TextLanguage,
+    text: &'t str,
+    /// What has not been read yet.
+    rest: &'t str,
+    lexeme_count: usize,
+}
+
+impl QueryReader<'_> {
+    fn skip_spaces(&mut self) {
+        self.rest = self.rest.trim_start_matches(is_space);
+    }
+
+    /// Takes `symbol` and the spaces after it.
+    fn eat(&mut self, symbol: &str) -> bool {
+        let Some(rest) = self.rest.strip_prefix(symbol) else { return false };
+        self.rest = rest.trim_start_matches(is_space);
+        true
+    }
+
+    fn reject(&self, problem: &str) -> SearchError {
+        SearchError::locate(problem, self.text, self.rest)
+    }
+
+    /// Requires each lexeme of `text`, with the modifiers of `template`.
+    fn analyze(
+        &mut self,
+        text: &str,
+        template: &QueryLexeme,
+        is_phrase: bool,
+    ) -> Result<QueryPart, SearchError> {
+        let mut lexemes = Vec::new();
+        analyze_text(self.language, text, &mut |_, text, position| lexemes.push((text, position)));
+        self.lexeme_count += lexemes.len();
+        if self.lexeme_count > SEARCH_WORDS_MAX {
+            return Err(SearchError::TooManyWords);
+        }
+        let (mut part, mut previous) = (QueryPart::default(), None);
+        for (text, position) in lexemes {
+            let connective = match previous.replace(position) {
+                Some(previous) if is_phrase => Connective::FollowedBy(position - previous),
+                _ => Connective::And,
+            };
+            let node = Some(QueryNode::Lexeme(QueryLexeme { text, ..template.clone() }));
+            part = part.join(connective, QueryPart { node, gaps: (0, 0) });
+        }
+        Ok(part)
+    }
+
+    fn read_web_query(&mut self) -> Result<QueryPart, SearchError> {
+        let (mut alternatives, mut all) = (QueryPart::default(), QueryPart::default());
+        while !self.rest.is_empty() {
+            all = all.join(Connective::And, self.read_web_operand()?);
+            self.rest = self.rest.trim_start_matches(|it| is_space(it) || is_operator(it));
+            if self.eat_or() {
+                alternatives = alternatives.join(Connective::Or, std::mem::take(&mut all));
+            }
+        }
+        Ok(alternatives.join(Connective::Or, all))
+    }
+
+    /// Takes `or` if it is a whole word and something follows the character after it.
+    fn eat_or(&mut self) -> bool {
+        let Some((word, rest)) = self.rest.split_at_checked(2) else { return false };
+        let mut after = rest.chars();
+        let is_or = word.eq_ignore_ascii_case("or")
+            && after.next().is_some_and(|it| !matches!(it, '-' | '_') && !is_alphanumeric(it))
+            && !after.all(is_space);
+        if is_or {
+            self.rest = rest;
+        }
+        is_or
+    }
+
+    fn read_web_operand(&mut self) -> Result<QueryPart, SearchError> {
+        let rest = self.rest.trim_start_matches(|it| it == '-' || is_space(it) || is_operator(it));
+        let is_negated = self.rest[..self.rest.len() - rest.len()].matches('-').count() % 2 == 1;
+        let word;
+        (word, self.rest) = match rest.strip_prefix('"') {
+            Some(quoted) => quoted.split_once('"').unwrap_or((quoted, "")),
+            None => {
+                let is_end = |it: char| matches!(it, '"' | ':') || is_space(it) || is_operator(it);
+                let end = rest.char_indices().skip(1).find(|(_, it)| is_end(*it));
+                rest.split_at(end.map_or(rest.len(), |(at, _)| at))
+            }
+        };
+        let part = self.analyze(word, &QueryLexeme::default(), true)?;
+        Ok(if is_negated { part.negate() } else { part })
+    }
+
+    fn read_alternatives(&mut self, depth: usize) -> Result<QueryPart, SearchError> {
+        let mut part = self.read_conjunction(depth)?;
+        while self.eat("|") {
+            part = part.join(Connective::Or, self.read_conjunction(depth)?);
+        }
+        Ok(part)
+    }
+
+    fn read_conjunction(&mut self, depth: usize) -> Result<QueryPart, SearchError> {
+        let mut part = self.read_phrase(depth)?;
+        while self.eat("&") {
+            part = part.join(Connective::And, self.read_phrase(depth)?);
+        }
+        Ok(part)
+    }
+
+    fn read_phrase(&mut self, depth: usize) -> Result<QueryPart, SearchError> {
+        let mut part = self.read_factor(depth)?;
+        while let Some((written, rest)) = self.rest.strip_prefix('<').and_then(|it| it.split_once('>'))
+        {
+            let is_number = written.starts_with(|it: char| it.is_ascii_digit());
+            let distance = written.parse().ok().filter(|it| is_number && *it <= DISTANCE_MAX);
+            let Some(distance) = distance.or((written == "-").then_some(1)) else {
+                return Err(self.reject(&format!("expected `<->`, or `<0>` to `<{DISTANCE_MAX}>`")));
+            };
+            self.rest = rest.trim_start_matches(is_space);
+            part = part.join(Connective::FollowedBy(distance), self.read_factor(depth)?);
+        }
+        Ok(part)
+    }
+
+    fn read_factor(&mut self, depth: usize) -> Result<QueryPart, SearchError> {
+        if depth > DEPTH_MAX {
+            return Err(self.reject("parentheses are nested too deeply"));
+        }
+        if self.eat("!") {
+            return Ok(self.read_factor(depth + 1)?.negate());
+        }
+        if self.eat("(") {
+            let part = self.read_alternatives(depth + 1)?;
+            return if self.eat(")") { Ok(part) } else { Err(self.reject("missing closing `)`")) };
+        }
+        let word = read_operand(&mut self.rest, is_operator);
+        let word = word.ok_or_else(|| self.reject("expected a word"))?;
+        let mut template = QueryLexeme::default();
+        if let Some(modifiers) = self.rest.strip_prefix(':') {
+            self.rest = modifiers.trim_start_matches(|it| "*ABCDabcd".contains(it));
+            for modifier in modifiers[..modifiers.len() - self.rest.len()].bytes() {
+                match modifier.to_ascii_uppercase() {
+                    b'*' => template.is_prefix = true,
+                    label => template.weights |= 1 << (label - b'A'),
+                }
+            }
+        }
+        self.skip_spaces();
+        self.analyze(&word, &template, true)
+    }
+}

@@ -37,6 +37,7 @@ pub(crate) use role::{EntryRole, EntryRoles};
 pub(crate) use scan::{EntryRange, IndexScan};
 pub(crate) use search::SearchIndex;
 pub(crate) use substring::SubstringSet;
+pub use text::name_analysis;
 pub(crate) use text::{TextFields, analysis, entries_of_terms, texts_at};
 pub(crate) use vector::{VectorField, entries_of_group, read_vector, vector_mistake};
 

@@ -109,7 +109,9 @@ impl ColumnComparison {
             operator if BINARY_OPERATORS.contains(&operator) => {
                 Ok(format!("{subject} {operator} {}", quote_string(literal)))
             }
-            _ => self.render_search(&subject).ok_or_else(|| SqlError::new("42883", "operator does not exist")),
+            _ => self
+                .render_search(&subject)
+                .ok_or_else(|| SqlError::new("42883", "operator does not exist")),
         }
     }
 }

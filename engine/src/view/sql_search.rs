@@ -34,7 +34,9 @@ impl StateView {
         let mut indexes = indexes.filter(|it| it.serves(self.revision()) && it.filter.is_none());
         indexes.any(|index| match (&index.search, &search.kind) {
             (Some(SearchIndex::Text(own)), SearchKind::Text(wanted)) => {
-                own.paths().any(is_field) && own.analysis == *wanted.analysis() && (!search.needs_tsvector || is_tsvector())
+                own.paths().any(is_field)
+                    && own.analysis == *wanted.analysis()
+                    && (!search.needs_tsvector || is_tsvector())
             }
             (Some(SearchIndex::Vector(own)), SearchKind::Nearest { distance, vector }) => {
                 is_field(&own.path)

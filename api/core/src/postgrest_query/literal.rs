@@ -114,8 +114,8 @@ impl TableSchema {
             || collection.indexes.iter().filter_map(|index| Some((index, index.text.as_ref()?)));
         // A column or an indexed field takes precedence over an index with the same name.
         let is_field = |name: &str| {
-            list_sql_columns(collection).iter().any(|column| column.name == name) ||
-            texts().any(|(_, text)| text.fields.iter().any(|field| field.path == name))
+            list_sql_columns(collection).iter().any(|column| column.name == name)
+                || texts().any(|(_, text)| text.fields.iter().any(|field| field.path == name))
         };
         let names = texts().map(|(index, _)| index.name.clone());
         let text_indexes = names.filter(|name| !is_field(name)).collect();

@@ -23,7 +23,10 @@ pub(super) fn add_search_indexes(model: &DefinitionModel, plan: &mut ProjectPlan
             continue;
         };
         for index in table.indexes.iter().filter(|index| !index.is_unique) {
-            let Some((kind, definition)) = describe_index(table, index, model.postgres_rules) else { continue };
+            let Some((kind, definition)) = describe_index(table, index, model.postgres_rules)
+            else {
+                continue;
+            };
             collection.notes.retain(|note| note.subject != format!("index {}", index.name));
             if collection.indexes.iter().all(|known| known[kind] != definition) {
                 let is_taken = |name: &str| collection.indexes.iter().any(|it| it["name"] == name);
@@ -36,7 +39,11 @@ pub(super) fn add_search_indexes(model: &DefinitionModel, plan: &mut ProjectPlan
 }
 
 /// The member of a native index that makes it a search index, and its value.
-fn describe_index(table: &ModelTable, index: &ModelIndex, has_postgres_rules: bool) -> Option<(&'static str, Value)> {
+fn describe_index(
+    table: &ModelTable,
+    index: &ModelIndex,
+    has_postgres_rules: bool,
+) -> Option<(&'static str, Value)> {
     let [key] = &index.keys[..] else { return None };
     let describe_text = |column: &ModelColumn, language: TextLanguage| {
         let language = TextAnalysis::load(language, has_postgres_rules).name();

@@ -9,6 +9,7 @@ use rand::{RngExt, SeedableRng};
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use super::SOON;
 use super::oracle::{quote, read_seed, start_postgres};
 
 const ROWS: usize = 12;
@@ -36,7 +37,7 @@ const OPERATORS: [(&str, &str); 22] = [
     ("nxl", "&>"),
     ("adj", "-|-"),
 ];
-const SEARCHES: [(&str, &str); 4] = [
+pub(super) const SEARCHES: [(&str, &str); 4] = [
     ("fts", "to_tsquery"),
     ("plfts", "plainto_tsquery"),
     ("phfts", "phraseto_tsquery"),
@@ -54,7 +55,8 @@ const JSON_PATHS: [(&str, &str); 6] = [
 ];
 /// What clients send by mistake.
 const STRAY_VALUES: [&str; 5] = ["undefined", "null", "", "[object Object]", "{}"];
-const ORACLE: &str = "
+pub(super) const POSTGRES_RULES: &str = "alter database postgres set aerodb.postgres_rules = on";
+pub(super) const ORACLE: &str = "
     create function find(condition text) returns jsonb language plpgsql as $$
     declare ids jsonb;
     begin
@@ -177,7 +179,11 @@ fn generate_filter(
 }
 
 /// The IDs of the rows that the filter selects, or the code of the error.
-async fn read_ids(client: &TestClient, relation: &str, filter: (&str, &str)) -> Result<Value> {
+pub(super) async fn read_ids(
+    client: &TestClient,
+    relation: &str,
+    filter: (&str, &str),
+) -> Result<Value> {
     let request = client.request(Method::GET, &format!("/rest/v1/{relation}?select=id&order=id"));
     let response = request.query(&[filter]).send().await?;
     ensure!(!response.status.is_server_error(), "{relation} {filter:?}: {response}");
@@ -187,7 +193,11 @@ async fn read_ids(client: &TestClient, relation: &str, filter: (&str, &str)) -> 
 }
 
 /// The IDs of the rows that the leader updates, or the code of the error.
-async fn update_ids(client: &TestClient, mark: usize, filter: (&str, &str)) -> Result<Value> {
+pub(super) async fn update_ids(
+    client: &TestClient,
+    mark: usize,
+    filter: (&str, &str),
+) -> Result<Value> {
     let request = client.request(Method::PATCH, "/rest/v1/plain").query(&[filter]);
     let response = request.json(&json!({ "mark": mark })).send().await?;
     match response.code() {
@@ -206,7 +216,9 @@ async fn filters_select_the_rows_that_postgresql_selects() -> Result<()> {
     postgres.run_sql(&(build_schema(&columns) + ORACLE))?;
     let cluster = Cluster::start(1, Options::unproxied()).await?;
     cluster.define_sql(&build_schema(&columns)).await?;
-    let (client, mut differences, mut total, mut with_rows) = (cluster.client(1), Vec::new(), 0, 0);
+    let client = cluster.client(1);
+    cluster.wait_until(SOON, "the setting", || client.query_rows(POSTGRES_RULES)).await?;
+    let (mut differences, mut total, mut with_rows) = (Vec::new(), 0, 0);
     for column in &columns {
         let paths =
             if column.sql_type.starts_with("json") { &JSON_PATHS[..] } else { &JSON_PATHS[..1] };
@@ -218,7 +230,7 @@ async fn filters_select_the_rows_that_postgresql_selects() -> Result<()> {
             }
         }
         if SEARCHED_TYPES.contains(&column.sql_type) {
-            for search in SEARCHES.repeat(4) {
+            for search in SEARCHES.repeat(if column.sql_type == "varchar(80)" { 12 } else { 4 }) {
                 filters.push(generate_filter(&mut rng, column, JSON_PATHS[0], search));
             }
         }

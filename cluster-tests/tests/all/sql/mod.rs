@@ -19,6 +19,7 @@ mod privileges;
 mod queries;
 mod seats;
 mod supabase_projects;
+mod text_search;
 mod views;
 
 use std::time::Duration;

@@ -55,9 +55,7 @@ pub(super) fn is_found(wanted: &Word, word: &Word, analysis: &TextAnalysis) -> b
         | (_, WordKind::Run)
         | (WordKind::Single | WordKind::Joined, WordKind::Stop) => false,
         _ if wanted.stems().any(|stem| word.stems().any(|other| other == stem)) => true,
-        (WordKind::Single | WordKind::Joined, WordKind::Single)
-            if analysis.splits_compounds() =>
-        {
+        (WordKind::Single | WordKind::Joined, WordKind::Single) if analysis.splits_compounds() => {
             wanted.stems().any(|stem| has_part(&word.stem, stem))
         }
         _ => false,

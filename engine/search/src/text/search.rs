@@ -194,7 +194,9 @@ impl TextSearch {
             // Each of them alone leads to all texts.
             groups.truncate(SEARCH_WORDS_MAX);
             if let (SearchNode::Word(word), [only]) = (root, &mut groups[..]) {
-                only.is_exact = word.kind == WordKind::Single && only.ranges.len() == 1 && self.postgres_query.as_ref().is_none_or(|it| it.is_decided_by_terms());
+                only.is_exact = word.kind == WordKind::Single
+                    && only.ranges.len() == 1
+                    && self.postgres_query.as_ref().is_none_or(|it| it.is_decided_by_terms());
             }
         }
         groups

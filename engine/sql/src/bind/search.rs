@@ -43,7 +43,7 @@ impl ScanPlan {
             return None;
         }
         let field = self.find_field(text)?;
- Some(SearchPlan { field, distance: None, operand: query.clone(), conversion })
+        Some(SearchPlan { field, distance: None, operand: query.clone(), conversion })
     }
 
     fn find_vector_field(&self, expr: &BoundExpr) -> Option<TableField> {
@@ -57,7 +57,7 @@ impl ScanPlan {
         [(a, b), (b, a)].into_iter().find_map(|(column, vector)| {
             let field = self.find_vector_field(column).filter(|_| self.is_known(vector))?;
             let (operand, conversion) = (vector.clone(), TextConversion::Implicit);
-Some(SearchPlan { field, distance: Some(distance), operand, conversion })
+            Some(SearchPlan { field, distance: Some(distance), operand, conversion })
         })
     }
 }

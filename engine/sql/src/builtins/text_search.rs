@@ -21,8 +21,12 @@ use crate::{JsonValue, RowType, SqlResult, SqlType};
 /// PostgreSQL's `default_text_search_config` in a Supabase project.
 const DEFAULT_LANGUAGE: TextLanguage = TextLanguage::English;
 /// Each label of `setweight`, the control character that marks it, and its weight in a rank.
-const WEIGHTS: [(&str, char, f32); 4] =
-    [("a", WEIGHT_MARKS[0], 1.0), ("b", WEIGHT_MARKS[1], 0.4), ("c", WEIGHT_MARKS[2], 0.2), ("d", WEIGHT_MARKS[3], 0.1)];
+const WEIGHTS: [(&str, char, f32); 4] = [
+    ("a", WEIGHT_MARKS[0], 1.0),
+    ("b", WEIGHT_MARKS[1], 0.4),
+    ("c", WEIGHT_MARKS[2], 0.2),
+    ("d", WEIGHT_MARKS[3], 0.1),
+];
 /// The weight of a line without a mark.
 const DEFAULT_WEIGHT: f32 = WEIGHTS[3].2;
 /// The sum of 1/n², by which `ts_rank` scales the occurrences of one word.

@@ -63,7 +63,9 @@ fn stem_diaeresis(stemmer: &Stemmer, word: &str) -> String {
             ('ë', _) => marked.push_str("He"),
             ('ï', _) => marked.push_str("Hi"),
             ('y', Some('ë' | 'ï')) => marked.push('Y'),
-            ('u' | 'i', Some('ë' | 'ï')) if follows_vowel => marked.push(letter.to_ascii_uppercase()),
+            ('u' | 'i', Some('ë' | 'ï')) if follows_vowel => {
+                marked.push(letter.to_ascii_uppercase())
+            }
             _ => marked.push(*letter),
         }
     }

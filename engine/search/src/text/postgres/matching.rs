@@ -47,7 +47,8 @@ impl QueryLexeme {
         let mut positions = BTreeSet::new();
         for (_, uses) in found.range(self.text.clone()..).take_while(|it| self.accepts(it.0)) {
             uses.positions.first()?;
-            let is_accepted = |weight: usize| self.weights == 0 || self.weights & (1 << weight) != 0;
+            let is_accepted =
+                |weight: usize| self.weights == 0 || self.weights & (1 << weight) != 0;
             positions.extend(uses.positions.iter().filter(|it| is_accepted(it.1)).map(|it| it.0));
         }
         Some(positions)

@@ -8,6 +8,8 @@ mod dictionary;
 mod matching;
 mod query;
 mod stop_words;
+#[cfg(test)]
+mod tests;
 mod tokens;
 mod vector;
 

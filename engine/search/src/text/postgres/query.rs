@@ -264,7 +264,8 @@ impl QueryReader<'_> {
 
     fn read_phrase(&mut self, depth: usize) -> Result<QueryPart, SearchError> {
         let mut part = self.read_factor(depth)?;
-        while let Some((written, rest)) = self.rest.strip_prefix('<').and_then(|it| it.split_once('>'))
+        while let Some((written, rest)) =
+            self.rest.strip_prefix('<').and_then(|it| it.split_once('>'))
         {
             let is_number = written.starts_with(|it: char| it.is_ascii_digit());
             let distance = written.parse().ok().filter(|it| is_number && *it <= DISTANCE_MAX);

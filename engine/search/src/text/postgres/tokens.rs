@@ -180,7 +180,9 @@ impl<'a> TokenReader<'a> {
     }
 
     fn find_scientific_integer(&self, start: usize) -> Option<usize> {
-        Some(self.skip_digits(start)).filter(|end| *end > start).and_then(|it| self.find_exponent(it))
+        Some(self.skip_digits(start))
+            .filter(|end| *end > start)
+            .and_then(|it| self.find_exponent(it))
     }
 
     /// An integer, a decimal, or a version such as `1.2.3`.
@@ -265,7 +267,8 @@ impl<'a> TokenReader<'a> {
         let mut end = None;
         loop {
             let next = self.peek(at);
-            if state == Name || (state == TwoDots && next.is_none_or(|it| it == '/' || is_space(it)))
+            if state == Name
+                || (state == TwoDots && next.is_none_or(|it| it == '/' || is_space(it)))
             {
                 end = Some(at);
             }

@@ -1,0 +1,153 @@
+//! Compares text search under `aerodb.postgres_rules` with PostgreSQL, through every route that
+//! evaluates it. `AERODB_TEST_SEED` selects other queries.
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::{Cluster, Options};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+use serde_json::{Value, json};
+
+use super::filters::{ORACLE, POSTGRES_RULES, SEARCHES, read_ids, update_ids};
+use super::oracle::{quote, read_seed, start_postgres};
+use super::{SOON, expect_sqlstate};
+
+const QUERIES: usize = 100;
+const TEXTS: [&str; 12] = [
+    "The quick foxes jumped over the lazy dog",
+    "A fox would also run, and the dogs were running",
+    "Her résumé names the Café Zoë",
+    "Please resume work at the cafe",
+    "Mail ada@example.com or see https://example.com/docs?page=2",
+    "State-of-the-art e-mail for KX-450 pumps, at 1.5kg and -3.25 in v2.0.1",
+    "<p class=\"fox\">Don't feed the <b>cat</b> &amp; the dog's owner</p>",
+    "Die Häuser der Dampfschifffahrt und das Schiff",
+    "Les héros héroïques de l'école naïve",
+    "C++ in /usr/local/bin, 東京都 and Ёлки",
+    "to be or not to be",
+    "",
+];
+const WORDS: &str = "the fox dog would also run résumé resume café cafe example example.com ada \
+    ada@example.com mail e-mail email art 450 kx-450 kg 1.5 3.25 -3.25 cat don't class Haus Schiff \
+    héros école c bin 東京 東京都 be quick lazy";
+/// `A` and `B` stand for words.
+const EXPRESSIONS: [&str; 10] =
+    ["A", "A", "!A", "A & B", "A | B", "the & A", "A <-> B", "A <2> !B", "A:* | B:a", "A B"];
+const SENTENCES: [&str; 6] = ["A", "A", "A B", "A or B", "A -B", "\"A the B\""];
+const CONFIGURATIONS: [&str; 6] = ["", "", "english", "simple", "german", "french"];
+/// A filter's column, and its `tsvector` in PostgreSQL. `L` stands for the configuration.
+const COLUMNS: [(&str, &str); 6] = [
+    ("body", "to_tsvector(L, body)"),
+    ("body", "to_tsvector(L, body)"),
+    ("words", "words"),
+    ("data", "to_tsvector(L, data)"),
+    ("data->>a", "to_tsvector(L, data->>'a')"),
+    ("imported", "imported"),
+];
+
+fn build_schema() -> String {
+    let columns = "(id int primary key, mark int, body text, data jsonb, imported tsvector,
+        words tsvector generated always as (setweight(to_tsvector('english', body), 'A')
+          || to_tsvector('simple', 'the dogs')) stored)";
+    format!(
+        "create table plain {columns};
+         create table indexed {columns};
+         create index on indexed using gin (to_tsvector('english', body));
+         create index on indexed using gin (words);
+         create view viewed as select * from indexed;
+         create function listed() returns setof plain language sql stable as 'select * from plain';"
+    )
+}
+
+/// `vectors` has what PostgreSQL prints for each of the texts, as a dump would.
+fn build_rows(vectors: &[String]) -> String {
+    let rows = TEXTS.iter().zip(vectors).enumerate().map(|(at, (text, vector))| {
+        let data = json!({ "a": text, "fox": [7, TEXTS[(at + 1) % TEXTS.len()]] }).to_string();
+        format!("({}, {}, {}, {})", at + 1, quote(text), quote(&data), quote(vector))
+    });
+    let rows = rows.collect::<Vec<_>>().join(", ") + ", (99, null, null, null)";
+    let insert = |table| format!("insert into {table} (id, body, data, imported) values {rows};");
+    insert("plain") + &insert("indexed")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn text_searches_select_the_rows_that_postgresql_selects() -> Result<()> {
+    let Some(postgres) = start_postgres().await? else { return Ok(()) };
+    let vectors = TEXTS.map(|text| format!("to_tsvector('english', {})::text", quote(text)));
+    let vectors = postgres.run_sql(&format!("select to_json(array[{}])", vectors.join(",")))?;
+    let rows = build_rows(&serde_json::from_str::<Vec<String>>(&vectors).context(vectors)?);
+    postgres.run_sql(&(build_schema() + &rows + ORACLE))?;
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    // The setting replaces the indexes that exist already.
+    cluster.define_sql(&build_schema()).await?;
+    let client = cluster.client(1);
+    cluster.wait_until(SOON, "the setting", || client.query_rows(POSTGRES_RULES)).await?;
+    client.query_rows(&rows).await?;
+
+    let seed = read_seed()?;
+    let (mut rng, words) = (StdRng::seed_from_u64(seed), WORDS.split(' ').collect::<Vec<_>>());
+    let (mut cases, mut calls) = (Vec::new(), Vec::new());
+    for _ in 0..QUERIES {
+        let (operator, function) = *SEARCHES.choose(&mut rng).unwrap();
+        let forms = if operator == "fts" { &EXPRESSIONS[..] } else { &SENTENCES[..] };
+        let [a, b] = [(); 2].map(|()| *words.choose(&mut rng).unwrap());
+        let query = forms.choose(&mut rng).unwrap().replace('A', a).replace('B', b);
+        let (column, vector) = *COLUMNS.choose(&mut rng).unwrap();
+        let (option, language) = match *CONFIGURATIONS.choose(&mut rng).unwrap() {
+            "" => (String::new(), quote("english")),
+            name => (format!("({name})"), quote(name)),
+        };
+        let (prefix, not) = if rng.random_bool(0.2) { ("not.", "not") } else { ("", "") };
+        let test = format!("@@ {function}({language}, {})", quote(&query));
+        let filtered = format!("{not} ({} {test})", vector.replace('L', &language));
+        // The configuration of the text need not be that of the query.
+        let other = ["body", "to_tsvector('simple', body)", "words"].choose(&mut rng).unwrap();
+        let other = format!("{other} {test}");
+        calls.push(format!(
+            "json_build_array(find({}), find({}))",
+            quote(&filtered),
+            quote(&other)
+        ));
+        cases.push((column, format!("{prefix}{operator}{option}.{query}"), other));
+    }
+    let results = postgres.run_sql(&format!(
+        "set default_text_search_config = 'english'; select to_json(array[{}])",
+        calls.join(",")
+    ))?;
+    let json = &results[results.find('[').context("no results")?..];
+    let results: Vec<[Value; 2]> = serde_json::from_str(json)?;
+    let with_rows = results.iter().filter(|it| it[0].get(0).is_some()).count();
+    ensure!(with_rows > QUERIES / 4, "only {with_rows} filters select rows");
+
+    let mut differences = Vec::new();
+    for (mark, ((column, value, sql), [expected, in_sql])) in cases.iter().zip(results).enumerate()
+    {
+        let filter = (*column, value.as_str());
+        let mut seen = vec![("update", update_ids(&client, mark, filter).await?)];
+        for relation in ["plain", "indexed", "viewed", "rpc/listed"] {
+            seen.push((relation, read_ids(&client, relation, filter).await?));
+        }
+        seen.retain(|(_, found)| *found != expected);
+        if !seen.is_empty() {
+            differences.push(format!("{filter:?}: expected {expected}, got {}", json!(seen)));
+        }
+        let query =
+            format!("select coalesce(jsonb_agg(id order by id), '[]') from indexed where {sql}");
+        let response = client.run_sql(&query).await?;
+        let found = &response.body["results"][0]["rows"][0][0];
+        if *found != in_sql && !(in_sql.is_string() && response.status.is_client_error()) {
+            differences.push(format!("{sql}: expected {in_sql}, got {response}"));
+        }
+    }
+    ensure!(differences.is_empty(), "seed {seed}:\n{}", differences.join("\n"));
+
+    let uses_index = || async {
+        let plan = client
+            .query_rows("explain analyze select id from indexed where body @@ to_tsquery('fox')");
+        let plan = plan.await?.to_string();
+        ensure!(plan.contains("text index search"), "{plan}");
+        Ok(())
+    };
+    cluster.wait_until(SOON, "the text index", uses_index).await?;
+    expect_sqlstate(&client.delete("/rest/v1/plain?body=fts(finnish).talo").await?, "0A000")
+}

@@ -16,6 +16,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     {
         config = config.boxed(format!("aerodb.v1.Collection.{rare}"));
     }
+    for message in ["BeginRestore", "CollectionRestore"] {
+        config = config.boxed(format!("aerodb.v1.{message}.definitions"));
+    }
     config = config.boxed("aerodb.v1.CollectionInfo.collection").boxed("aerodb.v1.Refusal.sql");
     config = config.boxed("aerodb.v1.Command.cron_run").boxed("aerodb.v1.ChangeSettings.columns");
     config.compile_fds(descriptors)?;

@@ -13,7 +13,7 @@ mod index;
 
 use std::collections::BTreeMap;
 
-use aerodb_proto::Collection;
+use aerodb_proto::{Collection, SnapshotSql};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -76,6 +76,9 @@ pub struct NamedSnapshot {
     pub until: Option<String>,
     /// The collections that it has.
     pub collections: Vec<SnapshotCollection>,
+    /// A [`SnapshotSql`], stored like the settings of a collection. From feature level 9 on.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub sql: String,
 }
 
 /// A collection of a snapshot.
@@ -93,22 +96,28 @@ pub struct SnapshotCollection {
 
 impl SnapshotCollection {
     pub(crate) fn of(collection: &Collection) -> Self {
-        let record = without_centers(collection).encode_to_vec();
-        // One that could not be compressed is kept as it is.
-        let settings = zstd::bulk::compress(&record, ZSTD_LEVEL).unwrap_or(record);
-        let settings = STANDARD.encode(settings);
+        let settings = pack_message(&without_centers(collection));
         Self { name: collection.name.clone(), id: collection.id, settings }
     }
 
     /// Its settings, indexes and policies at the snapshot's revision.
     pub fn settings(&self) -> Option<Collection> {
-        let settings = STANDARD.decode(&self.settings).ok()?;
-        let record = match settings.starts_with(&ZSTD_MAGIC) {
-            true => zstd::decode_all(&settings[..]).ok()?,
-            false => settings,
-        };
-        Collection::decode(&record[..]).ok()
+        unpack_message(&self.settings)
     }
+}
+
+/// `message`, compressed if possible, in base64.
+pub(crate) fn pack_message(message: &impl Message) -> String {
+    let bytes = message.encode_to_vec();
+    STANDARD.encode(zstd::bulk::compress(&bytes, ZSTD_LEVEL).unwrap_or(bytes))
+}
+
+fn unpack_message<M: Message + Default>(packed: &str) -> Option<M> {
+    let mut bytes = STANDARD.decode(packed).ok()?;
+    if bytes.starts_with(&ZSTD_MAGIC) {
+        bytes = zstd::decode_all(&bytes[..]).ok()?;
+    }
+    M::decode(&bytes[..]).ok()
 }
 
 /// The record without what indexes of vectors have learned: that takes up to half a mebibyte for
@@ -125,6 +134,11 @@ impl NamedSnapshot {
     /// The collection that had this name.
     pub fn collection(&self, name: &str) -> Option<&SnapshotCollection> {
         self.collections.iter().find(|collection| collection.name == name)
+    }
+
+    /// The shared SQL definitions and the values of sequences, if it has saved them.
+    pub fn read_sql(&self) -> Option<SnapshotSql> {
+        Some(&self.sql).filter(|packed| !packed.is_empty()).and_then(|it| unpack_message(it))
     }
 
     pub(crate) fn decode(body: &[u8]) -> Result<Self, Error> {
@@ -177,6 +191,9 @@ pub struct RestoreJob {
     pub problems: Vec<RestoreObstacle>,
     /// How much cannot come back.
     pub problem_count: u64,
+    /// The values that SQL sequences have at least at the end, by `schema.name`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub sequences: BTreeMap<String, i64>,
     /// When the record of it goes, RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,

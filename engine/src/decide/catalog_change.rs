@@ -60,6 +60,14 @@ pub(super) fn change(
     Ok(change_after_snapshot(writer, command, &changed)?.0)
 }
 
+/// Makes changes that were checked when the restore that they belong to began.
+pub(super) fn change_unchecked(
+    writer: &mut OverlayWriter<'_>,
+    command: &ChangeCatalog,
+) -> Result<OperationDecision, DecideError> {
+    Ok(change_after_snapshot(writer, command, &BTreeSet::new())?.0)
+}
+
 /// The first change of SQL definitions, and its position.
 fn find_sql_change(command: &ChangeCatalog) -> Option<(usize, &proto::ChangeSql)> {
     command.changes.iter().enumerate().find_map(|(at, change)| match &change.change {

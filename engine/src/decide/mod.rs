@@ -37,6 +37,7 @@ mod quota;
 mod recent_changes;
 mod references;
 mod restore;
+mod restore_sql;
 mod schema;
 mod sessions;
 mod snapshots;

@@ -21,12 +21,13 @@ use super::snapshots::{
     BEFORE_RESTORE, declared, drop_collection, find, remove, replace, stage_automatic,
 };
 use super::upkeep::DONE;
-use super::{OperationDecision, refusal, sql_definitions};
+use super::{OperationDecision, refusal, restore_sql, sql_definitions};
 use crate::body;
 use crate::catalog::{Catalog, is_system};
+use crate::order::list_sql_columns;
 use crate::snapshots::{
     FILE_COLLECTIONS, NamedSnapshot, RESTORES, RestoreJob, RestoreObstacle, RestoreState,
-    RestoreTarget, SnapshotCollection, hidden_name, is_of_files, stored_fields,
+    RestoreTarget, SnapshotCollection, hidden_name, is_of_files, obstacle_message, stored_fields,
 };
 use crate::state::record::DocumentRecord;
 use crate::state::{self, META};
@@ -55,6 +56,7 @@ pub(super) fn begin(
         let detail = "another restore is in progress: retry when it has finished";
         return Err(refusal("restoring", detail).into());
     }
+    restore_sql::check_plan(writer.overlay, begin)?;
     let snapshot = find(writer.overlay, &begin.snapshot)?.ok_or_else(|| {
         let detail = format!(
             "snapshot {:?} does not exist: list the snapshots to see their names",
@@ -85,7 +87,8 @@ pub(super) fn begin(
     }
     let mut plans = Vec::new();
     for collection in wanted {
-        plans.extend(plan(writer, begin, &snapshot, collection)?);
+        let definitions = begin.definitions.as_deref().filter(|_| plans.is_empty());
+        plans.extend(plan(writer, begin, &snapshot, collection, definitions)?);
     }
     if plans.is_empty() {
         let detail =
@@ -103,6 +106,7 @@ pub(super) fn begin(
         before.push(undo);
         effects.push(effect);
     }
+    job.sequences = restore_sql::select_sequences(writer.overlay, &snapshot, begin, &job);
     let (to, created) = declared(writer, &RESTORES)?;
     effects.extend(created);
     if writer.overlay.document(to.id, &begin.job)?.is_some() {
@@ -144,6 +148,7 @@ fn plan(
     begin: &proto::BeginRestore,
     snapshot: &NamedSnapshot,
     wanted: &SnapshotCollection,
+    definitions: Option<&proto::ChangeCatalog>,
 ) -> Result<Option<RestorePlan>, DecideError> {
     let before = writer.stamp.revision - 1;
     let current = writer.overlay.catalog().get(&wanted.name).cloned();
@@ -153,6 +158,7 @@ fn plan(
         name: name.to_owned(),
         source_id: source.0,
         source_revision: source.1,
+        definitions: definitions.cloned().map(Box::new),
     };
     let target = |id: u32, name: &str| RestoreTarget {
         name: name.to_owned(),
@@ -186,7 +192,9 @@ fn plan(
         let target = RestoreTarget { is_new: true, ..target(id, name) };
         return Ok(Some(RestorePlan { target, undo: absent(name), effect }));
     }
-    if current.is_some_and(|current| current.id != source.id) {
+    // A SQL table that was created again receives the rows of its predecessor.
+    let into = current.unwrap_or_else(|| source.clone());
+    if into.id != source.id && [&into, &source].iter().any(|it| list_sql_columns(it).is_empty()) {
         let detail = format!(
             "collection {:?} has been replaced by another with the same name: drop it first, or \
              restore under a new name",
@@ -194,12 +202,18 @@ fn plan(
         );
         return Err(refusal("collection_exists", detail).into());
     }
-    let undo = match source.dropped() {
+    restore_sql::check_rows_fit(snapshot, wanted, &into)?;
+    let last_id = writer.last_number(&TargetCollection::from(&*source))?;
+    let to = TargetCollection::from(&*into);
+    if into.integer_ids && last_id > writer.last_number(&to)? {
+        writer.note_number(&to, last_id)?;
+    }
+    let undo = match into.dropped() {
         Some(_) => absent(&wanted.name),
-        None => SnapshotCollection::of(&source),
+        None => SnapshotCollection::of(&into),
     };
-    let effect = with_mark(writer.overlay, &source, mark(&wanted.name, source_at))?;
-    Ok(Some(RestorePlan { target: target(source.id, &wanted.name), undo, effect }))
+    let effect = with_mark(writer.overlay, &into, mark(&wanted.name, source_at))?;
+    Ok(Some(RestorePlan { target: target(into.id, &wanted.name), undo, effect }))
 }
 
 /// Marks a collection to which a restore writes.
@@ -364,7 +378,9 @@ pub(super) fn end(
         return Ok(noop);
     }
     let is_refused = !job.problems.is_empty();
-    let mut effects = Vec::new();
+    let first = job.collections.first().and_then(|it| writer.overlay.catalog().by_id(it.id));
+    let definitions = first.and_then(|it| it.restore()?.definitions.clone());
+    let (mut effects, unfinished) = (Vec::new(), job.clone());
     for target in &job.collections {
         let Some(found) = writer.overlay.catalog().by_id(target.id).cloned() else { continue };
         if !is_refused && target.goes {
@@ -377,6 +393,25 @@ pub(super) fn end(
     job.state = if is_refused { RestoreState::Refused } else { RestoreState::Done };
     job.until = Some(rfc3339(writer.stamp.time_ms.saturating_add(JOB_KEPT_MS)));
     note(writer, &to, &end.job, &job)?;
+    if !is_refused {
+        match restore_sql::finish(writer, &job, definitions.as_deref()) {
+            Ok(defined) => effects.extend(defined),
+            // Native indexes, policies or collections have changed since the definitions were
+            // planned.
+            Err(DecideError::Refused(cause)) => {
+                writer.overlay.discard();
+                let collection = job.collections.first().map(|it| it.name.clone());
+                let obstacle = RestoreObstacle {
+                    collection: collection.unwrap_or_default(),
+                    id: String::new(),
+                    message: obstacle_message(&cause.detail),
+                };
+                let job = RestoreJob { problems: vec![obstacle], problem_count: 1, ..unfinished };
+                return revert(writer, &to, &end.job, job);
+            }
+            Err(error) => return Err(error),
+        }
+    }
     effects.extend(writer.overlay.staged_effects()?);
     Ok(OperationDecision::Change { effects, result: DONE })
 }

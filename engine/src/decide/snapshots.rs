@@ -15,7 +15,7 @@ use proto::{Collection, Effect, NewDocument, Refusal};
 use super::documents::{CREATE_IT, DecideError, OverlayWriter, TargetCollection, no_collection};
 use super::overlay::Overlay;
 use super::upkeep::DONE;
-use super::{OperationDecision, refusal, system};
+use super::{OperationDecision, refusal, restore_sql, system};
 use crate::catalog::Catalog;
 use crate::credential::Principal;
 use crate::error::Error;
@@ -35,6 +35,8 @@ const BEFORE_SCHEMA: &str = "schema";
 const BEFORE_CHANGE: &str = "change";
 /// Collections that go with the drop of another one, because no snapshot needs them any more.
 const PURGED_MAX: usize = 10;
+/// What a snapshot's document needs for its ID and system fields.
+const SNAPSHOT_MARGIN_BYTES: usize = 1 << 10;
 
 /// Gives the revision before the command a name.
 pub(super) fn create(
@@ -75,7 +77,7 @@ pub(super) fn create(
         collections: covered.into_iter().map(SnapshotCollection::of).collect(),
         ..NamedSnapshot::default()
     };
-    store(writer, &to, &create.name, &snapshot)?;
+    store(writer, &to, &create.name, snapshot)?;
     Ok(OperationDecision::Change { effects: created.into_iter().collect(), result: DONE })
 }
 
@@ -118,9 +120,12 @@ fn store(
     writer: &mut OverlayWriter<'_>,
     to: &TargetCollection,
     name: &str,
-    snapshot: &NamedSnapshot,
+    mut snapshot: NamedSnapshot,
 ) -> Result<(), DecideError> {
-    let document = NewDocument { id: name.to_owned(), fields: stored_fields(snapshot)? };
+    let used = stored_fields(&snapshot)?.len() + SNAPSHOT_MARGIN_BYTES;
+    let bytes_max = writer.limits.document_bytes_max.saturating_sub(used);
+    snapshot.sql = restore_sql::save_sql(writer.overlay, &snapshot.collections, bytes_max)?;
+    let document = NewDocument { id: name.to_owned(), fields: stored_fields(&snapshot)? };
     match writer.write(to, &document, None) {
         Err(DecideError::Refused(found)) if found.code == "document_too_large" => {
             let count = snapshot.collections.len();
@@ -216,7 +221,7 @@ pub(super) fn stage_automatic(
         number += 1;
         name = format!("{first}-{number}");
     }
-    store(writer, &to, &name, &snapshot)?;
+    store(writer, &to, &name, snapshot)?;
     Ok((name, created.into_iter().collect()))
 }
 

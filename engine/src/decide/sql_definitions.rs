@@ -39,6 +39,10 @@ pub(super) fn check_revision(overlay: &Overlay, change: &ChangeSql) -> Result<()
     overlay.require_level(proto::FEATURE_LEVEL_8, "Defining SQL")?;
     levels::check_definitions(overlay.feature_level(), change.definitions.as_ref())
         .map_err(|detail| refusal(levels::UPGRADE_UNFINISHED, detail))?;
+    if overlay.catalog().iter().any(|it| it.restore().is_some_and(|it| it.definitions.is_some())) {
+        let detail = "a restore is changing the SQL definitions: retry when it has finished";
+        return Err(refusal("restoring", detail).into());
+    }
     let applied = overlay.get_meta(keys::STATE)?.map(|bytes| decode_meta(&bytes)).transpose()?;
     let applied = applied.unwrap_or_default();
     let has_pending_change = overlay.catalog().revision > applied.revision;

@@ -17,6 +17,7 @@ mod named_types;
 mod narrowing;
 mod random;
 mod render;
+mod row_layout;
 mod rows;
 mod scan;
 mod schema;
@@ -45,6 +46,7 @@ pub use migration_history::{MIGRATION_LEDGER_ID, MIGRATIONS};
 pub use narrowing::is_indexable;
 pub(crate) use narrowing::narrow_conditions;
 pub use random::SqlRandom;
+pub use row_layout::{DEFINITIONS_DIFFER, RowLayout};
 pub(crate) use scan::{
     ScanError, ScanSource, decode_row, describe_access, estimate_rows, scan_page,
 };

@@ -87,6 +87,7 @@ pub(crate) fn restore(job: &str, snapshot: &str, collection: &str, new_name: &st
         collections: names.map(str::to_owned).collect(),
         new_name: new_name.into(),
         made_by: "test".into(),
+        definitions: None,
     }))
 }
 

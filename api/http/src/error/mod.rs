@@ -133,6 +133,7 @@ codes! {
     SnapshotExists "snapshot_exists" 409 "Snapshot already exists": "A snapshot with this name already exists. Delete it or choose another name.";
     TooManyJobs "too_many_jobs" 409 "Too many jobs": "The cluster has reached the maximum number or size of unfinished delayed jobs. Cancel jobs, or fix the targets that fail.";
     TooManySnapshots "too_many_snapshots" 409 "Too many snapshots": "The cluster has reached the maximum number of snapshots. Delete one first.";
+    DefinitionsDiffer "definitions_differ" 409 "Definitions differ": "The saved rows do not fit the table's current SQL definitions, and nothing was restored. `detail` names the difference.";
     CollectionExists "collection_exists" 409 "Collection already exists": "A collection with this name already exists.";
     TooManyCollections "too_many_collections" 409 "Too many collections": "The cluster has reached the maximum number of collections.";
     LastServiceKey "last_service_key" 409 "Last service key": "The last service key cannot be removed. Create another one first.";

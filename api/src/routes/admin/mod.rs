@@ -31,6 +31,7 @@ use proto::command::Op;
 use proto::outcome;
 use serde::{Deserialize, Serialize};
 pub use sql::restore::SqlBackupScripts;
+pub(super) use sql::snapshot_tables::plan_restored_tables;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;

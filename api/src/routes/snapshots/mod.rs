@@ -90,8 +90,9 @@ pub struct SnapshotList {
 impl SnapshotDescription {
     fn of(view: &StateView, snapshot: NamedSnapshot) -> Result<Self, QueryError> {
         let bytes = view.snapshot_bytes(&snapshot)?;
-        let NamedSnapshot { name, revision, created_at, made_by, before, until, collections } =
-            snapshot;
+        let NamedSnapshot {
+            name, revision, created_at, made_by, before, until, collections, ..
+        } = snapshot;
         let collections = collections.into_iter().map(|found| found.name).collect();
         Ok(Self { name, revision, created_at, made_by, before, until, collections, bytes })
     }

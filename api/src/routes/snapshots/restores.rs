@@ -13,6 +13,7 @@ use aerodb_raft::ReadConsistency;
 use proto::command::Op;
 
 use super::read_json;
+use crate::routes::admin::plan_restored_tables;
 use aerodb_api_core::access::new_id;
 use aerodb_api_core::audit::command_with_audit_entry;
 use aerodb_api_core::caller::Caller;
@@ -21,6 +22,9 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
+
+/// How often the definitions of a restore are planned while other requests change the catalog.
+const ATTEMPTS_MAX: u32 = 10;
 
 /// The collections to restore from a snapshot.
 #[derive(Deserialize, ToSchema)]
@@ -111,17 +115,32 @@ pub(super) async fn begin(
     let RestoreRequest { collections, new_name } = read_json(&state, request).await?;
     new_name.iter().try_for_each(|name| check_collection_name(name))?;
     let job = new_id();
-    let begin = proto::BeginRestore {
+    let mut begin = proto::BeginRestore {
         job: job.clone(),
         snapshot: name.clone(),
         collections,
         new_name: new_name.unwrap_or_default(),
         made_by: caller.id().to_owned(),
+        definitions: None,
     };
     let detail = serde_json::json!({ "collections": begin.collections, "as": begin.new_name });
-    let command = proto::Command { op: Some(Op::BeginRestore(begin)), ..Default::default() };
-    let command = command_with_audit_entry(command, &caller, "snapshot_restored", &name, detail)?;
-    let min_revision = state.submit(&caller, command).await?.revision;
+    let mut attempts = 0;
+    let min_revision = loop {
+        attempts += 1;
+        let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+        if let Some(snapshot) = view.snapshot(&name)?.filter(|_| begin.new_name.is_empty()) {
+            let planned = plan_restored_tables(&state, &caller, view, snapshot, &begin.collections);
+            begin.definitions = planned.await?.map(Box::new);
+        }
+        let op = Some(Op::BeginRestore(begin.clone()));
+        let command = proto::Command { op, ..Default::default() };
+        let command =
+            command_with_audit_entry(command, &caller, "snapshot_restored", &name, detail.clone())?;
+        match state.submit(&caller, command).await {
+            Err(problem) if problem.code() == Code::Conflict && attempts < ATTEMPTS_MAX => {}
+            outcome => break outcome?.revision,
+        }
+    };
     answer(&state, &caller, ReadConsistency::Session { min_revision }, &job, StatusCode::ACCEPTED)
         .await
 }

@@ -14,6 +14,7 @@ use aerodb_proto::Collection;
 pub use self::differences::{DifferenceKind, DifferencePage, DocumentDifference, PastCollection};
 pub use self::restore::RestoreWork;
 
+use crate::catalog::Catalog;
 use crate::error::Error;
 use crate::snapshots::{
     NamedSnapshot, RESTORES, RestoreJob, SNAPSHOTS, SnapshotSummary, in_order_of_removal,
@@ -109,6 +110,44 @@ impl StateView {
             Arc::new(Collection { name: name.to_owned(), ..Collection::clone(dropped) })
         });
         former.or(current.filter(|current| !current.was_absent(revision)))
+    }
+
+    /// If restoring `names` (none: all) from `snapshot` brings back or removes SQL tables: this view
+    /// with those changes to its collections, and the tables that come back. It is only for planning.
+    ///
+    /// # Errors
+    /// When the record of a dropped collection is damaged.
+    pub fn preview_restored_tables(
+        &self,
+        snapshot: &NamedSnapshot,
+        names: &[String],
+    ) -> Result<Option<(Self, Vec<String>)>, QueryError> {
+        let (mut catalog, mut returning) = (Catalog::clone(&self.catalog), Vec::new());
+        let mut has_tables = false;
+        for saved in
+            snapshot.collections.iter().filter(|it| names.is_empty() || names.contains(&it.name))
+        {
+            match (self.catalog.get(&saved.name), self.catalog.by_id(saved.id)) {
+                (Some(current), _) if saved.id == 0 => {
+                    has_tables |= current.sql_table.is_some();
+                    catalog.remove(&saved.name);
+                }
+                (None, Some(dropped)) => {
+                    has_tables |= dropped.sql_table.is_some();
+                    returning.push(saved.name.clone());
+                    catalog.remove(&dropped.name);
+                    let name = saved.name.clone();
+                    catalog.insert(Collection {
+                        name,
+                        past: None,
+                        ..Collection::clone(dropped)
+                    })?;
+                }
+                _ => {}
+            }
+        }
+        let view = Self { catalog: Arc::new(catalog), ..self.with_snapshot(self.snapshot.clone()) };
+        Ok(has_tables.then_some((view, returning)))
     }
 
     /// Whether a collection that was dropped is still kept for a snapshot.

@@ -17,6 +17,7 @@ pub(super) mod redaction;
 pub(super) mod restore;
 mod script;
 pub(super) mod secrets;
+pub(super) mod snapshot_tables;
 pub(super) mod stored;
 mod undo;
 

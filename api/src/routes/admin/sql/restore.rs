@@ -1,9 +1,10 @@
 //! `POST /admin/sql/restore`: adds the SQL definitions of tables in a backup to the cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_ddl::{DefinitionPlan, SqlFile, StoredCatalog, plan_files};
 use aerodb_engine::StateView;
+use aerodb_engine::sql::RowLayout;
 use aerodb_engine::sql::interpreter::split_script;
 use aerodb_raft::ReadConsistency;
 use axum::extract::State;
@@ -21,7 +22,7 @@ use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::JsonBody;
 use aerodb_api_core::request::params::NoQuery;
 use aerodb_api_core::state::ApiState;
-use aerodb_api_http::error::Problem;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
 
@@ -40,6 +41,11 @@ pub struct SqlBackupScripts {
     tables: SqlScripts,
     /// The statements that define the backup's functions, types and sequences.
     definitions: String,
+    /// The columns and constraints that the backup's rows have, by the table that receives them.
+    /// The request fails if they do not fit that table.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schema(value_type = Object)]
+    layouts: BTreeMap<String, RowLayout>,
 }
 
 /// The result of restoring SQL definitions.
@@ -50,12 +56,26 @@ pub(crate) struct RestoredSqlDefinitions {
 }
 
 impl SqlBackupScripts {
+    pub(super) fn new(tables: SqlScripts, definitions: String) -> Self {
+        Self { tables, definitions, layouts: BTreeMap::new() }
+    }
+
+    /// A request that changes nothing, and only checks that rows with these `layouts` fit their
+    /// tables.
+    pub fn for_checking(layouts: BTreeMap<String, RowLayout>) -> Self {
+        Self { layouts, ..Self::new(SqlScripts::new(), String::new()) }
+    }
+
     /// The definitions of `collections` in the backup `view`, or `None` if they have none.
     pub fn read(view: &StateView, collections: &[&str]) -> Option<Self> {
         let mut tables = stored::render_scripts(&stored::read_catalog(view));
         let definitions = tables.remove(DEFINITIONS_FILE).unwrap_or_default();
         tables.retain(|name, _| collections.contains(&name.as_str()));
-        (!tables.is_empty()).then_some(Self { tables, definitions })
+        let layouts = tables.keys().filter_map(|name| {
+            Some((name.clone(), RowLayout::of(view.collection(name)?.sql_table.as_deref())?))
+        });
+        let layouts = layouts.collect();
+        (!tables.is_empty()).then_some(Self { tables, definitions, layouts })
     }
 
     /// Whether the tables use the function, type or sequence `name`, directly or indirectly.
@@ -83,23 +103,51 @@ impl SqlBackupScripts {
         selected.map(|(_, statement)| *statement).collect()
     }
 
+    /// The statements about the objects that the tables use and the script `current` lacks.
+    pub(super) fn list_missing_definitions(&self, current: &str) -> Vec<&str> {
+        self.select_definitions(&list_subjects(current).into_iter().map(|(name, _)| name).collect())
+    }
+
     fn plan(&self, catalog: &StoredCatalog) -> Result<DefinitionPlan, Problem> {
         let mut scripts = stored::render_scripts(catalog);
         let mut missing = self.clone();
         missing.tables.retain(|name, _| !scripts.contains_key(name));
         let definitions = scripts.entry(DEFINITIONS_FILE.to_owned()).or_default();
-        let present = list_subjects(definitions).into_iter().map(|(name, _)| name).collect();
-        for statement in missing.select_definitions(&present) {
+        for statement in missing.list_missing_definitions(definitions) {
             definitions.push_str(&format!("\n{statement};\n"));
         }
         scripts.extend(missing.tables);
         let files: Vec<_> =
             scripts.iter().map(|(name, content)| SqlFile { name, content }).collect();
-        plan_files(catalog, &files).map_err(|failure| {
+        let plan = plan_files(catalog, &files).map_err(|failure| {
             let file = failure.file.map(|file| format!("{file}: ")).unwrap_or_default();
             convert_error(&failure.error).prefixed(&file)
-        })
+        })?;
+        // An existing type can differ from the backup's type of the same name.
+        check_layouts(&self.layouts, &stored::apply_plan(catalog, &plan))?;
+        Ok(plan)
     }
+}
+
+/// Refuses saved rows that do not fit their tables in `catalog`.
+pub(super) fn check_layouts(
+    layouts: &BTreeMap<String, RowLayout>,
+    catalog: &StoredCatalog,
+) -> Result<(), Problem> {
+    for found in &catalog.collections {
+        if let Some(saved) = layouts.get(&found.name)
+            && let Some(current) = RowLayout::of(found.table.as_ref())
+            && let Some(difference) = saved.describe_difference(&current)
+        {
+            let detail = format!(
+                "table {:?} has changed since its rows were saved: {difference}; undo that, or \
+                 restore under a new name and copy the rows",
+                found.name
+            );
+            return Err(Problem::new(Code::DefinitionsDiffer, detail));
+        }
+    }
+    Ok(())
 }
 
 /// The statements of `script` that are about a function, type, sequence or schema, with its name.
@@ -141,10 +189,16 @@ pub(in crate::routes::admin) async fn restore(
     _: NoQuery,
     JsonBody(scripts): JsonBody<SqlBackupScripts, BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
-    stored::check_feature_level(&state.read(&caller, ReadConsistency::Linearizable).await?.0)?;
+    let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+    stored::check_feature_level(&view)?;
     let entry = ("sql_restored", json!({ "tables": scripts.tables.keys().collect::<Vec<_>>() }));
-    let plan = move |catalog: &StoredCatalog| scripts.plan(catalog);
-    let revision = changes::apply(&state, &caller, plan, entry).await?.revision;
+    let revision = if scripts.tables.is_empty() {
+        check_layouts(&scripts.layouts, &stored::read_catalog(&view))?;
+        view.revision()
+    } else {
+        let plan = move |catalog: &StoredCatalog| scripts.plan(catalog);
+        changes::apply(&state, &caller, plan, entry).await?.revision
+    };
     let response = serialized(StatusCode::OK, &RestoredSqlDefinitions { revision })?;
     Ok(ReadRevision::revision(revision).add_to(response))
 }

@@ -17,7 +17,7 @@ use super::document_sender::{DocumentSender, check_support};
 use super::index_checks::{list_ttl_warnings, wait_for_builds};
 use super::reference_order::RestoredCollection;
 use super::replay::RestorePoint;
-use super::sql::{is_sql_table, restore_definitions, restore_sequences};
+use super::sql::{check_existing_tables, is_sql_table, restore_definitions, restore_sequences};
 use super::state::{StateAssembly, UserFiles};
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::exit::UserError;
@@ -49,6 +49,7 @@ pub(in crate::tools::backup) async fn restore_collections(
     let mut collections = select_collections(&view, &names, new_name.as_deref())?;
     let targets: Vec<String> = collections.iter().map(|found| found.name.clone()).collect();
     let mut warnings = list_renaming_warnings(&collections);
+    check_existing_tables(&client, &collections).await?;
     let mut created = create_collections(&client, &view, &collections).await?;
     if created.iter().any(|(_, definition)| definition.is_sql_table) {
         // A table's permissive policies are already in effect, so its native restrictive ones must

@@ -1,16 +1,35 @@
 //! Restores the SQL definitions and sequence values of collections, for `restore --into`.
 
+use std::collections::BTreeMap;
+
 use aerodb_api::SqlBackupScripts;
 use aerodb_engine::StateView;
-use aerodb_engine::sql::SQL_COLLECTION;
+use aerodb_engine::sql::{RowLayout, SQL_COLLECTION};
 use aerodb_proto::{Collection, SqlSequence};
 use serde_json::{Value, json};
 
+use super::reference_order::RestoredCollection;
 use crate::shared::client::{ApiRequest, ClusterClient};
 
 /// Whether `CREATE TABLE` created the collection.
 pub(super) fn is_sql_table(collection: &Collection) -> bool {
     collection.sql_table.as_ref().is_some_and(|table| !table.columns.is_empty())
+}
+
+/// Fails if the backup's rows do not fit a table that the cluster already has.
+pub(super) async fn check_existing_tables(
+    client: &ClusterClient,
+    collections: &[RestoredCollection],
+) -> anyhow::Result<()> {
+    let layouts = collections.iter().filter_map(|found| {
+        Some((found.name.clone(), RowLayout::of(found.source.sql_table.as_deref())?))
+    });
+    let layouts: BTreeMap<_, _> = layouts.collect();
+    if !layouts.is_empty() {
+        let request = SqlBackupScripts::for_checking(layouts);
+        client.send(&ApiRequest::post("/admin/sql/restore").json(&request)?).await?;
+    }
+    Ok(())
 }
 
 /// Creates the tables and triggers of `collections`, with the definitions that they use.

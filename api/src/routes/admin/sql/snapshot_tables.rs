@@ -1,0 +1,139 @@
+//! Plans the definitions that change when a snapshot restore brings back or removes SQL tables:
+//! their sequences, the types and functions that they use, and what is derived from them, such as
+//! the foreign keys that other tables know of.
+
+use std::sync::Arc;
+
+use aerodb_ddl::{
+    CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, plan_files, render_definitions_file,
+};
+use aerodb_engine::snapshots::NamedSnapshot;
+use aerodb_engine::sql::RowLayout;
+use aerodb_engine::{StateView, levels};
+use aerodb_proto as proto;
+
+use super::restore::{SqlBackupScripts, check_layouts};
+use super::stored::{self, DEFINITIONS_FILE};
+use super::{changes, migrations, run_planner};
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::{Code, Problem};
+
+/// The catalog change for the end of a restore of `collections`, if it needs one.
+pub(crate) async fn plan_restored_tables(
+    state: &ApiState,
+    caller: &Caller,
+    view: Arc<StateView>,
+    snapshot: NamedSnapshot,
+    collections: &[String],
+) -> Result<Option<proto::ChangeCatalog>, Problem> {
+    let Some((after, returning)) = view.preview_restored_tables(&snapshot, collections)? else {
+        return Ok(None);
+    };
+    migrations::check_idle(&view)?;
+    let planning = state.clone();
+    run_planner(state, caller, move || {
+        let plan = plan_definitions(&after, &snapshot, &returning)?;
+        if view.feature_level() < proto::FEATURE_LEVEL_9 {
+            return check_self_contained(&view, &plan).map(|()| None);
+        }
+        let changes = changes::list_changes(&planning, &after, &plan)?;
+        if changes.is_empty() {
+            return Ok(None);
+        }
+        let changes = changes.into_iter().map(|it| proto::CatalogChange { change: Some(it) });
+        Ok(Some(proto::ChangeCatalog { changes: changes.collect(), documents: None }))
+    })
+    .await
+}
+
+fn refuse(reason: &str) -> Problem {
+    let detail = format!(
+        "the tables cannot be restored with their definitions: {reason}; fix that first, or \
+         restore under a new name"
+    );
+    Problem::new(Code::DefinitionsDiffer, detail)
+}
+
+/// `after` already has the `returning` tables, as they were when they were dropped.
+fn plan_definitions(
+    after: &StateView,
+    snapshot: &NamedSnapshot,
+    returning: &[String],
+) -> Result<DefinitionPlan, Problem> {
+    let (mut catalog, saved) = (stored::read_catalog(after), snapshot.read_sql());
+    let mut scripts = stored::render_scripts(&catalog);
+    let saved_definitions = saved.as_ref().and_then(|it| it.definitions.as_ref());
+    let mut tables = scripts.clone();
+    tables.retain(|name, _| returning.contains(name));
+    let needed = SqlBackupScripts::new(
+        tables,
+        saved_definitions.map(render_definitions_file).unwrap_or_default(),
+    );
+    let shared = scripts.entry(DEFINITIONS_FILE.to_owned()).or_default();
+    for statement in needed.list_missing_definitions(shared) {
+        let statement = format!("\n{statement};\n");
+        // The planner cannot read a table without its schema and types.
+        let kinds = ["schema", "type", "domain", "sequence"];
+        if kinds.iter().any(|kind| statement.trim_start().starts_with(&format!("create {kind} "))) {
+            catalog.definitions.source.push_str(&statement);
+        }
+        shared.push_str(&statement);
+    }
+    let files: Vec<_> = scripts.iter().map(|(name, content)| SqlFile { name, content }).collect();
+    let mut plan = plan_files(&catalog, &files).map_err(|it| refuse(&it.error.message))?;
+    let planned = stored::apply_plan(&catalog, &plan);
+    let is_new = |it: &&proto::SqlSequence| !catalog.definitions.sequences.contains(it);
+    if let Some(sequence) = planned.definitions.sequences.iter().find(is_new)
+        && saved.is_none()
+    {
+        return Err(refuse(&format!("the snapshot lacks the value of sequence {}", sequence.name)));
+    }
+    let layouts = catalog.collections.iter().filter(|it| returning.contains(&it.name));
+    let layouts =
+        layouts.filter_map(|it| Some((it.name.clone(), RowLayout::of(it.table.as_ref())?)));
+    check_layouts(&layouts.collect(), &planned)?;
+    include_tables(&mut plan, &planned, returning)?;
+    Ok(plan)
+}
+
+/// Adds the `returning` tables to `plan`. Their native indexes and policies date from the drop, and
+/// a function or setting that they were translated with may have changed since.
+fn include_tables(
+    plan: &mut DefinitionPlan,
+    planned: &StoredCatalog,
+    returning: &[String],
+) -> Result<(), Problem> {
+    let mut translated = stored::translate_catalog(planned)?;
+    for found in planned.collections.iter().filter(|it| returning.contains(&it.name)) {
+        if let Some(change) = plan.collections.iter_mut().find(|it| it.name == found.name) {
+            // The rows have met these constraints before.
+            change.requires_empty = None;
+        } else if let Some(table) = translated.remove(&found.name) {
+            plan.collections.push(CollectionChange {
+                name: found.name.clone(),
+                before: Some(table.clone()),
+                after: Some(table),
+                table: found.table.clone(),
+                ..CollectionChange::default()
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Below feature level 9, a restore cannot change definitions, so it must not need to.
+fn check_self_contained(view: &StateView, plan: &DefinitionPlan) -> Result<(), Problem> {
+    let current = view.sql_definitions();
+    let needs_more = plan.definitions.as_ref().is_some_and(|wanted| {
+        wanted.source != current.source
+            || wanted.functions.len() > current.functions.len()
+            || wanted.sequences.len() > current.sequences.len()
+    });
+    if !needs_more {
+        return Ok(());
+    }
+    let what = "Restoring a table together with its sequences, types or functions";
+    levels::check(view.feature_level(), proto::FEATURE_LEVEL_9, what)
+        .map_err(|detail| Problem::new(Code::UpgradeUnfinished, detail))
+}

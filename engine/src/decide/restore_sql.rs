@@ -1,0 +1,154 @@
+//! The SQL side of snapshots and restores.
+//!
+//! A snapshot saves the shared definitions and the values of sequences. A restore is refused if its
+//! rows do not fit a table's definition. If it brings back or removes a table, the API plans the
+//! catalog change that follows from that. The change waits in a mark of the restore, which blocks
+//! other changes of SQL definitions, and commits together with the end of the restore.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_proto::catalog_change::Change;
+use aerodb_proto::{self as proto, ChangeCatalog, Collection, Effect, NewDocument, SnapshotSql};
+
+use super::documents::{DecideError, OverlayWriter, TargetCollection, parse_stored};
+use super::overlay::Overlay;
+use super::{OperationDecision, catalog_change, refusal, sql_definitions};
+use crate::json::Value;
+use crate::order::list_sql_columns;
+use crate::snapshots::{NamedSnapshot, RestoreJob, SnapshotCollection, pack_message};
+use crate::sql::{DEFINITIONS_DIFFER, RowLayout, SQL_COLLECTION};
+
+/// The field of a sequence's document that has its last value.
+const LAST: &str = "last";
+
+fn read_last_value(overlay: &Overlay, sequence: &str) -> Result<Option<i64>, DecideError> {
+    let Some(values) = overlay.catalog().get(SQL_COLLECTION) else { return Ok(None) };
+    let Some(document) = overlay.document(values.id, sequence)? else { return Ok(None) };
+    Ok(match parse_stored(&document)?.get(LAST) {
+        Some(Value::Int(last)) => Some(*last),
+        _ => None,
+    })
+}
+
+/// The value of [`NamedSnapshot::sql`] for `collections`, in at most `bytes_max` bytes. It omits
+/// the definitions if they do not fit.
+pub(super) fn save_sql(
+    overlay: &Overlay,
+    collections: &[SnapshotCollection],
+    bytes_max: usize,
+) -> Result<String, DecideError> {
+    let catalog = overlay.catalog();
+    let mut covered = collections.iter().filter_map(|it| catalog.by_id(it.id));
+    if overlay.feature_level() < proto::FEATURE_LEVEL_9 || covered.all(|it| it.sql_table.is_none())
+    {
+        return Ok(String::new());
+    }
+    let (definitions, mut sequence_values) = (catalog.sql_definitions(), BTreeMap::new());
+    for sequence in definitions.iter().flat_map(|it| &it.sequences) {
+        let name = format!("{}.{}", sequence.schema, sequence.name);
+        sequence_values.extend(read_last_value(overlay, &name)?.map(|last| (name, last)));
+    }
+    let mut saved = SnapshotSql { definitions: definitions.cloned(), sequence_values };
+    let mut packed = pack_message(&saved);
+    if packed.len() > bytes_max {
+        saved.definitions = None;
+        packed = pack_message(&saved);
+    }
+    Ok(if packed.len() > bytes_max { String::new() } else { packed })
+}
+
+/// Refuses to write the rows that `snapshot` has of `saved` to `target`, unless they fit it.
+pub(super) fn check_rows_fit(
+    snapshot: &NamedSnapshot,
+    saved: &SnapshotCollection,
+    target: &Collection,
+) -> Result<(), proto::Refusal> {
+    let earlier = saved.settings().and_then(|it| RowLayout::of(it.sql_table.as_deref()));
+    let Some((mut earlier, current)) = earlier.zip(RowLayout::of(target.sql_table.as_deref()))
+    else {
+        return Ok(());
+    };
+    if target.id == saved.id {
+        earlier.follow_changes(&current, target, snapshot.revision);
+    }
+    let Some(difference) = earlier.describe_difference(&current) else { return Ok(()) };
+    let detail = format!(
+        "table {:?} has changed since snapshot {:?}: {difference}; undo that, or restore under a \
+         new name and copy the rows",
+        saved.name, snapshot.name
+    );
+    Err(refusal(DEFINITIONS_DIFFER, detail))
+}
+
+fn find_sql_change(change: &ChangeCatalog) -> Option<&proto::ChangeSql> {
+    match &change.changes.last()?.change {
+        Some(Change::ChangeSql(change)) => Some(change),
+        _ => None,
+    }
+}
+
+/// Refuses definitions that were planned on another catalog.
+pub(super) fn check_plan(
+    overlay: &Overlay,
+    begin: &proto::BeginRestore,
+) -> Result<(), DecideError> {
+    let Some(change) = &begin.definitions else { return Ok(()) };
+    overlay.require_level(proto::FEATURE_LEVEL_9, "Restoring a table with its definitions")?;
+    let missing = || refusal("invalid_request", "the change of SQL definitions must be the last");
+    sql_definitions::check_revision(overlay, find_sql_change(change).ok_or_else(missing)?)
+}
+
+/// The values in `snapshot` of the sequences that its tables in `job` use, or that the restore
+/// defines again.
+pub(super) fn select_sequences(
+    overlay: &Overlay,
+    snapshot: &NamedSnapshot,
+    begin: &proto::BeginRestore,
+    job: &RestoreJob,
+) -> BTreeMap<String, i64> {
+    let catalog = overlay.catalog();
+    let tables = job.collections.iter().filter_map(|target| catalog.by_id(target.id));
+    let defaults: Vec<String> = tables
+        .flat_map(|table| list_sql_columns(table))
+        .map(|column| column.expression.replace(['"', '\''], ""))
+        .collect();
+    let current = catalog.sql_definitions().into_iter().flat_map(|it| &it.sequences);
+    let current: BTreeSet<_> = current.map(|it| format!("{}.{}", it.schema, it.name)).collect();
+    let mut values = snapshot.read_sql().unwrap_or_default().sequence_values;
+    values.retain(|name, _| {
+        let unqualified = name.split_once('.').map_or("", |(_, name)| name);
+        let calls = [format!("nextval({name}"), format!("nextval({unqualified}")];
+        defaults.iter().any(|default| calls.iter().any(|call| default.contains(call.as_str())))
+            || (begin.definitions.is_some() && !current.contains(name))
+    });
+    values
+}
+
+/// Applies the `definitions` that have waited for the end of `job`, and advances its sequences so
+/// that new rows do not get the numbers of restored ones. A sequence never moves back.
+pub(super) fn finish(
+    writer: &mut OverlayWriter<'_>,
+    job: &RestoreJob,
+    definitions: Option<&ChangeCatalog>,
+) -> Result<Vec<Effect>, DecideError> {
+    let decision =
+        definitions.map(|it| catalog_change::change_unchecked(writer, it)).transpose()?;
+    let defined = writer.overlay.catalog().sql_definitions().map(|it| it.sequences.clone());
+    for sequence in defined.unwrap_or_default() {
+        let id = format!("{}.{}", sequence.schema, sequence.name);
+        let Some(&saved) = job.sequences.get(&id) else { continue };
+        let is_behind =
+            |last: i64| if sequence.increment < 0 { last > saved } else { last < saved };
+        if read_last_value(writer.overlay, &id)?.is_none_or(is_behind) {
+            let to = TargetCollection::of_any(writer.overlay, SQL_COLLECTION, "define a sequence")?;
+            let existing = writer.overlay.document(to.id, &id)?;
+            let fields =
+                Value::Object(vec![(LAST.to_owned(), Value::Int(saved))]).to_bytes().into();
+            writer.write(&to, &NewDocument { id, fields }, existing)?;
+        }
+    }
+    Ok(match decision {
+        Some(OperationDecision::Change { effects, .. }) => effects,
+        _ => Vec::new(),
+    })
+}

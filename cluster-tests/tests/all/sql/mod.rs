@@ -17,6 +17,7 @@ mod policy_routes;
 mod predicates;
 mod privileges;
 mod queries;
+mod restores;
 mod seats;
 mod supabase_projects;
 mod text_search;

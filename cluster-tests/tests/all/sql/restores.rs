@@ -1,0 +1,146 @@
+//! A restore brings back rows with matching definitions, or changes nothing.
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::{Cluster, Options, TestClient};
+use serde_json::{Value, json};
+
+use super::{SOON, TestAccount, expect_rows, expect_sqlstate};
+use crate::backups::check;
+
+const SHOP: &str = "
+    create type stage as enum ('open', 'paid');
+    create table shops (region int, code int, primary key (region, code));
+    create function stamp() returns trigger language plpgsql as $$
+    begin new.note := 'stamped'; return new; end $$;
+    create function is_mine(who uuid) returns boolean language sql stable
+    as 'select who = auth.uid()';
+    create table orders (
+      id bigint generated always as identity primary key, number serial, note text,
+      owner uuid not null default auth.uid(), state stage not null default 'open',
+      region int default 1, code int default 1, foreign key (region, code) references shops);
+    create trigger stamp before insert on orders for each row execute function stamp();
+    alter table orders enable row level security;
+    create policy own on orders using (is_mine(owner));
+    insert into shops values (1, 1);";
+
+async fn start_cluster(nodes: usize, schema: &str) -> Result<Cluster> {
+    let cluster = Cluster::start(nodes, Options::unproxied()).await?;
+    let has_level_9 = || async {
+        let level = cluster.status(1).await?["feature_level"].as_u64();
+        ensure!(level >= Some(9), "the cluster is at level {level:?}");
+        Ok(())
+    };
+    cluster.wait_until(SOON, "feature level 9", has_level_9).await?;
+    cluster.define_sql(schema).await?;
+    Ok(cluster)
+}
+
+/// Restores all of `snapshot`, and returns the snapshot that undoes that.
+async fn restore(cluster: &Cluster, snapshot: &str) -> Result<String> {
+    let client = cluster.client(1);
+    let begun = client.post(&format!("/admin/snapshots/{snapshot}/restore"), &json!({})).await?;
+    let begun = begun.expect_status(202)?.body;
+    let path = format!("/admin/restores/{}", begun["id"].as_str().context("no ID")?);
+    let is_done = || async {
+        let job = client.get(&path).await?.ok()?.body;
+        ensure!(job["state"] == "done", "{job}");
+        Ok(job["undo"].as_str().unwrap_or_default().to_owned())
+    };
+    cluster.wait_until(SOON, "the restore", is_done).await
+}
+
+async fn read_definitions(client: &TestClient) -> Result<Value> {
+    let mut definitions = client.get("/admin/sql/definitions").await?.ok()?.body;
+    definitions.as_object_mut().context("no definitions")?.remove("revision");
+    Ok(definitions)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dropped_table_returns_with_everything_that_it_uses() -> Result<()> {
+    let cluster = start_cluster(3, SHOP).await?;
+    let client = cluster.client(1);
+    let ann = TestAccount::sign_up(&client, "ann").await?;
+    let bob = TestAccount::sign_up(&client, "bob").await?;
+    ann.client.post("/rest/v1/orders", &json!({})).await?.ok()?;
+    let before = read_definitions(&client).await?;
+    client.query_rows("drop table orders").await?;
+    let snapshots = client.get("/admin/snapshots").await?.ok()?.body;
+    let mut items = snapshots["items"].as_array().into_iter().flatten();
+    let snapshot = items.find(|it| it["before"] == "drop").and_then(|it| it["name"].as_str());
+    let snapshot = snapshot.context("no snapshot")?;
+
+    // A type of the same name must not silently take the place of the dropped one.
+    client.query_rows("drop type stage; create type stage as enum ('open')").await?;
+    check(&cluster, &["snapshot", "restore", snapshot], 1, &["paid"]).await;
+    client.query_rows("drop type stage; drop function stamp; drop function is_mine").await?;
+    let undo = restore(&cluster, snapshot).await?;
+    let after = read_definitions(&client).await?;
+    ensure!(after == before, "expected {before}, got {after}");
+
+    // Undoing the restore drops the table again, and undoing that brings it back.
+    let redo = restore(&cluster, &undo).await?;
+    client.query_rows("create sequence orders_number_seq; drop sequence orders_number_seq").await?;
+    restore(&cluster, &redo).await?;
+    bob.client.post("/rest/v1/orders", &json!({ "state": "paid" })).await?.ok()?;
+    let rows = bob.client.get("/rest/v1/orders?select=id,number,note").await?.ok()?.body;
+    ensure!(rows == json!([{ "id": 2, "number": 2, "note": "stamped" }]), "{rows}");
+    expect_sqlstate(&client.delete("/rest/v1/shops?region=eq.1").await?, "23503")?;
+    client.query_rows("alter table orders add column total int").await?;
+    expect_rows(&cluster.client(2), "select count(*) from orders", json!([[2]])).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_are_restored_only_into_definitions_that_they_fit() -> Result<()> {
+    const TABLE: &str = "
+        create table people (id int primary key, number serial, note text check (note <> ''), age int)";
+    const ROW: &str = "insert into people (id, note, age) values (1, 'keep me', 7)";
+    let cluster = start_cluster(1, &format!("{TABLE}; {ROW}")).await?;
+    let (client, url) = (cluster.client(1), cluster.node(1).url());
+    let directory = tempfile::tempdir()?;
+    let file = directory.path().join("people.aero");
+    let file = file.to_str().context("a path")?;
+    check(&cluster, &["backup", "create", file], 0, &[]).await;
+    check(&cluster, &["snapshot", "create", "good"], 0, &[]).await;
+    let into = ["backup", "restore", file, "--into", &url, "--collection", "people"];
+
+    // A backup cannot follow the columns of its table.
+    client.query_rows("delete from people").await?;
+    client.query_rows("alter table people rename column note to comment").await?;
+    client.query_rows("alter table people drop column age").await?;
+    check(&cluster, &into, 1, &["\"note\" was dropped or renamed", "\"age\""]).await;
+    expect_rows(&client, "select count(*) from people", json!([[0]])).await?;
+
+    for (change, difference) in [
+        ("alter column age type text", "\"age\" was changed from integer to text"),
+        ("add constraint adult check (age > 17)", "constraint \"adult\" was added"),
+        ("add column twice int generated always as (age * 2) stored", "\"twice\" was added"),
+        ("alter column age set not null", "\"age\" was made NOT NULL"),
+    ] {
+        client.query_rows("drop table people").await?;
+        client.query_rows(&format!("{TABLE}; alter table people {change}")).await?;
+        check(&cluster, &["snapshot", "restore", "good"], 1, &[difference]).await;
+        check(&cluster, &into, 1, &[difference]).await;
+        expect_rows(&client, "select count(*) from people", json!([[0]])).await?;
+    }
+
+    // A table that was created again takes the rows, and its sequence continues after them.
+    client.query_rows("drop table people").await?;
+    client.query_rows(TABLE).await?;
+    restore(&cluster, "good").await?;
+    client.query_rows("insert into people (id) values (2)").await?;
+    let rows = json!([[1, 1, "keep me", 7], [2, 2, null, null]]);
+    expect_rows(&client, "select * from people order by id", rows).await?;
+
+    // A snapshot follows the columns of its table.
+    check(&cluster, &["snapshot", "create", "two"], 0, &[]).await;
+    for change in ["rename note to comment", "drop age", "add is_new boolean not null default true"]
+    {
+        client.query_rows(&format!("alter table people {change}")).await?;
+    }
+    client.query_rows("delete from people").await?;
+    restore(&cluster, "two").await?;
+    let rows = client.get("/rest/v1/people?id=eq.1").await?.ok()?.body;
+    let expected = json!([{ "id": 1, "number": 1, "comment": "keep me", "is_new": true }]);
+    ensure!(rows == expected, "{rows}");
+    Ok(())
+}

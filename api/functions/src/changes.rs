@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::credential::USERS;
-use aerodb_engine::view::{EventImages, FeedEvent};
+use aerodb_engine::view::{EventImages, FeedCursor, FeedEvent};
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
@@ -33,8 +33,8 @@ pub(super) enum ChangeSource {
 /// Reads the changes of users, which no subscription shows.
 pub(super) struct UserFeed {
     state: ApiState,
-    /// Everything up to this revision was read.
-    since: u64,
+    /// Everything before this position was read.
+    cursor: FeedCursor,
     changed: watch::Receiver<u64>,
     pace: Interval,
 }
@@ -51,7 +51,7 @@ impl ChangeSource {
             pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
             return Ok(Self::Users(UserFeed {
                 state: state.clone(),
-                since,
+                cursor: FeedCursor::after(since),
                 changed: state.changed(),
                 pace,
             }));
@@ -85,16 +85,18 @@ impl ChangeSource {
 
 impl UserFeed {
     async fn next(&mut self) -> Result<Option<(Vec<Arc<FeedEvent>>, u64)>, Problem> {
-        while self.state.local()?.revision() <= self.since {
+        while self.state.local()?.revision() <= self.cursor.revision {
             if self.changed.changed().await.is_err() {
                 return Ok(None);
             }
         }
-        self.pace.tick().await;
+        if self.cursor.resume_at.is_none() {
+            self.pace.tick().await;
+        }
         let users = SystemDocuments::on_this_node(&self.state, &USERS)?;
-        let found = users.changes(self.since, USERS_READ_MAX, USERS_READ_BYTES_MAX).await?;
-        let last = found.items.last().map(|change| change.revision);
-        self.since = last.filter(|_| found.more).unwrap_or(users.revision());
-        Ok(Some((found.items.into_iter().map(Arc::new).collect(), self.since)))
+        let (found, next) =
+            users.changes(self.cursor, USERS_READ_MAX, USERS_READ_BYTES_MAX).await?;
+        self.cursor = next;
+        Ok(Some((found.items.into_iter().map(Arc::new).collect(), next.revision)))
     }
 }

@@ -25,6 +25,8 @@ pub(super) struct ChangeSubscription {
     follower: Option<GroupFollower>,
     /// All changes up to this revision have been sent.
     since: u64,
+    /// Where it continues within the next revision, if a part of that has been sent.
+    resume_at: Option<u32>,
     /// Whether any document change can affect the caller's access.
     may_change: bool,
     /// Collections whose changes before the subscription are not sent.
@@ -59,6 +61,7 @@ impl ChangeSubscription {
             bindings,
             follower: None,
             since: since.unwrap_or(0),
+            resume_at: None,
             may_change: false,
             settled: SettledCollections::default(),
             collections: BTreeSet::new(),
@@ -112,13 +115,15 @@ impl ChangeSubscription {
         if follower.as_ref().is_err_and(|problem| problem.code().status() < 500) {
             self.collections.clear();
         }
-        let FollowedChanges { follower, may_change, settled, collections, unpublished } = follower?;
+        let FollowedChanges { mut follower, may_change, settled, collections, unpublished } =
+            follower?;
         (self.collections, self.unpublished) = (collections, unpublished);
         // A resumed subscription may still receive changes from before its renewal, so it keeps
         // `settled`.
         if since.is_none() {
-            self.settled = settled;
+            (self.settled, self.resume_at) = (settled, None);
         }
+        follower.resume_at(self.resume_at);
         (self.since, self.may_change) = (follower.since(), may_change);
         self.follower = Some(follower);
         Ok(())
@@ -181,7 +186,7 @@ impl ChangeSubscription {
         match taken {
             Ok(None) => Ok(None),
             Ok(Some(taken)) => {
-                self.since = taken.revision;
+                (self.since, self.resume_at) = (taken.revision, taken.resume_at);
                 Ok(Some((self.render_events(&taken, state.now_ms()), taken)))
             }
             Err(problem) => {

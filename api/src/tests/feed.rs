@@ -290,3 +290,34 @@ async fn change_streams_send_large_revisions_in_parts() {
     }
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn feed_parts_are_bounded_and_cover_every_change() {
+    use aerodb_engine::view::{EventImages, FeedCursor};
+
+    let api = TestApi::start().await;
+    api.create("c").await;
+    for count in [1, 50, 2, 9] {
+        let documents = Value::Array(vec![serde_json::json!({ "n": 1 }); count]);
+        api.write(Method::POST, "/api/c", documents.to_string()).await;
+    }
+    let view = api.state.local().unwrap();
+    let collection = view.collection("c").unwrap();
+    let expected = view.changes(&collection, 0, usize::MAX, usize::MAX).unwrap().items;
+    for (limit, bytes_max) in [(2, usize::MAX), (usize::MAX, 200)] {
+        let (mut cursor, mut found, mut more) = (FeedCursor::after(0), Vec::new(), true);
+        while more {
+            let images = EventImages::Both;
+            let (page, next) =
+                view.read_feed_part(images, &collection, cursor, limit, bytes_max).unwrap();
+            assert!((1..=8).contains(&page.items.len()), "{}", page.items.len());
+            assert!(page.items.iter().all(|it| cursor.precedes(it) && !next.precedes(it)));
+            (cursor, more) = (next, page.more);
+            found.extend(page.items);
+        }
+        assert_eq!(found, expected);
+        assert_eq!(cursor, FeedCursor::after(view.revision()));
+    }
+    drop(view);
+    api.end().await;
+}

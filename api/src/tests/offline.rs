@@ -362,3 +362,22 @@ async fn documents_by_id_come_in_pages() {
     assert!(pages > 2, "{pages}");
     api.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revisions_that_exceed_a_pull_require_a_comparison() {
+    let limits = Limits { page_bytes_max: 4 << 10, ..Limits::default() };
+    let api = TestApi::with(ApiOptions::default(), limits, Router::new()).await;
+    api.create("c").await;
+    let first = api.done("POST", "/offline/v1/c/pull", Some(KEY), &json!({})).await;
+    let documents = vec![json!({ "text": "x".repeat(1_000) }); 50];
+    let large = api.write(Method::POST, "/api/c", json!(documents).to_string()).await;
+    api.write(Method::PUT, "/api/c/a", "{}").await;
+    for (since, compare, count) in [(first["revision"].clone(), true, 0), (large.into(), false, 1)]
+    {
+        let request = json!({ "since": since, "access": first["access"] });
+        let page = api.done("POST", "/offline/v1/c/pull", Some(KEY), &request).await;
+        assert_eq!(page["compare"], compare, "{page}");
+        assert_eq!(page["documents"].as_array().unwrap().len(), count, "{page}");
+    }
+    api.end().await;
+}

@@ -182,6 +182,60 @@ async fn database_changes_reach_fast_and_slow_sockets() {
     served.end().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn sockets_get_large_revisions_in_parts() {
+    // The revision exceeds a part of the tailer, the groups' cache, and a page from disk.
+    let options = ApiOptions {
+        feed_page_bytes_max: 64 << 10,
+        feed_events_bytes_max: 1 << 20,
+        ..ApiOptions::default()
+    };
+    let served = SocketServer::start(options).await;
+    for name in ["c", "d"] {
+        served.api.create(name).await;
+    }
+    let (mut all, mut few) = (served.client(KEY).await, served.client(KEY).await);
+    let bindings = json!([{ "event": "*", "schema": "public" }]);
+    let join = json!({ "config": { "postgres_changes": bindings }, "resume": {} });
+    assert_eq!(all.join("a", join).await["status"], "ok");
+    let bindings = json!([{ "event": "*", "schema": "public", "table": "c", "filter": "n=eq.1" }]);
+    let join = json!({ "config": { "postgres_changes": bindings } });
+    assert_eq!(few.join("b", join).await["status"], "ok");
+
+    let insert = |n: usize| {
+        let document = json!({ "n": n % 500, "text": "x".repeat(6_000) });
+        let collection = if n.is_multiple_of(3) { "d" } else { "c" };
+        json!({ "op": "put", "collection": collection, "id": format!("{n:03}"), "document": document })
+    };
+    let body = json!({ "operations": (0..700).map(insert).collect::<Vec<_>>() });
+    let large = served.api.write(Method::POST, "/transactions", body.to_string()).await;
+    served.api.write(Method::PUT, "/api/c/last", r#"{"n":1}"#).await;
+
+    let found = few.changes(2).await;
+    assert_eq!([found[0].1.as_str(), found[1].1.as_str()], ["001", "last"]);
+    let (mut ids, mut last_position) = (Vec::new(), None);
+    while ids.len() < 700 {
+        let message: Value = serde_json::from_str(all.next().await.to_text().unwrap()).unwrap();
+        if message[3] == "system" {
+            assert!(message[4]["revision"].as_u64() < Some(large), "reported early: {message}");
+        } else if message[3] == "postgres_changes" {
+            let data = &message[4]["data"];
+            assert!(data["position"].as_u64() > last_position, "out of order");
+            last_position = data["position"].as_u64();
+            ids.push(data["record"]["id"].as_str().unwrap().to_owned());
+            if ids.len() == 1 {
+                // A catalog change renews the subscription, which must keep its position.
+                served.api.create("e").await;
+            }
+        }
+    }
+    ids.sort();
+    assert_eq!(ids, (0..700).map(|n| format!("{n:03}")).collect::<Vec<_>>());
+    assert_eq!(all.changes(1).await[0].1, "last");
+    drop((all, few));
+    served.end().await;
+}
+
 /// A node whose backlog budget has `bytes`, and a function that returns its usage.
 async fn start_with_backlog(bytes: usize) -> (SocketServer, impl Fn() -> usize) {
     let options = ApiOptions { answer_bytes_unread_max: bytes, ..ApiOptions::default() };

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
+use aerodb_engine::view::{EventImages, FeedCursor};
 use aerodb_proto::Collection;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -127,14 +128,32 @@ async fn read_changes(
     }
     // Files of changes that are no longer kept stay.
     let since = since.max(view.oldest_revision(collection)?);
-    let (reading, changed) = (view.clone(), collection.clone());
-    let page = state
-        .fetching(move || reading.changes(&changed, since, CHANGES_MAX, CHANGES_BYTES_MAX))
-        .await?;
-    let last = page.items.last().map(|change| change.revision);
-    let revision = last.filter(|_| page.more).unwrap_or(settled.max(since));
-    let lost: Vec<LostFile> =
-        page.items.iter().flat_map(|change| lost_files(fields, change)).collect();
+    let mut cursor = FeedCursor::after(since);
+    loop {
+        let (reading, changed) = (view.clone(), collection.clone());
+        let read = move || {
+            let images = EventImages::Both;
+            reading.read_feed_part(images, &changed, cursor, CHANGES_MAX, CHANGES_BYTES_MAX)
+        };
+        let (page, next) = state.fetching(read).await?;
+        let lost: Vec<LostFile> =
+            page.items.iter().flat_map(|change| lost_files(fields, change)).collect();
+        enqueue_deletions(state, collection, &lost).await?;
+        // The stored position is a whole revision, so a large one is finished first.
+        if next.resume_at.is_none() {
+            // The last write: jobs that are enqueued twice do no harm, and a missing one would.
+            write_position(state, &id, next.revision).await?;
+            return Ok(page.more);
+        }
+        cursor = next;
+    }
+}
+
+async fn enqueue_deletions(
+    state: &ApiState,
+    collection: &Collection,
+    lost: &[LostFile],
+) -> Result<(), Problem> {
     for together in lost.chunks(FILES_TOGETHER_MAX) {
         let mut write = SystemWrite::new();
         for files in together.chunks(FILES_MAX) {
@@ -144,9 +163,7 @@ async fn read_changes(
         }
         state.write_as_service(write, None).await?;
     }
-    // The last write: jobs that are enqueued twice do no harm, and one that is missing would.
-    write_position(state, &id, revision).await?;
-    Ok(page.more)
+    Ok(())
 }
 
 async fn write_position(state: &ApiState, id: &str, revision: u64) -> Result<(), Problem> {

@@ -31,7 +31,8 @@ use sha2::{Digest as _, Sha256};
 
 pub use aggregate::{AGGREGATES_MAX, Aggregate, GROUP_PATHS_MAX, Grouping};
 pub use history::{
-    DocumentVersion, EventImages, FeedEvent, FeedPage, FeedRange, VersionsPage, VersionsQuery,
+    DocumentVersion, EventImages, FeedCursor, FeedEvent, FeedPage, FeedRange, VersionsPage,
+    VersionsQuery,
 };
 pub use list::{CountMode, DocumentPage, ListQuery, QueryCost, QueryPlan};
 pub use maintenance::{

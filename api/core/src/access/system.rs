@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
-use aerodb_engine::view::{DocumentPage, EventImages, FeedPage, ListQuery};
+use aerodb_engine::view::{DocumentPage, EventImages, FeedCursor, FeedPage, ListQuery};
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 use axum::response::{IntoResponse, Response};
@@ -125,18 +125,21 @@ impl<'a> SystemDocuments<'a> {
         self.state.blocking(move |expired| view.list(&collection, &query, expired)).await
     }
 
-    /// Reads the changes after revision `since`. `events` and `bytes` are approximate limits.
+    /// Reads the changes after `from`, and returns them with the cursor that follows them. `events`
+    /// and `bytes` are approximate limits.
     pub async fn changes(
         &self,
-        since: u64,
+        from: FeedCursor,
         events: usize,
         bytes: usize,
-    ) -> Result<FeedPage, Problem> {
+    ) -> Result<(FeedPage, FeedCursor), Problem> {
         let (view, collection) = (self.view.clone(), self.collection.clone());
-        let Some(collection) = collection else { return Ok(FeedPage::default()) };
+        let Some(collection) = collection else {
+            return Ok((FeedPage::default(), from.max(FeedCursor::after(view.revision()))));
+        };
         self.state
             .fetching(move || {
-                view.changes_with(EventImages::After, &collection, since, events, bytes)
+                view.read_feed_part(EventImages::After, &collection, from, events, bytes)
             })
             .await
     }

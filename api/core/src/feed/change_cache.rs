@@ -191,6 +191,18 @@ impl ChangeCache {
         batch
     }
 
+    /// Moves past the changes up to `to` without caching them, and wakes the subscribers so that
+    /// they read them from disk.
+    pub(super) fn skip(&self, place: CollectionEpoch, to: u64) {
+        let mut state = self.state.lock();
+        let ChangeCacheState { tracks, bytes, .. } = &mut *state;
+        let Some(track) = tracks.get_mut(&place) else { return };
+        *bytes -= track.bytes();
+        track.batches.clear();
+        (track.from, track.to, track.mark) = (to, to, None);
+        track.news.send_replace(());
+    }
+
     /// Wakes all subscribers if API keys have changed since the last check, since a key may have
     /// been revoked.
     pub(super) fn note_keys(&self, mark: u64) {
@@ -336,6 +348,20 @@ mod tests {
             one.has_changed().is_err() && two.has_changed().is_ok(),
             "only its subscribers are notified"
         );
+    }
+
+    #[test]
+    fn change_cache_sends_subscribers_to_disk_for_skipped_revisions() {
+        let recent = ChangeCache::new(usize::MAX);
+        let mut news = follow(&recent, 1);
+        add(&recent, 1, &[3]);
+        news.mark_unchanged();
+        recent.skip(place(1), 5);
+        assert!(news.has_changed().unwrap());
+        assert_eq!(recent.state.lock().bytes, 0);
+        add(&recent, 1, &[6]);
+        assert_eq!(after(&recent, 1, 4), None);
+        assert_eq!(after(&recent, 1, 5), Some((vec![6], 6, false)));
     }
 
     #[test]

@@ -59,6 +59,11 @@ impl Options {
     fn split_bytes(&self) -> usize {
         self.page_bytes_max.saturating_mul(2)
     }
+
+    /// The number of events at which a revision is split across pages.
+    fn split_events(&self) -> usize {
+        self.page_events_max.saturating_mul(4)
+    }
 }
 
 /// The parameters of a subscription.

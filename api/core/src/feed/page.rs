@@ -183,7 +183,8 @@ fn read(
     let end = wanted.end.map_or(u64::MAX, |end| end.revision);
     let reached = view.settled_revision(&wanted.collection).min(end);
     let (bytes_max, split_bytes) = (options.page_bytes_max, options.split_bytes());
-    let range = FeedRange { since, position, limit: events, bytes_max, split_bytes };
+    let split_events = options.split_events();
+    let range = FeedRange { since, position, limit: events, bytes_max, split_bytes, split_events };
     let (mut found, split) = view.changes_in(images, &wanted.collection, range)?;
     found.items.retain(|change| change.revision <= end);
     let page_end = found.items.last().map(|change| change.revision).filter(|_| found.more);

@@ -85,7 +85,7 @@ fn read(
         }
     }
     let mut more = false;
-    let mut pass = groups.pass(followed);
+    let mut pass = groups.pass(followed, options.events_bytes_max);
     for one in followed {
         match read_on(recent, &mut pass, view, one, options) {
             Ok(Some(has_more)) => more |= has_more,
@@ -96,13 +96,12 @@ fn read(
             }
         }
     }
-    pass.end(options.events_bytes_max);
+    pass.end();
     more
 }
 
 /// Reads the next batch of one collection, and returns whether more are available. Returns `None`
-/// if subscribers must read from disk, because the collection was dropped or a revision is too
-/// large to cache.
+/// if subscribers must read from disk, because the collection was dropped.
 fn read_on(
     recent: &ChangeCache,
     pass: &mut DeliveryPass<'_>,
@@ -132,13 +131,31 @@ fn read_on(
         pass.add(*place, &[], revision)?;
         return Ok(Some(false));
     }
-    // Groups take whole revisions only.
-    let split_bytes = if pass.has_groups(*place) { usize::MAX } else { options.split_bytes() };
-    let (limit, bytes_max) = (options.page_events_max, options.batch_bytes_max);
-    let range = FeedRange { since: *to, position: 0, limit, bytes_max, split_bytes };
-    let (found, None) = view.changes_in(EventImages::Both, collection, range)? else {
-        return Ok(None);
+    let mut range = FeedRange {
+        since: *to,
+        position: 0,
+        limit: options.page_events_max,
+        bytes_max: options.batch_bytes_max,
+        split_bytes: options.split_bytes(),
+        split_events: options.split_events(),
     };
+    let (mut found, mut split) = view.changes_in(EventImages::Both, collection, range)?;
+    if let Some((large, _)) = split {
+        // This revision is too large for the change cache. Groups still get it part by part, so
+        // that only those with many events in it have to read it from disk.
+        while pass.has_groups(*place) {
+            let changes: Vec<_> = found.items.into_iter().map(Arc::new).collect();
+            pass.deliver(*place, &changes, large)?;
+            pass.trim();
+            let Some((_, position)) = split else { break };
+            // With a limit of 1, the last part ends with the revision.
+            range = FeedRange { since: large - 1, position, limit: 1, ..range };
+            (found, split) = view.changes_in(EventImages::Both, collection, range)?;
+        }
+        recent.skip(*place, large);
+        pass.add(*place, &[], large)?;
+        return Ok(Some(true));
+    }
     let more = found.more;
     let last = found.items.last().map(|change| change.revision).filter(|_| more);
     let to = last.unwrap_or(revision);

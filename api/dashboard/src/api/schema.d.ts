@@ -6825,8 +6825,8 @@ export interface components {
             /** @description A digest of the caller's read permissions. */
             access: string;
             /**
-             * @description Whether the client must run a comparison, because its permissions have changed or the
-             *     changes are no longer retained.
+             * @description Whether the client must run a comparison, because its permissions have changed, or the
+             *     changes are no longer retained or are too large for one response.
              */
             compare: boolean;
             /** @description New and changed documents. */

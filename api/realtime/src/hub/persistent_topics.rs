@@ -13,7 +13,7 @@ use aerodb_engine::filter::Filter;
 use aerodb_engine::order::SortOrder;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
 use aerodb_engine::projection::Projection;
-use aerodb_engine::view::ListQuery;
+use aerodb_engine::view::{FeedCursor, ListQuery};
 use aerodb_engine::{json, rfc3339};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -272,15 +272,17 @@ async fn poll_changes(hub: &ChannelHub, marks: &mut TopicMarks) -> Result<(), Pr
 async fn deliver(
     hub: &ChannelHub,
     messages: &SystemDocuments<'_>,
-    mut since: u64,
+    since: u64,
 ) -> Result<(), Problem> {
+    let mut cursor = FeedCursor::after(since);
     loop {
-        let page = match messages.changes(since, TAIL_PAGE_MESSAGES, TAIL_PAGE_BYTES).await {
+        let (page, next) = match messages.changes(cursor, TAIL_PAGE_MESSAGES, TAIL_PAGE_BYTES).await
+        {
             Err(problem) if problem.code() == Code::Compacted => {
                 for channel in
                     hub.channels().into_iter().filter(|channel| hub.is_persistent(&channel.id))
                 {
-                    for member in channel.fall_behind(since) {
+                    for member in channel.fall_behind(cursor.revision) {
                         hub.spawn(replay(hub.clone(), channel.clone(), member, None));
                     }
                 }
@@ -288,8 +290,8 @@ async fn deliver(
             }
             page => page?,
         };
+        cursor = next;
         for change in page.items {
-            since = change.revision;
             // The deletion of an expired message has no document.
             let Some(text) = change.after else { continue };
             let stored: StoredMessage = serde_json::from_slice(&text).map_err(Problem::internal)?;

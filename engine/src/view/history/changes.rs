@@ -62,9 +62,33 @@ pub struct FeedRange {
     pub bytes_max: usize,
     /// It ends even within a revision once it exceeds this many bytes.
     pub split_bytes: usize,
+    /// It ends even within a revision once it has this many events.
+    pub split_events: usize,
 }
 
-/// A page of the feed. Only [`StateView::changes_in`] splits a revision between pages.
+/// A position in the feed, which can be within a revision. Cursors sort in the order of the feed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FeedCursor {
+    /// All events up to this revision precede the cursor.
+    pub revision: u64,
+    /// Set if the cursor is within the next revision: the position of the first event after it.
+    pub resume_at: Option<u32>,
+}
+
+impl FeedCursor {
+    /// The cursor at the end of `revision`.
+    pub fn after(revision: u64) -> Self {
+        Self { revision, resume_at: None }
+    }
+
+    /// Whether `event` comes after the cursor.
+    pub fn precedes(self, event: &FeedEvent) -> bool {
+        (event.revision, event.position)
+            >= (self.revision.saturating_add(1), self.resume_at.unwrap_or(0))
+    }
+}
+
+/// A page of the feed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FeedPage {
     /// The events, in order.
@@ -75,7 +99,8 @@ pub struct FeedPage {
 
 impl StateView {
     /// The events after revision `since`: a page ends with the revision in which it reaches `limit`
-    /// events, or `bytes_max` bytes of images.
+    /// events, or `bytes_max` bytes of images. A revision is read whole, however large it is, so a
+    /// server must use [`StateView::read_feed_part`] instead.
     ///
     /// # Errors
     /// When `since` is not reached or no longer kept, or the storage fails.
@@ -102,8 +127,42 @@ impl StateView {
         limit: usize,
         bytes_max: usize,
     ) -> Result<FeedPage, QueryError> {
-        let range = FeedRange { since, position: 0, limit, bytes_max, split_bytes: usize::MAX };
+        let (split_bytes, split_events) = (usize::MAX, usize::MAX);
+        let range = FeedRange { since, position: 0, limit, bytes_max, split_bytes, split_events };
         Ok(self.changes_in(images, collection, range)?.0)
+    }
+
+    /// About `limit` events or `bytes_max` bytes after `from`, and the cursor that follows them. To
+    /// finish a revision, a part can have four times the events or twice the bytes; a larger
+    /// revision continues in the next part.
+    ///
+    /// # Errors
+    /// As [`StateView::changes`].
+    pub fn read_feed_part(
+        &self,
+        images: EventImages,
+        collection: &Collection,
+        from: FeedCursor,
+        limit: usize,
+        bytes_max: usize,
+    ) -> Result<(FeedPage, FeedCursor), QueryError> {
+        let range = FeedRange {
+            since: from.revision,
+            position: from.resume_at.unwrap_or(0),
+            limit,
+            bytes_max,
+            split_bytes: bytes_max.saturating_mul(2),
+            split_events: limit.saturating_mul(4),
+        };
+        let (page, split) = self.changes_in(images, collection, range)?;
+        let next = match (split, page.items.last().filter(|_| page.more)) {
+            (Some((revision, position)), _) => {
+                FeedCursor { revision: revision - 1, resume_at: Some(position) }
+            }
+            (None, Some(last)) => FeedCursor::after(last.revision),
+            (None, None) => from.max(FeedCursor::after(self.settled_revision(collection))),
+        };
+        Ok((page, next))
     }
 
     /// The events of `range`. If the page ends within a revision, also the revision and position of
@@ -117,7 +176,7 @@ impl StateView {
         collection: &Collection,
         range: FeedRange,
     ) -> Result<(FeedPage, Option<(u64, u32)>), QueryError> {
-        let FeedRange { since, position, limit, bytes_max, split_bytes } = range;
+        let FeedRange { since, position, limit, bytes_max, split_bytes, split_events } = range;
         self.check_kept(collection, since)?;
         let mut page = FeedPage::default();
         // What a restore writes is told once it has come to its end.
@@ -141,7 +200,7 @@ impl StateView {
                 page.more = true;
                 break;
             }
-            if bytes > split_bytes {
+            if bytes > split_bytes || page.items.len() >= split_events.max(1) {
                 page.more = true;
                 return Ok((page, Some((revision, position)).filter(|_| !between)));
             }

@@ -7,5 +7,5 @@ mod clients;
 mod tests;
 mod versions;
 
-pub use changes::{EventImages, FeedEvent, FeedPage, FeedRange};
+pub use changes::{EventImages, FeedCursor, FeedEvent, FeedPage, FeedRange};
 pub use versions::{DocumentVersion, VersionsPage, VersionsQuery};

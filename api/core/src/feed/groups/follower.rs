@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use aerodb_engine::policy::DocumentAccess;
-use aerodb_engine::view::{EventImages, FeedEvent, QueryError, StateView};
+use aerodb_engine::view::{EventImages, FeedCursor, FeedEvent, QueryError, StateView};
 use aerodb_proto::Collection;
 use tokio::sync::{Notify, oneshot};
 use tokio_util::task::AbortOnDropHandle;
@@ -22,7 +22,7 @@ use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::metrics::GaugeGuard;
 use aerodb_api_http::panics;
 
-/// The approximate number of events per batch. A revision is never split.
+/// The approximate number of events per batch. Only a disk read splits a revision.
 const TAKEN_MAX: usize = 256;
 /// The approximate memory of a batch, including the serialized events.
 const TAKEN_BYTES_MAX: usize = 4 << 20;
@@ -41,6 +41,8 @@ pub struct GroupFollower {
     woken: Arc<Notify>,
     /// All events up to this revision have been taken.
     since: u64,
+    /// Where it continues within the next revision, if it has taken a part of that.
+    resume_at: Option<u32>,
     /// Events up to this revision precede the subscription and are read from disk, because the
     /// cached ones may show documents that have since become hidden.
     replayed: u64,
@@ -67,6 +69,9 @@ pub struct EventBatch {
     pub events: Vec<(usize, Arc<GroupEvent>)>,
     /// All events up to this revision have been taken.
     pub revision: u64,
+    /// Set if the batch ends within the revision after `revision`: the position at which the next
+    /// batch continues it.
+    pub resume_at: Option<u32>,
     /// Whether more changes are already available.
     pub more: bool,
     /// Counts the events against the backlog budget until the batch is dropped.
@@ -74,9 +79,14 @@ pub struct EventBatch {
 }
 
 impl EventBatch {
-    fn new(mut events: Vec<(usize, Arc<GroupEvent>)>, revision: u64, more: bool) -> Self {
+    fn new(mut events: Vec<(usize, Arc<GroupEvent>)>, end: FeedCursor, more: bool) -> Self {
         events.sort_by_key(|(group, event)| (event.place(), *group));
-        Self { events, revision, more, _hold: None }
+        Self { events, revision: end.revision, resume_at: end.resume_at, more, _hold: None }
+    }
+
+    /// The position after the batch.
+    fn end(&self) -> FeedCursor {
+        FeedCursor { revision: self.revision, resume_at: self.resume_at }
     }
 
     /// Counts the batch against `backlog` if it exceeds `free_bytes`; `None` if it does not fit.
@@ -102,7 +112,7 @@ impl EventBatch {
             let kept = self.events.partition_point(|(_, event)| event.change.revision <= last);
             if kept < self.events.len() {
                 self.events.truncate(kept);
-                (self.revision, self.more) = (last, true);
+                (self.revision, self.resume_at, self.more) = (last, None, true);
             }
         }
         self
@@ -141,6 +151,7 @@ impl FeedHandle {
             groups,
             woken: woken.clone(),
             since,
+            resume_at: None,
             replayed,
             catalog,
             held,
@@ -155,6 +166,12 @@ impl GroupFollower {
     /// All events up to this revision have been taken.
     pub fn since(&self) -> u64 {
         self.since
+    }
+
+    /// Skips the part of the next revision that an earlier subscription has delivered, as given by
+    /// [`EventBatch::resume_at`]. Must be called before the first [`Self::take`].
+    pub fn resume_at(&mut self, position: Option<u32>) {
+        self.resume_at = position;
     }
 
     /// Whether collections or policies have changed. If so, no more events are returned and the
@@ -238,13 +255,13 @@ impl GroupFollower {
                 }
             }
         };
-        self.since = taken.revision;
+        (self.since, self.resume_at) = (taken.revision, taken.resume_at);
         Ok(Some(taken))
     }
 
     /// Events in memory up to `reached`; `None` if some have to be read from disk.
     fn recent(&self, reached: u64) -> Option<EventBatch> {
-        if self.since < self.replayed {
+        if self.since < self.replayed || self.resume_at.is_some() {
             return None;
         }
         let mut events = Vec::new();
@@ -255,7 +272,7 @@ impl GroupFollower {
         if !events.is_empty() {
             self.feed.0.metrics.from_memory.inc();
         }
-        Some(EventBatch::new(events, reached, false).cut())
+        Some(EventBatch::new(events, FeedCursor::after(reached), false).cut())
     }
 
     fn retry_later(&mut self) {
@@ -270,7 +287,8 @@ impl GroupFollower {
     fn read(&mut self, backlog: SocketBacklog) {
         let (sender, page) = oneshot::channel();
         let (feed, groups, woken) = (self.feed.clone(), self.groups.clone(), self.woken.clone());
-        let (since, catalog) = (self.since, self.catalog);
+        let since = FeedCursor { revision: self.since, resume_at: self.resume_at };
+        let catalog = self.catalog;
         let task = panics::spawn(async move {
             let _ = sender.send(from_disk(&feed, groups, since, catalog, &backlog).await);
             woken.notify_one();
@@ -316,7 +334,7 @@ fn confirm(group: &SubscriberGroup, view: &StateView) -> Result<(), Problem> {
 async fn from_disk(
     feed: &FeedHandle,
     groups: Vec<Arc<SubscriberGroup>>,
-    since: u64,
+    since: FeedCursor,
     catalog: u64,
     backlog: &SocketBacklog,
 ) -> Result<EventBatch, Problem> {
@@ -348,7 +366,7 @@ async fn from_disk(
 fn read(
     view: &StateView,
     groups: &[Arc<SubscriberGroup>],
-    since: u64,
+    since: FeedCursor,
 ) -> Result<EventBatch, QueryError> {
     let mut taken = read_once(view, groups, since)?;
     for _ in 1..READS_MAX {
@@ -356,22 +374,22 @@ fn read(
         if !taken.more || taken.events.len() >= TAKEN_MAX / 2 || bytes >= READ_BYTES_MAX {
             break;
         }
-        let next = read_once(view, groups, taken.revision)?;
+        let next = read_once(view, groups, taken.end())?;
         taken.events.extend(next.events);
-        (taken.revision, taken.more) = (next.revision, next.more);
+        (taken.revision, taken.resume_at, taken.more) = (next.revision, next.resume_at, next.more);
     }
     Ok(taken.cut())
 }
 
-/// Reads each collection once, and returns the events up to the revision that all reads reached.
+/// Reads each collection once, and returns the events up to the position that all reads reached.
 fn read_once(
     view: &StateView,
     groups: &[Arc<SubscriberGroup>],
-    since: u64,
+    since: FeedCursor,
 ) -> Result<EventBatch, QueryError> {
     let sights = groups.iter().flat_map(|group| &group.sights);
     let settled = sights.map(|sight| view.settled_revision(&sight.collection)).min();
-    let reached = settled.unwrap_or(view.revision()).max(since);
+    let reached = FeedCursor::after(settled.unwrap_or(view.revision())).max(since);
     let (mut events, mut to) = (Vec::new(), reached);
     // Groups share each collection's page and the size limit, because the subscriber controls their
     // number.
@@ -383,10 +401,10 @@ fn read_once(
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(vacant) => {
                     let (images, collection) = (EventImages::Both, &sight.collection);
-                    let page = view.changes_with(images, collection, since, READ_MAX, bytes_max)?;
-                    if let Some(last) = page.items.last().filter(|_| page.more) {
-                        to = to.min(last.revision);
-                    }
+                    let (page, next) =
+                        view.read_feed_part(images, collection, since, READ_MAX, bytes_max)?;
+                    // Positions are unique within a revision, also across collections.
+                    to = to.min(next);
                     vacant.insert(page.items.into_iter().map(Arc::new).collect())
                 }
             };
@@ -404,7 +422,7 @@ fn read_once(
             };
             let sight = &CollectionAccess { visible, ..sight.clone() };
             let meter = page_meter(changes.iter().map(Arc::as_ref));
-            for change in changes.iter().take_while(|change| change.revision <= to) {
+            for change in changes.iter().take_while(|change| !to.precedes(change)) {
                 let lazy = LazyChange::new(change);
                 let event = if view.admits_latest(&access, &sight.collection, &change.id)? {
                     lazy.seen(sight, &meter)
@@ -416,6 +434,6 @@ fn read_once(
             }
         }
     }
-    events.retain(|(_, event)| event.change.revision <= to);
+    events.retain(|(_, event)| !to.precedes(&event.change));
     Ok(EventBatch::new(events, to, to < reached))
 }

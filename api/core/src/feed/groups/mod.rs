@@ -3,7 +3,8 @@
 //! Subscribers with the same filters on the same collections form a [`SubscriberGroup`]. Each
 //! change is filtered and serialized once per group, as a shared [`GroupEvent`]. A member is a
 //! [`GroupFollower`], which has a position but no queue. Recent events of all groups are cached,
-//! and a member that is further behind reads from disk.
+//! and a member that is further behind reads from disk. It also reads from disk, in parts, a
+//! revision that has too many events for its group.
 //!
 //! Groups that test a field for equality are indexed by its value ([`index`]), so a change costs
 //! one hash lookup instead of one filter evaluation per user.
@@ -95,6 +96,8 @@ pub(super) struct SubscriberGroups {
     /// All events up to this revision have been added to the groups.
     reached: AtomicU64,
     kept: Mutex<EventRetention>,
+    /// Groups that may have events after `reached`. The next pass wakes them again.
+    ahead: Mutex<Vec<Arc<SubscriberGroup>>>,
 }
 
 #[derive(Default)]

@@ -16,14 +16,22 @@ pub(in crate::feed) struct DeliveryPass<'g> {
     groups: &'g SubscriberGroups,
     /// Everything up to this revision was read in all collections that have groups.
     reached: Option<u64>,
+    /// The highest revision that was read in any of them.
+    furthest: u64,
     /// Groups whose members have something to read.
     told: Vec<Arc<SubscriberGroup>>,
+    /// The total size of the events that the groups can cache.
+    kept_bytes_max: usize,
 }
 
 impl SubscriberGroups {
     /// Starts a pass at the positions in `followed`.
-    pub(in crate::feed) fn pass(&self, followed: &[FollowedCollection]) -> DeliveryPass<'_> {
-        let mut told = Vec::new();
+    pub(in crate::feed) fn pass(
+        &self,
+        followed: &[FollowedCollection],
+        kept_bytes_max: usize,
+    ) -> DeliveryPass<'_> {
+        let mut told = std::mem::take(&mut *self.ahead.lock());
         if !self.state.read().new.is_empty() {
             let mut state = self.state.write();
             state.new.retain(|group| {
@@ -39,7 +47,7 @@ impl SubscriberGroups {
                 false
             });
         }
-        DeliveryPass { groups: self, reached: None, told }
+        DeliveryPass { groups: self, reached: None, furthest: 0, told, kept_bytes_max }
     }
 }
 
@@ -56,9 +64,22 @@ impl DeliveryPass<'_> {
         changes: &[Arc<FeedEvent>],
         to: u64,
     ) -> Result<(), QueryError> {
+        if self.has_groups(place) {
+            self.reached = Some(self.reached.map_or(to, |reached| reached.min(to)));
+            self.furthest = self.furthest.max(to);
+        }
+        self.deliver(place, changes, to)
+    }
+
+    /// Delivers some of a collection's changes up to `to`. [`Self::add`] must follow in this pass.
+    pub(in crate::feed) fn deliver(
+        &mut self,
+        place: CollectionEpoch,
+        changes: &[Arc<FeedEvent>],
+        to: u64,
+    ) -> Result<(), QueryError> {
         let state = self.groups.state.read();
         let Some(index) = state.by_place.get(&place) else { return Ok(()) };
-        self.reached = Some(self.reached.map_or(to, |reached| reached.min(to)));
         for change in changes {
             let (revision, change) = (change.revision, LazyChange::new(change));
             index.each(&change, &mut |group| {
@@ -99,14 +120,23 @@ impl DeliveryPass<'_> {
         index.groups().iter().for_each(|group| group.ring.lock().restart(revision));
     }
 
+    /// Evicts events that exceed the cache, and lists each group to be woken only once.
+    pub(in crate::feed) fn trim(&mut self) {
+        self.groups.kept.lock().trim(self.kept_bytes_max);
+        self.told.sort_by_key(Arc::as_ptr);
+        self.told.dedup_by(|a, b| Arc::ptr_eq(a, b));
+    }
+
     /// Makes the delivered events visible and wakes the members.
-    pub(in crate::feed) fn end(mut self, kept_bytes_max: usize) {
+    pub(in crate::feed) fn end(mut self) {
         if let Some(reached) = self.reached {
             self.groups.reached.store(reached, Ordering::Release);
         }
-        self.groups.kept.lock().trim(kept_bytes_max);
-        self.told.sort_by_key(Arc::as_ptr);
-        self.told.dedup_by(|a, b| Arc::ptr_eq(a, b));
+        self.trim();
         self.told.iter().for_each(|group| group.wake());
+        // A collection that lags hides the later events of the others until it has caught up.
+        if self.reached.is_some_and(|reached| reached < self.furthest) {
+            *self.groups.ahead.lock() = self.told;
+        }
     }
 }

@@ -6,12 +6,19 @@ use std::sync::{Arc, Weak};
 
 use super::{GroupEvent, SubscriberGroup};
 
+/// The events and bytes of one revision that a group caches. Its members read a larger revision
+/// from disk, so that it does not evict the events of other groups.
+const REVISION_EVENTS_MAX: usize = 4_000;
+const REVISION_BYTES_MAX: usize = 16 << 20;
+
 /// Recent events of one group.
 #[derive(Default)]
 pub(super) struct EventRing {
     /// The ring has all events after this revision. `None` if the group has not started.
     from: Option<u64>,
     events: VecDeque<Arc<GroupEvent>>,
+    /// The revision of the last event, and how many events and bytes it has added.
+    last_revision: (u64, usize, usize),
 }
 
 impl EventRing {
@@ -33,13 +40,22 @@ impl EventRing {
         self.from.is_some_and(|from| revision > from)
     }
 
-    /// Adds an event. Returns false if the group has not started or the event precedes the ring.
+    /// Adds an event. Returns false if the group has not started, the event precedes the ring, or
+    /// its revision is too large to cache.
     pub(super) fn push(&mut self, event: Arc<GroupEvent>) -> bool {
-        if self.takes(event.change.revision) {
-            self.events.push_back(event);
-            return true;
+        let revision = event.change.revision;
+        if !self.takes(revision) {
+            return false;
         }
-        false
+        let (last, events, bytes) = self.last_revision;
+        let (events, bytes) = if last == revision { (events, bytes) } else { (0, 0) };
+        if events >= REVISION_EVENTS_MAX || bytes >= REVISION_BYTES_MAX {
+            self.from = Some(revision);
+            return false;
+        }
+        self.last_revision = (revision, events + 1, bytes + event.bytes());
+        self.events.push_back(event);
+        true
     }
 
     /// Evicts the oldest event.

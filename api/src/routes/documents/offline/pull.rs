@@ -31,6 +31,9 @@ use aerodb_api_http::response::shapes::{DocumentShape, ProblemResponses};
 
 /// Parts of the change feed that one answer is made of: with a filter, each may have few changes.
 const PARTS_MAX: usize = 16;
+/// The documents of one revision that a response can hold. A pull cannot end within a revision, so
+/// the client gets a larger one through a comparison, which has pages.
+const REVISION_DOCUMENTS_MAX: usize = 10_000;
 /// Writes of the whole cluster that a client may have missed and still count as present.
 const REVISIONS_SOON: u64 = 200;
 /// Documents that are read by id at a time, before their bytes are counted.
@@ -74,8 +77,8 @@ pub(crate) struct PullAnswer {
     /// Whether more results remain. Pull again with `after` set to the last ID, with `since` set to
     /// `revision`, or with the `ids` that follow the last returned document.
     more: bool,
-    /// Whether the client must run a comparison, because its permissions have changed or the
-    /// changes are no longer retained.
+    /// Whether the client must run a comparison, because its permissions have changed, or the
+    /// changes are no longer retained or are too large for one response.
     compare: bool,
     /// The cluster's time in milliseconds since the Unix epoch, for devices with an inaccurate
     /// clock.
@@ -170,6 +173,7 @@ async fn pulled(
         PullPosition::Changes { since, .. } => {
             let subscribe = || documents.changes(caller.clone(), since, filter.clone(), limit);
             match latest_changes(&state, subscribe, since).await {
+                Ok(changes) if changes.is_too_large => answer.compare = true,
                 Ok(changes) => changes.fill(&mut answer)?,
                 Err(problem)
                     if [Code::Compacted, Code::RevisionAhead].contains(&problem.code()) =>
@@ -246,6 +250,8 @@ struct LatestChanges {
     /// Everything up to here is in them.
     revision: u64,
     more: bool,
+    /// Whether the read was abandoned at a revision that does not fit into a response.
+    is_too_large: bool,
 }
 
 async fn latest_changes(
@@ -267,9 +273,16 @@ async fn read_changes(
     since: u64,
 ) -> Result<Option<LatestChanges>, Problem> {
     let (budgets, bytes_max) = (state.front().budgets(), state.limits().page_bytes_max);
-    let mut latest = LatestChanges { documents: BTreeMap::new(), revision: since, more: false };
+    let mut latest = LatestChanges {
+        documents: BTreeMap::new(),
+        revision: since,
+        more: false,
+        is_too_large: false,
+    };
     let mut bytes = 0;
     let mut parts = 0;
+    // The documents and bytes that were read when a part last ended between revisions.
+    let (mut complete_documents, mut complete_bytes) = (0, 0);
     while let Some(part) = subscription.next().await? {
         (latest.revision, latest.more) = (part.revision, part.more);
         let bytes_before = bytes;
@@ -284,9 +297,16 @@ async fn read_changes(
         };
         latest = admitted;
         if part.resume_at.is_some() {
+            latest.is_too_large = latest.documents.len() - complete_documents
+                > REVISION_DOCUMENTS_MAX
+                || bytes - complete_bytes > bytes_max;
+            if latest.is_too_large {
+                break;
+            }
             // A pull ends between revisions only.
             continue;
         }
+        (complete_documents, complete_bytes) = (latest.documents.len(), bytes);
         parts += 1;
         if part.last || bytes >= bytes_max || parts == PARTS_MAX {
             break;

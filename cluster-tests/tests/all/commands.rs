@@ -254,6 +254,68 @@ async fn cli_manages_indexes_and_shows_plans_and_statistics() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cli_deletes_a_user_with_descendants_in_batches() {
+    let operator = CommandRunner::start().await;
+    let client = operator.cluster.client(1);
+    let user = client.post("/auth/v1/admin/users", &json!({ "email": "ann@example.com" })).await;
+    let user = user.unwrap().ok().unwrap().body["id"].as_str().unwrap().to_owned();
+    let sql = async |script: &str| operator.json(&["sql", script]).await;
+    let count = async |from: &str| {
+        sql(&format!("select count(*) from {from}")).await["results"][0]["rows"][0][0].clone()
+    };
+    sql("create table teams (id int primary key, owner uuid references auth.users on delete cascade);
+         create table tasks (id int primary key, team int references teams on delete cascade,
+           parent int references tasks on delete cascade, unique (id, team));
+         alter table teams add column pinned int references tasks;
+         create table notes (id int primary key, team int references teams on delete set null);
+         create table invoices (id int primary key, task int references tasks);
+         create table links (id int primary key, task int, team int,
+           constraint link_task foreign key (task, team) references tasks (id, team));
+         create function keep() returns trigger language plpgsql as $$
+           begin raise exception 'team is locked'; end $$;
+         create trigger keep before delete on teams for each row execute function keep()")
+    .await;
+    // Team 1 and task 1 form a cycle. The subtasks are a chain, and belong to the other team.
+    sql(&format!(
+        "insert into teams values (1, '{user}', null), (2, null, null);
+         insert into tasks values (1, 1, null), (100, 2, null);
+         insert into tasks select n, 2, n - 1 from generate_series(2, 30) n;
+         update teams set pinned = 1 where id = 1;
+         insert into invoices values (1, 30)"
+    ))
+    .await;
+    for first in [1, 601] {
+        let notes: Vec<Value> =
+            (first..first + 600).map(|id| json!({"id": id, "team": 1})).collect();
+        client.post("/rest/v1/notes", &json!(notes)).await.unwrap().expect_status(201).unwrap();
+    }
+
+    let filter = json!({ "id": user }).to_string();
+    let delete =
+        ["delete", "auth.users", "-f", filter.as_str(), "--cascade", "--batch-size", "200"];
+    let confirmed = [&delete[..], &["--yes"]].concat();
+    operator.check(&delete, 2, &["not atomic", "--yes"]).await;
+    operator.check(&confirmed, 1, &["nothing was deleted", "link_task"]).await;
+    sql("drop table links").await;
+    operator.check(&confirmed, 1, &["nothing was deleted", "of invoices"]).await;
+    sql("delete from invoices").await;
+    let dry_run = [&delete[..], &["--dry-run"]].concat();
+    operator.check(&dry_run, 0, &["1 document and 31 descendants would be deleted"]).await;
+    assert_eq!(count("tasks").await, 31);
+
+    operator.check(&confirmed, 1, &["stopped after deleting 29 of 32", "team is locked"]).await;
+    assert_eq!(count("tasks").await, 2);
+    sql("drop trigger keep on teams").await;
+    operator.check(&confirmed, 0, &["1 document and 2 descendants deleted"]).await;
+    for (from, expected) in
+        [("auth.users", 0), ("teams", 1), ("tasks", 1), ("notes where team is null", 1_200)]
+    {
+        assert_eq!(count(from).await, expected, "{from}");
+    }
+    operator.check(&confirmed, 0, &["0 documents and 0 descendants deleted"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cli_changes_collection_settings() {
     let operator = operator().await;
     operator.insert(&[json!({"id": "a"})]).await;

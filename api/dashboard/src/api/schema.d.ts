@@ -7596,6 +7596,13 @@ export interface components {
             name: string;
             schema: string;
         };
+        /** @description A foreign key that has several columns, or does not reference an ID. */
+        SqlForeignKeyDescription: {
+            /** @description The referenced collection. */
+            collection: string;
+            columns: string[];
+            name: string;
+        };
         /** @description A SQL or PL/pgSQL function. */
         SqlFunctionDescription: {
             arguments: components["schemas"]["SqlArgumentDescription"][];
@@ -7742,6 +7749,8 @@ export interface components {
             /** @description The collection that stores its rows. */
             collection: string;
             columns: components["schemas"]["SqlColumnDescription"][];
+            /** @description The foreign keys that are not among the `references` of its collection. */
+            foreign_keys: components["schemas"]["SqlForeignKeyDescription"][];
             name: string;
             primary_key: string[];
             schema: string;

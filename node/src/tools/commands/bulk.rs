@@ -1,6 +1,8 @@
 //! `aerodb delete` and `aerodb update`: all documents that a filter matches, however many, part by
 //! part.
 
+mod cascade;
+
 use std::time::Duration;
 
 use clap::Args;
@@ -43,11 +45,16 @@ struct BulkArgs {
 
 /// Documents that go.
 #[derive(Debug, Args)]
-#[command(after_help = r#"Example:
-  aerodb delete sessions --filter '{"ended_at": {"$lt": "2026-01-01T00:00:00Z"}}'"#)]
+#[command(after_help = r#"Examples:
+  aerodb delete sessions --filter '{"ended_at": {"$lt": "2026-01-01T00:00:00Z"}}'
+  aerodb delete auth.users --filter '{"id": "USER_ID"}' --cascade"#)]
 pub(crate) struct DeleteCommand {
     #[command(flatten)]
     which: BulkArgs,
+    /// Delete any number of descendants first, in batches. This is not atomic; run the command
+    /// again to resume
+    #[arg(long, conflicts_with_all = ["cursor", "idempotency_key"])]
+    cascade: bool,
     /// Skip the confirmation prompt
     #[arg(long, short)]
     yes: bool,
@@ -84,20 +91,26 @@ fn assignment(text: &str) -> Result<(String, Value), String> {
 
 /// Deletes, after a question.
 pub(crate) async fn delete(command: DeleteCommand, output: CommandOutput) -> anyhow::Result<()> {
-    let DeleteCommand { which, yes } = command;
+    let DeleteCommand { which, cascade, yes } = command;
     let work = BulkChange::new(&which, None, output)?;
-    if which.dry_run {
-        return work.count().await;
+    if cascade {
+        output.note(format_args!("warning: {}", cascade::NOT_ATOMIC));
     }
     let question =
         format!("Delete the documents in {} that match {}?", which.collection, which.filter);
-    if !yes && !output.confirm(&question)? {
+    if !which.dry_run && !yes && !output.confirm(&question)? {
         return Err(UserError::usage("nothing was deleted")
             .why("the operation was not confirmed")
             .remedy("enter y or pass --yes; use --dry-run to count the matching documents")
             .into());
     }
-    work.run().await
+    if cascade {
+        cascade::run(&which, &work.filter, &work.client, output).await
+    } else if which.dry_run {
+        work.count().await
+    } else {
+        work.run().await
+    }
 }
 
 /// Changes.
@@ -243,6 +256,12 @@ impl<'a> BulkChange<'a> {
         let from = cursor.map(|cursor| format!(" --cursor '{cursor}'")).unwrap_or_default();
         let problem = error.downcast_ref::<Error>().and_then(Error::problem);
         let remedy = match problem.map(|problem| problem.code()) {
+            Some(code) if code == "too_large" && self.change.is_none() => {
+                format!(
+                    "to resume with smaller batches, rerun the command with --batch-size \
+                     100{from}; if a document has too many descendants, use --cascade instead"
+                )
+            }
             Some(code) if code == "too_large" => {
                 format!(
                     "to resume with smaller batches, rerun the command with --batch-size 100{from}"

@@ -53,6 +53,17 @@ struct SqlTableDescription {
     primary_key: Vec<String>,
     columns: Vec<SqlColumnDescription>,
     checks: Vec<SqlCheckDescription>,
+    /// The foreign keys that are not among the `references` of its collection.
+    foreign_keys: Vec<SqlForeignKeyDescription>,
+}
+
+/// A foreign key that has several columns, or does not reference an ID.
+#[derive(Serialize, ToSchema)]
+struct SqlForeignKeyDescription {
+    name: String,
+    columns: Vec<String>,
+    /// The referenced collection.
+    collection: String,
 }
 
 /// A view.
@@ -281,6 +292,12 @@ fn describe_table(
         name: check.name.clone(),
         expression: show(&check.expression),
     });
+    let keys = table.foreign_keys.iter().filter(|key| !key.has_reference);
+    let foreign_keys = keys.map(|key| SqlForeignKeyDescription {
+        name: key.name.clone(),
+        columns: key.columns.clone(),
+        collection: key.collection.clone(),
+    });
     let or_default =
         |name: &str, default: &str| if name.is_empty() { default } else { name }.to_owned();
     Some(SqlTableDescription {
@@ -290,6 +307,7 @@ fn describe_table(
         primary_key: table.primary_key.clone(),
         columns: columns.collect(),
         checks: checks.collect(),
+        foreign_keys: foreign_keys.collect(),
     })
 }
 

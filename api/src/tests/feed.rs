@@ -1,7 +1,7 @@
 //! Subscriptions to the change feed: each is told everything once, however slow it is and wherever
 //! that comes from.
 
-use aerodb_engine::view::{EventImages, FeedEvent};
+use aerodb_engine::view::{EventImages, FeedCursor, FeedEvent};
 use axum::body::BodyDataStream;
 use futures::{FutureExt, StreamExt};
 
@@ -293,8 +293,6 @@ async fn change_streams_send_large_revisions_in_parts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn feed_parts_are_bounded_and_cover_every_change() {
-    use aerodb_engine::view::{EventImages, FeedCursor};
-
     let api = TestApi::start().await;
     api.create("c").await;
     for count in [1, 50, 2, 9] {

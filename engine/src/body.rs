@@ -4,6 +4,7 @@
 use aerodb_proto::NewDocument;
 use bytes::Bytes;
 
+use crate::error::Error;
 use crate::json::{self, MemberNames, MembersReader, SpliceResult, Value, write_string};
 use crate::prepare::SYSTEM_FIELDS;
 use crate::time::{RFC3339_BYTES, rfc3339_bytes};
@@ -97,9 +98,29 @@ impl<'b> BodyHeader<'b> {
     }
 }
 
-/// A stored document without its revision and times, as a key for results that ignore them.
-pub(crate) fn remove_stamps(body: &[u8]) -> Vec<u8> {
-    BodyHeader::of(body).map_or_else(|| body.to_vec(), |head| [head.id, &body[head.end..]].concat())
+/// A stored document with another revision and time of its last write, and with `created_ms` if
+/// that is set.
+pub(crate) fn restamp(
+    body: &[u8],
+    created_ms: Option<u64>,
+    (revision, time_ms): (u64, u64),
+) -> Result<Bytes, Error> {
+    const REVISION: &[u8] = b",\"_revision\":";
+    const CREATED: &[u8] = b",\"_created_at\":\"";
+    const UPDATED: &[u8] = b"\",\"_updated_at\":\"";
+    // Quotes are escaped within the ID, so it cannot contain these names.
+    let find = |name: &[u8]| body.windows(name.len()).position(|it| it == name);
+    let parts = find(REVISION).zip(find(CREATED)).and_then(|(id_end, created_at)| {
+        let (created, rest) = body[created_at + CREATED.len()..].split_at_checked(RFC3339_BYTES)?;
+        Some((&body[..id_end], created, rest.strip_prefix(UPDATED)?.get(RFC3339_BYTES..)?))
+    });
+    let (id, created, fields) = parts.ok_or_else(|| Error::malformed("a document", "no header"))?;
+    let (time, new_created) = (rfc3339_bytes(time_ms), created_ms.map(rfc3339_bytes));
+    let created = new_created.as_ref().map_or(created, |it| &it[..]);
+    let revision = revision.to_string();
+    Ok([id, REVISION, revision.as_bytes(), CREATED, created, UPDATED, &time, fields]
+        .concat()
+        .into())
 }
 
 /// Where the head of a document ends, if it has one.
@@ -163,6 +184,9 @@ mod tests {
                 let both: Vec<Bytes> =
                     render_new(&[document.clone(), document.clone()], 5, 77).collect();
                 assert_eq!(both, [render(&document, 5, 5, 77), render(&document, 5, 5, 77)]);
+                let restamped = |created_ms| restamp(&body, created_ms, (100, 9)).unwrap();
+                assert_eq!(restamped(None), render(&document, 1, 9, 100));
+                assert_eq!(restamped(Some(9)), render(&document, 9, 9, 100));
                 let rest =
                     if fields == "{}" { "}".to_owned() } else { format!(",{}", &fields[1..]) };
                 assert_eq!(

@@ -25,6 +25,11 @@ pub struct Limits {
     pub answer_bytes_max: usize,
     /// Documents that one command may change by a filter.
     pub bulk_documents_max: usize,
+    /// Documents that a large write changes: 100,000 rows, and an allowance for their parents and
+    /// for the documents of services.
+    pub large_documents_max: usize,
+    /// The log entry of a large write, bytes. It must stay well below the peers' message size.
+    pub large_bytes_max: usize,
     /// Index entries that one command adds and removes, bytes. With its documents they stay below
     /// what an entry of the log may take.
     pub command_entries_bytes_max: usize,
@@ -99,7 +104,27 @@ pub struct Limits {
     pub snapshot_pause_seconds: u64,
 }
 
+/// The index entries and reference lookups of a large write, for each document that it can change.
+const LARGE_ENTRIES_PER_DOCUMENT: usize = 10;
+const LARGE_LOOKUPS_PER_DOCUMENT: usize = 40;
+
 impl Limits {
+    /// These limits for a write that runs away from the decide task.
+    #[must_use]
+    pub fn for_large_write(&self) -> Self {
+        let entries_max = self.large_documents_max * LARGE_ENTRIES_PER_DOCUMENT;
+        let lookups_max = self.large_documents_max * LARGE_LOOKUPS_PER_DOCUMENT;
+        Self {
+            bulk_documents_max: self.large_documents_max,
+            transaction_bytes_max: self.large_bytes_max,
+            command_entries_bytes_max: self.large_bytes_max,
+            command_entries_max: self.command_entries_max.max(entries_max),
+            command_substring_entries_max: self.command_substring_entries_max.max(entries_max),
+            reference_lookups_max: self.reference_lookups_max.max(lookups_max),
+            ..self.clone()
+        }
+    }
+
     /// These limits for the rows of SQL tables, and for documents that were stored before.
     #[must_use]
     pub fn with_any_nested_names(&self) -> Self {
@@ -120,6 +145,8 @@ impl Default for Limits {
             transaction_bytes_max: 8 << 20,
             answer_bytes_max: 16 << 20,
             bulk_documents_max: 2_000,
+            large_documents_max: 101_000,
+            large_bytes_max: 48 << 20,
             command_entries_bytes_max: 6 << 20,
             command_entries_max: 50_000,
             command_substring_entries_max: 600_000,

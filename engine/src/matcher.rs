@@ -43,17 +43,7 @@ impl<'f> FilterMatcher<'f> {
         meter: &WorkMeter<'_>,
     ) -> Result<bool, E> {
         meter.spend(body.len() / SKIMMED_BYTES_PER_STEP)?;
-        let Self { filter, reader } = self;
-        let input = || {
-            let mut reads_stamps = false;
-            filter.each_path(&mut |path| {
-                reads_stamps |= path.segments().first().is_none_or(|it| it.name().starts_with('_'));
-            });
-            if reads_stamps { body.to_vec() } else { body::remove_stamps(body) }
-        };
-        meter.memoize(input, *filter, || {
-            let document = reader.read(body).map_err(|e| Error::malformed("a document", e))?;
-            Ok(filter.matches_within(document, meter)?)
-        })
+        let document = self.reader.read(body).map_err(|e| Error::malformed("a document", e))?;
+        Ok(self.filter.matches_within(document, meter)?)
     }
 }

@@ -4,13 +4,11 @@
 //! Work is counted in steps, not in time, so a request meets the same limit on every machine. A
 //! step is roughly the cost of scanning one byte.
 
-mod memo;
 mod offload;
 
 use std::cell::Cell;
 
 use crate::json::count_values;
-pub(crate) use memo::WorkMemo;
 pub(crate) use offload::offload;
 pub use offload::{WorkNeed, WorkRunner, install_runner};
 
@@ -19,12 +17,6 @@ pub const WORK_STEPS_MAX: u64 = 500_000_000;
 
 /// Steps between two checks of a deadline.
 const DEADLINE_CHECK_STEPS: u64 = 1_000_000;
-
-/// A result that took fewer steps is not worth storing in a memo.
-const MEMOIZED_STEPS_MIN: u64 = 256;
-
-/// Bytes of an input that are looked up in a memo in one step.
-const LOOKED_UP_BYTES_PER_STEP: usize = 4;
 
 /// Steps that parsing costs for each JSON value or member name.
 const PARSED_VALUE_STEPS: usize = 24;
@@ -55,7 +47,6 @@ pub struct WorkMeter<'a> {
     /// The limit or, with a deadline, the count at which it is checked next.
     checkpoint: Cell<u64>,
     expired: Option<&'a (dyn Fn() -> bool + Sync)>,
-    memo: Option<&'a WorkMemo>,
     /// An evaluation has failed, so the work must stop although time is left.
     is_halted: Cell<bool>,
 }
@@ -64,40 +55,7 @@ impl<'a> WorkMeter<'a> {
     /// A meter that allows `steps_max` steps.
     pub fn with_limit(steps_max: u64) -> Self {
         let (spent, checkpoint) = (Cell::new(0), Cell::new(steps_max));
-        Self { spent, checkpoint, expired: None, memo: None, is_halted: Cell::new(false) }
-    }
-
-    /// This meter, with the memo for [`WorkMeter::memoize`].
-    pub(crate) fn with_memo(self, memo: Option<&'a WorkMemo>) -> Self {
-        Self { memo, ..self }
-    }
-
-    /// The result of `compute`, which must depend only on `input` and `rule`. If this meter's memo
-    /// has it, the steps of `compute` are saved.
-    #[inline]
-    pub(crate) fn memoize<R, T, E>(
-        &self,
-        input: impl FnOnce() -> Vec<u8>,
-        rule: &R,
-        compute: impl FnOnce() -> Result<T, E>,
-    ) -> Result<T, E>
-    where
-        R: PartialEq + Clone + Send + Sync + 'static,
-        T: Clone + Send + Sync + 'static,
-        E: From<WorkExceeded>,
-    {
-        let Some(memo) = self.memo else { return compute() };
-        let (input, before) = (input(), self.spent());
-        if let Some(result) = memo.find(&input, rule) {
-            self.spend(input.len() / LOOKED_UP_BYTES_PER_STEP)?;
-            return Ok(result);
-        }
-        let result = compute()?;
-        // A result that was cut short is meaningless.
-        if self.unless_exceeded(()).is_ok() && self.spent() >= before + MEMOIZED_STEPS_MIN {
-            memo.store(input, rule, result.clone(), self.spent() - before);
-        }
-        Ok(result)
+        Self { spent, checkpoint, expired: None, is_halted: Cell::new(false) }
     }
 
     /// A meter that allows work until `expired` returns true.
@@ -138,6 +96,13 @@ impl<'a> WorkMeter<'a> {
     /// The steps that are left of a limit.
     pub(crate) fn remaining(&self) -> u64 {
         self.checkpoint.get().saturating_sub(self.spent.get())
+    }
+
+    /// Raises a limit to `steps_max`, unless it is already exceeded.
+    pub(crate) fn raise_limit(&self, steps_max: u64) {
+        if self.unless_exceeded(()).is_ok() {
+            self.checkpoint.set(self.checkpoint.get().max(steps_max));
+        }
     }
 
     /// Restores the whole budget.

@@ -564,11 +564,6 @@ pub trait SqlHost {
         Err(read_only())
     }
 
-    /// Charges for a password hash before it is computed.
-    fn charge_hashing(&mut self, steps: usize, meter: &mut SqlMeter) -> SqlResult<()> {
-        self.check_interrupt().and_then(|()| meter.spend(steps))
-    }
-
     /// Puts a request into the outbox, to be sent after the commit, and returns its id.
     fn enqueue_request(&mut self, _request: HttpRequest) -> SqlResult<i64> {
         Err(read_only())

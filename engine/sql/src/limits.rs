@@ -109,6 +109,12 @@ impl SqlLimits {
         memory_bytes_max: 16 << 20,
         call_depth_max: 64,
     };
+    /// For calls that can write, and run on a snapshot while other writes continue.
+    pub const DETACHED: Self =
+        Self { steps_max: 10_000_000, read_rows_max: Self::READING.read_rows_max, ..Self::WRITING };
+    /// For such calls of a caller who may write large transactions.
+    pub const LARGE: Self =
+        Self { written_rows_max: 404_000, memory_bytes_max: 160 << 20, ..Self::DETACHED };
     /// For calls that only read.
     pub const READING: Self = Self {
         steps_max: 40_000_000,

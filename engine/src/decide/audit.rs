@@ -14,13 +14,14 @@ use proto::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::documents::{CommitStamp, DecideError, OverlayWriter, TargetCollection};
+use super::documents::{CommitStamp, DecideError, OverlayWriter, TargetCollection, parse_stored};
 use super::upkeep::DONE;
 use super::{OperationDecision, system};
 use crate::audit_chain::{AUDIT_CHAIN, AUDIT_CHAIN_END, audit_entry_hash};
 use crate::body;
 use crate::credential::{Principal, USERS};
 use crate::error::Error;
+use crate::prepare::fields_of;
 use crate::time::rfc3339;
 
 const AUDIT: &str = "_audit";
@@ -65,6 +66,8 @@ pub(super) fn link_entries(
     };
     // Older nodes would pass on a chain that they do not continue.
     let is_chained = writer.overlay.feature_level() >= proto::FEATURE_LEVEL_7;
+    // A detached run links its entries at its commit.
+    let is_chained = is_chained && writer.overlay.detached.is_none();
     if !is_chained || !transaction.operations.iter().any(is_entry) {
         return Ok(None);
     }
@@ -77,6 +80,32 @@ pub(super) fn link_entries(
             }
         }
     })
+}
+
+/// Gives the entries that a detached run has inserted their places in the chain. The result is as
+/// that of [`link_entries`].
+pub(super) fn link_staged_entries(
+    writer: &mut OverlayWriter<'_>,
+) -> Result<Option<Effect>, DecideError> {
+    let Some(log) = writer.overlay.catalog().get(AUDIT) else { return Ok(None) };
+    let (target, mut entries) = (TargetCollection::from(&**log), Vec::new());
+    for id in writer.overlay.staged_of(target.id) {
+        if let Some((None, Some(entry))) = writer.overlay.written(target.id, id) {
+            let fields = fields_of(parse_stored(&entry)?).to_bytes().into();
+            entries.push(NewDocument { id: id.to_owned(), fields });
+        }
+    }
+    if entries.is_empty() {
+        return Ok(None);
+    }
+    let stamp = writer.stamp;
+    let created = extend_chain(writer, |end| {
+        entries.iter_mut().for_each(|entry| *entry = end.link(entry, stamp));
+    })?;
+    for entry in &entries {
+        writer.write(&target, entry, None)?;
+    }
+    Ok(created)
 }
 
 /// Stages the chain's end as `extend` leaves it.

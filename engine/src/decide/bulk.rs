@@ -58,12 +58,12 @@ pub(super) fn write(
             .map_err(|detail| refusal(crate::levels::UPGRADE_UNFINISHED, detail))?;
     }
     let filter = writer.with_policies(&to, filter, operation)?;
-    let MatchingIds { ids: matching, more } = matching::matching_ids(writer, &to, bulk, &filter)?;
-    let matching = writer.keep_permitted(&to, matching, operation)?;
     let max = match bulk.max_affected {
         0 => writer.limits.bulk_documents_max,
         max => usize::try_from(max).unwrap_or(usize::MAX).min(writer.limits.bulk_documents_max),
     };
+    let MatchingIds { ids: matching, more } =
+        matching::find_permitted(writer, (&to, operation), bulk, (&filter, max))?;
     if matching.len() > max {
         let detail = format!("more than {max} documents match: nothing was changed");
         let asked = bulk.max_affected == max as u64;

@@ -4,7 +4,7 @@
 use aerodb_proto as proto;
 use bytes::Bytes;
 use proto::precondition::Kind as Condition;
-use proto::{Collection, DocumentRef, NewDocument, Precondition, Refusal, outcome};
+use proto::{Collection, DocumentRef, Effect, NewDocument, Precondition, Refusal, outcome};
 
 use super::change::DocumentPatch;
 use super::file_names::OBJECTS;
@@ -30,6 +30,12 @@ use crate::{body, json, planted};
 pub(super) struct CommitStamp {
     pub(super) revision: u64,
     pub(super) time_ms: u64,
+}
+
+impl From<CommitStamp> for (u64, u64) {
+    fn from(stamp: CommitStamp) -> Self {
+        (stamp.revision, stamp.time_ms)
+    }
 }
 
 /// Why an operation comes to no end.
@@ -318,8 +324,7 @@ impl OverlayWriter<'_> {
     ) -> Result<WrittenDocument, DecideError> {
         let Some(existing) = existing else { return Err(no_document(&to.name, id).into()) };
         self.check_patched_fields(to, change)?;
-        let input = || body::remove_stamps(&existing.body);
-        let fields = self.meter.memoize(input, &change.json, || self.apply(change, &existing))?;
+        let fields = self.apply(change, &existing)?;
         let fields = fields.map_err(|refusal| DecideError::from(refusal).of_document(id))?;
         // As in PostgreSQL, triggers and `check` also apply to an update that changes nothing.
         let fields = match fields {
@@ -382,6 +387,7 @@ impl OverlayWriter<'_> {
         existing: Option<DocumentRecord>,
     ) -> Result<bool, DecideError> {
         let Some(existing) = existing else { return Err(no_document(&to.name, id).into()) };
+        self.allow_work_for(self.overlay.staged_count());
         if let Some(table) = self.find_sql_table(to, id, Some(&existing), None)? {
             return self.delete_sql_row((to, &table), id, existing);
         }
@@ -442,6 +448,7 @@ impl OverlayWriter<'_> {
             // budget applies to each of its documents.
             self.meter.reset();
         }
+        self.allow_work_for(self.overlay.staged_count());
         schema::check(self.overlay, to, document, self.meter)
             .map_err(|stop| self.redact_violations(to, stop))?;
         if body.len() > self.limits.document_bytes_max {
@@ -727,13 +734,24 @@ impl OverlayWriter<'_> {
                 }
             }
         }
-        let mut effects = snapshots::before_large_change(self)?;
-        effects.extend(audit::record_document_writes(self)?);
-        effects.extend(self.overlay.staged_effects()?);
+        if self.overlay.detached.is_some() {
+            // The remaining steps depend on the revision, so the commit does them.
+            self.overlay.prepare_commit()?;
+            return Ok(OperationDecision::Change { effects: Vec::new(), result });
+        }
+        let effects = self.collect_effects()?;
         Ok(match effects.is_empty() {
             true => OperationDecision::Noop { revision: self.stamp.revision - 1, result },
             false => OperationDecision::Change { effects, result },
         })
+    }
+
+    /// The effects of the staged documents, with the snapshot and the audit entries that they need.
+    pub(super) fn collect_effects(&mut self) -> Result<Vec<Effect>, DecideError> {
+        let mut effects = snapshots::before_large_change(self)?;
+        effects.extend(audit::record_document_writes(self)?);
+        effects.extend(self.overlay.staged_effects()?);
+        Ok(effects)
     }
 }
 

@@ -17,6 +17,7 @@ mod catalog_change;
 mod change;
 pub(crate) mod date_times;
 mod defaults;
+mod detached;
 mod documents;
 mod expire;
 mod field_checks;
@@ -59,10 +60,14 @@ use prost::Message;
 use proto::command::Op;
 use proto::{Batch, Command, Effect, Effects, Outcome, Refusal};
 
+use crate::catalog::Catalog;
 use crate::credential::Principal;
 use crate::engine::Engine;
 use crate::error::Error;
+use crate::limits::Limits;
 use crate::work::WorkMeter;
+use detached::WriteJournal;
+pub use detached::{DetachedRun, WriteHold};
 use documents::{DecideError, OnMissing, TargetCollection};
 use guard::PolicyGuard;
 pub use numbers::{NUMBER_MAX, is_made_up, read_last_id, take_ids, take_ids_before, taken_ids};
@@ -73,8 +78,7 @@ pub use sessions::CommandNumber;
 pub use sql::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub use sql_definitions::detach_copy;
 pub(crate) use times::CLOCK_FALL_MS_MIN;
-use work_shares::WorkShares;
-pub use work_shares::{Rehearsal, SharedVerdict, WorkGrant};
+pub use work_shares::{CallerKind, CommandDeferral, DenialReason, SharedVerdict, WorkGrant};
 
 /// Outcome of a command.
 #[derive(Clone, Debug, PartialEq)]
@@ -111,7 +115,12 @@ pub struct Decider {
     times: times::CommandClock,
     overlay: Overlay,
     building: EntryBuilder,
-    shares: WorkShares,
+    /// The engine's limits, or those of a large write on the worker.
+    limits: Arc<Limits>,
+    /// Set while a detached run is in progress.
+    journal: Option<Box<WriteJournal>>,
+    /// The entry with a large write, until it is applied.
+    large_seq: Option<u64>,
 }
 
 /// The entry under construction.
@@ -133,6 +142,15 @@ enum OperationDecision {
     Noop { revision: u64, result: proto::outcome::Result },
 }
 
+impl OperationDecision {
+    fn into_result(self) -> proto::outcome::Result {
+        let (Self::Change { result, .. }
+        | Self::Internal { result, .. }
+        | Self::Noop { result, .. }) = self;
+        result
+    }
+}
+
 impl Decider {
     /// Begins an epoch of `term`. Everything that was appended in earlier terms, and by this node
     /// in this term, must be applied; the state is then the whole truth.
@@ -141,12 +159,27 @@ impl Decider {
     /// When the storage fails.
     pub fn begin(engine: Arc<Engine>, term: u64) -> Result<Self, Error> {
         let current = engine.current();
-        let (seq, revision, times) =
-            (current.meta.seq, current.meta.revision, times::CommandClock::of(&current.meta));
-        let overlay = Overlay::new(engine.clone(), &current);
-        let (building, shares) =
-            (EntryBuilder::default(), WorkShares::new(engine.limits().command_steps_max));
-        Ok(Self { engine, term, seq, revision, times, overlay, building, shares })
+        Ok(Self::begin_at(engine, term, &current.meta, current.catalog.clone()))
+    }
+
+    fn begin_at(
+        engine: Arc<Engine>,
+        term: u64,
+        meta: &proto::StateMeta,
+        catalog: Arc<Catalog>,
+    ) -> Self {
+        Self {
+            term,
+            seq: meta.seq,
+            revision: meta.revision,
+            times: times::CommandClock::of(meta),
+            overlay: Overlay::new(engine.clone(), meta, catalog),
+            building: EntryBuilder::default(),
+            limits: Arc::new(engine.limits().clone()),
+            journal: None,
+            large_seq: None,
+            engine,
+        }
     }
 
     /// Sets the secret from which SQL's random values derive during this epoch. It must be
@@ -198,61 +231,96 @@ impl Decider {
         command: &Command,
         now_ms: u64,
     ) -> Result<CommandVerdict, Error> {
+        let verdict = self.try_decide((number, command), now_ms, WorkGrant::Whole, &mut None)?;
+        verdict.map_err(|_| Error::Inconsistent("a command was decided during a hold".into()))
+    }
+
+    /// Decides `command` within `grant`, and sets `holder` if its caller has a share.
+    fn try_decide(
+        &mut self,
+        (number, command): (Option<CommandNumber>, &Command),
+        now_ms: u64,
+        grant: WorkGrant,
+        holder: &mut Option<String>,
+    ) -> Result<Result<CommandVerdict, CommandDeferral>, Error> {
         if let Some(number) = number {
             match self.overlay.look_up(number)? {
                 sessions::CommandNumberState::New => {}
-                sessions::CommandNumberState::Gone => return Ok(CommandVerdict::SessionGone),
-                sessions::CommandNumberState::Acknowledged => return Ok(CommandVerdict::Stale),
-                sessions::CommandNumberState::Decided(outcome) => return Ok(self.read(outcome)),
+                sessions::CommandNumberState::Gone => return Ok(Ok(CommandVerdict::SessionGone)),
+                sessions::CommandNumberState::Acknowledged => return Ok(Ok(CommandVerdict::Stale)),
+                sessions::CommandNumberState::Decided(outcome) => {
+                    return Ok(Ok(self.read(outcome)));
+                }
             }
         }
         if matches!(command.op, Some(Op::OpenSession(_))) && self.building.opens_session {
-            return Ok(CommandVerdict::EntryFull);
+            return Ok(Ok(CommandVerdict::EntryFull));
         }
         let who = match caller::check(&self.overlay, command, now_ms)? {
             Ok(who) => who,
-            Err(refusal) => return Ok(self.refuse(refusal)),
+            Err(refusal) => return Ok(Ok(self.refuse(refusal))),
         };
-        let bound = who.as_ref().filter(|who| who.is_bound_by_policies());
-        let allowance = self.shares.begin(bound, self.overlay.feature_level());
-        let meter = allowance.create_meter();
-        let guard = bound
-            .map(|who| PolicyGuard::new(who, now_ms, guard::policy_collections(command), &meter));
+        let (who, level) = (who.as_ref(), self.overlay.feature_level());
+        *holder = work_shares::name_holder(command, who, level);
         let remember = match idempotency::look_up(&self.overlay, command)? {
             idempotency::IdempotencyState::Unused => None,
             idempotency::IdempotencyState::New(key) => Some(key),
-            idempotency::IdempotencyState::Answered(outcome) => return Ok(self.read(outcome)),
-            idempotency::IdempotencyState::Refused(refusal) => return Ok(self.refuse(refusal)),
+            idempotency::IdempotencyState::Answered(outcome) => return Ok(Ok(self.read(outcome))),
+            idempotency::IdempotencyState::Refused(refusal) => return Ok(Ok(self.refuse(refusal))),
         };
-        if let Some(refusal) = &allowance.refusal {
-            return Ok(self.refuse(refusal.clone()));
-        }
         // Entries decided at the old level are also applied at it.
-        if !self.building.effects.is_empty() && levels::raises(&self.overlay, command) {
-            return Ok(CommandVerdict::EntryFull);
-        }
-        let time_ms = self.times.command_time_ms(now_ms, self.overlay.feature_level());
-        let answer_bytes_max = self.engine.limits().answer_bytes_max;
-        let decided =
-            self.operation(command, (who.as_ref(), guard.as_ref()), &meter, time_ms, now_ms);
-        if !matches!(decided, Err(DecideError::Failed(_)))
-            && self.shares.finish(&allowance, meter.spent())
-        {
-            // The grant has run out, and `decide_within` drops this verdict.
-            return Ok(self.refuse(Refusal::default()));
-        }
-        let decision = match decided
-            .and_then(|decision| answer::check_answer_size(decision, command, answer_bytes_max))
-        {
-            Ok(decision) => decision,
-            Err(stop) => {
-                match guard.iter().fold(stop, |stop, guard| guard.hide_other_documents(stop)) {
-                    DecideError::Refused(refusal) => return Ok(self.refuse(refusal)),
-                    DecideError::Failed(error) => return Err(error),
-                }
+        if levels::raises(&self.overlay, command) {
+            if !self.building.effects.is_empty() {
+                return Ok(Ok(CommandVerdict::EntryFull));
             }
+            if let Some(journal) = &mut self.journal {
+                journal.record_barrier(self.revision + 1);
+            }
+        }
+        let time_ms = self.times.command_time_ms(now_ms, level);
+        let steps_max = self.limits.command_steps_max;
+        let steps = if holder.is_some() { grant.count_steps(steps_max) } else { steps_max };
+        let may_defer = match grant {
+            WorkGrant::Denied(reason) => return Ok(Ok(self.refuse(reason.to_refusal()))),
+            WorkGrant::Detached(run) => {
+                let concluded = self.conclude_run((number, remember), (command, who), run, time_ms);
+                return Ok(concluded?.map_err(CommandDeferral::Conflict));
+            }
+            WorkGrant::Whole => false,
+            WorkGrant::Minimal | WorkGrant::Small | WorkGrant::Large => true,
         };
-        Ok(self.conclude(number, remember, decision, time_ms))
+        let meter = WorkMeter::with_limit(steps);
+        let decided = self.evaluate(command, who, &meter, (time_ms, now_ms));
+        let is_expensive = (steps < steps_max && meter.spent() > steps)
+            || work_shares::exceeds_ordinary_limits(&decided, who, level);
+        let deferral = match decided {
+            Err(DecideError::Failed(error)) => return Err(error),
+            _ if is_expensive && may_defer && work_shares::can_defer(command, level) => {
+                work_shares::defer_expensive(command, who)
+            }
+            Err(DecideError::Refused(refusal)) => return Ok(Ok(self.refuse(refusal))),
+            Ok(decision) if self.is_held(command, &decision) => CommandDeferral::Held,
+            Ok(decision) => return Ok(Ok(self.conclude(number, remember, decision, time_ms))),
+        };
+        self.overlay.discard();
+        Ok(Err(deferral))
+    }
+
+    /// Stages the operation of `command` under the policies that bind `who`.
+    fn evaluate(
+        &mut self,
+        command: &Command,
+        who: Option<&Principal>,
+        meter: &WorkMeter<'_>,
+        (time_ms, now_ms): (u64, u64),
+    ) -> Result<OperationDecision, DecideError> {
+        let guard = who
+            .filter(|who| who.is_bound_by_policies())
+            .map(|who| PolicyGuard::new(who, now_ms, guard::policy_collections(command), meter));
+        let bytes_max = self.limits.answer_bytes_max;
+        self.operation(command, (who, guard.as_ref()), meter, time_ms, now_ms)
+            .and_then(|decision| answer::check_answer_size(decision, command, bytes_max))
+            .map_err(|stop| guard.iter().fold(stop, |stop, guard| guard.hide_other_documents(stop)))
     }
 
     /// `guard`: what policies let the caller do, if they bind them.
@@ -265,7 +333,7 @@ impl Decider {
         now_ms: u64,
     ) -> Result<OperationDecision, DecideError> {
         let place = documents::CommitStamp { revision: self.revision + 1, time_ms };
-        let (overlay, limits) = (&mut self.overlay, self.engine.limits());
+        let (overlay, limits) = (&mut self.overlay, &*self.limits);
         let Some(op) = &command.op else {
             return Err(refusal(
                 "unknown_operation",
@@ -329,7 +397,8 @@ impl Decider {
             Op::ApplyMigration(apply) => migration::apply(&mut writer, apply, command)?,
         };
         let decision = overlay.sql.add_catalog_effects(decision);
-        if matches!(decision, OperationDecision::Change { .. }) {
+        // The quotas of a detached run are checked at its commit.
+        if matches!(decision, OperationDecision::Change { .. }) && overlay.detached.is_none() {
             quota::check_staged_writes(overlay, op)?;
         }
         let mut writer = documents::OverlayWriter {
@@ -390,6 +459,9 @@ impl Decider {
             self.overlay.remember_outcome(seq, number, &record);
         }
         self.overlay.commit(seq, revision);
+        if let Some(journal) = &mut self.journal {
+            journal.record(&effects, self.revision + 1);
+        }
         if changed {
             self.revision = revision;
         }
@@ -475,6 +547,9 @@ impl Decider {
     /// Notes that the entry `seq` is applied: the state now says what the overlay said for it.
     pub fn applied(&mut self, seq: u64) {
         self.overlay.prune(seq);
+        if self.large_seq.take_if(|large| *large <= seq).is_some() {
+            self.overlay.shrink();
+        }
     }
 }
 

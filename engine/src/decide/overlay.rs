@@ -7,6 +7,7 @@
 
 mod changed_keys;
 mod pending_columns;
+mod transfer;
 mod write_log;
 
 use std::cell::RefCell;
@@ -17,8 +18,9 @@ use aerodb_proto as proto;
 use bytes::Bytes;
 use prost::Message;
 use proto::effect::Kind;
-use proto::{Effect, IdempotencyRecord, Outcome};
+use proto::{Effect, IdempotencyRecord, IndexChange, Outcome};
 
+use super::detached::DetachedState;
 use super::documents::DecideError;
 use super::quota::{CollectionSizes, StagedVersions};
 use super::references::{self, PendingReferrers, ReferrerScan};
@@ -26,17 +28,19 @@ use super::sessions::{CommandNumber, SessionCache};
 use super::sql::SqlState;
 use super::{indexes, refusal};
 use crate::catalog::Catalog;
-use crate::engine::{Engine, EngineState};
+use crate::engine::Engine;
 use crate::error::Error;
 use crate::index::CompiledIndex;
 use crate::kv::KvSnapshot;
+use crate::limits::Limits;
 use crate::maps::{DocKey, DocRef, HashMap, IndexMap};
 use crate::packed_keys::PackedKeys;
 use crate::planted;
 use crate::snapshots::SnapshotSummary;
 use crate::state::record::{self, DocumentRecord};
-use crate::state::{INDEX, META, keys};
+use crate::state::{DOC, INDEX, META, keys};
 use changed_keys::ChangedKeys;
+pub(super) use transfer::StagedWrites;
 pub(super) use write_log::OverlaySavepoint;
 use write_log::{LoggedWrite, WriteLog};
 
@@ -45,9 +49,15 @@ pub(super) const FETCHED_MAX: usize = 64;
 
 pub(super) struct Overlay {
     engine: Arc<Engine>,
+    /// Set on the worker, which reads a snapshot instead of the engine's current state.
+    pub(super) detached: Option<Box<DetachedState>>,
     documents: HashMap<DocKey, PendingDocument>,
     /// In the order in which they were first written: that of their effects.
     staged: IndexMap<DocKey, StagedDocument>,
+    /// The collections of the staged documents, and of those that were rolled back.
+    staged_collections: Vec<u32>,
+    /// The index changes that the worker has computed, by the position of their staged document.
+    index_changes: Vec<Option<Vec<IndexChange>>>,
     /// Size of the staged documents, before and after the command.
     staged_bytes: usize,
     log: WriteLog,
@@ -110,6 +120,34 @@ impl StagedDocument {
     }
 }
 
+/// The effect of a document's change from `base` to `now`.
+#[inline]
+fn describe_write(
+    collection_id: u32,
+    id: &str,
+    (base, now): (Option<&DocumentRecord>, Option<&DocumentRecord>),
+    indexes: Vec<IndexChange>,
+) -> Option<Effect> {
+    let previous_revision = base.map_or(0, |base| base.revision);
+    let id = Bytes::copy_from_slice(id.as_bytes());
+    let kind = match (base, now) {
+        // Inserted and deleted again: no reader saw it.
+        (None, None) => return None,
+        (Some(_), None) => {
+            Kind::DeleteDoc(proto::DeleteDoc { collection_id, id, previous_revision, indexes })
+        }
+        (_, Some(now)) => Kind::PutDoc(proto::PutDoc {
+            collection_id,
+            id,
+            body: now.body.clone(),
+            previous_revision,
+            created_ms: now.created_ms,
+            indexes,
+        }),
+    };
+    Some(Effect { kind: Some(kind) })
+}
+
 /// Changes to indexes by the command, by document.
 type StagedIndexes = Vec<(String, indexes::IndexChangeSet)>;
 
@@ -122,28 +160,31 @@ enum OverlayKey {
 }
 
 impl Overlay {
-    pub(super) fn new(engine: Arc<Engine>, current: &EngineState) -> Self {
-        let next_collection_id = current.meta.next_collection_id.max(crate::catalog::API_KEYS);
+    pub(super) fn new(engine: Arc<Engine>, meta: &proto::StateMeta, catalog: Arc<Catalog>) -> Self {
+        let next_collection_id = meta.next_collection_id.max(crate::catalog::API_KEYS);
         Self {
             engine,
+            detached: None,
             documents: HashMap::default(),
             staged: IndexMap::default(),
+            staged_collections: Vec::new(),
+            index_changes: Vec::new(),
             staged_bytes: 0,
             log: WriteLog::default(),
             changed_keys: RefCell::default(),
             sql: SqlState::default(),
             next_collection_id,
             decided_collection_id: next_collection_id,
-            identity_known: !current.catalog.is_empty(),
-            feature_level: current.meta.level_in_force(),
-            catalog: current.catalog.clone(),
+            identity_known: !catalog.is_empty(),
+            feature_level: meta.level_in_force(),
             staged_catalog: None,
             upgraded_bodies: Vec::new(),
             idempotency: HashMap::default(),
-            idempotency_bytes: current.meta.idempotency_bytes,
+            idempotency_bytes: meta.idempotency_bytes,
             outcomes: HashMap::default(),
             sessions: SessionCache::default(),
-            sizes: CollectionSizes::new(&current.catalog),
+            sizes: CollectionSizes::new(&catalog),
+            catalog,
             owners: HashMap::default(),
             staged_owners: HashMap::default(),
             cleared_indexes: Vec::new(),
@@ -153,6 +194,10 @@ impl Overlay {
             watermarks: HashMap::default(),
             notes: VecDeque::new(),
         }
+    }
+
+    pub(super) fn limits(&self) -> &Limits {
+        self.detached.as_ref().map_or(self.engine.limits(), |state| &state.limits)
     }
 
     pub(super) fn catalog(&self) -> &Catalog {
@@ -175,6 +220,10 @@ impl Overlay {
     /// The id that the next collection gets.
     pub(super) fn next_collection_id(&self) -> u32 {
         self.next_collection_id
+    }
+
+    pub(super) fn set_next_collection_id(&mut self, id: u32) {
+        self.next_collection_id = id;
     }
 
     /// An id that no collection has had.
@@ -223,7 +272,7 @@ impl Overlay {
             }
             found.push(known.cloned().flatten());
         }
-        for (place, document) in places.into_iter().zip(self.engine.current().documents(&keys)?) {
+        for (place, document) in places.into_iter().zip(self.read_applied_many(&keys)?) {
             found[place] = self.catalog().upgrade_record(collection, document)?;
         }
         Ok(found)
@@ -276,10 +325,22 @@ impl Overlay {
         match self.pending(collection, id) {
             Some(pending) => Ok(pending.clone()),
             None => {
-                let stored = self.engine.current().document(&keys::doc(collection, id.as_bytes()));
-                self.catalog().upgrade_record(collection, stored?)
+                let stored = self.read_applied(&keys::doc(collection, id.as_bytes()))?;
+                self.catalog().upgrade_record(collection, stored)
             }
         }
+    }
+
+    #[inline]
+    fn read_applied(&self, key: &[u8]) -> Result<Option<DocumentRecord>, Error> {
+        let Some(state) = &self.detached else { return self.engine.current().document(key) };
+        Ok(state.snapshot.get(DOC, key)?.map(DocumentRecord::decode).transpose()?)
+    }
+
+    fn read_applied_many(&self, keys: &PackedKeys) -> Result<Vec<Option<DocumentRecord>>, Error> {
+        let Some(state) = &self.detached else { return self.engine.current().documents(keys) };
+        let found = state.snapshot.get_many(DOC, &keys.iter().collect::<Vec<_>>())?;
+        found.into_iter().map(|it| Ok(it.map(DocumentRecord::decode).transpose()?)).collect()
     }
 
     /// The document after pending commands, if one of them writes it.
@@ -303,7 +364,14 @@ impl Overlay {
 
     /// The ids of documents of a collection that the command has written.
     pub(super) fn staged_of(&self, collection: u32) -> impl Iterator<Item = &str> {
-        self.staged.keys().filter(move |(of, _)| *of == collection).map(|(_, id)| id.as_str())
+        let count = if self.may_have_staged(collection) { self.staged.len() } else { 0 };
+        let keys = self.staged.keys().take(count);
+        keys.filter(move |(of, _)| *of == collection).map(|(_, id)| id.as_str())
+    }
+
+    /// False if the command has written no document of the collection.
+    pub(super) fn may_have_staged(&self, collection: u32) -> bool {
+        self.staged_collections.contains(&collection)
     }
 
     /// Whether the command has written the document.
@@ -368,6 +436,9 @@ impl Overlay {
             }
             indexmap::map::Entry::Vacant(vacant) => {
                 self.staged_bytes += length(&found);
+                if !self.staged_collections.contains(&collection) {
+                    self.staged_collections.push(collection);
+                }
                 let before = after.as_ref().and_then(|_| found.clone());
                 vacant.insert(StagedDocument { base: found, now, last_write });
                 (before, None)
@@ -409,13 +480,20 @@ impl Overlay {
     fn staged_changes(&mut self) -> Result<(Vec<Effect>, StagedIndexes), DecideError> {
         let (mut effects, mut indexed) = (Vec::with_capacity(self.staged.len()), Vec::new());
         let mut referring = Vec::new();
-        let limits = self.engine.limits();
+        let mut known = std::mem::take(&mut self.index_changes).into_iter();
+        // The worker has checked the limits of the documents that it has staged.
+        let is_limited = known.len() == 0;
+        let limits = self.limits();
         let mut reading = indexes::IndexFieldReader::default();
         let (mut bytes, bytes_max) = (0, limits.command_entries_bytes_max);
         let (mut entries, entries_max) = (0, limits.command_entries_max);
         let (mut substrings, substrings_max) = (0, limits.command_substring_entries_max);
         for ((collection, id), staged) in &self.staged {
             let (base, now) = (staged.base.as_ref(), staged.now.as_ref());
+            if let Some(Some(indexes)) = known.next() {
+                effects.extend(describe_write(*collection, id, (base, now), indexes));
+                continue;
+            }
             let changes = indexes::changes(self, &mut reading, *collection, base, now);
             let mut changes = changes.map_err(|stop| stop.of_document(id))?;
             let indexes = std::mem::take(&mut changes.indexes);
@@ -432,7 +510,7 @@ impl Overlay {
                     entries += indexes::weight(change);
                 }
             }
-            if entries > entries_max || substrings > substrings_max {
+            if is_limited && (entries > entries_max || substrings > substrings_max) {
                 let entries_max = if entries > entries_max { entries_max } else { substrings_max };
                 let detail = format!(
                     "the write produces more than {entries_max} index entries: write fewer \
@@ -440,38 +518,14 @@ impl Overlay {
                 );
                 return Err(DecideError::from(refusal("too_large", detail)).of_document(id));
             }
-            if bytes > bytes_max {
+            if is_limited && bytes > bytes_max {
                 let detail = format!(
                     "the write produces more than {bytes_max} bytes of index entries: write fewer \
                      documents per request"
                 );
                 return Err(DecideError::from(refusal("too_large", detail)).of_document(id));
             }
-            let (collection_id, previous_revision) =
-                (*collection, base.map_or(0, |base| base.revision));
-            let bytes = Bytes::copy_from_slice(id.as_bytes());
-            let kind = match (base, now) {
-                // Inserted and deleted again: no reader saw it.
-                (None, None) => continue,
-                (Some(_), None) => Kind::DeleteDoc(proto::DeleteDoc {
-                    collection_id,
-                    id: bytes,
-                    previous_revision,
-                    indexes,
-                }),
-                (_, Some(now)) => {
-                    let (body, created_ms) = (now.body.clone(), now.created_ms);
-                    Kind::PutDoc(proto::PutDoc {
-                        collection_id,
-                        id: bytes,
-                        body,
-                        previous_revision,
-                        created_ms,
-                        indexes,
-                    })
-                }
-            };
-            effects.push(Effect { kind: Some(kind) });
+            effects.extend(describe_write(*collection, id, (base, now), indexes));
             if changes.is_unique() {
                 indexed.push((id.clone(), changes));
             }
@@ -556,6 +610,7 @@ impl Overlay {
     /// Staged notes become part of the entry `seq`, at `revision` if they change documents.
     pub(super) fn commit(&mut self, seq: u64, revision: u64) {
         self.staged_bytes = 0;
+        self.staged_collections.clear();
         self.log = WriteLog::default();
         for (key, id) in self.referrers.commit(seq) {
             self.notes.push_back((seq, OverlayKey::Referrer(key, id)));
@@ -591,6 +646,8 @@ impl Overlay {
             self.changed_keys.get_mut().invalidate(key.0, &key.1, is_pending);
         }
         self.staged_bytes = 0;
+        self.staged_collections.clear();
+        self.index_changes = Vec::new();
         self.log = WriteLog::default();
         self.referrers.discard();
         self.staged_owners.clear();
@@ -654,7 +711,7 @@ impl Overlay {
 
     /// The applied state.
     pub(super) fn snapshot(&self) -> Arc<dyn KvSnapshot> {
-        self.engine.current().store.snapshot()
+        self.applied().1
     }
 
     /// The snapshots of the applied state; `collection` is the id of their collection.
@@ -668,12 +725,18 @@ impl Overlay {
 
     /// The applied state and a lower bound of its revision.
     pub(super) fn applied(&self) -> (u64, Arc<dyn KvSnapshot>) {
+        if let Some(state) = &self.detached {
+            return (state.view.revision(), state.snapshot.clone());
+        }
         let current = self.engine.current();
         (current.meta.revision, current.store.snapshot())
     }
 
     pub(super) fn get_meta(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        Ok(self.engine.current().store.get(META, key)?)
+        Ok(match &self.detached {
+            Some(state) => state.snapshot.get(META, key)?,
+            None => self.engine.current().store.get(META, key)?,
+        })
     }
 
     /// Drops the notes of the entries up to `seq`, which are applied.

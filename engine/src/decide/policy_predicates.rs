@@ -128,12 +128,12 @@ impl ScanSource for StatementState<'_> {
         let index = index.map(find).transpose()?;
         let list =
             |limit| overlay.list_changed_keys((collection, index), (from, to), reverse, limit);
+        if !overlay.may_have_staged(collection) {
+            return list(limit);
+        }
         // A meter stays exceeded, so the command is refused whatever is returned after that.
         if meter.spend(overlay.staged_count()).is_err() {
             return Ok(Vec::new());
-        }
-        if overlay.staged_of(collection).next().is_none() {
-            return list(limit);
         }
         let mut found = list(usize::MAX)?;
         let mut steps = found.len() * STAGED_STEPS;

@@ -23,7 +23,7 @@ use proto::{Refusal, Violation};
 
 pub(crate) use declare::name_reference;
 pub(super) use declare::{create_references, replace_references};
-pub(super) use pending::{PendingReferrers, ReferrerScan, entries, referring};
+pub(super) use pending::{PendingReferrers, ReferenceEntry, ReferrerScan, entries, referring};
 
 use super::documents::{DecideError, OverlayWriter, read};
 use super::overlay::Overlay;

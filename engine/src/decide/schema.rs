@@ -38,14 +38,11 @@ pub(super) fn check(
     if to.checked_version == schemas.version {
         return Ok(());
     }
+    let exceed_limit = |exceeded| DecideError::from(exceeded).of_document(&document.id);
     for schema in schemas.binding() {
-        let rule = (to.id, schemas.version, schema.definition.created_revision);
-        let validate = || {
-            meter.spend(estimate_parse_steps(&document.fields))?;
-            schema.violations(&document.fields, meter)
-        };
+        meter.spend(estimate_parse_steps(&document.fields)).map_err(exceed_limit)?;
         let new = schemas.next.as_ref().is_some_and(|next| Arc::ptr_eq(next, schema));
-        let refusal = match meter.memoize(|| document.fields.to_vec(), &rule, validate) {
+        let refusal = match schema.violations(&document.fields, meter) {
             Ok(violations) if violations.is_empty() => continue,
             Ok(violations) => {
                 let which = if new { "the pending schema" } else { "the schema" };
@@ -54,9 +51,7 @@ pub(super) fn check(
                     format!("the document does not match {which} of {:?}: {first}", to.name);
                 Refusal { violations, ..refusal("schema_violation", detail) }
             }
-            Err(ValidationFailure::TooExpensive) => {
-                return Err(DecideError::from(WorkExceeded).of_document(&document.id));
-            }
+            Err(ValidationFailure::TooExpensive) => return Err(exceed_limit(WorkExceeded)),
             Err(ValidationFailure::Unusable(problem)) => refusal(
                 "schema_unusable",
                 format!("the schema of {:?} is invalid: {problem}", to.name),

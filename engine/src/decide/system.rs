@@ -109,6 +109,9 @@ pub(super) fn ensure(
         });
     }
     overlay.catalog_mut().insert(collection.clone())?;
+    if let Some(state) = &mut overlay.detached {
+        state.ensured.push(wanted.clone());
+    }
     let kind = match is_new {
         true => Kind::CreateCollection(collection),
         false => {

@@ -31,6 +31,7 @@ mod catalog_change;
 mod column_changes;
 mod date_times;
 mod delays;
+mod detached;
 mod documents;
 mod idempotency;
 mod indexes;

@@ -78,6 +78,11 @@ pub(super) fn stage(
         );
         return Err(refusal("revision_ahead", detail).into());
     }
+    let rows_max = writer.limits.bulk_documents_max.max(writer.limits.transaction_operations_max);
+    if transaction.is_one_statement && transaction.operations.len() > rows_max {
+        let detail = format!("the request writes more than {rows_max} rows: split it");
+        return Err(refusal("too_large", detail).into());
+    }
     let mut operations = Vec::with_capacity(transaction.operations.len());
     let mut bytes = 0;
     for (index, operation) in transaction.operations.iter().enumerate() {

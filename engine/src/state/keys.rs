@@ -156,6 +156,12 @@ pub(crate) fn collection_counts(collection: u32) -> Vec<u8> {
     key(&[&[COLLECTION_COUNTS], &collection.to_be_bytes()])
 }
 
+/// The collection and the index, if `key` is that of an index's counts.
+pub(crate) fn index_counts_parts(key: &[u8]) -> Option<(u32, u32)> {
+    let (collection, index) = key.strip_prefix(&[INDEX_COUNTS])?.split_first_chunk()?;
+    Some((u32::from_be_bytes(*collection), u32::from_be_bytes(index.try_into().ok()?)))
+}
+
 pub(crate) fn index_counts(collection: u32, index: u32) -> Vec<u8> {
     key(&[&[INDEX_COUNTS], &collection.to_be_bytes(), &index.to_be_bytes()])
 }

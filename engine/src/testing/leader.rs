@@ -7,7 +7,7 @@ use proto::{Command, LogId, Outcome};
 
 use super::{TestEngine, bootstrap, create};
 use crate::apply::{ApplyEntry, ApplyPayload, ApplyResult};
-use crate::decide::{CommandNumber, CommandVerdict, Decider};
+use crate::decide::{CommandNumber, CommandVerdict, Decider, DetachedRun, WriteHold};
 use crate::filter::Filter;
 use crate::limits::Limits;
 use crate::snapshots::RestoreJob;
@@ -68,6 +68,15 @@ impl TestLeader {
         self.append();
         self.apply();
         outcome(verdict)
+    }
+
+    /// Begins a journal, applies all earlier commands, and runs `command` as the worker would.
+    pub(crate) fn run_detached(&mut self, command: &Command, hold: WriteHold) -> DetachedRun {
+        self.decider.begin_journal(command, hold);
+        self.append();
+        self.apply();
+        let inputs = (self.clock_ms, [self.log.len() as u8; 32]);
+        DetachedRun::run(self.node.engine(), command, inputs, Default::default()).unwrap()
     }
 
     pub(crate) fn push(&mut self, payload: ApplyPayload) {

@@ -314,7 +314,24 @@ impl StateView {
         filter: Filter,
         expired: &(dyn Fn() -> bool + Sync),
     ) -> Result<(Vec<Candidate>, bool), QueryError> {
-        let limit = self.limits.bulk_documents_max + 1;
+        let (limit, mut found) = (self.limits.bulk_documents_max + 1, Vec::new());
+        self.visit_matches(collection, (filter, limit), expired, &mut |candidate| {
+            found.push(candidate);
+            found.len() < limit
+        })?;
+        let more = found.len() == limit;
+        Ok((found, more))
+    }
+
+    /// Visits the matches of `filter` in any order, until `visit` returns false. The plan is chosen
+    /// for up to `limit` of them.
+    pub(crate) fn visit_matches(
+        &self,
+        collection: &Collection,
+        (filter, limit): (Filter, usize),
+        expired: &(dyn Fn() -> bool + Sync),
+        visit: &mut dyn FnMut(Candidate) -> bool,
+    ) -> Result<(), QueryError> {
         let filter = Some(filter.in_collection(collection));
         let query = &ListQuery { filter, ..ListQuery::of(limit) };
         let revision = self.settled_revision(collection);
@@ -322,24 +339,19 @@ impl StateView {
         let actual = Mutex::default();
         let run = QueryRun::new(self, collection, query, revision, expired, &actual);
         let run = QueryRun { alternative: plan.alternative.as_ref(), ..run };
-        let mut found = Vec::new();
         if let Some(entries) = plan.access.covering() {
             // An index that covers the filter gives the answer, in any order: no document is read.
             gather::each_id(&run, entries, &mut |id| {
                 let id = String::from_utf8(id.to_vec())
                     .map_err(|e| crate::Error::malformed("an id", e))?;
-                found.push(Candidate { id, revision: 0 });
-                Ok(found.len() < limit)
+                Ok(visit(Candidate { id, revision: 0 }))
             })?;
-            let more = found.len() == limit;
-            return Ok((found, more));
+            return Ok(());
         }
         run.each(&plan.access, None, MemberReads::ForTheFilter, |met, _| {
-            found.push(Candidate { id: met.id.to_owned(), revision: met.revision });
-            Ok(found.len() < limit)
+            Ok(visit(Candidate { id: met.id.to_owned(), revision: met.revision }))
         })?;
-        let more = found.len() == limit;
-        Ok((found, more))
+        Ok(())
     }
 
     /// The plan of `query`; with `analyze` the query is run, and its cost is reported too.

@@ -236,6 +236,11 @@ impl StateView {
         })
     }
 
+    /// The counters, the catalog and the data of this view.
+    pub(crate) fn share_state(&self) -> (&StateMeta, Arc<Catalog>, Arc<dyn KvSnapshot>) {
+        (&self.meta, self.catalog.clone(), self.snapshot.clone())
+    }
+
     /// The revision of this view.
     pub fn revision(&self) -> u64 {
         self.meta.revision

@@ -1,11 +1,11 @@
-//! Expensive commands of users and anonymous callers, which the leader holds back so that they do
-//! not delay other writes. A command is held for one of two reasons.
+//! Expensive commands, which the leader queues so that they do not delay other writes. A command
+//! is queued for one of two reasons.
 //!
-//! - Its caller has used its share of the decide task. While others write, the command waits until
-//!   the caller has regained it. Otherwise it only lets the commands of others pass.
-//! - It has run out of its grant and needs a rehearsal (see `decide/work_shares.rs` in `engine`).
-//!   One rehearsal runs at a time, and sees the effects of the one before it, so rehearsed writes
-//!   to the same document do not invalidate each other's results.
+//! - Its caller is a user or anonymous, and has used its share of the decide task. While others
+//!   write, the command waits until the caller has regained it. Otherwise it only lets the commands
+//!   of others pass.
+//! - It has exceeded its grant or the limits of an ordinary write, and needs the
+//!   [worker](super::worker).
 //!
 //! Callers take turns, when the decide task is idle or their turns are overdue. A command that has
 //! waited too long is denied.
@@ -14,12 +14,12 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aerodb_engine::decide::{Rehearsal, WorkGrant};
+use aerodb_engine::Error;
+use aerodb_engine::decide::{CallerKind, DenialReason, WorkGrant, WriteHold};
 use aerodb_proto::Command;
-use tokio::sync::oneshot;
-use tokio::sync::oneshot::error::TryRecvError;
 use tokio::time::Instant;
 
+use super::worker::{DetachedWorker, RunEnd, RunHistory, RunOrder, deny_for};
 use super::{PendingCommand, ProposeResult, at};
 
 /// While others write, a caller gets one part in this many of the decide task's time.
@@ -31,9 +31,9 @@ const FREE_TIME: Duration = Duration::from_millis(1);
 const FREE_BYTES: usize = 64 << 10;
 /// The time that is charged for replicating and applying a byte of effects.
 const BYTE_TIME: Duration = Duration::from_nanos(20);
-/// The most time that is charged for a command without a rehearsal. Its grant is small, so more
-/// means that the thread was descheduled.
-const UNREHEARSED_TIME_MAX: Duration = Duration::from_millis(50);
+/// The most time that is charged for a command. Its grant is small, so more means that the thread
+/// was descheduled.
+const CHARGED_TIME_MAX: Duration = Duration::from_millis(50);
 /// How long shares apply after a cheap write of another caller.
 const CONTENTION_HOLDS_FOR: Duration = Duration::from_secs(1);
 /// How long other commands can keep the held ones from their turns.
@@ -42,42 +42,44 @@ const OVERDUE_AFTER: Duration = Duration::from_millis(10);
 pub(super) const OVERDUE_TURNS_TIME: Duration = Duration::from_millis(2);
 /// A command is denied if its turn has not come within this time.
 const HOLD_MAX: Duration = Duration::from_secs(5);
-/// A command is denied if other writes invalidate this many of its rehearsals.
-const REHEARSALS_MAX: u32 = 3;
 /// The most held commands and their bytes, in total.
 const HELD_MAX: usize = 1_024;
 const HELD_BYTES_MAX: usize = 64 << 20;
 /// One caller may have this fraction of them. Held commands fill their node's submit window too.
 const CALLER_FRACTION: usize = 4;
 
-/// A command of a caller that has a share.
+/// A command in the queue.
 pub(super) struct HeldCommand {
     pub(super) task: PendingCommand,
     caller: String,
     since: Instant,
-    rehearsals: u32,
+    pub(super) runs: RunHistory,
 }
 
 impl HeldCommand {
-    pub(super) fn new(task: PendingCommand, caller: String) -> Self {
-        Self { task, caller, since: Instant::now(), rehearsals: 0 }
+    pub(super) fn new(task: PendingCommand, caller: String, kind: CallerKind) -> Self {
+        Self { task, caller, since: Instant::now(), runs: RunHistory::new(kind) }
     }
 }
 
 enum HeldStage {
-    /// It waits for its caller's share.
+    /// It waits for its caller's share of the decide task.
     Paced,
-    /// It waits for a rehearsal, which must see the entry with this `seq`.
-    Unrehearsed(u64),
-    Rehearsing,
-    /// It is to be decided at once.
-    Granted(WorkGrant),
+    /// It waits for the worker, until this time at least.
+    Queued(Instant),
+    /// Its journal has begun, and its run waits until the entry with this `seq` is applied.
+    Pinning(u64),
+    Running,
+    /// It is to be decided at this time.
+    Granted(WorkGrant, Instant),
 }
 
 /// What the epoch is to do next.
 pub(super) enum CallerTurn {
+    /// Decide the command, and end its journal if it has one.
     Decide(Box<HeldCommand>, WorkGrant),
-    Rehearse(Arc<Command>, oneshot::Sender<Rehearsal>),
+    BeginJournal(Arc<Command>, WriteHold),
+    Run(RunOrder),
 }
 
 /// What deciding a command took.
@@ -85,7 +87,6 @@ pub(super) enum CallerTurn {
 pub(super) struct CommandCost {
     pub(super) time: Duration,
     pub(super) effect_bytes: usize,
-    pub(super) is_rehearsed: bool,
 }
 
 struct CallerAccount {
@@ -107,9 +108,9 @@ pub(super) struct CallerQueue {
     /// When the held commands go ahead of new ones.
     overdue_at: Option<Instant>,
     contended_until: Option<Instant>,
-    rehearsal: Option<oneshot::Receiver<Rehearsal>>,
-    /// The `seq` of the entry with the last rehearsed command.
-    rehearsed_seq: u64,
+    worker: DetachedWorker,
+    /// The storage error that a run has met.
+    failure: Option<Error>,
 }
 
 impl CallerQueue {
@@ -152,38 +153,79 @@ impl CallerQueue {
             return Some((task, self.choose_grant(Some(&caller))));
         }
         if self.has_capacity(&caller, task.bytes) {
-            self.hold(HeldCommand::new(task, caller), HeldStage::Paced);
+            self.hold(HeldCommand::new(task, caller, CallerKind::User), HeldStage::Paced);
             return None;
         }
-        let is_denied = self.find_turn(&caller, now) > now;
-        Some((task, if is_denied { WorkGrant::Denied } else { self.choose_grant(Some(&caller)) }))
+        let wait = self.find_turn(&caller, now) - now;
+        let grant = if wait.is_zero() {
+            self.choose_grant(Some(&caller))
+        } else {
+            WorkGrant::Denied(deny_for(wait))
+        };
+        Some((task, grant))
     }
 
     /// The grant for the first try of a command.
     pub(super) fn choose_grant(&self, caller: Option<&str>) -> WorkGrant {
-        let awaits_rehearsal = |(held, stage): &(HeldCommand, HeldStage)| {
+        let awaits_worker = |(held, stage): &(HeldCommand, HeldStage)| {
             !matches!(stage, HeldStage::Paced) && Some(&*held.caller) == caller
         };
-        if caller.is_some() && self.held.iter().any(awaits_rehearsal) {
+        if caller.is_some() && self.held.iter().any(awaits_worker) {
             // Most of a burst would run out of its grant as well.
             WorkGrant::Minimal
-        } else if self.contended_until.is_some_and(|until| until > Instant::now()) {
+        } else if self.is_contended(Instant::now()) {
             WorkGrant::Small
         } else {
             WorkGrant::Large
         }
     }
 
-    /// Holds a command that ran out of its grant when the entries up to `seq` were decided.
-    pub(super) fn defer(&mut self, held: HeldCommand, seq: u64) {
-        let may_wait =
-            held.rehearsals < REHEARSALS_MAX && self.has_capacity(&held.caller, held.task.bytes);
-        let stage = if may_wait {
-            HeldStage::Unrehearsed(seq)
+    fn is_contended(&self, time: Instant) -> bool {
+        self.contended_until.is_some_and(|until| until > time)
+    }
+
+    /// Queues a command for the worker.
+    pub(super) fn defer(&mut self, held: HeldCommand) {
+        let now = Instant::now();
+        let stage = if self.has_capacity(&held.caller, held.task.bytes) {
+            HeldStage::Queued(now)
         } else {
-            HeldStage::Granted(WorkGrant::Denied)
+            HeldStage::Granted(WorkGrant::Denied(deny_for(Duration::ZERO)), now)
         };
         self.hold(held, stage);
+    }
+
+    /// Notes that the journal of `held` has ended, and returns how long its run took.
+    pub(super) fn end_run(&mut self, held: &mut HeldCommand) -> Option<Duration> {
+        let began = held.runs.began.take()?;
+        if held.runs.is_holding() {
+            held.runs.held_for += began.elapsed();
+            self.charge_exclusive(began);
+        }
+        Some(held.runs.ran_for)
+    }
+
+    /// Queues a command again whose run took `last_run` and has conflicted.
+    pub(super) fn retry(&mut self, mut held: HeldCommand, hold: WriteHold, last_run: Duration) {
+        let (now, has_held) = (Instant::now(), held.runs.is_holding());
+        let due = if !held.runs.escalate(hold, last_run) {
+            Err(DenialReason::Conflicts)
+        } else if has_held {
+            Ok(now)
+        } else {
+            self.worker.find_exclusive_turn(held.runs.kind, true)
+        };
+        let deny = |reason| HeldStage::Granted(WorkGrant::Denied(reason), now);
+        self.hold(held, due.map_or_else(deny, HeldStage::Queued));
+    }
+
+    /// Charges the time from `began` until now, during which other writes have waited.
+    pub(super) fn charge_exclusive(&mut self, began: Instant) {
+        self.worker.charge_exclusive(began);
+        // The waiting writers could not show that they are still there.
+        if self.is_contended(began) {
+            self.contended_until = Some(Instant::now() + CONTENTION_HOLDS_FOR);
+        }
     }
 
     fn has_capacity(&self, caller: &str, bytes: usize) -> bool {
@@ -216,15 +258,9 @@ impl CallerQueue {
         self.accounts.entry(caller.to_owned()).or_insert(CallerAccount { paid_at: now, turn: 0 })
     }
 
-    /// Charges a client's command to `caller`, if it has a share. The entries up to `seq` are
-    /// decided.
-    pub(super) fn charge(&mut self, caller: Option<&str>, cost: CommandCost, seq: u64) {
-        let time = if cost.is_rehearsed {
-            self.rehearsed_seq = seq;
-            cost.time
-        } else {
-            cost.time.min(UNREHEARSED_TIME_MAX)
-        };
+    /// Charges a client's command to `caller`, if it has a share.
+    pub(super) fn charge(&mut self, caller: Option<&str>, cost: CommandCost) {
+        let time = cost.time.min(CHARGED_TIME_MAX);
         let bytes = u32::try_from(cost.effect_bytes.saturating_sub(FREE_BYTES)).unwrap_or(u32::MAX);
         let (now, charged) = (Instant::now(), time.saturating_sub(FREE_TIME) + BYTE_TIME * bytes);
         if charged.is_zero() {
@@ -247,35 +283,43 @@ impl CallerQueue {
         (now + account.paid_at.saturating_duration_since(now + CREDIT)).min(until).max(now)
     }
 
+    /// Whether another run can begin.
+    fn is_worker_free(&self) -> bool {
+        self.worker.is_idle() && self.held.iter().all(|(held, _)| held.runs.began.is_none())
+    }
+
     /// When the next held command is due, and its index.
     fn find_next(&self, applied_seq: u64, now: Instant) -> Option<(Instant, usize)> {
-        let is_rehearsed = |it: &(_, HeldStage)| matches!(it.1, HeldStage::Granted(_));
-        let is_free = self.rehearsal.is_none()
-            && applied_seq >= self.rehearsed_seq
-            && !self.held.iter().any(is_rehearsed);
+        let is_free = self.is_worker_free();
         let dues = self.held.iter().enumerate().filter_map(|(index, (held, stage))| {
-            let expiry = (held.since + HOLD_MAX).max(now);
+            let (expiry, is_retry) = (held.since + HOLD_MAX, held.runs.count > 0);
             let due = match stage {
-                HeldStage::Rehearsing => return None,
-                HeldStage::Granted(_) => now,
-                HeldStage::Unrehearsed(seq) if !is_free || applied_seq < *seq => expiry,
-                HeldStage::Unrehearsed(_) | HeldStage::Paced => {
-                    self.find_turn(&held.caller, now).min(expiry)
-                }
+                HeldStage::Granted(_, due) => *due,
+                HeldStage::Pinning(seq) if applied_seq >= *seq => now,
+                HeldStage::Pinning(_) | HeldStage::Running => held.runs.deadline()?,
+                HeldStage::Queued(due) if is_retry => is_free.then_some(*due)?,
+                HeldStage::Queued(_) => match self.worker.find_turn(&held.caller, now) {
+                    // Waiting would not help.
+                    turn if turn > expiry => now,
+                    turn if is_free => turn,
+                    _ => expiry,
+                },
+                HeldStage::Paced => self.find_turn(&held.caller, now).min(expiry),
             };
-            Some((due, self.accounts.get(&held.caller).map_or(0, |it| it.turn), index))
+            let turn = self.accounts.get(&held.caller).map_or(0, |it| it.turn);
+            Some((due.max(now), !is_retry, turn, index))
         });
-        dues.min().map(|(due, _, index)| (due, index))
+        dues.min().map(|(due, .., index)| (due, index))
     }
 
     /// Waits until [`CallerQueue::take_turn`] has something to do. Cancel-safe.
     pub(super) async fn wait_for_turn(&mut self, applied_seq: u64) {
         let now = Instant::now();
         let due = self.find_next(applied_seq, now).map(|(due, _)| due);
-        if due != Some(now) {
+        if due != Some(now) && self.failure.is_none() {
             tokio::select! {
                 biased;
-                result = receive(&mut self.rehearsal) => self.finish_rehearsal(result),
+                end = self.worker.wait_for_end() => self.finish_run(end),
                 () = at(due) => {}
             }
         }
@@ -283,41 +327,88 @@ impl CallerQueue {
         tokio::task::yield_now().await;
     }
 
-    fn finish_rehearsal(&mut self, result: Rehearsal) {
-        self.rehearsal = None;
-        let mut stages = self.held.iter_mut().map(|(_, stage)| stage);
-        if let Some(stage) = stages.find(|stage| matches!(stage, HeldStage::Rehearsing)) {
-            *stage = HeldStage::Granted(WorkGrant::Rehearsed(result));
-        }
+    fn finish_run(&mut self, end: RunEnd) {
+        let now = Instant::now();
+        let is_contended = self.is_contended(now);
+        let mut held = self.held.iter_mut();
+        let Some((held, stage)) = held.find(|it| matches!(it.1, HeldStage::Running)) else {
+            return;
+        };
+        held.runs.ran_for = held.runs.began.map_or(Duration::ZERO, |began| now - began);
+        let granted = match end {
+            RunEnd::Finished(Ok(run)) if run.is_large() && !held.runs.is_holding() => {
+                let due = self.worker.find_exclusive_turn(held.runs.kind, is_contended);
+                due.map(|due| (WorkGrant::Detached(run), due))
+            }
+            RunEnd::Finished(Ok(run)) => Ok((WorkGrant::Detached(run), now)),
+            RunEnd::Finished(Err(error)) => {
+                self.failure = Some(error);
+                return;
+            }
+            RunEnd::Abandoned => Err(deny_for(Duration::ZERO)),
+        };
+        let (grant, due) = granted.unwrap_or_else(|reason| (WorkGrant::Denied(reason), now));
+        *stage = HeldStage::Granted(grant, due);
     }
 
-    /// Takes the next turn that is due. The entries up to `applied_seq` are applied.
-    pub(super) fn take_turn(&mut self, applied_seq: u64) -> Option<CallerTurn> {
-        match self.rehearsal.as_mut().map(oneshot::Receiver::try_recv) {
-            None | Some(Err(TryRecvError::Empty)) => {}
-            // A rehearsal whose thread could not start has saved nothing.
-            Some(result) => self.finish_rehearsal(result.unwrap_or_default()),
+    /// Takes the next turn that is due. The entries up to `applied_seq` are applied, and those up
+    /// to `decided_seq` are decided.
+    ///
+    /// # Errors
+    /// When the storage has failed during a run.
+    pub(super) fn take_turn(
+        &mut self,
+        applied_seq: u64,
+        decided_seq: u64,
+    ) -> Result<Option<CallerTurn>, Error> {
+        if let Some(end) = self.worker.poll_end() {
+            self.finish_run(end);
         }
-        let now = Instant::now();
-        let (_, index) = self.find_next(applied_seq, now).filter(|(due, _)| *due <= now)?;
-        let (mut held, stage) = self.held.remove(index)?;
+        if let Some(error) = self.failure.take() {
+            return Err(error);
+        }
+        let (now, is_free) = (Instant::now(), self.is_worker_free());
+        let next = self.find_next(applied_seq, now).filter(|(due, _)| *due <= now);
+        let Some((index, (mut held, stage))) =
+            next.and_then(|(_, at)| Some((at, self.held.remove(at)?)))
+        else {
+            return Ok(None);
+        };
+        let wait = self.worker.find_turn(&held.caller, now) - now;
         let grant = match stage {
-            HeldStage::Granted(grant) => grant,
-            _ if held.since + HOLD_MAX <= now => WorkGrant::Denied,
+            HeldStage::Granted(grant, _) => grant,
+            HeldStage::Paced if held.since + HOLD_MAX <= now => {
+                WorkGrant::Denied(deny_for(Duration::ZERO))
+            }
             HeldStage::Paced => {
                 self.count_turn(&held.caller);
                 self.choose_grant(Some(&held.caller))
             }
-            HeldStage::Unrehearsed(_) | HeldStage::Rehearsing => {
+            HeldStage::Queued(_) if is_free && (wait.is_zero() || held.runs.count > 0) => {
                 self.count_turn(&held.caller);
-                let ((sender, result), command) = (oneshot::channel(), held.task.command.clone());
-                held.rehearsals += 1;
-                self.rehearsal = Some(result);
-                self.held.insert(index, (held, HeldStage::Rehearsing));
-                return Some(CallerTurn::Rehearse(command, sender));
+                (held.runs.count, held.runs.began) = (held.runs.count + 1, Some(now));
+                let turn =
+                    CallerTurn::BeginJournal(held.task.command.clone(), held.runs.hold.clone());
+                self.held.insert(index, (held, HeldStage::Pinning(decided_seq)));
+                return Ok(Some(turn));
+            }
+            HeldStage::Queued(_) => WorkGrant::Denied(deny_for(wait)),
+            HeldStage::Pinning(seq) if applied_seq >= seq => {
+                let order = self.worker.start(held.task.command.clone(), &held.caller, &held.runs);
+                self.held.insert(index, (held, HeldStage::Running));
+                return Ok(Some(CallerTurn::Run(order)));
+            }
+            HeldStage::Pinning(_) | HeldStage::Running => {
+                self.worker.cancel();
+                let is_holding = held.runs.is_holding();
+                WorkGrant::Denied(if is_holding {
+                    DenialReason::Conflicts
+                } else {
+                    DenialReason::TooSlow
+                })
             }
         };
-        Some(CallerTurn::Decide(Box::new(held), grant))
+        Ok(Some(CallerTurn::Decide(Box::new(held), grant)))
     }
 
     /// Notes that the held commands have had their chance, and that other commands come next.
@@ -335,17 +426,9 @@ impl CallerQueue {
         self.open_account(caller).turn = self.turns;
     }
 
-    /// Gives up all held commands, oldest first.
+    /// Gives up all held commands, oldest first, and cancels the run.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = PendingCommand> + use<> {
         std::mem::take(self).held.into_iter().map(|(held, _)| held.task)
-    }
-}
-
-/// The result of the running rehearsal; never, if there is none.
-async fn receive(rehearsal: &mut Option<oneshot::Receiver<Rehearsal>>) -> Rehearsal {
-    match rehearsal {
-        Some(result) => result.await.unwrap_or_default(),
-        None => std::future::pending().await,
     }
 }
 

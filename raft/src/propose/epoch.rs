@@ -2,9 +2,10 @@
 //! 3).
 
 use std::collections::{HashMap, VecDeque};
+use std::time::Duration;
 
 use aerodb_engine::decide::{
-    CommandNumber, CommandVerdict, Decider, Rehearsal, SharedVerdict, WorkGrant,
+    CommandDeferral, CommandNumber, CommandVerdict, Decider, DetachedRun, SharedVerdict, WorkGrant,
 };
 use aerodb_engine::{Error, planted};
 use aerodb_proto::{NumberRange, Outcome};
@@ -19,6 +20,7 @@ use super::batch_delay::BatchDelay;
 use super::bulk_queue::{BulkQueue, bulk_weight};
 use super::caller_queue::{CallerQueue, CallerTurn, CommandCost, HeldCommand, OVERDUE_TURNS_TIME};
 use super::pipeline_depth::PipelineDepth;
+use super::worker::RunOrder;
 use super::{
     AttemptId, IntakeQueue, PendingCommand, ProposeResult, ProposerContext, ProposerControl, at,
     refusals,
@@ -51,6 +53,15 @@ struct InFlightEntry {
     result: CommitReceiver,
 }
 
+/// A large write that is decided and not applied yet.
+struct LargeCommit {
+    seq: u64,
+    began: Instant,
+    bytes: usize,
+    runs: u32,
+    held_for: Duration,
+}
+
 /// The attempts seen in this term, by session and number.
 pub(super) type SeenAttempts = HashMap<(u64, u64), u32>;
 
@@ -62,6 +73,10 @@ pub(super) struct Epoch<'a> {
     waiting: &'a mut VecDeque<PendingCommand>,
     seen: &'a mut SeenAttempts,
     callers: CallerQueue,
+    /// Commands that wait for the end of a run's hold, in order.
+    blocked: Vec<PendingCommand>,
+    /// Nothing is decided until this large write is applied.
+    large_commit: Option<LargeCommit>,
     /// Commands in the entry under construction.
     building: Vec<(PendingCommand, Outcome)>,
     /// The weight of the bulk commands among them.
@@ -99,6 +114,8 @@ impl<'a> Epoch<'a> {
             waiting,
             seen,
             callers: CallerQueue::default(),
+            blocked: Vec::new(),
+            large_commit: None,
             building: Vec::new(),
             building_bulk: 0,
             in_flight: VecDeque::new(),
@@ -169,7 +186,10 @@ impl<'a> Epoch<'a> {
     }
 
     fn takes(&self) -> bool {
-        self.end.is_none() && !self.paused && self.in_flight.len() < self.depth.allowed()
+        self.end.is_none()
+            && !self.paused
+            && self.large_commit.is_none()
+            && self.in_flight.len() < self.depth.allowed()
     }
 
     /// The weight of the bulk commands that are decided and not applied.
@@ -225,39 +245,88 @@ impl<'a> Epoch<'a> {
         Ok(())
     }
 
-    /// Decides one held command or starts its rehearsal. False if none is due.
+    /// Takes the next step for one held command. False if none is due.
     async fn take_turn(&mut self) -> Result<bool, Error> {
-        let turn = self.callers.take_turn(self.applied_seq);
+        let turn = self.callers.take_turn(self.applied_seq, self.decider.decided_seq())?;
         let is_taken = turn.is_some();
         match turn {
             None => {}
-            Some(CallerTurn::Rehearse(command, result)) => {
-                let (engine, now_ms) = (self.parts.engine.clone(), self.parts.clock.now_ms());
-                let mut secret = [0; 32];
-                (self.parts.random)(&mut secret);
-                let rehearse = move || {
-                    // Sending fails if the epoch has ended meanwhile.
-                    drop(result.send(Rehearsal::run(&engine, &command, now_ms, secret)));
-                };
-                self.parts.spawner.low_priority("rehearsal", Box::new(rehearse));
+            Some(CallerTurn::BeginJournal(command, hold)) => {
+                self.decider.begin_journal(&command, hold)
             }
-            Some(CallerTurn::Decide(mut held, grant)) => {
-                if self.is_full_for(&held.task) {
-                    self.hand_over().await;
-                }
-                held.task.taken = Instant::now();
-                match self.evaluate(&held.task, grant)?.verdict {
-                    Some(verdict) => {
-                        if let Some(again) = self.conclude(held.task, verdict) {
-                            self.waiting.push_front(again);
-                        }
-                    }
-                    None => self.callers.defer(*held, self.decider.decided_seq()),
-                }
-            }
+            Some(CallerTurn::Run(order)) => self.start_run(order),
+            Some(CallerTurn::Decide(held, grant)) => self.decide_held(*held, grant).await?,
         }
         self.callers.end_turn();
         Ok(is_taken)
+    }
+
+    fn start_run(&self, order: RunOrder) {
+        let RunOrder { command, is_low_priority, is_cancelled, result } = order;
+        let (engine, now_ms) = (self.parts.engine.clone(), self.parts.clock.now_ms());
+        let mut secret = [0; 32];
+        (self.parts.random)(&mut secret);
+        let run = move || {
+            // Sending fails if the epoch has ended meanwhile.
+            drop(result.send(DetachedRun::run(&engine, &command, (now_ms, secret), is_cancelled)));
+        };
+        self.parts.spawner.on_demand("detached", is_low_priority, Box::new(run));
+    }
+
+    async fn decide_held(&mut self, mut held: HeldCommand, grant: WorkGrant) -> Result<(), Error> {
+        let is_large = is_large(&grant);
+        if is_large || self.is_full_for(&held.task) {
+            self.hand_over().await;
+        }
+        let last_run = self.callers.end_run(&mut held);
+        let began = Instant::now();
+        held.task.taken = began;
+        let verdict = self.evaluate(&held.task, grant)?;
+        if last_run.is_some() {
+            self.decider.end_journal();
+            for task in self.blocked.drain(..).rev() {
+                self.waiting.push_front(task);
+            }
+        }
+        match verdict {
+            Ok(verdict) => {
+                let is_proposed = matches!(verdict, CommandVerdict::Proposed(_));
+                if let Some(again) = self.conclude(held.task, verdict) {
+                    self.waiting.push_front(again);
+                }
+                if is_large && is_proposed {
+                    let (seq, bytes) = (self.decider.next_seq(), self.decider.building_bytes());
+                    let (runs, held_for) = (held.runs.count, held.runs.held_for);
+                    self.large_commit = Some(LargeCommit { seq, began, bytes, runs, held_for });
+                    self.building_bulk += bytes;
+                    self.hand_over().await;
+                }
+            }
+            Err(CommandDeferral::Conflict(hold)) => {
+                self.callers.retry(held, hold, last_run.unwrap_or_default());
+            }
+            Err(CommandDeferral::Expensive(_, kind)) => {
+                held.runs.kind = kind;
+                self.callers.defer(held);
+            }
+            Err(CommandDeferral::Held) => self.blocked.push(held.task),
+        }
+        Ok(())
+    }
+
+    /// Resumes deciding if the large write is applied.
+    fn end_large_commit(&mut self) {
+        let applied_seq = self.applied_seq;
+        let Some(commit) = self.large_commit.take_if(|it| it.seq <= applied_seq) else { return };
+        self.callers.charge_exclusive(commit.began);
+        tracing::info!(
+            event = "large_write_applied",
+            bytes = commit.bytes,
+            runs = commit.runs,
+            held_ms = commit.held_for.as_millis() as u64,
+            pause_ms = commit.began.elapsed().as_millis() as u64,
+            "a large write was applied"
+        );
     }
 
     /// Decides or holds one command; gives it back when the entry under construction must be handed
@@ -292,13 +361,20 @@ impl<'a> Epoch<'a> {
             None => Some((task, self.callers.choose_grant(None))),
         };
         let Some((task, grant)) = admitted else { return Ok(None) };
-        let SharedVerdict { verdict, holder } = self.evaluate(&task, grant)?;
-        let Some(verdict) = verdict else {
-            let held = HeldCommand::new(task, holder.unwrap_or_default());
-            self.callers.defer(held, self.decider.decided_seq());
-            return Ok(None);
-        };
-        Ok(self.conclude(task, verdict))
+        // The resends of an unnumbered command could not be told from other commands in the queue.
+        let grant = if place.session == 0 { WorkGrant::Whole } else { grant };
+        Ok(match self.evaluate(&task, grant)? {
+            Ok(verdict) => self.conclude(task, verdict),
+            Err(CommandDeferral::Expensive(caller, kind)) => {
+                self.callers.defer(HeldCommand::new(task, caller, kind));
+                None
+            }
+            // Only a run can conflict.
+            Err(CommandDeferral::Held | CommandDeferral::Conflict(_)) => {
+                self.blocked.push(task);
+                None
+            }
+        })
     }
 
     /// Decides a command within `grant`, and charges its caller.
@@ -306,23 +382,25 @@ impl<'a> Epoch<'a> {
         &mut self,
         task: &PendingCommand,
         grant: WorkGrant,
-    ) -> Result<SharedVerdict, Error> {
+    ) -> Result<Result<CommandVerdict, CommandDeferral>, Error> {
         let AttemptId { session, number, attempt } = task.attempt_id;
         let number = (session != 0).then_some(CommandNumber {
             session,
             number,
             first_attempt: attempt <= 1,
         });
-        let is_rehearsed = matches!(grant, WorkGrant::Rehearsed(_));
+        // A large write is charged as exclusive time.
+        let is_charged = task.command.caller.is_some() && !is_large(&grant);
         let (began, bytes_before) = (Instant::now(), self.decider.building_bytes());
         let now_ms = self.parts.clock.now_ms();
-        let decided = self.decider.decide_within(number, &task.command, now_ms, grant)?;
-        if task.command.caller.is_some() {
+        let SharedVerdict { verdict, holder } =
+            self.decider.decide_within(number, &task.command, now_ms, grant)?;
+        if is_charged {
             let effect_bytes = self.decider.building_bytes() - bytes_before;
-            let cost = CommandCost { time: began.elapsed(), effect_bytes, is_rehearsed };
-            self.callers.charge(decided.holder.as_deref(), cost, self.decider.decided_seq());
+            self.callers
+                .charge(holder.as_deref(), CommandCost { time: began.elapsed(), effect_bytes });
         }
-        Ok(decided)
+        Ok(verdict)
     }
 
     /// Acts on `verdict`. Gives the command back if the entry under construction is full.
@@ -412,6 +490,7 @@ impl<'a> Epoch<'a> {
                 self.pace_bulk(&entry, held);
                 self.applied_seq = entry.seq;
                 self.decider.applied(entry.seq);
+                self.end_large_commit();
                 self.forget_acknowledged();
                 if let Some(took) = self.depth.single_entry_latency() {
                     self.gather.answered(entry.tasks.len(), took);
@@ -500,6 +579,7 @@ impl<'a> Epoch<'a> {
         let building = std::mem::take(&mut self.building);
         self.take_again(building);
         self.again.extend(self.answers.drain(..).map(|(_, task, _)| task));
+        self.again.append(&mut self.blocked);
         self.again.extend(self.callers.take_all());
         for task in self.again.drain(..).rev() {
             self.waiting.push_front(task);
@@ -516,6 +596,10 @@ impl<'a> Epoch<'a> {
         self.parts.metrics.entries_in_flight.set(0);
         self.take_back();
     }
+}
+
+fn is_large(grant: &WorkGrant) -> bool {
+    matches!(grant, WorkGrant::Detached(run) if run.is_large())
 }
 
 /// The result of the oldest entry in flight; never, when there is none.

@@ -18,6 +18,7 @@ mod intake;
 mod pipeline_depth;
 mod refusals;
 mod task;
+mod worker;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

@@ -20,9 +20,14 @@ pub trait Spawner: Send + Sync + 'static {
     /// Runs a future to completion on a dedicated thread, where it may block.
     fn dedicated(&self, name: &'static str, work: BoxFuture<'static, ()>);
 
-    /// Runs blocking work on a thread of its own that yields the CPU to all others. The work is
-    /// dropped if no thread can be started.
-    fn low_priority(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) {
+    /// Runs blocking work that a request has asked for on a new thread. With `is_low_priority`, it
+    /// yields the CPU to all others. The work is dropped if no thread can be started.
+    fn on_demand(
+        &self,
+        name: &'static str,
+        _is_low_priority: bool,
+        work: Box<dyn FnOnce() + Send>,
+    ) {
         self.dedicated(name, Box::pin(async move { work() }));
     }
 
@@ -88,15 +93,17 @@ impl Spawner for ThreadSpawner {
         self.start_thread(name, body).expect("a thread can be started");
     }
 
-    fn low_priority(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) {
-        let lowered = move || {
-            // This affects only the new thread. If it fails, the work runs at normal priority.
-            let _ = rustix::process::setpriority_process(None, NICENESS);
+    fn on_demand(&self, name: &'static str, is_low_priority: bool, work: Box<dyn FnOnce() + Send>) {
+        let body = move || {
+            if is_low_priority {
+                // This affects only the new thread. If it fails, the work runs at normal priority.
+                let _ = rustix::process::setpriority_process(None, NICENESS);
+            }
             work();
         };
         // Users' requests start these threads, so a failure must not stop the node.
-        if let Err(error) = self.start_thread(name, lowered) {
-            tracing::warn!(%error, thread = name, "cannot start a low-priority thread");
+        if let Err(error) = self.start_thread(name, body) {
+            tracing::warn!(%error, thread = name, "cannot start a thread");
         }
     }
 

@@ -80,7 +80,8 @@ fn hash_password(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult
         return Err(crate::SqlError::limit("54000", "bcrypt_cost_max", BCRYPT_COST_MAX));
     }
     let session = &mut *context.session;
-    session.host.charge_hashing(BCRYPT_ROUND_STEPS << cost, &mut session.meter)?;
+    session.host.check_interrupt()?;
+    session.meter.spend(BCRYPT_ROUND_STEPS << cost)?;
     let hash = bcrypt::hash_with_salt(a[0].bytes(), cost, salt)
         .map_err(|error| error!("39000", "crypt failed: {error}"))?
         .format_for_version(bcrypt::Version::TwoA);

@@ -165,7 +165,8 @@ fn stretch_key<D: Digest>(
     let chunk = seed.repeat(CHUNK_BYTES.div_ceil(seed.len()));
     let (mut key, mut padding) = (Vec::<u8>::new(), Vec::<u8>::new());
     while key.len() < key_bytes {
-        session.host.charge_hashing(count / BYTES_PER_STEP, &mut session.meter)?;
+        session.host.check_interrupt()?;
+        session.meter.spend(count / BYTES_PER_STEP)?;
         let mut hasher = D::new_with_prefix(&padding);
         for start in (0..count).step_by(chunk.len()) {
             hasher.update(&chunk[..chunk.len().min(count - start)]);

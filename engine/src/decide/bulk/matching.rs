@@ -7,8 +7,9 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use aerodb_proto::BulkWrite;
+use aerodb_proto::{BulkWrite, Candidate};
 
+use crate::credential::AccessOperation;
 use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection};
 use crate::decide::overlay::{FETCHED_MAX, Overlay};
 use crate::decide::{recent_changes, refusal};
@@ -17,6 +18,7 @@ use crate::filter::Filter;
 use crate::index::{CompiledIndex, EntryRoles, IndexScan};
 use crate::matcher::FilterMatcher;
 use crate::state::{self, INDEX, META, keys};
+use crate::view::QueryError;
 use crate::work::{WorkExceeded, WorkMeter};
 
 /// Limit of events to check since the search; above it the search is repeated.
@@ -32,7 +34,50 @@ pub(super) struct MatchingIds {
     pub(super) more: bool,
 }
 
-pub(super) fn matching_ids(
+/// The documents that match `filter` and that the caller may apply `operation` to. A search stops
+/// once it has found more than `max`.
+pub(super) fn find_permitted(
+    writer: &OverlayWriter<'_>,
+    (to, operation): (&TargetCollection, AccessOperation),
+    bulk: &BulkWrite,
+    (filter, max): (&Filter, usize),
+) -> Result<MatchingIds, DecideError> {
+    let recheck = || {
+        let MatchingIds { ids, more } = matching_ids(writer, to, bulk, filter)?;
+        Ok(MatchingIds { ids: writer.keep_permitted(to, ids, operation)?, more })
+    };
+    let Some(state) = &writer.overlay.detached else { return recheck() };
+    state.snapshot.record_filter(to.id, filter);
+    // The receiving node's search is reused if it is complete and recent, because it could also
+    // narrow by SQL predicates.
+    if !bulk.more {
+        match recheck() {
+            Err(DecideError::Refused(refused)) if refused.code == "prepared_too_early" => {}
+            found => return found,
+        }
+    }
+    let Some(collection) = writer.overlay.catalog().by_id(to.id) else { return recheck() };
+    let (mut ids, mut failure) = (BTreeSet::new(), None);
+    let mut visit = |candidate: Candidate| {
+        match writer.keep_permitted(to, BTreeSet::from([candidate.id]), operation) {
+            Ok(permitted) => ids.extend(permitted),
+            Err(stop) => failure = Some(stop),
+        }
+        writer.allow_work_for(ids.len());
+        failure.is_none() && ids.len() <= max
+    };
+    let is_cancelled = state.snapshot.watch_cancellation();
+    let searched =
+        state.view.visit_matches(collection, (filter.clone(), max + 1), &is_cancelled, &mut visit);
+    match (searched, failure) {
+        (Err(QueryError::Storage(error)), _) => Err(error.into()),
+        (_, Some(stop)) => Err(stop),
+        (Err(other), None) => Err(refusal("query_too_expensive", other.to_string()).into()),
+        (Ok(()), None) => Ok(MatchingIds { ids, more: false }),
+    }
+}
+
+fn matching_ids(
     writer: &OverlayWriter<'_>,
     to: &TargetCollection,
     bulk: &BulkWrite,

@@ -252,7 +252,7 @@ fn lose(
 fn precedes_restriction(refusal: &Refusal) -> bool {
     match &refusal.sql {
         Some(sql) => !matches!(sql.sqlstate.get(..2), Some("23" | "53" | "54")),
-        // The command may be decided again with a larger grant of work.
+        // The command may be run again with a larger grant of work.
         None => refusal.code == "query_too_expensive",
     }
 }

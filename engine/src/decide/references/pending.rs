@@ -72,6 +72,14 @@ impl PendingReferrers {
         staged
     }
 
+    pub(in crate::decide) fn take_staged(&mut self) -> Vec<ReferenceEntry> {
+        std::mem::take(&mut self.staged)
+    }
+
+    pub(in crate::decide) fn shrink(&mut self) {
+        self.decided.shrink_to_fit();
+    }
+
     pub(in crate::decide) fn discard(&mut self) {
         self.staged.clear();
     }

@@ -11,7 +11,7 @@ use aerodb_sql::{
 };
 
 use super::constraints::StatementWrites;
-use super::shares::{ACCESS_STEPS_MAX, SCAN_STEPS_MAX};
+use super::shares::ACCESS_STEPS_MAX;
 use super::source::AppliedState;
 use crate::body;
 use crate::credential::AccessOperation;
@@ -193,7 +193,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
     ) -> SqlResult<T> {
         let earlier_steps = meter.steps();
         let result = self.attempt(|host| read(host, meter))?;
-        let available = SCAN_STEPS_MAX - self.writer.overlay.sql.budget.scan_steps;
+        let available = self.writer.overlay.sql.budget.count_scan_steps_left();
         let added = self.extend_budget((meter.steps() - earlier_steps).min(available), meter);
         self.writer.overlay.sql.budget.scan_steps += added;
         Ok(result)
@@ -419,16 +419,6 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     fn enqueue_broadcast(&mut self, message: &aerodb_sql::ChannelMessage<'_>) -> SqlResult<()> {
         self.attempt(|host| host.queue_broadcast(message))
-    }
-
-    fn charge_hashing(&mut self, steps: usize, meter: &mut SqlMeter) -> SqlResult<()> {
-        let writer = &mut *self.writer;
-        let caller = super::shares::identify(writer.who, writer.caller, self.request.is_some());
-        let super::SqlState { shares, budget, .. } = &mut writer.overlay.sql;
-        if budget.grant_hashing(shares, caller, steps as u64, writer.stamp.time_ms) {
-            return Ok(());
-        }
-        meter.spend(steps)
     }
 
     fn enqueue_request(&mut self, request: HttpRequest) -> SqlResult<i64> {

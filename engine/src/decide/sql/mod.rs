@@ -35,6 +35,7 @@ use crate::credential::{AccessOperation, Principal};
 use crate::sql::{NoticeLog, SqlOutput, SqlRandom, SqlSchema, WRITE_RESULT_BYTES_MAX, execute};
 use host::OverlayHost;
 pub use outbox::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
+pub(super) use shares::identify;
 use shares::{CommandBudget, SqlShares};
 
 /// Steps of the command's `WorkMeter` that take as long as one SQL step.
@@ -81,6 +82,12 @@ impl SqlState {
         self.skips_triggers = command.skips_triggers;
         // The leader paces expiry itself, and a refusal would keep documents.
         self.budget.is_exempt = matches!(command.op, Some(Op::Expire(_)));
+    }
+
+    /// Takes over what the SQL of a detached run has left for the end of its command.
+    pub(super) fn adopt(&mut self, run: Self) {
+        let (random, shares) = (self.random.take(), std::mem::take(&mut self.shares));
+        *self = Self { random, shares, catalog_effects: Vec::new(), ..run };
     }
 
     /// Adds the allowance for rows of a native write to the command's budget.
@@ -137,11 +144,13 @@ fn with_host<T>(
 ) -> Result<T, DecideError> {
     let caller = shares::identify(writer.who, writer.caller, request.is_some());
     let now_ms = writer.stamp.time_ms;
+    let detached_limits = writer.overlay.detached.as_ref().map(|state| state.sql_limits);
     let SqlState { shares, budget, .. } = &mut writer.overlay.sql;
+    budget.detached_limits = detached_limits;
     let steps_max = budget.begin_run(shares, caller, now_ms);
     let earlier_added_steps = budget.added_steps;
     let steps_max = steps_max.min(writer.meter.remaining() / WORK_STEPS_PER_SQL_STEP);
-    let limits = SqlLimits { steps_max, ..SqlLimits::WRITING };
+    let limits = SqlLimits { steps_max, ..budget.limits() };
     let schema = writer.overlay.catalog().sql().clone();
     let (statement_start, guard) = (writer.overlay.statement_start(), writer.guard);
     let mut host = OverlayHost::new(writer, &schema, request);

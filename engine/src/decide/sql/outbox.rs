@@ -28,8 +28,7 @@ pub const SQL_BROADCAST_JOB: &str = "sql_broadcast";
 const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];
 /// The size of one job.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
-/// The requests of one command, and those that each row of a native write adds.
-const COMMAND_REQUESTS_MAX: u64 = 2_000;
+/// The requests that each row of a native write adds to those of its command.
 const ROW_REQUESTS_MAX: u64 = 2;
 /// The permanently failed jobs that the API's worker retains. They do not count as backlog.
 const FAILED_JOBS_MAX: u64 = 1_000;
@@ -39,6 +38,9 @@ const BACKLOG_BYTES_MAX: u64 = (1 << 30) + FAILED_JOBS_MAX * REQUEST_BYTES_MAX a
 const TIMEOUT_MS_MAX: i64 = 30_000;
 /// The ID that SQL gets for a request is the revision times this, plus the request's position.
 const IDS_PER_REVISION: u64 = 100_000;
+/// Added to the IDs of a detached run. Its provisional revision may be that of an ordinary command,
+/// but never that of another run that commits.
+const DETACHED_ID_BASE: u64 = 1 << 52;
 
 fn exceed_limit(message: String) -> HostError {
     SqlError::new("54000", message).with_kind(ErrorKind::Limit).into()
@@ -103,7 +105,9 @@ impl OverlayHost<'_, '_> {
     fn queue_job(&mut self, kind: &str, data: &str) -> Result<i64, HostError> {
         let state = &self.writer.overlay.sql;
         let position = (state.request_count + self.requests.len()) as u64;
-        let requests_max = COMMAND_REQUESTS_MAX + state.budget.rows * ROW_REQUESTS_MAX;
+        let requests_max =
+            state.budget.limits().written_rows_max + state.budget.rows * ROW_REQUESTS_MAX;
+        let requests_max = requests_max.min(IDS_PER_REVISION);
         if position >= requests_max {
             return Err(exceed_limit(format!(
                 "the transaction queues more than {requests_max} HTTP requests or messages: split it"
@@ -125,7 +129,8 @@ impl OverlayHost<'_, '_> {
         let invalid = |error| SqlError::new("22023", format!("invalid HTTP request: {error}"));
         self.requests.push(job.map_err(invalid)?.to_bytes());
         let id = self.writer.stamp.revision.wrapping_mul(IDS_PER_REVISION).wrapping_add(position);
-        Ok(id as i64)
+        let base = if self.writer.overlay.detached.is_some() { DETACHED_ID_BASE } else { 0 };
+        Ok(id.wrapping_add(base) as i64)
     }
 
     fn check_backlog(&self) -> Result<(), HostError> {
@@ -147,10 +152,12 @@ impl OverlayHost<'_, '_> {
             return Ok(());
         }
         let to = self.ensure_collection(&SQL_OUTBOX)?;
+        let separator = if self.writer.overlay.detached.is_some() { "-d" } else { "-" };
         for fields in std::mem::take(&mut self.requests) {
             // The IDs are unique, and jobs that are due at the same time run in their order.
             let state = &mut self.writer.overlay.sql;
-            let id = format!("{:016}-{:05}", self.writer.stamp.revision, state.request_count);
+            let id =
+                format!("{:016}{separator}{:05}", self.writer.stamp.revision, state.request_count);
             state.request_count += 1;
             stage_system_document(self.writer, &to, (id, fields), None)?;
         }

@@ -5,13 +5,15 @@ use std::rc::Rc;
 
 use aerodb_proto::{AuditScope, NewDocument, Refusal};
 use aerodb_sql::{
-    ConversionCharge, RowOperation, ScanPage, ScanRequest, SqlError, SqlMeter, SqlValue, StoredRow,
+    ConversionCharge, ErrorKind, RowOperation, ScanPage, ScanRequest, SqlError, SqlMeter, SqlValue,
+    StoredRow,
 };
 use bytes::Bytes;
 
 use super::constraints::{RowChange, violate_unique};
 use super::host::{HostError, OverlayHost};
 use crate::credential::{AccessOperation, Principal};
+use crate::decide::detached::BATCH_ADVICE;
 use crate::decide::documents::{DecideError, TargetCollection, parse_stored};
 use crate::decide::numbers::number_text;
 use crate::decide::refusal;
@@ -410,6 +412,12 @@ impl OverlayHost<'_, '_> {
     }
 
     fn check_staged_size(&self) -> Result<(), HostError> {
+        if let Err(refused) = self.writer.overlay.check_large_count() {
+            let mut error = SqlError::new("54000", refused.detail).with_kind(ErrorKind::Limit);
+            error.hint = Some(BATCH_ADVICE.to_owned());
+            return Err(error.into());
+        }
+        self.writer.allow_work_for(self.writer.overlay.staged_count());
         // The old versions count too.
         let bytes_max = self.writer.limits.transaction_bytes_max;
         if self.writer.overlay.staged_bytes() <= 2 * bytes_max {

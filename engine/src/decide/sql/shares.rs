@@ -1,8 +1,9 @@
-//! The SQL steps that a command may spend, and each caller's share of them.
+//! The SQL steps that a command may spend, and each caller's share of those on the decide task.
 //!
-//! SQL cannot be moved off the decide task, so every kind of caller has a token bucket, including
-//! keys and operators. Failed calls are charged too. A small amount for each command and for each
-//! row of its request is free, so ordinary functions and triggers run at any rate.
+//! Every kind of caller has a token bucket, including keys and operators. Failed calls are charged
+//! too. A small amount for each command and for each row of its request is free, so ordinary
+//! functions and triggers run at any rate. A command that exceeds its budget is deferred to a
+//! detached run, which has a larger one and no bucket.
 //!
 //! A command gets its whole budget or, while the bucket is overdrawn, only the free steps. With a
 //! partial budget, early retries would fail and use up each refill, so none would ever succeed.
@@ -21,26 +22,20 @@ const ROW_STEPS: u64 = 2_000;
 /// The steps that each row written by SQL adds, and the most that a scan adds. Unlike `ROW_STEPS`,
 /// they are charged when spent.
 pub(super) const ACCESS_STEPS_MAX: u64 = 1_000;
-/// The steps that written rows and scans can together add to one command.
-const ADDED_STEPS_MAX: u64 = ACCESS_STEPS_MAX * SqlLimits::WRITING.written_rows_max;
-/// The part of them that scans can add, so that a runaway loop that only reads still ends early.
-pub(super) const SCAN_STEPS_MAX: u64 = 500_000;
-/// The steps that a command can spend on password hashes besides: two at bcrypt's cost 10.
-const HASHING_STEPS_MAX: u64 = 2_048_000;
+/// The steps that scans can add on the decide task, so that a loop that only reads ends early.
+const SCAN_STEPS_MAX: u64 = 500_000;
 /// The steps of each command that are not charged.
 const FREE_STEPS: u64 = 8_000;
 /// The rate at which a bucket fills: about a tenth of the decide task's time.
 const STEPS_PER_MS: u64 = COMMAND_STEPS_MAX / 100;
 /// The time in which an empty bucket fills.
 const REFILL_MS: u64 = 2_500;
-/// A command that exceeds its whole budget is charged this many times its steps.
-const EXCESS_PENALTY: u64 = 10;
 /// The longest time until a bucket is full again.
 const WAIT_MS_MAX: u64 = 10_000;
 
 /// Names the bucket of a caller. Anonymous callers share one, and so do the nodes' own writes.
 /// Scheduled jobs, which request SQL without a caller, have their own.
-pub(super) fn identify<'a>(
+pub(in crate::decide) fn identify<'a>(
     who: Option<&'a Principal>,
     caller: Option<&'a Caller>,
     is_request: bool,
@@ -99,13 +94,23 @@ pub(super) struct CommandBudget {
     pub(super) scan_steps: u64,
     spent: u64,
     charged_ms: u64,
-    hashing_steps: u64,
+    /// Set for a detached run.
+    pub(super) detached_limits: Option<SqlLimits>,
 }
 
 impl CommandBudget {
     /// Whether the command has run SQL.
     pub(super) fn is_used(&self) -> bool {
         self.wait_ms.is_some()
+    }
+
+    pub(super) fn limits(&self) -> SqlLimits {
+        self.detached_limits.unwrap_or(SqlLimits::WRITING)
+    }
+
+    /// The steps that scans can still add. On the worker, only the work limit bounds them.
+    pub(super) fn count_scan_steps_left(&self) -> u64 {
+        self.detached_limits.map_or_else(|| SCAN_STEPS_MAX - self.scan_steps, |_| u64::MAX)
     }
 
     fn is_overdrawn(&self) -> bool {
@@ -118,7 +123,7 @@ impl CommandBudget {
         if self.is_overdrawn() {
             return FREE_STEPS;
         }
-        COMMAND_STEPS_MAX + self.rows * ROW_STEPS + self.added_steps
+        self.limits().steps_max + self.rows * ROW_STEPS + self.added_steps
     }
 
     /// How many of the `wanted` steps a scan or a written row can add.
@@ -126,7 +131,9 @@ impl CommandBudget {
         if self.is_exempt || self.is_overdrawn() {
             return 0;
         }
-        wanted.min(ACCESS_STEPS_MAX).min(ADDED_STEPS_MAX - self.added_steps)
+        let wanted =
+            if self.detached_limits.is_some() { wanted } else { wanted.min(ACCESS_STEPS_MAX) };
+        wanted.min(ACCESS_STEPS_MAX * self.limits().written_rows_max - self.added_steps)
     }
 
     /// Returns the steps that are left for the next run.
@@ -135,24 +142,6 @@ impl CommandBudget {
             self.wait_ms = Some(if self.is_exempt { 0 } else { shares.wait_ms(caller, now_ms) });
         }
         self.steps_max().saturating_sub(self.spent)
-    }
-
-    /// Charges a password hash to the caller's bucket, unless it has to fit in the ordinary budget.
-    pub(super) fn grant_hashing(
-        &mut self,
-        shares: &mut SqlShares,
-        caller: &str,
-        steps: u64,
-        now_ms: u64,
-    ) -> bool {
-        if self.is_exempt || self.is_overdrawn() || self.hashing_steps + steps > HASHING_STEPS_MAX {
-            return false;
-        }
-        // Computed from the totals, so that many small hashes are not each rounded to nothing.
-        let charged_ms = self.hashing_steps / STEPS_PER_MS;
-        self.hashing_steps += steps;
-        shares.charge(caller, self.hashing_steps / STEPS_PER_MS - charged_ms, now_ms);
-        true
     }
 
     /// Charges the steps of one run. Returns a refusal if they exceeded a budget that the caller's
@@ -171,8 +160,7 @@ impl CommandBudget {
         let is_exceeded = self.spent > self.steps_max();
         let is_reduced = self.is_overdrawn();
         let free = FREE_STEPS + if is_exceeded { 0 } else { self.rows * ROW_STEPS };
-        let penalty = if is_exceeded && !is_reduced { EXCESS_PENALTY } else { 1 };
-        let cost_ms = self.spent.saturating_sub(free) * penalty / STEPS_PER_MS;
+        let cost_ms = self.spent.saturating_sub(free) / STEPS_PER_MS;
         if cost_ms > self.charged_ms {
             shares.charge(caller, cost_ms - self.charged_ms, now_ms);
             self.charged_ms = cost_ms;
@@ -228,17 +216,8 @@ mod tests {
     fn added_steps_are_bounded_for_each_access_and_for_the_command() {
         let mut budget = CommandBudget::default();
         assert_eq!([300, u64::MAX].map(|it| budget.offer_steps(it)), [300, ACCESS_STEPS_MAX]);
-        budget.added_steps = ADDED_STEPS_MAX - 7;
+        budget.added_steps = ACCESS_STEPS_MAX * SqlLimits::WRITING.written_rows_max - 7;
         assert_eq!(budget.offer_steps(300), 7);
-    }
-
-    #[test]
-    fn small_hashes_add_up() {
-        let (mut shares, mut budget) = (SqlShares::default(), CommandBudget::default());
-        for _ in 0..100 {
-            assert!(budget.grant_hashing(&mut shares, "ann", STEPS_PER_MS / 2, 0));
-        }
-        assert_eq!(shares.wait_ms("ann", 0), 50);
     }
 
     #[test]

@@ -118,3 +118,20 @@ fn writes_of_documents_are_audited_where_the_collection_asks_for_it() {
         );
     }
 }
+
+#[test]
+fn a_detached_run_joins_the_chain_at_its_commit() {
+    let mut leader = TestLeader::new();
+    leader.submit(&entry("a"));
+    let run = leader.run_detached(&entry("c"), WriteHold::Nothing);
+    leader.clock_ms += 5;
+    leader.decide(&entry("b"));
+    let grant = WorkGrant::Detached(run);
+    let decided = leader.decider.decide_within(None, &entry("c"), leader.clock_ms, grant).unwrap();
+    assert!(outcome(decided.verdict.unwrap()).changed);
+    leader.append();
+    leader.apply();
+    let ids: Vec<Value> =
+        checked_entries(&leader).into_iter().map(|entry| entry["id"].clone()).collect();
+    assert_eq!(ids, ["a", "b", "c"]);
+}

@@ -59,7 +59,7 @@ fn prepare_with_triggers(
     leader
 }
 
-fn script(statements: &[&str]) -> Command {
+pub(super) fn script(statements: &[&str]) -> Command {
     let statements = statements.iter().map(|statement| (*statement).to_owned()).collect();
     command(Op::RunSql(proto::RunSql { statements, ..Default::default() }))
 }
@@ -72,7 +72,7 @@ fn call_as(user: &str, name: &str) -> Command {
 }
 
 /// The last result without white space, or the SQLSTATE and constraint, or the refusal's code.
-fn describe(outcome: &Outcome) -> String {
+pub(super) fn describe(outcome: &Outcome) -> String {
     match outcome.result.as_ref().unwrap() {
         proto::outcome::Result::Sql(sql) => {
             String::from_utf8_lossy(&sql.results.last().unwrap().json).replace(' ', "")
@@ -324,9 +324,9 @@ fn runaway_calls_use_up_only_their_callers_share() {
     );
     let by_key = Command { caller: Some(crate::testing::caller()), ..call_as("", "spin") };
     for spin in [call_as("ann", "spin"), by_key] {
-        for expected in ["54000", "54000", "54000", "rate_limited"] {
-            expect(&mut leader, &spin, expected);
-        }
+        let mut results = (0..40).map(|_| describe(&outcome(leader.decide(&spin))));
+        assert_eq!(results.next().as_deref(), Some("54000"));
+        assert_eq!(results.find(|result| result != "54000").as_deref(), Some("rate_limited"));
     }
     expect(&mut leader, &call_as("ann", "small"), "1");
     expect(&mut leader, &call_as("bob", "spin"), "54000");

@@ -1,7 +1,7 @@
 //! Whatever a caller can make the leader evaluate stops at the command's work budget.
 
 use super::*;
-use crate::testing::{patch, policy, set_schema, transact, user_caller};
+use crate::testing::{patch, transact, user_caller};
 
 /// A regular expression whose DFA has more states than any cache holds.
 const PATTERN: &str = r#"{"text":{"$regex":"a[ab]{200}c"}}"#;
@@ -130,29 +130,20 @@ fn by_ann(command: proto::Command) -> proto::Command {
     proto::Command { caller: Some(user_caller("ann")), ..command }
 }
 
-/// The verdict, or "cut short".
+/// The verdict, or the deferral.
 fn decide_within(leader: &mut TestLeader, command: &proto::Command, grant: WorkGrant) -> String {
-    // Neither the time nor the revision is that of a rehearsal.
-    leader.clock_ms += 7;
-    leader.decide(&put("c", "other", &format!(r#"{{"at":{}}}"#, leader.clock_ms)));
     let decided = leader.decider.decide_within(None, command, leader.clock_ms, grant).unwrap();
-    decided.verdict.as_ref().map_or_else(|| "cut short".to_owned(), show)
+    decided.verdict.as_ref().map_or_else(|deferral| format!("{deferral:?}"), show)
 }
 
-fn rehearse(leader: &mut TestLeader, command: &proto::Command) -> Rehearsal {
-    leader.append();
-    leader.apply();
-    Rehearsal::run(leader.node.engine(), command, leader.clock_ms, [7; 32])
-}
-
-/// Checks that `command` needs a rehearsal, after which it takes at most the small grant.
+/// Checks that `command` exceeds the small grant, and has the `expected` result on the worker.
 #[track_caller]
-fn check_rehearsed(leader: &mut TestLeader, command: proto::Command, expected: &str) {
+fn check_detached(leader: &mut TestLeader, command: proto::Command, expected: &str) {
     let command = by_ann(command);
-    assert_eq!(decide_within(leader, &command, WorkGrant::Small), "cut short");
-    let rehearsal = rehearse(leader, &command);
-    assert!(rehearsal.remaining_steps() < 500_000, "{}", rehearsal.remaining_steps());
-    let shown = decide_within(leader, &command, WorkGrant::Rehearsed(rehearsal));
+    let deferred = decide_within(leader, &command, WorkGrant::Small);
+    assert_eq!(deferred, r#"Expensive("ann", User)"#);
+    let run = leader.run_detached(&command, WriteHold::Nothing);
+    let shown = decide_within(leader, &command, WorkGrant::Detached(run));
     assert!(shown.starts_with(expected), "{shown}");
 }
 
@@ -161,76 +152,48 @@ fn values(count: usize, value: u32) -> String {
 }
 
 #[test]
-fn a_rehearsal_saves_schema_verdicts() {
+fn expensive_validation_is_detached() {
     let branches: Vec<String> = (0..500).map(|n| format!(r#"{{"minimum":{}}}"#, 500 - n)).collect();
     let schema =
         format!(r#"{{"properties":{{"n":{{"items":{{"anyOf":[{}]}}}}}}}}"#, branches.join(","));
     let mut leader = shared_leader("{}", &format!("schema c {schema}"));
-    check_rehearsed(&mut leader, put("c", "a", &values(500, 1)), "changed");
+    check_detached(&mut leader, put("c", "a", &values(500, 1)), "changed");
     let invalid = serde_json::json!({ "n": [0], "others": vec![0; 30_000] }).to_string();
-    check_rehearsed(&mut leader, put("c", "b", &invalid), "schema_violation");
-    check_rehearsed(&mut leader, put("c", "c", &values(50_000, 1)), "query_too_expensive");
+    check_detached(&mut leader, put("c", "b", &invalid), "schema_violation");
+    check_detached(&mut leader, put("c", "c", &values(50_000, 1)), "query_too_expensive");
 }
 
 #[test]
-fn a_rehearsal_saves_patches_policies_and_patterns() {
+fn expensive_patches_policies_and_patterns_are_detached() {
     let tests = [r#"{"n":{"$gt":0}}"#; 10].join(",");
     let mut leader = shared_leader(&format!(r#"{{"$nor":[{tests}]}}"#), "");
-    check_rehearsed(&mut leader, put("c", "a", &values(20_000, 0)), "changed");
-    check_rehearsed(
+    check_detached(&mut leader, put("c", "a", &values(20_000, 0)), "changed");
+    check_detached(
         &mut leader,
         put("c", "b", &values(100_000, 0).replace("0]", "1]")),
         "forbidden",
     );
     let increment = r#"{"patch":{"$inc":{"m":1}},"op":"patch","collection":"c","id":"a"}"#;
     let twice = transact(&format!(r#"{{"operations":[{increment},{increment}]}}"#));
-    check_rehearsed(&mut leader, twice, "changed");
+    check_detached(&mut leader, twice, "changed");
 
     let mut leader = shared_leader("{}", r#"insert c {"id":"a","text":"a"}"#);
     let bulk = leader.bulk("c", r#"{"text":{"$regex":"(?i)[\\s\\S]"}}"#, None);
-    check_rehearsed(&mut leader, bulk, "changed");
+    check_detached(&mut leader, bulk, "changed");
 }
 
 #[test]
-fn a_rehearsal_does_not_apply_to_a_document_that_has_changed() {
-    let mut leader = shared_leader("{}", "");
-    leader.decide(&put("c", "a", &values(50_000, 0)));
-    let increment = by_ann(patch("c", "a", r#"{"$inc":{"m":1}}"#));
-    let stale = rehearse(&mut leader, &increment);
-    leader.decide(&patch("c", "a", r#"{"m":10}"#));
-    assert_eq!(decide_within(&mut leader, &increment, WorkGrant::Rehearsed(stale)), "cut short");
-    check_rehearsed(&mut leader, increment, "changed");
-    let document = leader.decider.overlay.catalog().get("c").map(|it| it.id).unwrap();
-    let document = leader.decider.overlay.document(document, "a").unwrap().unwrap();
-    assert_eq!(serde_json::from_slice::<serde_json::Value>(&document.body).unwrap()["m"], 11);
+fn keys_get_the_whole_work_limit_on_the_decide_task() {
+    let mut leader = shared_leader("{}", r#"schema c {"type":"object"}"#);
+    let shown = decide_within(&mut leader, &put("c", "a", &values(50_000, 0)), WorkGrant::Minimal);
+    assert!(shown.starts_with("changed"), "{shown}");
 }
 
 #[test]
-fn a_rehearsal_does_not_apply_to_a_schema_or_policy_that_has_changed() {
-    let stricter = r#"{"name":"p","operation":"all","using":{"n":{"$gt":0}}}"#;
-    for (change, expected) in [
-        (set_schema("c", r#"{"required":["m"]}"#, proto::Validation::Strict), "schema_violation"),
-        (policy("c", stricter), "forbidden"),
-    ] {
-        let mut leader = shared_leader(r#"{"n":{"$lt":1}}"#, r#"schema c {"type":"object"}"#);
-        let command = by_ann(put("c", "a", &values(30_000, 0)));
-        let stale = WorkGrant::Rehearsed(rehearse(&mut leader, &command));
-        leader.decide(&change);
-        let mut shown = decide_within(&mut leader, &command, stale);
-        if shown == "cut short" {
-            let fresh = WorkGrant::Rehearsed(rehearse(&mut leader, &command));
-            shown = decide_within(&mut leader, &command, fresh);
-        }
-        assert!(shown.starts_with(expected), "{shown}");
-    }
-}
-
-#[test]
-fn a_denial_applies_neither_to_keys_nor_to_a_command_that_was_decided() {
-    let (mut leader, command) = (shared_leader("{}", ""), put("c", "a", "{}"));
-    assert!(decide_within(&mut leader, &command, WorkGrant::Denied).starts_with("changed"));
-    let command = by_ann(command);
-    assert!(decide_within(&mut leader, &command, WorkGrant::Denied).starts_with("rate_limited"));
+fn a_denial_does_not_apply_to_a_command_that_was_decided() {
+    let (mut leader, command) = (shared_leader("{}", ""), by_ann(put("c", "a", "{}")));
+    let deny = || WorkGrant::Denied(DenialReason::Conflicts);
+    assert!(decide_within(&mut leader, &command, deny()).starts_with("rate_limited"));
 
     let open = Op::OpenSession(proto::OpenSession { node_id: 1 });
     let opened = leader.submit(&proto::Command { op: Some(open), ..Default::default() });
@@ -238,6 +201,6 @@ fn a_denial_applies_neither_to_keys_nor_to_a_command_that_was_decided() {
     let first = CommandNumber { session: opened.session, number: 1, first_attempt: true };
     assert!(show(&leader.decide_as(first, &command)).starts_with("changed"));
     let again = Some(CommandNumber { first_attempt: false, ..first });
-    let decided = leader.decider.decide_within(again, &command, leader.clock_ms, WorkGrant::Denied);
+    let decided = leader.decider.decide_within(again, &command, leader.clock_ms, deny());
     assert!(outcome(decided.unwrap().verdict.unwrap()).changed);
 }

@@ -285,13 +285,13 @@ impl FilterParser<'_> {
             return Err(self.error(FilterErrorKind::TooLarge, message));
         }
         let Some(meter) = self.meter else { return self.compile(&parsed, steps) };
-        let compile = || {
+        let mut compile = || {
             meter.spend(steps)?;
             let regex = self.compile(&parsed, steps);
             meter.spend(regex.as_ref().map_or(0, FilterRegex::automaton_steps))?;
             Ok::<_, WorkExceeded>(regex)
         };
-        match meter.memoize(|| pattern.as_bytes().to_vec(), &(), compile) {
+        match compile() {
             Ok(regex) => regex,
             Err(WorkExceeded) => {
                 Err(self.error(FilterErrorKind::TooLarge, "the filter exceeds the work limit"))

@@ -38,7 +38,8 @@ const OF_REQUESTS: &str = "aerodb_api";
 /// It logs requests, which have records of their own.
 const REQUESTS: &str = "aerodb_api::service";
 /// Events of which each one matters, with its time: they are never counted together.
-const SINGLE_EVENTS: [&str; 8] = [
+const SINGLE_EVENTS: [&str; 9] = [
+    "large_write_applied",
     "leader_elected",
     "leader_left",
     "leader_promoted",

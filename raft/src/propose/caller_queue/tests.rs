@@ -18,35 +18,45 @@ fn task(number: u64, attempt: u32) -> PendingCommand {
 }
 
 fn cost(ms: u64) -> CommandCost {
-    CommandCost { time: Duration::from_millis(ms), effect_bytes: 0, is_rehearsed: false }
+    CommandCost { time: Duration::from_millis(ms), effect_bytes: 0 }
 }
 
 fn defer(queue: &mut CallerQueue, caller: &str, number: u64) {
-    queue.defer(HeldCommand::new(task(number, 1), caller.to_owned()), 0);
+    queue.defer(HeldCommand::new(task(number, 1), caller.to_owned(), CallerKind::User));
 }
 
-async fn next_turn(queue: &mut CallerQueue, applied_seq: u64) -> CallerTurn {
-    queue.wait_for_turn(applied_seq).await;
-    queue.take_turn(applied_seq).unwrap()
-}
-
-async fn next_decision(queue: &mut CallerQueue) -> (HeldCommand, WorkGrant) {
-    match next_turn(queue, 0).await {
-        CallerTurn::Decide(held, grant) => (*held, grant),
-        CallerTurn::Rehearse(..) => panic!("a rehearsal began"),
+async fn next_turn(queue: &mut CallerQueue) -> CallerTurn {
+    loop {
+        queue.wait_for_turn(0).await;
+        if let Some(turn) = queue.take_turn(0, 0).unwrap() {
+            return turn;
+        }
     }
 }
 
-/// Runs the next rehearsal, and returns its command.
-async fn rehearse(queue: &mut CallerQueue, applied_seq: u64) -> HeldCommand {
-    let CallerTurn::Rehearse(_, result) = next_turn(queue, applied_seq).await else {
-        panic!("no rehearsal began");
-    };
-    assert!(queue.take_turn(applied_seq).is_none(), "one rehearsal runs at a time");
-    assert!(result.send(Rehearsal::default()).is_ok());
-    let (held, grant) = next_decision(queue).await;
-    assert!(matches!(grant, WorkGrant::Rehearsed(_)));
-    held
+async fn next_decision(queue: &mut CallerQueue) -> (HeldCommand, WorkGrant) {
+    match next_turn(queue).await {
+        CallerTurn::Decide(held, grant) => (*held, grant),
+        CallerTurn::BeginJournal(..) | CallerTurn::Run(_) => panic!("a run began"),
+    }
+}
+
+/// Starts the next run, and returns it with its hold.
+async fn start_run(queue: &mut CallerQueue) -> (RunOrder, WriteHold) {
+    let CallerTurn::BeginJournal(_, hold) = next_turn(queue).await else { panic!("no journal") };
+    let CallerTurn::Run(order) = next_turn(queue).await else { panic!("no run began") };
+    (order, hold)
+}
+
+/// Lets the next run end without a result, and returns its command and its hold.
+async fn abandon_run(queue: &mut CallerQueue) -> (HeldCommand, WriteHold) {
+    let (order, hold) = start_run(queue).await;
+    assert!(queue.take_turn(0, 0).unwrap().is_none(), "one command runs at a time");
+    drop(order);
+    let (mut held, grant) = next_decision(queue).await;
+    assert!(matches!(grant, WorkGrant::Denied(DenialReason::Busy { .. })));
+    assert!(queue.end_run(&mut held).is_some());
+    (held, hold)
 }
 
 #[tokio::test(start_paused = true)]
@@ -54,15 +64,15 @@ async fn a_burst_is_paced_only_while_others_write() {
     for (is_contended, wait_ms) in [(true, 800), (false, 0)] {
         let (mut queue, began) = (CallerQueue::default(), Instant::now());
         if is_contended {
-            queue.charge(Some("bob"), cost(0), 0);
+            queue.charge(Some("bob"), cost(0));
         }
-        (0..2).for_each(|_| queue.charge(Some("ann"), cost(51), 0));
-        queue.charge(Some("ann"), CommandCost { is_rehearsed: true, ..cost(51) }, 0);
+        (0..2).for_each(|_| queue.charge(Some("ann"), cost(51)));
+        queue.charge(Some("ann"), cost(51));
         assert!((0..4).all(|number| queue.admit(task(number, 1), "ann".into()).is_none()));
         assert!(queue.admit(task(4, 1), "bob".into()).is_some());
         for number in 0..4 {
             assert_eq!(next_decision(&mut queue).await.0.task.attempt_id.number, number);
-            queue.charge(Some("ann"), CommandCost { is_rehearsed: true, ..cost(51) }, 0);
+            queue.charge(Some("ann"), cost(51));
         }
         assert_eq!(began.elapsed(), Duration::from_millis(wait_ms));
     }
@@ -71,26 +81,32 @@ async fn a_burst_is_paced_only_while_others_write() {
 #[tokio::test(start_paused = true)]
 async fn large_effects_are_charged() {
     let mut queue = CallerQueue::default();
-    queue.charge(Some("ann"), CommandCost { effect_bytes: 8 << 20, ..cost(0) }, 0);
+    queue.charge(Some("ann"), CommandCost { effect_bytes: 8 << 20, ..cost(0) });
     assert!(queue.has_debts() && queue.admit(task(0, 1), "ann".into()).is_none());
     assert_eq!(queue.take_all().count(), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn callers_take_turns_at_rehearsals() {
+async fn callers_take_turns_on_the_worker() {
     let mut queue = CallerQueue::default();
     for (number, caller) in (0..).zip(["ann", "ann", "ann", "bob"]) {
         defer(&mut queue, caller, number);
     }
     // Cheap writes of the same caller do not wait.
     assert!(matches!(queue.admit(task(9, 1), "ann".into()), Some((_, WorkGrant::Minimal))));
-    for (seq, number) in (0..).zip([0, 3, 1, 2]) {
-        let held = rehearse(&mut queue, seq).await;
-        assert_eq!(held.task.attempt_id.number, number);
-        queue.charge(Some(&held.caller), CommandCost { is_rehearsed: true, ..cost(0) }, seq + 1);
-        assert!(queue.take_turn(seq).is_none(), "the next rehearsal must see this write");
+    for number in [0, 3, 1, 2] {
+        assert_eq!(abandon_run(&mut queue).await.0.task.attempt_id.number, number);
     }
     assert!(!queue.has_debts());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_waits_until_all_commands_before_its_journal_are_applied() {
+    let mut queue = CallerQueue::default();
+    defer(&mut queue, "ann", 0);
+    assert!(matches!(queue.take_turn(3, 5), Ok(Some(CallerTurn::BeginJournal(..)))));
+    assert!(matches!(queue.take_turn(4, 6), Ok(None)));
+    assert!(matches!(queue.take_turn(5, 7), Ok(Some(CallerTurn::Run(_)))));
 }
 
 #[tokio::test(start_paused = true)]
@@ -99,22 +115,52 @@ async fn waiting_is_bounded() {
     let last = (HELD_MAX / CALLER_FRACTION) as u64;
     (0..=last).for_each(|number| defer(&mut queue, "ann", number));
     let (held, grant) = next_decision(&mut queue).await;
-    assert!(held.task.attempt_id.number == last && matches!(grant, WorkGrant::Denied));
+    assert!(held.task.attempt_id.number == last && matches!(grant, WorkGrant::Denied(_)));
 
-    let _endless = next_turn(&mut queue, 0).await;
-    assert!(matches!(next_decision(&mut queue).await.1, WorkGrant::Denied));
+    let _endless = start_run(&mut queue).await;
+    assert!(matches!(next_decision(&mut queue).await.1, WorkGrant::Denied(_)));
     assert_eq!(began.elapsed(), HOLD_MAX);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_command_is_not_rehearsed_forever() {
+async fn conflicts_widen_the_hold_and_then_deny_the_command() {
+    let (mut queue, some) = (CallerQueue::default(), WriteHold::Collections([7].into()));
+    defer(&mut queue, "ann", 0);
+    // A retry goes ahead of it.
+    defer(&mut queue, "bob", 1);
+    for expected in [WriteHold::Nothing, some.clone(), WriteHold::All] {
+        let (held, hold) = abandon_run(&mut queue).await;
+        assert_eq!((held.task.attempt_id.number, hold), (0, expected));
+        queue.retry(held, some.clone(), Duration::ZERO);
+    }
+    let (_, grant) = next_decision(&mut queue).await;
+    assert!(matches!(grant, WorkGrant::Denied(DenialReason::Conflicts)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hold_that_lasts_too_long_cancels_its_run() {
+    let (mut queue, began) = (CallerQueue::default(), Instant::now());
+    defer(&mut queue, "ann", 0);
+    let (held, _) = abandon_run(&mut queue).await;
+    queue.retry(held, WriteHold::All, Duration::ZERO);
+    let (order, _) = start_run(&mut queue).await;
+    let (_, grant) = next_decision(&mut queue).await;
+    assert!(matches!(grant, WorkGrant::Denied(DenialReason::Conflicts)));
+    assert_eq!(began.elapsed(), Duration::from_secs(1));
+    assert!(order.is_cancelled.load(std::sync::atomic::Ordering::Relaxed));
+    // The error with which it stops must not fence the node.
+    assert!(order.result.send(Err(Error::Inconsistent("cancelled".into()))).is_ok());
+    assert!(matches!(queue.take_turn(0, 0), Ok(None)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_storage_error_of_a_run_reaches_the_epoch() {
     let mut queue = CallerQueue::default();
     defer(&mut queue, "ann", 0);
-    for _ in 0..REHEARSALS_MAX {
-        let held = rehearse(&mut queue, 0).await;
-        queue.defer(held, 0);
-    }
-    assert!(matches!(next_decision(&mut queue).await.1, WorkGrant::Denied));
+    let (order, _) = start_run(&mut queue).await;
+    assert!(order.result.send(Err(Error::Inconsistent("damaged".into()))).is_ok());
+    queue.wait_for_turn(0).await;
+    assert!(queue.take_turn(0, 0).is_err());
 }
 
 #[tokio::test(start_paused = true)]
@@ -123,7 +169,7 @@ async fn a_later_attempt_takes_the_place_of_a_held_one() {
     defer(&mut queue, "ann", 0);
     assert!(queue.replace_attempt(task(0, 2)).is_none());
     assert!(queue.replace_attempt(task(1, 2)).is_some());
-    assert_eq!(rehearse(&mut queue, 0).await.task.attempt_id.attempt, 2);
+    assert_eq!(abandon_run(&mut queue).await.0.task.attempt_id.attempt, 2);
     assert_eq!(queue.take_all().count(), 0);
 }
 
@@ -141,14 +187,4 @@ async fn turns_become_overdue_while_other_commands_keep_arriving() {
     assert_eq!(queue.take_all().count(), 3);
     tokio::time::advance(OVERDUE_AFTER).await;
     assert!(!queue.is_overdue());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_rehearsal_that_never_runs_does_not_block_the_queue() {
-    let mut queue = CallerQueue::default();
-    defer(&mut queue, "ann", 0);
-    drop(next_turn(&mut queue, 0).await);
-    assert!(matches!(queue.take_turn(0), Some(CallerTurn::Decide(_, WorkGrant::Rehearsed(_)))));
-    defer(&mut queue, "ann", 1);
-    assert_eq!(rehearse(&mut queue, 0).await.task.attempt_id.number, 1);
 }

@@ -1,0 +1,391 @@
+//! Runs a large or expensive write away from the decide task, as an optimistic transaction.
+//!
+//! 1. The decide task starts a [journal](journal::WriteJournal) of the keys that later commands
+//!    write.
+//! 2. Once all earlier commands are applied, a worker thread runs the write on a snapshot, and
+//!    records what it [reads](read_set::ReadSet).
+//! 3. The decide task validates the run: it conflicts if the journal intersects its reads.
+//!    Otherwise it would have the same result now, so its documents get the current revision and
+//!    time, and are committed as one command.
+//!
+//! A run stores nothing, so it can be dropped at any time. The proposer in `raft` schedules the
+//! runs.
+
+mod journal;
+mod read_set;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use aerodb_proto as proto;
+use aerodb_sql::SqlLimits;
+use prost::Message;
+use proto::command::Op;
+use proto::{Command, Effect, Outcome, Refusal, SystemCollection, outcome};
+
+use super::documents::{CommitStamp, DecideError, OverlayWriter};
+use super::overlay::{Overlay, StagedWrites};
+use super::sql::SqlState;
+use super::{
+    CommandVerdict, Decider, OperationDecision, audit, caller, idempotency, quota, refusal, system,
+    without_bodies,
+};
+use crate::body;
+use crate::credential::Principal;
+use crate::engine::Engine;
+use crate::error::Error;
+use crate::limits::Limits;
+use crate::view::StateView;
+use crate::work::WorkMeter;
+pub use journal::WriteHold;
+pub(super) use journal::WriteJournal;
+use read_set::ReadSet;
+pub(super) use read_set::RecordingSnapshot;
+
+/// The steps that each written document adds to the work limit of a run.
+const DOCUMENT_STEPS: u64 = 40_000;
+/// What to do about a write that exceeds the limits of a large one.
+pub(super) const BATCH_ADVICE: &str =
+    "To change existing rows in batches, use `aerodb update`, or `aerodb delete` with `--cascade`.";
+
+/// What an overlay on the worker has in place of the engine's current state.
+pub(super) struct DetachedState {
+    /// The pinned state. Reads through it are not recorded.
+    pub(super) view: Arc<StateView>,
+    /// The same state, for all other reads.
+    pub(super) snapshot: Arc<RecordingSnapshot>,
+    pub(super) limits: Arc<Limits>,
+    pub(super) sql_limits: SqlLimits,
+    /// The system collections that the run has created or extended. Their records contain the
+    /// revision, so the commit creates them again.
+    pub(super) ensured: Vec<SystemCollection>,
+    /// The size of the effects of the staged documents.
+    pub(super) effect_bytes: usize,
+}
+
+/// The result of running a command on the worker.
+pub struct DetachedRun(RunResult);
+
+enum RunResult {
+    /// A refusal or a no-op. It is a read of the pinned state, and needs no validation.
+    Read(Outcome),
+    Staged(Box<StagedRun>),
+}
+
+struct StagedRun {
+    reads: ReadSet,
+    /// The stamp that the documents have until they are committed.
+    stamp: CommitStamp,
+    writes: StagedWrites,
+    sql: SqlState,
+    ensured: Vec<SystemCollection>,
+    /// The ID that the first new collection among `ensured` has.
+    next_collection_id: u32,
+    result: outcome::Result,
+    is_large: bool,
+}
+
+/// Whether the operation only writes documents, and so can run on the worker.
+pub(super) fn can_detach(command: &Command) -> bool {
+    matches!(
+        command.op,
+        Some(
+            Op::Insert(_)
+                | Op::Put(_)
+                | Op::Patch(_)
+                | Op::PatchOrCreate(_)
+                | Op::Upsert(_)
+                | Op::Delete(_)
+                | Op::Transaction(_)
+                | Op::System(_)
+                | Op::Bulk(_)
+                | Op::RunSql(_)
+        )
+    )
+}
+
+/// Whether the worker gives `who` the size limits of a large write. Older nodes buffer whole
+/// revisions.
+pub(super) fn may_write_large(who: Option<&Principal>, feature_level: u32) -> bool {
+    feature_level >= proto::FEATURE_LEVEL_9 && !matches!(who, Some(Principal::Anonymous))
+}
+
+impl DetachedRun {
+    /// Runs `command` on the applied state, which must contain all commands that were decided
+    /// before [`Decider::begin_journal`]. `secret` must be unpredictable.
+    ///
+    /// # Errors
+    /// When the storage fails, or at the next read after `is_cancelled` is set.
+    pub fn run(
+        engine: &Arc<Engine>,
+        command: &Command,
+        (now_ms, secret): (u64, [u8; 32]),
+        is_cancelled: Arc<AtomicBool>,
+    ) -> Result<Self, Error> {
+        let view = engine.view()?;
+        let (meta, catalog, snapshot) = view.share_state();
+        let mut decider = Decider::begin_at(engine.clone(), 0, meta, catalog);
+        decider.set_secret(secret);
+        let snapshot = Arc::new(RecordingSnapshot::new(snapshot, meta.revision, is_cancelled));
+        decider.overlay.detached = Some(Box::new(DetachedState {
+            view,
+            snapshot,
+            limits: decider.limits.clone(),
+            sql_limits: SqlLimits::DETACHED,
+            ensured: Vec::new(),
+            effect_bytes: 0,
+        }));
+        decider.run_detached(command, now_ms).map(Self)
+    }
+
+    /// Whether it exceeds the limits of an ordinary write. It then needs a log entry of its own,
+    /// and nothing else should be decided until that is applied.
+    pub fn is_large(&self) -> bool {
+        matches!(&self.0, RunResult::Staged(run) if run.is_large)
+    }
+}
+
+impl Decider {
+    /// Starts to record the writes that a run of `command` is validated against. Until
+    /// [`Decider::end_journal`], [`Decider::decide_within`] defers the commands that `hold` names.
+    pub fn begin_journal(&mut self, command: &Command, hold: WriteHold) {
+        let filtered = match &command.op {
+            Some(Op::Bulk(bulk)) => Some(bulk.collection_id),
+            _ => None,
+        };
+        self.journal = Some(Box::new(WriteJournal::new(hold, filtered)));
+    }
+
+    /// Ends the journal and its hold.
+    pub fn end_journal(&mut self) {
+        self.journal = None;
+    }
+
+    /// Whether `decision` has to be discarded until the hold ends. Other internal decisions than
+    /// build steps cannot be discarded, and do not conflict with a run.
+    pub(super) fn is_held(&self, command: &Command, decision: &OperationDecision) -> bool {
+        let Some(journal) = &self.journal else { return false };
+        match (decision, &command.op) {
+            (OperationDecision::Change { effects, .. }, _)
+            | (OperationDecision::Internal { effects, .. }, Some(Op::BuildIndex(_))) => {
+                journal.holds(effects)
+            }
+            _ => false,
+        }
+    }
+
+    fn run_detached(mut self, command: &Command, now_ms: u64) -> Result<RunResult, Error> {
+        let time_ms = self.times.command_time_ms(now_ms, self.feature_level());
+        let stamp = CommitStamp { revision: self.revision + 1, time_ms };
+        let next_collection_id = self.overlay.next_collection_id();
+        let read = |result| {
+            let (revision, result) = (stamp.revision - 1, Some(result));
+            RunResult::Read(Outcome { revision, time_ms, result, ..Outcome::default() })
+        };
+        let who = match caller::check(&self.overlay, command, now_ms)? {
+            Ok(who) => who,
+            Err(refusal) => return Ok(read(outcome::Result::Refusal(refusal))),
+        };
+        let may_be_large = may_write_large(who.as_ref(), self.feature_level());
+        if may_be_large {
+            self.raise_size_limits();
+        }
+        let meter = WorkMeter::with_limit(self.limits.command_steps_max);
+        let evaluated = self.evaluate(command, who.as_ref(), &meter, (time_ms, now_ms));
+        let Some(state) = self.overlay.detached.take() else {
+            return Err(Error::Inconsistent("a detached run has lost its snapshot".into()));
+        };
+        let checked = evaluated.and_then(|decision| {
+            let result = decision.into_result();
+            check_entry_size(state.effect_bytes, &result, &self.limits)?;
+            Ok(result)
+        });
+        let result = match checked {
+            Ok(result) => result,
+            Err(DecideError::Failed(error)) => return Err(error),
+            Err(DecideError::Refused(refused)) if may_be_large => {
+                return Ok(read(outcome::Result::Refusal(recommend_batches(refused))));
+            }
+            Err(DecideError::Refused(refused)) => {
+                return Ok(read(outcome::Result::Refusal(refused)));
+            }
+        };
+        let count = self.overlay.staged_count();
+        if count == 0 && state.ensured.is_empty() && self.overlay.sql.audited_reads.is_empty() {
+            return Ok(read(result));
+        }
+        let mut reads = state.snapshot.take_reads();
+        // Apply stops the node if an effect replaces another version than it names.
+        for (collection, id, ..) in self.overlay.staged_documents() {
+            reads.add_document(collection, id);
+        }
+        let ordinary = self.engine.limits();
+        Ok(RunResult::Staged(Box::new(StagedRun {
+            reads,
+            stamp,
+            writes: self.overlay.take_staged(),
+            sql: std::mem::take(&mut self.overlay.sql),
+            ensured: state.ensured,
+            next_collection_id,
+            result,
+            is_large: count > ordinary.bulk_documents_max
+                || state.effect_bytes > ordinary.transaction_bytes_max,
+        })))
+    }
+
+    fn raise_size_limits(&mut self) {
+        self.limits = Arc::new(self.limits.for_large_write());
+        let Some(state) = &mut self.overlay.detached else { return };
+        state.limits = self.limits.clone();
+        state.sql_limits = SqlLimits::LARGE;
+    }
+
+    /// Validates `run` and commits it. If it conflicts, returns the hold that would have prevented
+    /// that.
+    pub(super) fn conclude_run(
+        &mut self,
+        (number, remember): (Option<super::CommandNumber>, Option<idempotency::IdempotencyDigest>),
+        (command, who): (&Command, Option<&Principal>),
+        run: DetachedRun,
+        time_ms: u64,
+    ) -> Result<Result<CommandVerdict, WriteHold>, Error> {
+        let journal = self.journal.take();
+        let decided = match run.0 {
+            RunResult::Read(Outcome { result: Some(result), revision, .. })
+                if !matches!(result, outcome::Result::Refusal(_)) =>
+            {
+                Ok(OperationDecision::Noop { revision, result })
+            }
+            RunResult::Read(outcome) => return Ok(Ok(self.read(outcome))),
+            RunResult::Staged(run) => {
+                let Some(journal) = journal else { return Ok(Err(WriteHold::All)) };
+                let hold = journal.find_conflicts(&run.reads, run.stamp.revision)?;
+                if hold != WriteHold::Nothing {
+                    return Ok(Err(hold));
+                }
+                self.stage_run((command, who), *run, time_ms)
+            }
+        };
+        match decided {
+            Ok(decision) => Ok(Ok(self.conclude(number, remember, decision, time_ms))),
+            Err(DecideError::Refused(refused)) => Ok(Ok(self.refuse(refused))),
+            Err(DecideError::Failed(error)) => Err(error),
+        }
+    }
+
+    /// Stages the documents of a valid run, and does the steps that depend on their revision.
+    fn stage_run(
+        &mut self,
+        (command, who): (&Command, Option<&Principal>),
+        run: StagedRun,
+        time_ms: u64,
+    ) -> Result<OperationDecision, DecideError> {
+        let stamp = CommitStamp { revision: self.revision + 1, time_ms };
+        let (overlay, mut effects) = (&mut self.overlay, Vec::new());
+        if !run.ensured.is_empty() {
+            overlay.set_next_collection_id(run.next_collection_id);
+        }
+        for wanted in &run.ensured {
+            effects.extend(system::ensure(overlay, wanted, stamp)?);
+        }
+        overlay.sql.adopt(run.sql);
+        overlay.adopt_staged(run.writes, run.stamp, stamp)?;
+        let mut result = run.result;
+        for (collection, document) in proto::documents_of(&mut result) {
+            if document.revision == run.stamp.revision {
+                let now = overlay.written(collection, &document.id).and_then(|(_, now)| now);
+                let created_ms = now.map(|now| now.created_ms);
+                document.revision = stamp.revision;
+                document.body = body::restamp(&document.body, created_ms, stamp.into())?;
+            }
+        }
+        let mut writer = OverlayWriter {
+            overlay,
+            stamp,
+            limits: &self.limits,
+            meter: &WorkMeter::with_limit(self.limits.command_steps_max),
+            caller: command.caller.as_ref(),
+            who,
+            guard: None,
+            snapshot_first: command.snapshot_first,
+        };
+        effects.extend(audit::link_staged_entries(&mut writer)?);
+        effects.extend(writer.collect_effects()?);
+        if effects.is_empty() {
+            return Ok(OperationDecision::Noop { revision: stamp.revision - 1, result });
+        }
+        check_entry_size(measure_effects(&effects), &result, &self.limits)?;
+        if let Some(op) = &command.op {
+            quota::check_staged_writes(&mut self.overlay, op)?;
+        }
+        if run.is_large {
+            self.large_seq = Some(self.next_seq());
+        }
+        Ok(OperationDecision::Change { effects, result })
+    }
+}
+
+impl Overlay {
+    /// Computes the effects on the worker, which checks unique indexes and saves the decide task
+    /// most of that work.
+    pub(super) fn prepare_commit(&mut self) -> Result<(), DecideError> {
+        self.check_large_count()?;
+        let effects = self.staged_effects()?;
+        if let Some(state) = &mut self.detached {
+            state.effect_bytes = measure_effects(&effects);
+        }
+        self.keep_index_changes(effects);
+        Ok(())
+    }
+
+    /// Refuses more staged documents than any write can change.
+    pub(super) fn check_large_count(&self) -> Result<(), Refusal> {
+        let max = self.limits().large_documents_max;
+        if self.staged_count() <= max {
+            return Ok(());
+        }
+        Err(refusal("too_large", format!("the transaction changes more than {max} documents")))
+    }
+}
+
+impl OverlayWriter<'_> {
+    /// On the worker, raises the work limit to that of a write of so many `documents`.
+    #[inline]
+    pub(super) fn allow_work_for(&self, documents: usize) {
+        if self.overlay.detached.is_some() {
+            let added = DOCUMENT_STEPS * documents as u64;
+            self.meter.raise_limit(self.limits.command_steps_max.saturating_add(added));
+        }
+    }
+}
+
+fn measure_effects(effects: &[Effect]) -> usize {
+    effects.iter().map(Message::encoded_len).sum()
+}
+
+/// A log entry that exceeds the peers' message size could never be replicated.
+fn check_entry_size(
+    effect_bytes: usize,
+    result: &outcome::Result,
+    limits: &Limits,
+) -> Result<(), Refusal> {
+    // The entry has the outcome twice if the request has an idempotency key.
+    let outcome = without_bodies(&Outcome { result: Some(result.clone()), ..Outcome::default() });
+    let (bytes, max) = (effect_bytes + 2 * outcome.encoded_len(), limits.large_bytes_max);
+    if bytes <= max {
+        return Ok(());
+    }
+    let detail = format!(
+        "the transaction writes {bytes} bytes of documents and index entries, which exceeds the \
+         limit of {max}"
+    );
+    Err(refusal("too_large", detail))
+}
+
+/// Adds the commands that have no size limit to a refusal that is about size.
+fn recommend_batches(mut refused: Refusal) -> Refusal {
+    if refused.code == "too_large" {
+        refused.detail = format!("{}. {BATCH_ADVICE}", refused.detail);
+    }
+    refused
+}

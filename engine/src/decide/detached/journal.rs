@@ -1,0 +1,175 @@
+//! The keys that commands write while a detached run is in progress, and the writes that are held
+//! back so that the run can commit.
+
+use std::collections::BTreeSet;
+
+use aerodb_proto::effect::Kind;
+use aerodb_proto::{Effect, IndexChange};
+use bytes::Bytes;
+
+use super::read_set::{KeySpace, PLANNED_ROLES, ReadSet, role_key};
+use crate::decide::documents::DecideError;
+use crate::error::Error;
+use crate::maps::HashMap;
+use crate::matcher::FilterMatcher;
+use crate::state::{DOC, INDEX, META, keys};
+use crate::work::WorkMeter;
+
+/// The size of a journal. If it overflows, the run conflicts.
+const JOURNAL_BYTES_MAX: usize = 64 << 20;
+/// The memory of a record besides its key or document.
+const RECORD_BYTES: usize = 48;
+/// The work of testing the written documents against a run's filter. More counts as a conflict.
+const FILTER_STEPS_MAX: u64 = 50_000_000;
+
+/// The writes that wait while a run is in progress.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum WriteHold {
+    /// None.
+    #[default]
+    Nothing,
+    /// Those that change the catalog or a collection with one of these IDs.
+    Collections(BTreeSet<u32>),
+    /// All.
+    All,
+}
+
+/// What has been decided since a run was scheduled. Each record has the revision of its command.
+pub(in crate::decide) struct WriteJournal {
+    hold: WriteHold,
+    keys: HashMap<KeySpace, Vec<(u64, Vec<u8>)>>,
+    /// The collection that the run searches by a filter, and the new versions of its documents.
+    filtered: Option<u32>,
+    documents: Vec<(u64, Bytes)>,
+    bytes: usize,
+    /// The last revision that conflicts with any run.
+    barrier: u64,
+}
+
+impl WriteJournal {
+    pub(super) fn new(hold: WriteHold, filtered: Option<u32>) -> Self {
+        Self { hold, keys: HashMap::new(), filtered, documents: Vec::new(), bytes: 0, barrier: 0 }
+    }
+
+    /// Whether a command with these effects has to wait.
+    pub(in crate::decide) fn holds(&self, effects: &[Effect]) -> bool {
+        match &self.hold {
+            WriteHold::Nothing => false,
+            WriteHold::All => true,
+            WriteHold::Collections(held) => effects.iter().any(|effect| match &effect.kind {
+                Some(Kind::PutDoc(put)) => held.contains(&put.collection_id),
+                Some(Kind::DeleteDoc(delete)) => held.contains(&delete.collection_id),
+                Some(Kind::IndexStep(step)) => held.contains(&step.collection_id),
+                _ => true,
+            }),
+        }
+    }
+
+    /// Records a change at `revision` that no run can be validated against.
+    pub(in crate::decide) fn record_barrier(&mut self, revision: u64) {
+        self.barrier = revision;
+        (self.keys, self.documents, self.bytes) = Default::default();
+    }
+
+    /// Records the effects of a command. One without a revision passes the next revision.
+    pub(in crate::decide) fn record(&mut self, effects: &[Effect], revision: u64) {
+        for kind in effects.iter().filter_map(|effect| effect.kind.as_ref()) {
+            match kind {
+                Kind::PutDoc(put) => {
+                    self.record_document((put.collection_id, &put.id), &put.indexes, revision);
+                    if self.filtered == Some(put.collection_id) {
+                        self.bytes += RECORD_BYTES + put.body.len();
+                        self.documents.push((revision, put.body.clone()));
+                    }
+                }
+                Kind::DeleteDoc(it) => {
+                    self.record_document((it.collection_id, &it.id), &it.indexes, revision);
+                }
+                Kind::IndexStep(step) => {
+                    let index = (step.collection_id, step.index_id);
+                    for document in &step.documents {
+                        self.record_entries(index, document.id.as_ref(), &document.added, revision);
+                    }
+                }
+                Kind::CreateCollection(_)
+                | Kind::ChangeCollection(_)
+                | Kind::DropCollection(_)
+                | Kind::Identity(_) => self.record_barrier(revision),
+                Kind::NewSession(_)
+                | Kind::Watermark(_)
+                | Kind::ForgetIdempotency(_)
+                | Kind::RedateIdempotency(_)
+                | Kind::Release(_)
+                | Kind::Backup(_) => {}
+            }
+            if self.bytes > JOURNAL_BYTES_MAX {
+                self.record_barrier(revision);
+            }
+        }
+    }
+
+    fn record_document(&mut self, document: (u32, &[u8]), changes: &[IndexChange], revision: u64) {
+        let (collection, id) = document;
+        self.record_key((DOC, collection), keys::doc(collection, id), revision);
+        for change in changes {
+            self.record_entries((collection, change.index_id), id, &change.removed, revision);
+            self.record_entries((collection, change.index_id), id, &change.added, revision);
+        }
+    }
+
+    fn record_entries(&mut self, index: (u32, u32), id: &[u8], entries: &[Bytes], revision: u64) {
+        let (collection, index) = index;
+        for (role, values) in entries.iter().filter_map(|entry| entry.split_first()) {
+            let key = keys::index_entry(collection, index, values, id);
+            self.record_key((INDEX, collection), key, revision);
+            if let Some(role) = PLANNED_ROLES.into_iter().find(|it| it.byte() == *role) {
+                self.record_key((META, collection), role_key(index, role), revision);
+            }
+        }
+    }
+
+    fn record_key(&mut self, space: KeySpace, key: Vec<u8>, revision: u64) {
+        self.bytes += RECORD_BYTES + key.len();
+        self.keys.entry(space).or_default().push((revision, key));
+    }
+
+    /// The writes that have changed what a run has read. `first_revision` is the first one that the
+    /// run did not see.
+    pub(super) fn find_conflicts(
+        &self,
+        reads: &ReadSet,
+        first_revision: u64,
+    ) -> Result<WriteHold, Error> {
+        if self.barrier >= first_revision {
+            return Ok(WriteHold::All);
+        }
+        let mut collections = BTreeSet::new();
+        for (space, written) in &self.keys {
+            let later = written.iter().filter(|(revision, _)| *revision >= first_revision);
+            let mut later: Vec<&[u8]> = later.map(|(_, key)| &key[..]).collect();
+            later.sort_unstable();
+            if !later.is_empty() && reads.intersects(*space, &later) {
+                collections.insert(space.1);
+            }
+        }
+        if let Some((collection, filter)) = &reads.filter {
+            let mut matcher = FilterMatcher::new(filter);
+            let meter = WorkMeter::with_limit(FILTER_STEPS_MAX);
+            for (_, body) in self.documents.iter().filter(|it| it.0 >= first_revision) {
+                match matcher.matches_within(body, &meter) {
+                    Ok(false) => {}
+                    Err(DecideError::Failed(error)) => return Err(error),
+                    Ok(true) | Err(DecideError::Refused(_)) => {
+                        collections.insert(*collection);
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(if collections.is_empty() {
+            WriteHold::Nothing
+        } else {
+            WriteHold::Collections(collections)
+        })
+    }
+}

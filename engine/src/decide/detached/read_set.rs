@@ -1,0 +1,308 @@
+//! The keys and key ranges that a detached run has read. They are recorded at the store, so no
+//! code above it can forget one.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use aerodb_proto::IndexCounts;
+use parking_lot::Mutex;
+use prost::Message;
+
+use crate::filter::Filter;
+use crate::index::{EntryRole, EntryRoles};
+use crate::kv::{self, Cf, KeyValue, KvScan, KvSnapshot, StoreErrorKind};
+use crate::maps::HashMap;
+use crate::planted;
+use crate::state::{CHANGE, DOC, INDEX, META, keys};
+
+/// The size of a read set. Beyond it, the largest part counts as a read of its whole collection.
+const READ_SET_BYTES_MAX: usize = 64 << 20;
+
+/// The roles whose first entry changes the ranges that a scan of the index must read.
+pub(super) const PLANNED_ROLES: [EntryRole; 2] = [EntryRole::Member, EntryRole::Unsortable];
+
+/// A column family and a collection.
+pub(super) type KeySpace = (Cf, u32);
+
+/// The key in [`META`]'s key space that stands for all entries of an index with this role.
+pub(super) fn role_key(index: u32, role: EntryRole) -> Vec<u8> {
+    [&index.to_be_bytes()[..], &[role.byte()]].concat()
+}
+
+/// What a run has read.
+#[derive(Default)]
+pub(super) struct ReadSet {
+    spaces: HashMap<KeySpace, ReadRanges>,
+    bytes: usize,
+    /// The collection and the filter of a write by filter. A document that starts to match it is a
+    /// conflict.
+    pub(super) filter: Option<(u32, Filter)>,
+}
+
+/// The reads in one key space.
+#[derive(Default)]
+struct ReadRanges {
+    is_whole: bool,
+    /// For each range, its start and then the part of its end that differs.
+    bytes: Vec<u8>,
+    /// For each range, the lengths of its start, of the shared prefix and of the rest of its end.
+    lengths: Vec<[u32; 3]>,
+}
+
+impl ReadRanges {
+    fn measure(&self) -> usize {
+        self.bytes.len() + size_of_val(&self.lengths[..])
+    }
+
+    fn push(&mut self, from: &[u8], to: &[u8]) {
+        let shared = from.iter().zip(to).take_while(|(a, b)| a == b).count();
+        let rest = &to[shared..];
+        let lengths = [from.len(), shared, rest.len()].map(|length| length as u32);
+        // A document is often read several times in a row.
+        let is_repeated = self.lengths.last() == Some(&lengths)
+            && self.bytes.strip_suffix(rest).is_some_and(|bytes| bytes.ends_with(from));
+        if !is_repeated {
+            self.bytes.extend_from_slice(from);
+            self.bytes.extend_from_slice(rest);
+            self.lengths.push(lengths);
+        }
+    }
+
+    /// Whether a range contains one of the `sorted` keys.
+    fn intersects(&self, sorted: &[&[u8]]) -> bool {
+        if self.is_whole {
+            return !sorted.is_empty();
+        }
+        let mut bytes = &self.bytes[..];
+        self.lengths.iter().any(|lengths| {
+            let [length, shared, rest] = lengths.map(|length| length as usize);
+            let (range, others) = bytes.split_at(length + rest);
+            let (from, rest) = range.split_at(length);
+            bytes = others;
+            let first = sorted.get(sorted.partition_point(|key| *key < from));
+            first.is_some_and(|key| key.iter().lt(from[..shared].iter().chain(rest)))
+        })
+    }
+}
+
+impl ReadSet {
+    pub(super) fn add_document(&mut self, collection: u32, id: &str) {
+        self.add_key((DOC, collection), &keys::doc(collection, id.as_bytes()));
+    }
+
+    fn add_key(&mut self, space: KeySpace, key: &[u8]) {
+        self.add_range(space, key, &[key, &[0]].concat());
+    }
+
+    fn add_range(&mut self, space: KeySpace, from: &[u8], to: &[u8]) {
+        let ranges = self.spaces.entry(space).or_default();
+        if ranges.is_whole {
+            return;
+        }
+        let before = ranges.measure();
+        ranges.push(from, to);
+        self.bytes += ranges.measure() - before;
+        if self.bytes > READ_SET_BYTES_MAX {
+            let largest = self.spaces.iter().max_by_key(|(space, it)| (it.measure(), **space));
+            if let Some((&largest, _)) = largest {
+                self.add_whole(largest);
+            }
+        }
+    }
+
+    fn add_whole(&mut self, space: KeySpace) {
+        let whole = ReadRanges { is_whole: true, ..ReadRanges::default() };
+        self.bytes -= self.spaces.insert(space, whole).map_or(0, |former| former.measure());
+    }
+
+    /// Adds a read of the store's keys `from..to`.
+    fn add_stored(&mut self, family: Cf, from: &[u8], to: &[u8]) {
+        let Some(collection) = from.first_chunk().copied().map(u32::from_be_bytes) else { return };
+        let is_filtered = self.filter.as_ref().is_some_and(|(of, _)| *of == collection);
+        match family {
+            // Counters and sessions. They are estimates, or are checked again at the commit.
+            META => {}
+            DOC | INDEX => self.add_range((family, collection), from, to),
+            // A write by filter reads events only to find new matches.
+            CHANGE if is_filtered => {}
+            _ => self.add_whole((DOC, collection)),
+        }
+    }
+
+    /// Whether the run has read one of the `sorted` keys of `space`.
+    pub(super) fn intersects(&self, space: KeySpace, sorted: &[&[u8]]) -> bool {
+        self.spaces.get(&space).is_some_and(|ranges| ranges.intersects(sorted))
+    }
+}
+
+/// A snapshot that records what is read from it.
+pub(in crate::decide) struct RecordingSnapshot {
+    inner: Arc<dyn KvSnapshot>,
+    revision: u64,
+    reads: Arc<Mutex<ReadSet>>,
+    is_cancelled: Arc<AtomicBool>,
+}
+
+impl RecordingSnapshot {
+    pub(super) fn new(
+        inner: Arc<dyn KvSnapshot>,
+        revision: u64,
+        is_cancelled: Arc<AtomicBool>,
+    ) -> Self {
+        Self { inner, revision, reads: Arc::default(), is_cancelled }
+    }
+
+    pub(super) fn take_reads(&self) -> ReadSet {
+        std::mem::take(&mut self.reads.lock())
+    }
+
+    /// Records that the run depends on which documents of `collection` match `filter`.
+    pub(in crate::decide) fn record_filter(&self, collection: u32, filter: &Filter) {
+        if !planted!("range-not-recorded") {
+            self.reads.lock().filter = Some((collection, filter.clone()));
+        }
+    }
+
+    /// A check of whether the run is cancelled, for work that does not read this snapshot.
+    pub(in crate::decide) fn watch_cancellation(&self) -> impl Fn() -> bool + Sync + '_ {
+        || self.is_cancelled.load(Ordering::Relaxed)
+    }
+
+    fn check_cancelled(&self) -> kv::Result<()> {
+        if !self.is_cancelled.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        Err(kv::Error::new(StoreErrorKind::Misuse, "read", "the transaction was cancelled"))
+    }
+
+    fn record_key(&self, family: Cf, key: &[u8]) {
+        self.reads.lock().add_stored(family, key, &[key, &[0]].concat());
+    }
+
+    /// A plan omits the ranges for roles that an index does not have yet.
+    fn record_absent_roles(&self, (collection, index): (u32, u32), counts: &[u8]) {
+        // The caller reports a malformed record.
+        let roles = EntryRoles::at(&IndexCounts::decode(counts).unwrap_or_default(), self.revision);
+        for role in PLANNED_ROLES.into_iter().filter(|role| !roles.may_contain(*role)) {
+            let key = role_key(index, role);
+            let mut reads = self.reads.lock();
+            if !reads.intersects((META, collection), &[&key]) {
+                reads.add_key((META, collection), &key);
+            }
+        }
+    }
+}
+
+impl KvSnapshot for RecordingSnapshot {
+    fn get(&self, cf: Cf, key: &[u8]) -> kv::Result<Option<Vec<u8>>> {
+        self.check_cancelled()?;
+        let value = self.inner.get(cf, key)?;
+        match keys::index_counts_parts(key).filter(|_| cf == META) {
+            Some(index) => self.record_absent_roles(index, value.as_deref().unwrap_or_default()),
+            None => self.record_key(cf, key),
+        }
+        Ok(value)
+    }
+
+    fn get_many(&self, cf: Cf, keys: &[&[u8]]) -> kv::Result<Vec<Option<Vec<u8>>>> {
+        self.check_cancelled()?;
+        keys.iter().for_each(|key| self.record_key(cf, key));
+        self.inner.get_many(cf, keys)
+    }
+
+    fn scan<'a>(&'a self, cf: Cf, from: &[u8], to: &[u8], reverse: bool) -> Box<dyn KvScan + 'a> {
+        Box::new(RecordingScan {
+            inner: self.inner.scan(cf, from, to, reverse),
+            snapshot: self,
+            family: cf,
+            range: (from.to_vec(), to.to_vec()),
+            is_reversed: reverse,
+            last: Vec::new(),
+            is_finished: false,
+        })
+    }
+
+    fn in_memory(&self) -> Arc<dyn KvSnapshot> {
+        let (reads, is_cancelled) = (self.reads.clone(), self.is_cancelled.clone());
+        Arc::new(Self {
+            inner: self.inner.in_memory(),
+            revision: self.revision,
+            reads,
+            is_cancelled,
+        })
+    }
+}
+
+/// A scan that records the part of its range that it has passed, when it is dropped.
+struct RecordingScan<'a> {
+    inner: Box<dyn KvScan + 'a>,
+    snapshot: &'a RecordingSnapshot,
+    family: Cf,
+    range: kv::KeyRange,
+    is_reversed: bool,
+    /// The last key that it returned; empty before the first.
+    last: Vec<u8>,
+    is_finished: bool,
+}
+
+impl KvScan for RecordingScan<'_> {
+    fn next(&mut self) -> kv::Result<Option<KeyValue<'_>>> {
+        self.snapshot.check_cancelled()?;
+        let pair = self.inner.next()?;
+        match pair {
+            Some((key, _)) => key.clone_into(&mut self.last),
+            None => self.is_finished = true,
+        }
+        Ok(pair)
+    }
+}
+
+impl Drop for RecordingScan<'_> {
+    fn drop(&mut self) {
+        let (from, to) = &self.range;
+        let (from, to) = if self.is_finished {
+            (from, to)
+        } else if self.last.is_empty() {
+            return;
+        } else if self.is_reversed {
+            (&self.last, to)
+        } else {
+            self.last.push(0);
+            (from, &self.last)
+        };
+        if !planted!("range-not-recorded") {
+            self.snapshot.reads.lock().add_stored(self.family, from, to);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_includes_its_start_and_excludes_its_end() {
+        let mut ranges = ReadRanges::default();
+        for (from, to) in [("b", "b\0"), ("b", "b\0"), ("da", "dc"), ("f", "h")] {
+            ranges.push(from.as_bytes(), to.as_bytes());
+        }
+        assert_eq!(ranges.lengths.len(), 3);
+        let keys = ["a", "b", "ba", "d", "da", "dbz", "dc", "f", "gz", "h"];
+        let read: Vec<_> =
+            keys.into_iter().filter(|it| ranges.intersects(&[it.as_bytes()])).collect();
+        assert_eq!(read, ["b", "da", "dbz", "f", "gz"]);
+        assert!(ranges.intersects(&[b"a", b"c", b"g"]) && !ranges.intersects(&[b"a", b"e", b"i"]));
+    }
+
+    #[test]
+    fn an_oversized_read_set_widens_to_its_largest_collection() {
+        let (mut reads, long) = (ReadSet::default(), "x".repeat(1 << 20));
+        reads.add_document(1, "a");
+        for number in 0..=READ_SET_BYTES_MAX >> 20 {
+            reads.add_document(2, &format!("{number}{long}"));
+        }
+        assert!(reads.bytes < 100);
+        let is_read = |id: u32| reads.intersects((DOC, id), &[&keys::doc(id, b"b")]);
+        assert_eq!([is_read(1), is_read(2)], [false, true]);
+    }
+}

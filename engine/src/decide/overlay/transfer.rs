@@ -1,0 +1,102 @@
+//! Moves the staged documents of a detached run from the worker's overlay to the decide task's.
+
+use aerodb_proto::effect::Kind;
+use aerodb_proto::{Effect, IndexChange};
+
+use super::{Overlay, StagedDocument};
+use crate::body;
+use crate::catalog::{Catalog, is_system};
+use crate::decide::documents::CommitStamp;
+use crate::decide::references::ReferenceEntry;
+use crate::error::Error;
+use crate::maps::{DocKey, HashMap, IndexMap};
+use crate::prepare::SYSTEM_FIELDS;
+
+/// What a command has staged, with the results of computing its effects.
+pub(in crate::decide) struct StagedWrites {
+    documents: IndexMap<DocKey, StagedDocument>,
+    collections: Vec<u32>,
+    index_changes: Vec<Option<Vec<IndexChange>>>,
+    owners: HashMap<Vec<u8>, Option<String>>,
+    referrers: Vec<ReferenceEntry>,
+}
+
+/// Whether the index entries of a collection's documents can change at the commit: they contain the
+/// revision or a time, or the commit itself may write the documents again.
+fn is_indexed_late(catalog: &Catalog, collection: u32) -> bool {
+    let is_stamp = |name: &str| SYSTEM_FIELDS.contains(&name);
+    catalog.by_id(collection).is_none_or(|found| is_system(&found.name))
+        || catalog.indexed_members(collection).is_some_and(|it| it.names().any(is_stamp))
+}
+
+impl Overlay {
+    /// Keeps the index changes of `effects`, which are those of all staged documents.
+    pub(in crate::decide) fn keep_index_changes(&mut self, effects: Vec<Effect>) {
+        let mut changes = effects.into_iter().map(|effect| match effect.kind {
+            Some(Kind::PutDoc(put)) => Some(put.indexes),
+            Some(Kind::DeleteDoc(delete)) => Some(delete.indexes),
+            _ => None,
+        });
+        let pair = |staged: &StagedDocument| {
+            let has_effect = staged.base.is_some() || staged.now.is_some();
+            if has_effect { changes.next().flatten() } else { None }
+        };
+        self.index_changes = self.staged.values().map(pair).collect();
+    }
+
+    pub(in crate::decide) fn take_staged(&mut self) -> StagedWrites {
+        // A rollback may have left it much larger than its content.
+        self.staged.shrink_to_fit();
+        StagedWrites {
+            documents: std::mem::take(&mut self.staged),
+            collections: std::mem::take(&mut self.staged_collections),
+            index_changes: std::mem::take(&mut self.index_changes),
+            owners: std::mem::take(&mut self.staged_owners),
+            referrers: self.referrers.take_staged(),
+        }
+    }
+
+    /// Stages `writes`, which have the stamp `from`, with the stamp `to`.
+    pub(in crate::decide) fn adopt_staged(
+        &mut self,
+        mut writes: StagedWrites,
+        from: CommitStamp,
+        to: CommitStamp,
+    ) -> Result<(), Error> {
+        let mut late = writes.collections.clone();
+        late.retain(|collection| is_indexed_late(self.catalog(), *collection));
+        let documents = writes.documents.iter_mut().zip(&mut writes.index_changes);
+        for (((collection, _), staged), index_changes) in documents {
+            staged.last_write = None;
+            if late.contains(collection) {
+                *index_changes = None;
+            }
+            let Some(now) = &mut staged.now else { continue };
+            // Earlier commands can have the same time, if the clock is behind.
+            let is_created = now.created_ms == from.time_ms
+                && staged.base.as_ref().is_none_or(|base| base.created_ms != from.time_ms);
+            let created_ms = is_created.then_some(to.time_ms);
+            now.body = body::restamp(&now.body, created_ms, to.into())?;
+            (now.revision, now.created_ms) = (to.revision, created_ms.unwrap_or(now.created_ms));
+        }
+        // The keys of an index start with its collection.
+        writes.owners.retain(|key, _| !late.iter().any(|it| key.starts_with(&it.to_be_bytes())));
+        self.forget_changed_keys();
+        self.staged = writes.documents;
+        self.staged_collections = writes.collections;
+        self.index_changes = writes.index_changes;
+        self.staged_owners = writes.owners;
+        self.referrers.stage(writes.referrers);
+        Ok(())
+    }
+
+    /// Frees the capacity that a large write has left, which small commands would iterate over.
+    pub(in crate::decide) fn shrink(&mut self) {
+        self.staged.shrink_to_fit();
+        self.staged_owners.shrink_to_fit();
+        self.documents.shrink_to_fit();
+        self.owners.shrink_to_fit();
+        self.notes.shrink_to_fit();
+        self.referrers.shrink();
+    }
+}

@@ -170,12 +170,28 @@ impl RowWrite<'_> {
     fn build_limits(&self) -> Limits {
         let limits = self.state.limits();
         Limits {
-            // An insert can have as many rows as a change by filter.
-            transaction_operations_max: limits.bulk_documents_max,
+            transaction_operations_max: self.count_rows_max(),
             allows_any_nested_names: self.sql_key.is_some(),
             keeps_digits: self.sql_key.is_some(),
             ..limits.clone()
         }
+    }
+
+    /// The rows that the request can write by one operation each. An update or a delete can be a
+    /// large write, as far as its operations fit in one command.
+    fn count_rows_max(&self) -> usize {
+        /// The size of an operation besides its collection and its patch, with a UUID as its ID.
+        const OPERATION_BYTES: usize = 56;
+        let limits = self.state.limits();
+        if self.action == AccessOperation::Insert
+            || self.caller.is_anonymous()
+            || self.state.feature_level() < proto::FEATURE_LEVEL_9
+        {
+            return limits.bulk_documents_max;
+        }
+        let bytes = OPERATION_BYTES + self.collection.len() + self.text.len();
+        let fitting = limits.large_documents_max.min(limits.command_bytes_max / bytes);
+        fitting.max(limits.bulk_documents_max)
     }
 
     /// Whether the answer has the rows that were written.

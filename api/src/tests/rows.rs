@@ -508,7 +508,7 @@ async fn repeated_deletions_of_many_rows_get_their_first_answer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_by_filter_happen_whole_or_are_refused() {
-    let limits = Limits { bulk_documents_max: 3, ..Limits::default() };
+    let limits = Limits { bulk_documents_max: 1, large_documents_max: 3, ..Limits::default() };
     let api = TestApi::with(ApiOptions::default(), limits, Router::new()).await;
     api.create("c").await;
     let rows: Vec<_> = (0..4).map(|n| json!({ "id": n.to_string(), "n": n })).collect();

@@ -158,7 +158,7 @@ impl<'a> RowWrite<'a> {
         );
         let revision = documents.at().revision;
         let RowSelection { conditions, order, limit, offset, .. } = &self.query.rows;
-        let (limit, max) = (limit.unwrap_or(usize::MAX), self.state.limits().bulk_documents_max);
+        let (limit, max) = (limit.unwrap_or(usize::MAX), self.count_rows_max());
         let mut rows = Vec::new();
         if limit == 0 {
             return Ok((revision, rows));
@@ -201,11 +201,15 @@ impl<'a> RowWrite<'a> {
         };
         let (name, filter) = (self.collection, quoted(filter.to_value().to_string()));
         let row = self.types.row_to_document(self.named(self.body.clone()));
+        let catalog = self.state.catalog();
+        let mut references = catalog.iter().flat_map(|it| &it.indexes).flat_map(|it| &it.reference);
+        let is_referenced = references.any(|it| it.collection == name);
         let command = match (self.action, set(&row)) {
             (AccessOperation::Update, Ok(patch)) => {
                 let patch = quoted(patch.to_string());
                 format!("aerodb update {name} --filter {filter} --patch {patch}")
             }
+            _ if is_referenced => format!("aerodb delete {name} --filter {filter} --cascade"),
             _ => format!("aerodb delete {name} --filter {filter}"),
         };
         RestError::new(400, "54000", detail).hint(format!("to run it in batches, use: {command}"))

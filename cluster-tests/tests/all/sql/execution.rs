@@ -63,8 +63,8 @@ async fn check_reading_functions(leader: &TestClient, follower: &TestClient) -> 
         leader.call_rpc("add_mark", &json!({ "name": "fresh" })).await?.ok()?;
         expect_result(follower, "count_marks", json!({ "name": "fresh" }), json!(count)).await?;
     }
-    // The loop fits the limits of reads, but not those of writes. Only the call graph tells the two
-    // functions apart.
+    // The loop is too long for the decide task, so the function that can write needs the worker.
+    // Only the call graph tells the two functions apart.
     let script = "
         create function count_up() returns int language plpgsql volatile as $$
         declare total int := 0;
@@ -73,7 +73,8 @@ async fn check_reading_functions(leader: &TestClient, follower: &TestClient) -> 
         begin if count_up() < 0 then perform add_mark('never'); end if; return 0; end $$;";
     leader.query_rows(script).await?;
     expect_result(follower, "count_up", json!({}), json!(300_000)).await?;
-    expect_sqlstate(&follower.call_rpc("count_up_and_mark", &json!({})).await?, "54000")?;
+    expect_result(follower, "count_up_and_mark", json!({}), json!(0)).await?;
+    expect_sqlstate(&follower.get("/rest/v1/rpc/count_up_and_mark").await?, "25006")?;
     expect_sqlstate(&follower.get("/rest/v1/rpc/add_mark?name=by-get").await?, "25006")?;
     expect_result(follower, "count_marks", json!({ "name": "by-get" }), json!(0)).await
 }
@@ -126,6 +127,7 @@ async fn check_limits(client: &TestClient) -> Result<()> {
     define("null").await?;
     let trigger = "
         create table fuses (id text primary key);
+        create table numbers (id int primary key);
         create function blow_fuse() returns trigger language plpgsql
         as $$ begin perform exceed(); return new; end $$;
         create trigger blow_fuse after insert on fuses for each row execute function blow_fuse();";
@@ -133,8 +135,8 @@ async fn check_limits(client: &TestClient) -> Result<()> {
     let excesses = [
         ("loop null; end loop", "54000"),
         ("perform descend(0)", "54001"),
-        ("perform repeat('x', 100000000)", "53200"),
-        ("insert into marks (label) select 'exceeded' from generate_series(1, 5000)", "54000"),
+        ("perform repeat('x', 200000000)", "53200"),
+        ("insert into numbers select g from generate_series(1, 102000) g", "54000"),
     ];
     for (number, (statement, sqlstate)) in excesses.into_iter().enumerate() {
         define(statement).await?;

@@ -9,6 +9,7 @@ mod exposed_schemas;
 mod extensions;
 mod filters;
 mod indexes;
+mod large_transactions;
 mod migration_files;
 mod oracle;
 mod outbound;

@@ -3,7 +3,7 @@
 //! the implementation uses the same names. The crate's README.md lists what is not modeled.
 //!
 //! `action` defines the state transitions, `properties` the invariants, and [`rules`] the rules
-//! that can be disabled.
+//! that can be disabled. [`detached`] is a separate model of large transactions.
 
 // Nothing here runs in a simulation: the clock says how long a check took.
 #![allow(clippy::disallowed_methods)]
@@ -12,6 +12,7 @@ mod action;
 pub mod command;
 pub mod config;
 mod decide;
+pub mod detached;
 pub mod machine;
 pub mod print;
 mod properties;

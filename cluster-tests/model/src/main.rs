@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::{Parser, Subcommand, ValueEnum};
+use decide_model::detached::{DetachedModel, OmittedDetachedRule};
 use decide_model::print::PrintedTrace;
 use decide_model::rules::OmittedRule;
 use decide_model::{DecideModel, config, run};
@@ -31,6 +32,12 @@ enum ModelCheckerCommand {
     Break {
         /// The rule; without it all, in one line each.
         rule: Option<OmittedRule>,
+    },
+    /// Visits every state of the model of large transactions.
+    Detached {
+        /// Omits this rule, and prints a shortest counterexample.
+        #[arg(long, value_name = "RULE")]
+        without: Option<OmittedDetachedRule>,
     },
     /// Lists the bounds and the rules.
     List,
@@ -59,6 +66,7 @@ fn main() -> anyhow::Result<ExitCode> {
             }
             passed
         }
+        ModelCheckerCommand::Detached { without } => check_detached(&mut out, without)?,
         ModelCheckerCommand::List => list(&mut out)?,
     };
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -92,6 +100,28 @@ fn leave_out(out: &mut impl Write, rule: OmittedRule, whole: bool) -> anyhow::Re
         write!(out, "{}", PrintedTrace { model: &model, steps })?;
     }
     Ok(found.map(|(property, _)| *property) == rule.wrong().map(|wrong| wrong.property()))
+}
+
+/// False unless exactly the property that needs the `omitted` rule is violated.
+fn check_detached(
+    out: &mut impl Write,
+    omitted: Option<OmittedDetachedRule>,
+) -> anyhow::Result<bool> {
+    let report = run::check(&DetachedModel { omitted }, true);
+    writeln!(out, "{report}")?;
+    for (property, steps) in &report.broken {
+        writeln!(out, "  BROKEN: {property}")?;
+        for action in steps.iter().filter_map(|(_, action)| *action) {
+            writeln!(out, "    {action:?}")?;
+        }
+    }
+    if let Some(rule) = omitted {
+        return Ok(report.broken.iter().map(|(property, _)| *property).eq([rule.property()]));
+    }
+    for property in &report.missing {
+        writeln!(out, "  NEVER: {property}")?;
+    }
+    Ok(report.broken.is_empty() && report.missing.is_empty())
 }
 
 fn list(out: &mut impl Write) -> anyhow::Result<bool> {

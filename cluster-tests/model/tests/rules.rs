@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 use clap::ValueEnum;
+use decide_model::detached::{DetachedModel, OmittedDetachedRule};
 use decide_model::print::PrintedTrace;
 use decide_model::rules::OmittedRule;
 use decide_model::{DecideModel, config, run};
@@ -26,6 +27,23 @@ fn bites(rules: &[OmittedRule]) {
         let found = report.broken.first().map(|(property, _)| *property);
         assert_eq!(found, rule.wrong().map(|wrong| wrong.property()), "{rule:?}: {report}");
         eprintln!("{rule:?}: {report}; {}", found.unwrap_or("nothing goes wrong"));
+    }
+}
+
+#[test]
+fn detached_runs_hold() {
+    let report = run::check(&DetachedModel { omitted: None }, true);
+    assert!(report.broken.is_empty(), "{:#?}", report.broken);
+    assert_eq!(report.missing, [] as [&str; 0], "what must happen in some run");
+    eprintln!("{report}");
+}
+
+#[test]
+fn detached_runs_need_each_rule() {
+    for &rule in OmittedDetachedRule::value_variants() {
+        let report = run::check(&DetachedModel { omitted: Some(rule) }, true);
+        let violated: Vec<&str> = report.broken.iter().map(|(property, _)| *property).collect();
+        assert_eq!(violated, [rule.property()], "{rule:?}: {report}");
     }
 }
 

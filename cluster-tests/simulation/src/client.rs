@@ -4,6 +4,7 @@
 mod append;
 mod command;
 mod indexes;
+mod large_writes;
 mod queries;
 mod seats;
 mod unique;
@@ -152,6 +153,7 @@ impl SimClient {
             SimWorkload::Indexes => self.index().await,
             SimWorkload::Queries => self.query().await,
             SimWorkload::Sql => self.book_seats().await,
+            SimWorkload::Large => self.write_families().await,
         }
     }
 

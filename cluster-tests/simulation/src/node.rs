@@ -11,7 +11,8 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::mpsc;
 
 use crate::call::{self, SimReply};
-use crate::plan::{SimPlan, name};
+use crate::check::large_writes::INLINE_DOCUMENTS_MAX;
+use crate::plan::{SimPlan, SimWorkload, name};
 use crate::seams::{SimClock, SimConnector, SimMachine, SimThreads};
 use crate::store::SimEnv;
 use crate::trace;
@@ -109,6 +110,11 @@ fn given(plan: &SimPlan, place: &SimHost, life: u64, fence: Fence) -> (Options, 
         limits: Limits {
             idempotency_bytes_max: plan.idempotency_bytes_max,
             document_cache_bytes_max: plan.document_cache_bytes_max,
+            bulk_documents_max: if plan.workload == SimWorkload::Large {
+                INLINE_DOCUMENTS_MAX
+            } else {
+                Limits::default().bulk_documents_max
+            },
             ..Limits::default()
         },
         fence,

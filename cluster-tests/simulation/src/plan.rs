@@ -51,13 +51,16 @@ pub enum SimWorkload {
     /// SQL functions and triggers sell seats. It runs only on request, because adding it to the
     /// draw would change the workload of existing seeds.
     Sql,
+    /// Cascading deletes and writes by filter run as large transactions. Like `sql`, it runs only
+    /// on request.
+    Large,
 }
 
 impl SimWorkload {
     /// Where it works, if that is nowhere else.
     fn collection(self) -> Option<&'static str> {
         match self {
-            Self::Documents | Self::Queries | Self::Sql => None,
+            Self::Documents | Self::Queries | Self::Sql | Self::Large => None,
             Self::Append => Some(APPEND),
             Self::Unique => Some(UNIQUE),
             Self::Indexes => Some(INDEXED),
@@ -71,7 +74,7 @@ impl SimWorkload {
             index,
         };
         match self {
-            Self::Documents | Self::Sql => Vec::new(),
+            Self::Documents | Self::Sql | Self::Large => Vec::new(),
             Self::Append => {
                 let empty = || {
                     SimStepAction::Insert(OracleFields::from([(

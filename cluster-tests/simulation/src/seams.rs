@@ -21,6 +21,13 @@ use turmoil::net::{TcpListener, TcpStream};
 /// When the simulated world begins: 2026-01-01, milliseconds since the Unix epoch.
 const EPOCH_MS: u64 = 1_767_225_600_000;
 
+/// How long the thread of a detached run takes to start. The writes that are decided but not
+/// applied when it does can conflict with the run.
+const RUN_DELAY_MAX: Duration = Duration::from_millis(30);
+/// A few of these threads stall for longer than any hold can last.
+const RUN_STALL: Duration = Duration::from_millis(4_500);
+const RUN_STALL_CHANCE: f64 = 0.01;
+
 /// A node's clocks: simulated time, and a wall clock that a fault may turn.
 pub struct SimClock {
     /// The simulated time at which this life began.
@@ -158,6 +165,20 @@ impl Spawner for SimThreads {
     fn dedicated(&self, _name: &'static str, work: BoxFuture<'static, ()>) {
         let (slowness, rng) = (self.slowness.clone(), self.rng.clone());
         tokio::spawn(SimDelayedTask { work, slowness, rng, waiting: None });
+    }
+
+    fn on_demand(
+        &self,
+        _name: &'static str,
+        _is_low_priority: bool,
+        work: Box<dyn FnOnce() + Send>,
+    ) {
+        let is_stalled = self.rng.lock().random_bool(RUN_STALL_CHANCE);
+        let delay = if is_stalled { RUN_STALL } else { draw(&self.rng, RUN_DELAY_MAX) };
+        tokio::spawn(async move {
+            sleep(delay).await;
+            work();
+        });
     }
 
     fn consensus(&self, work: BoxFuture<'static, ()>) {

@@ -116,6 +116,9 @@ pub fn copy_log_counts(coverage: &mut SimCoverage) {
         coverage.stopped_catching_up,
         coverage.purged_under_stream,
         coverage.ages_with_unapplied,
+        coverage.large_writes,
+        coverage.large_writes_in_run_2,
+        coverage.large_writes_in_run_3,
     ] = TRACE.with_borrow(|trace| trace.counts);
 }
 
@@ -137,12 +140,15 @@ const ALARMS: [&str; 2] =
     ["an entry was voided although no earlier entry was rejected", "state_diverged"];
 
 /// Log lines that are counted, in the order of [`copy_log_counts`].
-const COUNTED: [&str; 5] = [
+const COUNTED: [&str; 8] = [
     "repair_finished",
     "scrub_finished",
     "not caught up yet error=raft is shutting down",
     "the log was purged under an append stream",
     "the age of a stale read includes unapplied entries",
+    "large_write_applied",
+    "runs=2 held_ms=",
+    "runs=3 held_ms=",
 ];
 
 /// The modules that write counted lines at the debug level.

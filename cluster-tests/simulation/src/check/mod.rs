@@ -7,6 +7,7 @@
 pub mod append;
 pub mod canon;
 mod commit;
+pub mod large_writes;
 mod log;
 mod members;
 pub mod model;
@@ -130,6 +131,11 @@ pub struct SimCoverage {
     pub seats_by_call: u64,
     pub seats_by_insert: u64,
     pub sold_out: u64,
+    /// Large writes that were applied, and those among them that needed a second or a third run.
+    pub large_writes: u64,
+    pub large_writes_in_run_2: u64,
+    pub large_writes_in_run_3: u64,
+    pub large_writes_by_filter: u64,
 }
 
 /// Committed entry at an index.

@@ -6,6 +6,7 @@ use aerodb_engine::view::FeedEvent;
 use aerodb_proto as proto;
 
 use super::append::ObservedTransaction as Appended;
+use super::large_writes::ObservedFamilyWrite;
 use super::model::SimOperation;
 use super::model::query::OracleQuery;
 use super::seats::ObservedBooking;
@@ -149,4 +150,6 @@ pub struct ObservedHistory {
     pub appended: Vec<Appended>,
     /// The requests of the `sql` workload.
     pub bookings: Vec<ObservedBooking>,
+    /// The requests of the `large` workload.
+    pub family_writes: Vec<ObservedFamilyWrite>,
 }

@@ -19,7 +19,7 @@ use super::observed_history::{
     ObservedFeedPage, ObservedHistory, ObservedKeyUse, ObservedRead, ObservedReadSubject,
     ObservedRefusal, ObservedWrite, ObservedWriteEnd,
 };
-use super::{append, seats};
+use super::{append, large_writes, seats};
 use crate::call::SimRefusalReason;
 use crate::clocks::{self, EXPIRING};
 
@@ -46,6 +46,7 @@ pub fn judge(
         OracleJudge { model: OracleModel::default(), names: BTreeMap::new(), forgets, said };
     judge.said.wrong.extend(append::judge(&history.appended));
     judge.said.wrong.extend(seats::find_violation(canon, &history.bookings));
+    judge.said.wrong.extend(large_writes::find_violation(canon, &history.family_writes));
     judge.replay(canon, history);
     if canon.forgotten > 0 {
         // They are remembered for a day, and a run lasts some minutes.
@@ -83,9 +84,11 @@ struct LoggedEffects {
     system: bool,
 }
 
-/// The model ignores system collections, and those that [`seats`] checks.
+/// The model ignores system collections, and those that [`seats`] and [`large_writes`] check.
 fn is_unmodeled(collection: &str) -> bool {
-    collection.starts_with('_') || seats::COLLECTIONS.contains(&collection)
+    collection.starts_with('_')
+        || seats::COLLECTIONS.contains(&collection)
+        || large_writes::COLLECTIONS.contains(&collection)
 }
 
 impl OracleJudge<'_> {

@@ -134,6 +134,30 @@ fn each_workload_holds() {
     }
 }
 
+/// Large writes are serializable, whichever of their runs commits. This test runs seeds until it
+/// has seen each.
+#[test]
+fn large_writes_are_serializable() {
+    let mut missing = vec![
+        "large_writes",
+        "large_writes_in_run_2",
+        "large_writes_in_run_3",
+        "large_writes_by_filter",
+    ];
+    let is_reached = (1..=60).step_by(6).any(|from| {
+        let summary = run(from, 6, &["--workload=large"]);
+        assert!(
+            summary.is_clean(),
+            "{}\n{:#?}",
+            summary.text(),
+            (&summary.failed, &summary.unknown)
+        );
+        missing.retain(|counter| summary.seen[*counter] == 0);
+        missing.is_empty()
+    });
+    assert!(is_reached, "no seed reached {missing:?}");
+}
+
 /// Nodes are replaced for good, in the midst of all other faults.
 #[test]
 fn members_are_replaced_amid_other_faults() {

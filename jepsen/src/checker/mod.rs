@@ -3,6 +3,7 @@
 //! A checker reads the clients' history and the cluster's final state, and finds the run valid,
 //! invalid or unknown. Unknown is not a pass.
 
+pub mod accounts;
 pub mod availability;
 pub mod bank;
 pub mod converged;

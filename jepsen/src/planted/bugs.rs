@@ -6,7 +6,7 @@ const fn simulated(name: &'static str, models: &'static str, within_s: u64) -> P
     PlantedBug {
         name,
         models,
-        caught_by: BugTrap::Simulation { from: 1, corruption: false },
+        caught_by: BugTrap::Simulation { from: 1, corruption: false, workload: None },
         within_s,
     }
 }
@@ -15,7 +15,7 @@ const fn corrupted(name: &'static str, models: &'static str, within_s: u64) -> P
     PlantedBug {
         name,
         models,
-        caught_by: BugTrap::Simulation { from: 1, corruption: true },
+        caught_by: BugTrap::Simulation { from: 1, corruption: true, workload: None },
         within_s,
     }
 }
@@ -121,6 +121,12 @@ pub const BUGS: &[PlantedBug] = &[
         "a node that lost its disk votes as if it had forgotten nothing",
         300,
     ),
+    PlantedBug {
+        name: "range-not-recorded",
+        models: "the read set of a large transaction omits its scanned ranges and its filter",
+        caught_by: BugTrap::Simulation { from: 1, corruption: false, workload: Some("large") },
+        within_s: 300,
+    },
     corrupted(
         "torn-log-votes",
         "a node that dropped the tail of its log votes as if it had lost nothing",

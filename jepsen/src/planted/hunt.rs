@@ -51,8 +51,8 @@ pub fn hunt(bug: &PlantedBug, planted: bool, build: &PlantedBuild, runs: &Path) 
     let (mut caught, mut tries) = (None, 0);
     while caught.is_none() && began.elapsed() < within {
         caught = match bug.caught_by {
-            BugTrap::Simulation { from, corruption } => {
-                simulate(from + tries, corruption, bug, planted, build)?
+            BugTrap::Simulation { from, corruption, workload } => {
+                simulate(from + tries, corruption, workload, bug, planted, build)?
             }
             BugTrap::Cell { workload, nemesis, time_s, seed } => {
                 run([workload, nemesis], time_s, seed + tries, bug, planted, build, runs)?
@@ -75,6 +75,7 @@ pub fn hunt(bug: &PlantedBug, planted: bool, build: &PlantedBuild, runs: &Path) 
 fn simulate(
     from: u64,
     corruption: bool,
+    workload: Option<&str>,
     bug: &PlantedBug,
     planted: bool,
     build: &PlantedBuild,
@@ -89,6 +90,7 @@ fn simulate(
         &SEEDS_AT_ONCE.to_string(),
     ]);
     command.args(corruption.then_some("--corruption"));
+    command.args(workload.map(|name| format!("--workload={name}")));
     if planted {
         command.env(VARIABLE, bug.name);
     }

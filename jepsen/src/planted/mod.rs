@@ -40,6 +40,8 @@ pub enum BugTrap {
         from: u64,
         /// Whether every seed has corruption among its faults.
         corruption: bool,
+        /// The workload of every seed, instead of the seed's choice.
+        workload: Option<&'static str>,
     },
     /// A run of real processes; if it sees nothing, another one with the next seed.
     Cell {
@@ -57,9 +59,10 @@ pub enum BugTrap {
 impl std::fmt::Display for BugTrap {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Simulation { from, corruption } => {
+            Self::Simulation { from, corruption, workload } => {
                 let faults = if *corruption { " with corruption" } else { "" };
-                write!(f, "simulation{faults} from seed {from}")
+                let workload = workload.map(|name| format!(" of {name}")).unwrap_or_default();
+                write!(f, "simulation{workload}{faults} from seed {from}")
             }
             Self::Cell { workload, nemesis, time_s, seed } => {
                 write!(f, "{workload} × {nemesis}, {time_s} s, seed {seed}")

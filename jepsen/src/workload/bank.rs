@@ -1,14 +1,17 @@
 //! Money that moves and never comes or goes. Accounts of a branch lie in one document and move by
 //! conditional writes; every transfer between branches is a double entry in the ledger, two
-//! documents that are inserted together or not at all.
+//! documents that are inserted together or not at all. [`accounts`] adds large transactions.
+
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use rand::RngExt;
 use serde_json::json;
 
-use super::{Workload, WorkloadClient};
+use super::{Workload, WorkloadClient, accounts};
 use crate::checker::Checker;
+use crate::checker::accounts::AccountChecker;
 use crate::checker::bank::{ACCOUNTS, BankChecker, TOTAL};
 use crate::client::{JepsenOperation, OperationCondition, OperationFreshness, OperationQuery};
 
@@ -18,10 +21,15 @@ const LEDGER: &str = "ledger";
 const BRANCHES_MAX: u64 = 3;
 /// Entries of one book: a book is read as one page.
 const BOOK_MAX: u64 = 200;
+/// How often one of the clients runs a large transaction, whatever the rate of operations.
+const LARGE_INTERVAL_NS: u64 = 3_000_000_000;
 
-/// Branches and a ledger.
-#[derive(Debug)]
-pub(super) struct BankWorkload;
+/// Branches, a ledger and SQL accounts.
+#[derive(Debug, Default)]
+pub(super) struct BankWorkload {
+    /// The number of the last interval that has had its large transaction, from 1.
+    large_interval: AtomicU64,
+}
 
 #[async_trait]
 impl Workload for BankWorkload {
@@ -44,12 +52,18 @@ impl Workload for BankWorkload {
             let answer = worker.run_until_known(op).await;
             ensure!(answer.is_ok(), "no branch: {:?}", answer.error);
         }
-        Ok(())
+        accounts::open_accounts(worker).await
     }
 
     async fn step(&self, worker: &mut WorkloadClient) {
+        let interval = worker.recorder().now_ns() / LARGE_INTERVAL_NS + 1;
+        if self.large_interval.fetch_max(interval, Ordering::Relaxed) < interval {
+            return accounts::collect_fees(worker).await;
+        }
         match worker.rng.random_range(0..100) {
-            0..55 => transfer(worker).await,
+            0..40 => transfer(worker).await,
+            40..53 => accounts::move_money(worker).await,
+            53..55 => accounts::audit(worker).await,
             55..75 => {
                 // A book gets entries of about as many seconds as it has pages' worth, then the
                 // next one is opened.
@@ -96,8 +110,12 @@ impl Workload for BankWorkload {
         }
     }
 
+    async fn finish(&self, worker: &mut WorkloadClient) {
+        accounts::read_final_state(worker).await;
+    }
+
     fn checkers(&self) -> Vec<Box<dyn Checker>> {
-        vec![Box::new(BankChecker)]
+        vec![Box::new(BankChecker), Box::new(AccountChecker)]
     }
 }
 

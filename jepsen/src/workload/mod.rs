@@ -10,6 +10,7 @@
 //! index workloads need only a file here and a model in `checker/query.rs`; membership is a
 //! nemesis; rules need a second client with another key.
 
+mod accounts;
 mod append;
 mod bank;
 mod counter;
@@ -84,8 +85,8 @@ pub const ALL: &[NamedWorkload] = &[
     },
     NamedWorkload {
         name: "bank",
-        about: "transfers by conditional writes, double entries by batches; the totals never move",
-        make: || Arc::new(bank::BankWorkload),
+        about: "conditional writes, batches, and large transactions among small ones; totals never change",
+        make: || Arc::new(bank::BankWorkload::default()),
     },
     NamedWorkload {
         name: "seats",

@@ -1,12 +1,9 @@
 //! SQL functions and triggers: clients take seats by calling a function, or by inserting an order
 //! whose trigger calls it. A reading function counts the seats on any node.
 
-use std::time::Duration;
-
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use async_trait::async_trait;
 use rand::RngExt;
-use reqwest::Method;
 use serde_json::json;
 
 use super::{Workload, WorkloadClient};
@@ -17,7 +14,6 @@ use crate::client::{JepsenOperation, OperationQuery};
 /// How often a new concert goes on sale.
 const CONCERT_INTERVAL_NS: u64 = 500_000_000;
 const PAGE_ROWS_MAX: u64 = 1_000;
-const SETUP_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// `token` has no unique index, so a request that takes effect twice leaves two bookings.
 const SCHEMA: &str = "
@@ -62,17 +58,7 @@ impl Workload for SeatWorkload {
     }
 
     async fn setup(&self, worker: &mut WorkloadClient) -> Result<()> {
-        // A new cluster needs a moment to reach the feature level. The runner limits the time.
-        loop {
-            let (node, script) = (worker.any_node(), Some(json!({ "sql": SCHEMA })));
-            let (status, body) =
-                worker.client().raw(node, Method::POST, &["admin", "sql"], script).await?;
-            if status == 200 {
-                return Ok(());
-            }
-            ensure!(status == 503, "cannot define the SQL functions: {status} {body}");
-            tokio::time::sleep(SETUP_RETRY_PAUSE).await;
-        }
+        worker.define_sql(SCHEMA).await
     }
 
     async fn step(&self, worker: &mut WorkloadClient) {

@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use anyhow::{Result, ensure};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use reqwest::Method;
 use serde_json::json;
 
 use crate::client::{
@@ -191,6 +193,24 @@ impl WorkloadClient {
             if answer.kind != JepsenEventKind::Ok || cursor.is_none() {
                 return;
             }
+        }
+    }
+
+    /// Runs a SQL script during the setup, outside the history.
+    ///
+    /// # Errors
+    /// When the script fails.
+    pub async fn define_sql(&mut self, sql: &str) -> Result<()> {
+        // A new cluster needs a moment to reach the feature level. The runner limits the time.
+        loop {
+            let (node, script) = (self.any_node(), Some(json!({ "sql": sql })));
+            let (status, body) =
+                self.client.raw(node, Method::POST, &["admin", "sql"], script).await?;
+            if status == 200 {
+                return Ok(());
+            }
+            ensure!(status == 503, "cannot define the SQL functions: {status} {body}");
+            self.pause().await;
         }
     }
 

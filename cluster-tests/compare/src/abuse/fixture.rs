@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use super::AbuseArgs;
 use super::memory_cap::MemoryCap;
 use super::scenarios::Abuse;
-use super::sql_functions::{SQL_ABUSES, define_functions};
+use super::sql_functions::{SQL_ABUSES, define_functions, define_large_transactions};
 use crate::product::{Aerodb, READY_WITHIN};
 
 /// A small component: `/echo` returns its body, `/flood` writes without an end.
@@ -56,6 +56,9 @@ impl AbusedCluster {
             define_functions(&aerodb.cluster).await?;
         }
         let (_, abuser) = sign_up(&client, "abuser").await?;
+        if args.abuse.is_empty() || args.abuse.contains(&Abuse::LargeTransactions) {
+            define_large_transactions(&aerodb.cluster, &abuser).await?;
+        }
         let (_, writer) = sign_up(&client, "writer").await?;
         let abuser_without_quota = create_files(&client).await?;
         let deploy = client.request(Method::PUT, "/admin/functions/guest");

@@ -24,6 +24,9 @@ use traffic::WriteLatency;
 /// p99.
 const P99_MS_MAX: f64 = 250.0;
 const RATIO_MAX: f64 = 5.0;
+/// A user's large transaction can hold other writes for 1 s, and its commit pauses them for up to
+/// 1 s more. That takes at most a quarter of the time, so the median must meet the usual limit.
+const LARGE_WAIT_MS_MAX: f64 = 2_000.0;
 /// How long the unloaded p99 is measured at most.
 const UNLOADED_TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -110,7 +113,10 @@ async fn run_scenarios(
         check(peak_bytes <= NODE_BYTES_MAX, format!("peak RSS of {} MiB", peak_bytes >> 20));
         let failed = traffic::describe_statuses(&loaded.failed);
         check(loaded.failed.is_empty(), format!("failed writes: {failed}"));
-        let p99_max = P99_MS_MAX.max(RATIO_MAX * unloaded.p99_ms);
+        let usual_max = P99_MS_MAX.max(RATIO_MAX * unloaded.p99_ms);
+        check(loaded.median_ms < usual_max, format!("write median of {:.0} ms", loaded.median_ms));
+        let is_large = scenario.abuse == Abuse::LargeTransactions;
+        let p99_max = if is_large { usual_max.max(LARGE_WAIT_MS_MAX) } else { usual_max };
         check(loaded.p99_ms < p99_max, format!("write p99 of {:.0} ms", loaded.p99_ms));
         table.row(vec![
             abuse,

@@ -36,7 +36,7 @@ pub(super) enum Abuse {
     Authorize,
     /// Empty files with 40 KB of metadata each, beyond the bucket's or the user's quota
     FileMetadata,
-    /// An infinite loop in a SQL function that writes
+    /// An infinite loop in a SQL function that writes, which runs until the worker's step limit
     SqlLoop,
     /// Unbounded recursion in a SQL function that writes
     SqlRecursion,
@@ -54,6 +54,8 @@ pub(super) enum Abuse {
     SqlRegex,
     /// Small calls that each need most of the memory of one query
     SqlMemory,
+    /// Transactions of 20,000 rows, with and without a read that the other user's writes invalidate
+    LargeTransactions,
 }
 
 /// One abuse against one route.
@@ -216,6 +218,10 @@ impl Abuse {
                 vec![at("rest", line, String::new())]
             }
             Self::SqlMemory => vec![call("POST /rest/v1/rpc/count_series")],
+            Self::LargeTransactions => vec![
+                call("POST /rest/v1/rpc/rewrite_rows"),
+                call("POST /rest/v1/rpc/rewrite_rows_after_scan"),
+            ],
             Self::FileMetadata => {
                 let metadata = STANDARD.encode(json!({ "note": "x".repeat(40_000) }).to_string());
                 let upload = |line| {

@@ -1,5 +1,7 @@
 //! The SQL functions and triggers that abusers call.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use cluster_tests::Cluster;
 use serde_json::json;
@@ -53,7 +55,44 @@ const SCHEMA: &str = "
     as 'select count(*) from generate_series(1, 1900000)';
     insert into numbers (n) select g from generate_series(1, 1000) g;";
 
-/// Defines the functions, and checks that each reaches the limit that its scenario is about.
+/// The second function reads the collection of the other user, so it conflicts unless it holds that
+/// user's writes.
+const LARGE_SCHEMA: &str = "
+    create table large_rows (id int primary key, n bigint not null);
+    create function rewrite_rows() returns void language sql
+    as 'update large_rows set n = n + 1';
+    create function rewrite_rows_after_scan() returns void language plpgsql as $$
+    declare seen bigint;
+    begin
+      select count(*) into seen from writes;
+      update large_rows set n = n + seen + 1;
+    end $$;";
+const LARGE_ROWS: usize = 20_000;
+const SHARE_WITHIN: Duration = Duration::from_secs(30);
+
+/// Defines the large transactions, and checks that `user` can run them and anonymous callers
+/// cannot.
+pub(super) async fn define_large_transactions(cluster: &Cluster, user: &str) -> Result<()> {
+    cluster.define_sql(LARGE_SCHEMA).await?;
+    let (client, body) = (cluster.client(1), json!({}));
+    let fill =
+        format!("insert into large_rows select g, 0 from generate_series(1, {LARGE_ROWS}) g");
+    client.query_rows(&fill).await?;
+    for function in ["rewrite_rows", "rewrite_rows_after_scan"] {
+        let response = client.with_token(None).call_rpc(function, &body).await?;
+        ensure!(response.code() == Some("54000"), "{function}: expected 54000, got {response}");
+        // The previous call may have used up the user's share.
+        let call = || async {
+            client.with_token(Some(user)).call_rpc(function, &body).await?.ok().map(drop)
+        };
+        cluster_tests::wait_until(SHARE_WITHIN, "a user's large transaction", call).await?;
+    }
+    Ok(())
+}
+
+/// Defines the functions, and checks that each reaches the limit that its scenario is about. A
+/// runaway function that writes first exceeds the limits of the decide task, and then those of the
+/// worker. Abusers also get 429 once they have used their share of the worker.
 pub(super) async fn define_functions(cluster: &Cluster) -> Result<()> {
     let columns: Vec<_> = (0..100).map(|n| format!("field{n} text")).collect();
     cluster.define_sql(&format!("create table forms ({}); {SCHEMA}", columns.join(", "))).await?;

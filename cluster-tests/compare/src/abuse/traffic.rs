@@ -24,6 +24,7 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(20);
 const LEADER_WITHIN: Duration = Duration::from_secs(30);
 
 pub(super) struct WriteLatency {
+    pub(super) median_ms: f64,
     pub(super) p99_ms: f64,
     /// The writes without a 2xx response, by status.
     pub(super) failed: BTreeMap<u16, u64>,
@@ -53,12 +54,13 @@ pub(super) async fn measure_writes(
     let mut writes = writes.join_all().await;
     ensure!(!writes.is_empty(), "no write was sent in {time:?}");
     writes.sort();
+    let median_ms = writes[writes.len() / 2].0.as_secs_f64() * 1e3;
     let p99_ms = writes[(writes.len() - 1) * 99 / 100].0.as_secs_f64() * 1e3;
     let mut failed = BTreeMap::new();
     for (_, status) in writes.iter().filter(|(_, status)| !(200..300).contains(status)) {
         *failed.entry(*status).or_default() += 1;
     }
-    Ok(WriteLatency { p99_ms, failed })
+    Ok(WriteLatency { median_ms, p99_ms, failed })
 }
 
 /// Lists how often each status occurred; 0 stands for a connection that failed.

@@ -20,10 +20,10 @@ pub use definitions::{
 };
 pub use plan::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 pub use server::{
-    AccessSnapshot, CollectionChange, DefinitionError, DefinitionPlan, EarlyRestrictions,
-    POSTGRES_RULES_ON, ScriptStatement, SqlFile, StatementKind, StoredCatalog, StoredCollection,
-    classify_script, list_early_restrictions, plan_files, plan_statements, render_definitions_file,
-    render_table_file, translate_stored,
+    AccessSnapshot, CollectionChange, CollectionOrigins, DefinitionError, DefinitionPlan,
+    EarlyRestrictions, POSTGRES_RULES_ON, ScriptStatement, SqlFile, StatementKind, StoredCatalog,
+    StoredCollection, classify_script, list_early_restrictions, plan_earlier_files, plan_files,
+    plan_statements, render_definitions_file, render_table_file, translate_stored,
 };
 pub use server::{
     BlockContext, MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer,

@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::*;
 
+const JSON: (&str, &str) = ("content-type", "application/json");
 const TASKS: &str = "
     create table lists (id int primary key);
     create table tasks (id int primary key, list int references lists, title text, secret text,
@@ -78,12 +79,31 @@ async fn existing_rows_get_the_first_default_and_never_a_dropped_value() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn tables_exchange_their_names_and_keep_their_rows() {
+    let api = TestApi::start().await;
+    api.run_sql(TASKS).await;
+    let created = api.send(Method::POST, "/admin/snapshots", &[JSON], r#"{"name":"before"}"#).await;
+    assert!(created.status.is_success(), "{created:?}");
+    api.run_sql(
+        "alter table lists rename to spare; alter table tasks rename to lists;
+         alter table spare rename to tasks",
+    )
+    .await;
+    let expected = json!([{ "title": "a", "tasks": { "id": 1 } }]);
+    assert_eq!(api.read_anonymously("/rest/v1/lists?select=title,tasks(id)").await, expected);
+    assert_eq!(api.fail_sql("delete from tasks", 409).await["sqlstate"], "23503");
+    let restore = api.send(Method::POST, "/admin/snapshots/before/restore", &[JSON], "{}").await;
+    assert!(restore.json().to_string().contains("has been renamed"), "{restore:?}");
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_violated_constraint_undoes_the_column_changes_of_its_transaction() {
     let api = TestApi::start().await;
     api.run_sql(TASKS).await;
     let before = api.get("/api/tasks").await.json()["items"].clone();
-    let sql = "alter table tasks rename list to parent;
-               alter table tasks add code int default 1 unique";
+    let sql = "alter table tasks rename list to parent; alter table tasks rename id to number;
+               alter table tasks rename to jobs; alter table jobs add code int default 1 unique";
     assert_eq!(api.fail_sql(sql, 409).await["sqlstate"], "23505");
     assert_eq!(api.get("/api/tasks").await.json()["items"], before);
     let sql = "alter table tasks drop secret, add unique (list)";

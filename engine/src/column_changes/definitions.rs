@@ -35,6 +35,9 @@ pub fn change_columns(
     wanted: &ChangeColumns,
     revision: u64,
 ) -> Result<Vec<u32>, ColumnChangeError> {
+    if let Some(name) = &wanted.id_name {
+        collection.id_name.clone_from(name);
+    }
     let mut record = ChangedRecord { collection, revision, cleared: Vec::new() };
     if let Some(since) = wanted.revert_revision {
         record.revert(since)?;

@@ -192,6 +192,16 @@ fn plan(
         let target = RestoreTarget { is_new: true, ..target(id, name) };
         return Ok(Some(RestorePlan { target, undo: absent(name), effect }));
     }
+    // The definitions of a renamed table do not fit its earlier name.
+    let last_name = source.dropped().map_or(&source.name, |dropped| &dropped.name);
+    if *last_name != wanted.name && (source.dropped().is_none() || current.is_none()) {
+        let detail = format!(
+            "table {:?} has been renamed to {last_name:?}: rename it back, or restore under a new \
+             name",
+            wanted.name
+        );
+        return Err(refusal("collection_not_found", detail).into());
+    }
     // A SQL table that was created again receives the rows of its predecessor.
     let into = current.unwrap_or_else(|| source.clone());
     if into.id != source.id && [&into, &source].iter().any(|it| list_sql_columns(it).is_empty()) {

@@ -6,7 +6,6 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlDefinitions, SqlTableSchema};
 use aerodb_sql::SqlError;
 
-use super::column_edits::{EditedTable, follow_edits};
 use super::cursor::{advise, exceed, refuse};
 use super::foreign_keys::check_key_targets;
 use super::index_forms::{SERVES_NO_QUERY, choose_forms};
@@ -18,12 +17,14 @@ use super::model::{
 use super::reader::DefinitionReader;
 use super::records::{describe_definitions, describe_native, describe_table};
 use super::render::{quote_key, render_definitions, render_table};
-use super::rewrites::{ExistingRows, TableVersion, describe_rewrite};
 use super::row_constraints::list_triggered;
+use super::table_changes::{
+    CollectionOrigins, TableComparison, WantedTable, list_renamed, remove_notes,
+};
 use super::translate::translate_model;
 use super::validate::{bind_expressions, check_storage, run_probe};
 use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog};
-use crate::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
+use crate::{NoteKind, PlanNote, ProjectPlan};
 
 /// The size of all rendered definitions, besides functions and triggers.
 const SOURCES_BYTES_MAX: usize = 4 << 20;
@@ -41,7 +42,7 @@ impl<'s> StoredState<'s> {
         super::recent::load_state(stored)
     }
 
-    fn find_record(&self, collection: &str) -> Option<&'s SqlTableSchema> {
+    pub(super) fn find_record(&self, collection: &str) -> Option<&'s SqlTableSchema> {
         self.stored.collections.iter().find(|it| it.name == collection)?.table.as_ref()
     }
 }
@@ -57,76 +58,45 @@ fn attribute(origin: StatementOrigin) -> impl Fn(SqlError) -> DefinitionError {
     move |error| DefinitionError { error, statement: origin, file: None }
 }
 
-/// The changes from `old` to the definitions that `reader` has read. With `is_incremental`, a table
-/// that the statements created replaces a stored one of the same name.
+/// The changes from `old` to the definitions that `reader` has read. `origins` are given for files.
+/// For statements, a table that they created replaces a stored one of the same name.
 pub(super) fn plan_changes(
     old: &StoredState<'_>,
     mut reader: DefinitionReader,
-    is_incremental: bool,
+    origins: Option<&CollectionOrigins>,
 ) -> Result<DefinitionPlan, DefinitionError> {
+    let is_incremental = origins.is_none();
     choose_forms(old, &mut reader.model, is_incremental);
     let mut wanted = describe_wanted(old, &mut reader)?;
     let plan = translate_model(&reader.model, &wanted.compiled);
     review_notes(&old.plan, &plan, &mut reader)?;
     let unverified = add_row_constraints(old, &reader.model, &plan, &mut wanted)?;
     wanted.definitions.closed_access.clone_from(&plan.closed_access);
-    let strip = |plan: &CollectionPlan| CollectionPlan { notes: Vec::new(), ..plan.clone() };
-    let mut collections = Vec::new();
-    for after in &plan.collections {
-        let Some((key, record)) = wanted.records.get(&after.name) else { continue };
-        let Some(table) = reader.model.tables.get(key) else { continue };
-        let before = old.plan.collections.iter().find(|it| it.name == after.name);
-        let mut change = CollectionChange {
-            name: after.name.clone(),
-            before: before.map(strip),
-            after: Some(strip(after)),
-            table: Some(record.clone()),
-            is_recreated: before.is_some(),
-            requires_empty: None,
-            columns: None,
-        };
-        let (old_table, old_record) = (old.model.tables.get(key), old.find_record(&after.name));
-        if let (Some(before), Some(old_table), Some(old_record)) = (before, old_table, old_record)
-            && !(is_incremental && table.is_new)
-        {
-            let (compiled, now_micros) = (&wanted.compiled, old.stored.now_micros);
-            let (mut followed, mut initial) = (None, None);
-            if is_incremental && !old.stored.is_below_level_9 {
-                let (stored, wanted) = (old_record, record);
-                let edited = EditedTable { key, table, stored, wanted, compiled, now_micros };
-                let (columns, values) = edited.plan_columns();
-                (change.columns, initial) = (columns, Some(values));
-                followed = Some(follow_edits(&reader.model, key, old_record));
-            }
-            let known = followed.as_ref().unwrap_or(old_record);
-            let from = TableVersion { model: &old.model, table: old_table, record: known };
-            let to = TableVersion { model: &reader.model, table, record };
-            let rows = ExistingRows { initial: initial.as_ref(), compiled, now_micros };
-            let rewrite = describe_rewrite(key, from, to, rows);
-            change.requires_empty = rewrite.or_else(|| unverified.get(key).cloned());
-            let differs =
-                |member: &&str| before.definition.get(*member) != after.definition.get(*member);
-            change.is_recreated = ["ids", "id_name"].iter().any(differs);
-            if change.is_recreated {
-                let reason =
-                    || format!("renaming the key of {} requires it to be empty", after.name);
-                change.requires_empty.get_or_insert_with(reason);
-            }
-            let affects_rows = change.requires_empty.is_some() || change.columns.is_some();
-            if old_record == record && is_same(before, after) && !affects_rows {
-                continue;
-            }
-        } else if before.is_some() && !is_incremental {
-            // Another table maps to the same collection, whose rows a file must not discard.
-            change.requires_empty = Some(format!("collection {} must be empty", after.name));
-        }
-        let known = old_table.filter(|_| !change.is_recreated);
-        let known = known.map(|it| (it, old.model.is_exposed(&key.0)));
-        let current = (table, reader.model.is_exposed(&key.0));
-        for (level, message) in list_table_notices(key, known, current, reader.model.postgres_rules)
-        {
-            reader.notify(level, message);
-        }
+    let (model, no_origins) = (&reader.model, CollectionOrigins::new());
+    let origins = origins.cloned().unwrap_or_else(|| list_renamed(old, model));
+    let (compiled, unverified) = (&wanted.compiled, &unverified);
+    let mut comparison =
+        TableComparison { old, model, compiled, origins: &origins, unverified, is_incremental };
+    let tables = plan.collections.iter().filter_map(|plan| {
+        let (key, record) = wanted.records.get(&plan.name)?;
+        Some(WantedTable { key, table: model.tables.get(key)?, record, plan })
+    });
+    let compare = |comparison: TableComparison<'_>| -> Vec<_> {
+        tables.clone().filter_map(|table| Some((table, comparison.compare(table)?))).collect()
+    };
+    let mut changes = compare(comparison);
+    // The leader checks by name that a table is empty, so such a table cannot be renamed as well.
+    if changes.iter().any(|(_, it)| it.renamed_from.is_some() && it.requires_empty.is_some()) {
+        comparison.origins = &no_origins;
+        changes = compare(comparison);
+    }
+    let (mut collections, mut notices) = (Vec::new(), Vec::new());
+    for (WantedTable { key, table, .. }, change) in changes {
+        let known = comparison.find_stored(change.stored_name());
+        let known = known.filter(|_| change.before.is_some() && !change.is_recreated);
+        let known = known.map(|(key, it)| (it, old.model.is_exposed(&key.0)));
+        let current = (table, model.is_exposed(&key.0));
+        notices.extend(list_table_notices(key, known, current, model.postgres_rules));
         collections.push(change);
     }
     let unchanged = |name: &str| CollectionChange { name: name.to_owned(), ..Default::default() };
@@ -136,17 +106,24 @@ pub(super) fn plan_changes(
             collections.push(CollectionChange { table, ..unchanged(name) });
         }
     }
-    let dropped = old.plan.collections.iter().filter(|it| !wanted.records.contains_key(&it.name));
+    let is_kept = |name: &str| comparison.find_new_name(name).is_some();
+    let dropped = old.plan.collections.iter().rev();
+    let dropped = dropped.filter(|it| !wanted.records.contains_key(&it.name) && !is_kept(&it.name));
     collections.extend(
-        dropped.rev().map(|it| CollectionChange { before: Some(strip(it)), ..unchanged(&it.name) }),
+        dropped
+            .map(|it| CollectionChange { before: Some(remove_notes(it)), ..unchanged(&it.name) }),
     );
     for change in collections.iter_mut().filter(|it| it.before.is_some()) {
-        if reader.renamed_collections.contains(&change.name) {
+        let name = change.stored_name();
+        if reader.renamed_collections.iter().any(|it| it == name) && !is_kept(name) {
             change.requires_empty = Some(format!(
-                "renaming table {} requires it to be empty; create a new table and copy the rows",
-                change.name
+                "renaming table {name} requires it to be empty below feature level 9, and in a \
+                 transaction that also drops a table of either name or rewrites its rows"
             ));
         }
+    }
+    for (level, message) in notices {
+        reader.notify(level, message);
     }
     add_routine_notices(old, &wanted, &mut reader);
     Ok(DefinitionPlan {
@@ -186,10 +163,10 @@ fn add_row_constraints(
                      migration checks its rows (`aerodb sql --batched`)",
                     describe_key(key)
                 );
-                // A renamed column changes the function, but not what the rows satisfy.
+                // A new name changes the function, but not what the rows satisfy.
                 let is_renamed = !old.stored.is_below_level_9
                     && constraint.index.origin.is_none()
-                    && !table.column_edits.is_empty();
+                    && (!table.column_edits.is_empty() || table.stored_key.is_some());
                 if !is_renamed {
                     unverified.insert(key.clone(), reason);
                 }
@@ -200,13 +177,6 @@ fn add_row_constraints(
     }
     wanted.definitions.functions.sort_by(|a, b| a.source.cmp(&b.source));
     Ok(unverified)
-}
-
-fn is_same(before: &CollectionPlan, after: &CollectionPlan) -> bool {
-    before.definition == after.definition
-        && before.indexes == after.indexes
-        && before.references == after.references
-        && before.policies == after.policies
 }
 
 /// Validates the model, and builds its records.

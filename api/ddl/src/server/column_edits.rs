@@ -53,9 +53,8 @@ pub(super) fn follow_column<'e>(edits: &'e [ColumnEdit], name: &'e str) -> Optio
 pub(super) fn follow_edits(
     model: &DefinitionModel,
     key: &ObjectKey,
-    stored: &SqlTableSchema,
+    mut record: SqlTableSchema,
 ) -> SqlTableSchema {
-    let mut record = stored.clone();
     let follow = |table: Option<&ModelTable>, name: &mut String| {
         let edits = table.map_or(&[][..], |table| &table.column_edits);
         // No column has the empty name, so whatever named a dropped one equals nothing new.

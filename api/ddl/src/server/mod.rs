@@ -41,6 +41,7 @@ mod script;
 mod search_indexes;
 pub(crate) mod sequence_grants;
 mod sequences;
+mod table_changes;
 mod table_copies;
 mod table_renames;
 mod tables;
@@ -70,6 +71,7 @@ pub use render::{render_definitions_file, render_table_file};
 pub use restrictions::{AccessSnapshot, EarlyRestrictions, list_early_restrictions};
 pub(crate) use rules::lower_rule;
 pub use script::{ScriptStatement, StatementKind, classify_script};
+pub use table_changes::CollectionOrigins;
 
 use crate::CollectionPlan;
 use changes::{StoredState, plan_changes};
@@ -158,6 +160,8 @@ pub struct CollectionChange {
     pub after: Option<CollectionPlan>,
     /// Its wanted record.
     pub table: Option<SqlTableSchema>,
+    /// The collection that takes this name and keeps its rows. `before` describes that one.
+    pub renamed_from: Option<String>,
     /// It has to be dropped and created again.
     pub is_recreated: bool,
     /// The error message for a collection with documents, if the change needs an empty one.
@@ -183,7 +187,7 @@ fn plan_new_statements(
         let mut reader = DefinitionReader::new(old.model.clone());
         reader.compiled = Some(old.compiled.clone());
         apply_statements(&mut reader, statements.iter())
-            .and_then(|()| plan_changes(&old, reader, true))
+            .and_then(|()| plan_changes(&old, reader, None))
             .map_err(|mut failure| {
                 // The last statement completes the state that is refused.
                 failure.statement = failure.statement.or(statements.len().checked_sub(1));
@@ -200,6 +204,16 @@ pub fn plan_files(
     stored: &StoredCatalog,
     files: &[SqlFile<'_>],
 ) -> Result<DefinitionPlan, DefinitionError> {
+    plan_earlier_files(stored, files, &CollectionOrigins::new())
+}
+
+/// Like [`plan_files`], for a return to earlier definitions. The tables in `origins` keep the rows
+/// of those collections, which are not examined. A collection whose name they take is dropped.
+pub fn plan_earlier_files(
+    stored: &StoredCatalog,
+    files: &[SqlFile<'_>],
+    origins: &CollectionOrigins,
+) -> Result<DefinitionPlan, DefinitionError> {
     run_guarded(|| {
         let old = StoredState::load(stored)?;
         let mut statements = load::order_statements(files)?;
@@ -214,7 +228,7 @@ pub fn plan_files(
         load::apply_files(&mut reader, &statements)
             .and_then(|()| {
                 load::mark_inexact_columns(&mut reader.model, stored);
-                plan_changes(&old, reader, false)
+                plan_changes(&old, reader, Some(origins))
             })
             .map(|mut plan| {
                 // A rendered function resets all its privileges, whatever its author revoked.

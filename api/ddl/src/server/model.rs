@@ -126,6 +126,8 @@ pub(super) struct ModelTable {
     pub(super) origin: StatementOrigin,
     /// One of the current statements created it.
     pub(super) is_new: bool,
+    /// The stored table that has its rows, if the current statements have renamed that.
+    pub(super) stored_key: Option<ObjectKey>,
     /// The columns that the current statements add, rename and drop, in order.
     pub(super) column_edits: Vec<super::column_edits::ColumnEdit>,
     /// The columns whose stored values the current statements convert.

@@ -93,13 +93,14 @@ impl AccessSnapshot {
     pub fn take(catalog: &StoredCatalog, plan: Option<&DefinitionPlan>) -> SqlResult<Self> {
         let model = run_guarded(|| load_stored(catalog)).map_err(|failure| failure.error)?;
         let changes = plan.into_iter().flat_map(|plan| &plan.collections);
-        let replaced = changes.filter(|it| it.is_recreated || it.after.is_none());
+        let replaced =
+            changes.filter(|it| it.is_recreated || it.after.is_none() || it.renamed_from.is_some());
         let tables = model.tables.iter().map(|(key, it)| (key.clone(), TableOpening::describe(it)));
         Ok(Self {
             tables: tables.collect(),
             views: model.views,
             functions: model.functions,
-            replaced: replaced.map(|change| change.name.clone()).collect(),
+            replaced: replaced.map(|change| change.stored_name().to_owned()).collect(),
         })
     }
 }

@@ -1,19 +1,53 @@
 //! The renaming of tables, constraints, indexes and sequences.
 //!
-//! A collection cannot be renamed. The old one is dropped and a new one is created, so the table
-//! must be empty.
+//! Below feature level 9, a renamed table's collection is dropped and a new one is created, so the
+//! table must be empty.
 
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, refuse};
-use super::model::{ObjectKey, ValueSource, name_collection};
+use super::model::{ModelColumn, ModelTable, ObjectKey, ValueSource, name_collection};
 use super::reader::{
     DefinitionReader, read_owner, report_duplicate_relation, report_missing_relation,
 };
 use super::records::is_id_counter;
 use super::tables::USE_COLLECTION_API;
 
+/// The table that holds the rows of another one while a migration changes its primary key.
+pub(super) const FORMER_TABLE: &str = "aerodb_former";
+/// The action of `ALTER TABLE` with which a migration moves the rows there.
+pub(super) const SET_ASIDE: &str = "aerodb set rows aside";
+
 impl DefinitionReader {
+    /// Leaves the table `key` empty. Its collection becomes a table that clients cannot access.
+    pub(super) fn set_rows_aside(&mut self, key: &ObjectKey) -> SqlResult<()> {
+        let former = (key.0.clone(), FORMER_TABLE.to_owned());
+        if self.model.has_relation(&former) {
+            return Err(report_duplicate_relation(&former));
+        }
+        self.check_table_name(&former)?;
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        let to_plain = |it: &ModelColumn| ModelColumn { source: ValueSource::Plain, ..it.clone() };
+        let rows = ModelTable {
+            columns: table.columns.iter().map(to_plain).collect(),
+            primary_key: table.primary_key.clone(),
+            primary_key_name: format!("{FORMER_TABLE}_pkey"),
+            // They determine how their columns are stored, and deletes must still cascade.
+            foreign_keys: table.foreign_keys.clone(),
+            inexact_columns: std::mem::take(&mut table.inexact_columns),
+            has_row_security: true,
+            origin: table.origin,
+            is_new: true,
+            stored_key: (!table.is_new).then(|| key.clone()),
+            ..ModelTable::default()
+        };
+        table.is_new = true;
+        self.model.tables.insert(former, rows);
+        self.renamed_collections.push(name_collection(key));
+        self.is_stale = true;
+        Ok(())
+    }
+
     pub(super) fn rename_table(&mut self, from: &ObjectKey, to: &ObjectKey) -> SqlResult<()> {
         self.require_own_schema(&to.0)?;
         if self.model.has_relation(to) {
@@ -23,7 +57,9 @@ impl DefinitionReader {
         self.follow_relation(from, to)?;
         let Some(mut table) = self.model.tables.remove(from) else { return Ok(()) };
         self.check_table_name(to)?;
-        table.is_new = true;
+        if !std::mem::replace(&mut table.is_new, true) {
+            table.stored_key = Some(from.clone());
+        }
         self.model.tables.insert(to.clone(), table);
         let keys = self.model.tables.values_mut().flat_map(|it| &mut it.foreign_keys);
         keys.filter(|key| key.table == *from).for_each(|key| key.table.clone_from(to));

@@ -276,6 +276,9 @@ impl DefinitionReader {
         {
             return self.switch_rule(cursor, key, switch.starts_with("enable"));
         }
+        if cursor.eat(super::table_renames::SET_ASIDE) {
+            return self.set_rows_aside(key);
+        }
         if cursor.is_at("owner to") {
             return read_owner(cursor);
         }

@@ -47,6 +47,9 @@ fn try_plan(stored: &StoredCatalog, script: &str) -> Result<DefinitionPlan, Defi
 
 fn apply(stored: &mut StoredCatalog, script: &str) -> DefinitionPlan {
     let plan = try_plan(stored, script).unwrap_or_else(|failure| panic!("{}", failure.error));
+    let renamed: Vec<_> =
+        plan.collections.iter().filter_map(|it| it.renamed_from.as_ref()).collect();
+    stored.collections.retain(|collection| !renamed.contains(&&collection.name));
     for change in &plan.collections {
         let is_native = change.before.is_none() && change.after.is_none();
         stored.collections.retain(|collection| collection.name != change.name);
@@ -321,12 +324,15 @@ fn column_grants_become_field_policies_and_follow_their_columns() {
 }
 
 #[test]
-fn a_renamed_table_keeps_its_definitions_and_must_be_empty() {
+fn a_renamed_table_keeps_its_definitions_and_its_rows() {
     let (stored, _) = create_catalog();
+    let older = StoredCatalog { is_below_level_9: true, ..stored.clone() };
     for script in ["", "; create table notes (a int)"] {
-        let plan = try_plan(&stored, &format!("alter table notes rename to memos{script}"));
-        let plan = plan.unwrap();
-        assert!(find_change(&plan, "notes").requires_empty.is_some());
+        let script = format!("alter table notes rename to memos{script}");
+        assert!(find_change(&try_plan(&older, &script).unwrap(), "notes").requires_empty.is_some());
+        let plan = try_plan(&stored, &script).unwrap();
+        assert!(plan.collections.iter().all(|it| it.requires_empty.is_none() && !it.is_recreated));
+        assert_eq!(find_change(&plan, "memos").stored_name(), "notes");
         let memos = find_change(&plan, "memos").table.as_ref().unwrap();
         assert!(memos.triggers[0].contains("on public.memos for each row"), "{memos:?}");
         assert!(list_policies(&plan, "memos").contains("author"));

@@ -18,6 +18,7 @@ mod policy_routes;
 mod predicates;
 mod privileges;
 mod queries;
+mod reshaping;
 mod restores;
 mod seats;
 mod supabase_projects;

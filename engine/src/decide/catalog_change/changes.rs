@@ -85,6 +85,10 @@ impl<'c> CatalogChanges<'c> {
                 let comes = |name: &str| is_later(&self.created, name, at);
                 policies::change(writer.overlay, change, stamp, comes)?
             }
+            Some(Change::RenameCollections(rename)) => {
+                self.effects.extend(super::renames::rename_collections(writer.overlay, rename)?);
+                return Ok(());
+            }
             // It is made after the waiting references, which determine how columns are stored.
             Some(Change::ChangeSql(_)) => return Ok(()),
             None => {

@@ -190,7 +190,7 @@ fn a_full_list_accepts_changes_once_no_version_needs_the_old_ones() {
     let view = leader.node.view();
     assert_eq!(view.find_oldest_revision(&view.collection("c").unwrap()).unwrap(), written);
     let changes = vec![describe_change(("a", "b", ""))];
-    let pruning = proto::ChangeColumns { changes, oldest_revision: filled, revert_revision: None };
+    let pruning = proto::ChangeColumns { changes, oldest_revision: filled, ..Default::default() };
     leader.submit(&to_command(pruning));
     assert_eq!(leader.node.view().collection("c").unwrap().column_changes.len(), 1);
 }

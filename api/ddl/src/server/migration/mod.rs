@@ -3,6 +3,7 @@
 pub(super) mod buckets;
 mod data;
 mod expansion;
+mod key_changes;
 mod rewrite;
 mod truncation;
 
@@ -249,6 +250,12 @@ impl MigrationPlanner<'_, '_> {
 
     fn commit(&mut self, plan: &DefinitionPlan) -> SqlResult<()> {
         *self.catalog = (self.review)(self.catalog, plan)?;
+        let MigrationInputs { populated, uncertain, .. } = &mut *self.inputs;
+        for names in [populated, uncertain] {
+            let renamed = plan.collections.iter().filter(|it| it.renamed_from.is_some());
+            let moved: Vec<_> = renamed.filter(|it| names.remove(it.stored_name())).collect();
+            names.extend(moved.into_iter().map(|it| it.name.clone()));
+        }
         let mut changes = plan.collections.iter();
         self.awaits_builds =
             changes.any(|it| it.adds_constraint() && self.inputs.populated.contains(&it.name));
@@ -293,14 +300,26 @@ impl MigrationPlanner<'_, '_> {
         if self.list_rewrites(&plan).is_empty() {
             return self.push_plan(all, &plan);
         }
-        let mut pending = Vec::new();
-        for statement in group {
+        let has_renames = all.iter().any(|(text, _)| {
+            let tokens = tokenize(text);
+            let tokens = TokenCursor(&tokens);
+            tokens.contains("rename to") || tokens.contains("set schema")
+        });
+        let (mut pending, mut statements) = (Vec::new(), group.iter().peekable());
+        while let Some(statement) = statements.next() {
+            let next = statements.peek();
+            let joined =
+                next.and_then(|it| key_changes::join_key_statements(statement.text, it.text));
+            statements.next_if(|_| joined.is_some());
             let can_rewrite =
                 match statement.command.as_str() {
-                    "ALTER TABLE" | "CREATE INDEX" => self.names_populated_table(statement.text),
+                    "ALTER TABLE" | "CREATE INDEX" => {
+                        // An earlier statement may have given the rows another name.
+                        has_renames || self.names_populated_table(statement.text)
+                    }
                     command => command.starts_with("DROP") || command.starts_with("ALTER"),
                 } && !["POLICY", "TRIGGER"].iter().any(|it| statement.command.ends_with(it));
-            for text in split_actions(statement.text) {
+            for text in split_actions(joined.as_deref().unwrap_or(statement.text)) {
                 pending.push((text, statement.position));
                 // Statements that are invalid on their own may be completed by later ones.
                 if can_rewrite

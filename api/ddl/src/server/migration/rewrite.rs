@@ -15,6 +15,7 @@ use super::super::records::describe_table;
 use super::super::render::{quote_always, quote_key};
 use super::super::rewrites::{changes_id_counter, list_new_keys};
 use super::super::row_constraints::list_conflicts;
+use super::key_changes::KeyChange;
 use super::{
     MigrationPlanner, PlacedStatement, RowSelection, StepAction, TemporaryColumn, eat_table_head,
 };
@@ -24,16 +25,16 @@ use crate::definitions::tokens::tokenize;
 const CONVERTED_COLUMN: &str = "aerodb_converted";
 
 /// A change that moves the values of a column.
-enum ColumnMove {
+pub(super) enum ColumnMove {
     Rename { from: String, to: String },
     Retype { column: String, expression: String },
 }
 
 /// A table before or after a statement.
-struct TableState {
-    key: ObjectKey,
-    table: ModelTable,
-    record: SqlTableSchema,
+pub(super) struct TableState {
+    pub(super) key: ObjectKey,
+    pub(super) table: ModelTable,
+    pub(super) record: SqlTableSchema,
 }
 
 impl TableState {
@@ -43,7 +44,7 @@ impl TableState {
         Some(Self { key: key.clone(), table: table.clone(), record })
     }
 
-    fn find_column(&self, name: &str) -> Option<&SqlColumn> {
+    pub(super) fn find_column(&self, name: &str) -> Option<&SqlColumn> {
         self.record.columns.iter().find(|column| column.name == name)
     }
 
@@ -54,7 +55,7 @@ impl TableState {
         self.record.checks.iter().filter(is_valid).collect()
     }
 
-    fn select(&self, filter: String) -> RowSelection {
+    pub(super) fn select(&self, filter: String) -> RowSelection {
         let key = self.record.primary_key.first().map(|name| quote_always(name));
         let (table, alias) = (quote_key(&self.key), quote_always(&self.key.1));
         RowSelection { table, alias, key, is_key_text: has_text_key(&self.record), filter }
@@ -81,7 +82,7 @@ impl TableState {
     }
 
     /// Verifies the constraints that the rows of `known` need not satisfy.
-    fn verify_constraints(&self, known: Option<&Self>) -> Vec<StepAction> {
+    pub(super) fn verify_constraints(&self, known: Option<&Self>) -> Vec<StepAction> {
         let mut actions = Vec::new();
         for column in &self.record.columns {
             let name = &column.name;
@@ -189,13 +190,21 @@ impl MigrationPlanner<'_, '_> {
             return self.push_plan(vec![statement], &plan);
         };
         let (text, position) = statement;
-        let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
-        let mut reader = DefinitionReader::new(stored.model.clone());
-        (reader.compiled, reader.origin) = (Some(stored.compiled.clone()), Some(0));
+        let StoredState { model, compiled, .. } =
+            StoredState::load(self.catalog).map_err(|failure| failure.error)?;
+        let mut reader = DefinitionReader::new(model.clone());
+        (reader.compiled, reader.origin) = (Some(compiled), Some(0));
         reader.apply(&text)?;
-        let states = TableState::find(&stored.model, &collection)
-            .zip(TableState::find(&reader.model, &collection));
+        let states =
+            TableState::find(&model, &collection).zip(TableState::find(&reader.model, &collection));
         let moved = read_move(&text);
+        if let Some((old, new)) = states.as_ref().filter(|_| rewrites.is_empty()) {
+            let (old, new) = ((old, &model), (new, &reader.model));
+            let change = KeyChange { old, new, moved: moved.as_ref() };
+            if self.plan_key_change(&(text.clone(), position), &change)? {
+                return Ok(());
+            }
+        }
         let is_recreated = plan.collections.iter().any(|it| it.is_recreated);
         // The catalog makes every rename and drop that a move of values could make.
         let mut mapped = plan.collections.iter().flat_map(|it| it.list_column_changes());

@@ -1,7 +1,6 @@
 //! Turns planned definitions into one atomic catalog change. Indexes, references, policies and
 //! settings that SQL did not define are left as they are.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aerodb_ddl::{CollectionChange, DefinitionPlan, StoredCatalog};
@@ -17,7 +16,7 @@ use super::super::project::collections::CollectionDefinition;
 use super::super::project::policies;
 use super::super::references;
 use super::builds::{StartedBuilds, list_unenforced};
-use super::columns::RemappedTable;
+use super::columns::{RemappedTable, ReplacedNames};
 use super::errors::{OBJECT, sql_problem};
 use super::undo::DefinitionUndo;
 use super::{native, run_planner, stored};
@@ -226,8 +225,7 @@ pub(super) fn list_changes(
     view: &StateView,
     plan: &DefinitionPlan,
 ) -> Result<Vec<Change>, Problem> {
-    let recreated = plan.collections.iter().filter(|change| change.is_recreated);
-    let recreated: BTreeSet<&str> = recreated.map(|change| change.name.as_str()).collect();
+    let names = ReplacedNames::list(view, plan);
     let drop = |name: &str| Change::DropCollection(proto::DropCollection { name: name.to_owned() });
     // A recreated collection is dropped first, and other collections last, when nothing needs them.
     let (mut first, mut changes, mut last) = (Vec::new(), Vec::new(), Vec::new());
@@ -237,12 +235,16 @@ pub(super) fn list_changes(
             last.push(drop(&change.name));
             continue;
         }
-        let (releases, updates) = list_table_changes(state, view, change, &recreated)
+        let (releases, updates) = list_table_changes(state, view, change, &names)
             .map_err(|problem| attribute(problem, &change.name))?;
         first.extend(releases);
         changes.extend(updates);
     }
-    first.extend(recreated.into_iter().map(drop));
+    first.extend(names.dropped.into_iter().map(drop));
+    if !names.renamed.is_empty() {
+        first
+            .push(Change::RenameCollections(proto::RenameCollections { new_names: names.renamed }));
+    }
     if plan.file_policies_before != plan.file_policies_after {
         let live = super::super::policies::policies(view, OBJECTS)?;
         let own = native::remove_policies(policies::file(&live)?, &plan.file_policies_before);
@@ -256,20 +258,20 @@ pub(super) fn list_changes(
     Ok(changes)
 }
 
-/// The changes to one table before the `recreated` collections are dropped, and those after.
+/// The changes to one table before collections give up their `names`, and those after.
 fn list_table_changes(
     state: &ApiState,
     view: &StateView,
     change: &CollectionChange,
-    recreated: &BTreeSet<&str>,
+    names: &ReplacedNames<'_>,
 ) -> Result<(Vec<Change>, Vec<Change>), Problem> {
     let (name, Some(after)) = (&change.name, &change.after) else { return Ok(Default::default()) };
-    let existing = change.before.as_ref().zip(view.collection(name));
+    let existing = change.before.as_ref().zip(view.collection(change.stored_name()));
     // `DROP TABLE` followed by `CREATE TABLE` starts over, unlike a change of the primary key.
-    let existing = existing.filter(|_| !change.is_recreated || change.requires_empty.is_some());
-    let columns = change.columns.as_ref().filter(|_| !change.is_recreated);
+    let changes_key = change.requires_empty.is_some() || names.renamed.contains_key(name);
+    let existing = existing.filter(|_| !change.is_recreated || changes_key);
     let remapped =
-        existing.clone().map(|(before, it)| RemappedTable::new(view, it, before, columns));
+        existing.as_ref().map(|(before, it)| RemappedTable::new(view, it, before, change, names));
     let remapped = remapped.transpose()?;
     let (own, own_policies) = match &remapped {
         Some(RemappedTable { before, live, .. }) => (
@@ -287,11 +289,10 @@ fn list_table_changes(
         changes.extend(policies::changes(name, &[], &wanted_policies)?);
         return Ok((Vec::new(), changes));
     };
-    let release =
-        |it: &proto::Collection| CollectionDefinition::of(it).without_references_to(recreated);
-    let releases = release(&stored).changes_from(&CollectionDefinition::of(&stored))?;
+    let released = CollectionDefinition::of(&stored).without_references_to(&names.dropped);
+    let releases = released.changes_from(&CollectionDefinition::of(&stored))?;
     let RemappedTable { before, live, .. } = &remapped;
-    let mut changes = wanted.changes_from(&release(live))?;
+    let mut changes = wanted.changes_from(&CollectionDefinition::of(&remapped.released))?;
     // Failed references are in no collection file either. Declaring the references again removes
     // them, or validates those that are still wanted.
     if references::failed(live).is_some() && before.references != after.references {
@@ -330,7 +331,7 @@ fn name_collection(change: &Change) -> Option<String> {
         Change::CreateIndex(create) => Some(create.collection.clone()),
         Change::DropIndex(drop) => Some(drop.collection.clone()),
         Change::ChangePolicies(change) => Some(change.collection.clone()),
-        Change::ChangeSql(_) => None,
+        Change::ChangeSql(_) | Change::RenameCollections(_) => None,
     }
 }
 

@@ -1,8 +1,8 @@
-//! Prepares the catalog change for columns that are added, renamed or dropped without a rewrite.
+//! Prepares the catalog change for tables and columns that change without a rewrite of their rows.
 
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_ddl::CollectionPlan;
+use aerodb_ddl::{CollectionChange, CollectionPlan, DefinitionPlan};
 use aerodb_engine::StateView;
 use aerodb_engine::column_changes::{
     COLUMN_CHANGES_BYTES_MAX, COLUMN_CHANGES_MAX, ColumnChangeError, change_columns,
@@ -13,10 +13,35 @@ use proto::catalog_change::Change;
 use super::errors::sql_problem;
 use aerodb_api_http::error::Problem;
 
-/// A table after its column changes, which the leader makes first. The wanted definitions are
-/// compared with this, so that the index of a renamed column is not built again.
+/// The collections that give up their names before any other change is made.
+pub(super) struct ReplacedNames<'p> {
+    /// Those that are dropped, because another one takes the name.
+    pub(super) dropped: BTreeSet<&'p str>,
+    /// The new names of those that are renamed.
+    pub(super) renamed: BTreeMap<String, String>,
+}
+
+impl<'p> ReplacedNames<'p> {
+    pub(super) fn list(view: &StateView, plan: &'p DefinitionPlan) -> Self {
+        let changes = plan.collections.iter();
+        let renamed: BTreeMap<_, _> = changes
+            .clone()
+            .filter_map(|it| Some((it.renamed_from.clone()?, it.name.clone())))
+            .collect();
+        let replacing = changes.filter(|it| {
+            it.is_recreated || (it.renamed_from.is_some() && view.collection(&it.name).is_some())
+        });
+        let names = replacing.map(|it| it.name.as_str());
+        Self { dropped: names.filter(|name| !renamed.contains_key(*name)).collect(), renamed }
+    }
+}
+
+/// A table after the renames and its column changes, which the leader makes first. The wanted
+/// definitions are compared with this, so that indexes and references are not built again.
 pub(super) struct RemappedTable {
-    pub(super) live: Arc<proto::Collection>,
+    pub(super) live: proto::Collection,
+    /// `live` without its references to the collections that are dropped first.
+    pub(super) released: proto::Collection,
     /// What SQL defines in `live`.
     pub(super) before: CollectionPlan,
     columns: Option<proto::ChangeColumns>,
@@ -25,33 +50,49 @@ pub(super) struct RemappedTable {
 impl RemappedTable {
     pub(super) fn new(
         view: &StateView,
-        live: Arc<proto::Collection>,
+        stored: &proto::Collection,
         before: &CollectionPlan,
-        columns: Option<&proto::ChangeColumns>,
+        change: &CollectionChange,
+        names: &ReplacedNames<'_>,
     ) -> Result<Self, Problem> {
+        let mut live = proto::Collection { name: change.name.clone(), ..stored.clone() };
         let mut before = before.clone();
         // A revert may have nothing to undo, as it always has below feature level 9.
-        let columns =
-            columns.filter(|it| !it.changes.is_empty() || !live.column_changes.is_empty());
-        let Some(columns) = columns else { return Ok(Self { live, before, columns: None }) };
-        let oldest_revision = find_obsolete_revision(view, &live)?;
-        let columns = proto::ChangeColumns { oldest_revision, ..columns.clone() };
-        let mut changed = proto::Collection::clone(&live);
-        change_columns(&mut changed, &columns, view.revision() + 1).map_err(
-            |error| match error {
-                ColumnChangeError::TooMany(_) => sql_problem("54011", error.to_string()),
-                ColumnChangeError::Storage(_) => Problem::internal(error),
-            },
-        )?;
+        let mut columns = change.columns.clone().filter(|it| {
+            let is_idle = it.changes.is_empty() && it.id_name.is_none();
+            !(change.is_recreated || (is_idle && stored.column_changes.is_empty()))
+        });
+        if let Some(columns) = &mut columns {
+            columns.oldest_revision = find_obsolete_revision(view, stored)?;
+            change_columns(&mut live, columns, view.revision() + 1).map_err(
+                |error| match error {
+                    ColumnChangeError::TooMany(_) => sql_problem("54011", error.to_string()),
+                    ColumnChangeError::Storage(_) => Problem::internal(error),
+                },
+            )?;
+        }
         // References are identified by their field, and indexes keep their positions.
-        let indexes = live.indexes.iter().zip(&changed.indexes);
+        let indexes = stored.indexes.iter().zip(&live.indexes);
         let fields = indexes.filter_map(|(old, new)| old.fields.first().zip(new.fields.first()));
         for reference in &mut before.references {
             if let Some((_, new)) = fields.clone().find(|(old, _)| reference["field"] == old.path) {
                 reference["field"] = new.path.as_str().into();
             }
         }
-        Ok(Self { live: Arc::new(changed), before, columns: Some(columns) })
+        let mut released = live.clone();
+        released.indexes.retain(|index| {
+            index
+                .reference
+                .as_ref()
+                .is_none_or(|it| !names.dropped.contains(it.collection.as_str()))
+        });
+        let indexes = live.indexes.iter_mut().chain(&mut released.indexes);
+        for reference in indexes.filter_map(|index| index.reference.as_mut()) {
+            if let Some(name) = names.renamed.get(&reference.collection) {
+                reference.collection.clone_from(name);
+            }
+        }
+        Ok(Self { live, released, before, columns })
     }
 
     /// Adds the column changes to the table's other `changes`, of which its settings are the first.

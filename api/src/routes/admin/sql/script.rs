@@ -178,7 +178,7 @@ impl CheckedScript {
                         changes::check_all_empty(view, &plan)?;
                     }
                     for change in plan.collections.iter().filter(|it| it.changes_rows()) {
-                        has_changed_rows |= changes::has_rows(view, &change.name)?;
+                        has_changed_rows |= changes::has_rows(view, change.stored_name())?;
                     }
                     Ok(plan)
                 })

@@ -54,12 +54,18 @@ pub(in crate::routes::admin) fn is_drop(change: &CollectionChange) -> bool {
     change.before.is_some() && change.after.is_none()
 }
 
+/// Whether `plan` gives the collection `name` another name.
+pub(super) fn is_renamed(plan: &DefinitionPlan, name: &str) -> bool {
+    plan.collections.iter().any(|change| change.renamed_from.as_deref() == Some(name))
+}
+
 /// The catalog as `plan` leaves it.
 pub(in crate::routes::admin) fn apply_plan(
     stored: &StoredCatalog,
     plan: &DefinitionPlan,
 ) -> StoredCatalog {
     let mut collections = stored.collections.clone();
+    collections.retain(|found| !is_renamed(plan, &found.name));
     for change in &plan.collections {
         let position = collections.iter().position(|found| found.name == change.name);
         let former = position.map(|position| collections.remove(position));

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use aerodb_ddl::{DefinitionPlan, SqlFile, StoredCatalog, plan_files};
+use aerodb_ddl::{CollectionOrigins, DefinitionPlan, SqlFile, StoredCatalog, plan_earlier_files};
 use aerodb_engine::StateView;
 use serde_json::json;
 
@@ -20,6 +20,8 @@ pub(super) struct DefinitionUndo {
     after: SqlScripts,
     /// The revision at which the transaction was planned.
     revision: u64,
+    /// The name that it has left to each table that kept its rows.
+    origins: CollectionOrigins,
 }
 
 impl DefinitionUndo {
@@ -32,7 +34,8 @@ impl DefinitionUndo {
         Self::check_dropped_columns(view, plan)?;
         let (mut dropped, mut constrained) = (None, None);
         for change in &plan.collections {
-            let (Some(_), Some(live)) = (&change.before, view.collection(&change.name)) else {
+            let (Some(_), Some(live)) = (&change.before, view.collection(change.stored_name()))
+            else {
                 continue;
             };
             if view.stats(&live)?.documents == 0 {
@@ -69,7 +72,7 @@ impl DefinitionUndo {
     ) -> Result<(), Problem> {
         let (mut drops, mut constrains) = (false, false);
         for change in &plan.collections {
-            if changes::has_rows(view, &change.name)? {
+            if changes::has_rows(view, change.stored_name())? {
                 drops |= change.drops_column();
                 constrains |= change.adds_constraint();
             }
@@ -85,7 +88,10 @@ impl DefinitionUndo {
 
     pub(super) fn new(catalog: &StoredCatalog, plan: &DefinitionPlan, revision: u64) -> Self {
         let after = stored::render_scripts(&stored::apply_plan(catalog, plan));
-        Self { before: stored::render_scripts(catalog), after, revision }
+        let kept = plan.collections.iter().filter(|it| it.before.is_some() && it.after.is_some());
+        let kept = kept.filter(|it| !it.is_recreated);
+        let origins = kept.map(|it| (it.stored_name().to_owned(), it.name.clone())).collect();
+        Self { before: stored::render_scripts(catalog), after, revision, origins }
     }
 
     /// Restores the earlier definitions, unless another request has changed the same ones since.
@@ -111,8 +117,8 @@ impl DefinitionUndo {
         }
         let files: Vec<_> =
             scripts.iter().map(|(name, content)| SqlFile { name, content }).collect();
-        let mut plan =
-            plan_files(catalog, &files).map_err(|failure| convert_error(&failure.error))?;
+        let mut plan = plan_earlier_files(catalog, &files, &self.origins)
+            .map_err(|failure| convert_error(&failure.error))?;
         // The rows satisfied the earlier definitions a moment ago.
         for change in plan.collections.iter_mut().filter(|change| !change.is_recreated) {
             change.requires_empty = None;

@@ -60,7 +60,16 @@ impl MigrationRunner<'_> {
             let CurrentMigration { view, run, plan } = &planned;
             let (start, plan) =
                 (plan.start_revision, definitions::plan_revert(view, plan, run, false)?);
-            let endangered = plan.collections.iter().filter_map(|it| find_danger(view, it, start));
+            // A table that gets its name back replaces the one that has taken it.
+            let renamed = plan.collections.iter().filter(|it| it.renamed_from.is_some());
+            let replaced = renamed.map(|it| CollectionChange {
+                name: it.name.clone(),
+                before: it.before.clone(),
+                ..Default::default()
+            });
+            let replaced: Vec<_> = replaced.collect();
+            let all = plan.collections.iter().chain(&replaced);
+            let endangered = all.filter_map(|it| find_danger(view, it, start));
             Ok((changes::list_changes(&state, view, &plan)?, endangered.collect::<Vec<_>>()))
         })
         .await?;
@@ -92,7 +101,7 @@ fn quote(name: &str) -> String {
 /// `change` is a part of the revert to the revision `start`.
 fn find_danger(view: &StateView, change: &CollectionChange, start: u64) -> Option<EndangeredTable> {
     change.before.as_ref()?;
-    let collection = view.collection(&change.name)?;
+    let collection = view.collection(change.stored_name())?;
     let live = collection.sql_table.as_deref()?;
     let find_current = |earlier: &SqlColumn| {
         let name = follow_field(&collection, &earlier.name, start)?;
@@ -124,7 +133,7 @@ fn find_danger(view: &StateView, change: &CollectionChange, start: u64) -> Optio
     let name = table.map(|it| format!("{}.{}", quote(&it.schema), quote(&it.name)));
     let (name, condition) = (name.unwrap_or_default(), conditions.join(" or "));
     let query = format!("select 'affected'::text from {name} where {condition} limit 1");
-    Some(EndangeredTable { collection: change.name.clone(), query })
+    Some(EndangeredTable { collection: collection.name.clone(), query })
 }
 
 /// Whether every value of the column `now` is valid for its `earlier` definition.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_ddl::{
     CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection, TemporaryColumn,
-    classify_script, plan_files, plan_statements,
+    classify_script, plan_earlier_files, plan_statements,
 };
 use aerodb_engine::StateView;
 use aerodb_proto as proto;
@@ -64,6 +64,7 @@ fn complete_plan(
     let missing = catalog.collections.iter().filter(|StoredCollection { name, .. }| {
         (migration.closed.contains(name) || migration.originals.contains_key(name))
             && plan.collections.iter().all(|change| change.name != *name)
+            && !stored::is_renamed(plan, name)
     });
     let (missing, mut unchanged): (Vec<_>, _) = (missing.collect(), Vec::new());
     let translated =
@@ -206,7 +207,12 @@ pub(super) fn plan_revert(
         scripts.extend(original.clone().map(|script| (name.clone(), script)));
     }
     let files: Vec<_> = scripts.iter().map(|(name, content)| SqlFile { name, content }).collect();
-    let mut plan = plan_files(&catalog, &files).map_err(|failure| convert_error(&failure.error))?;
+    let find_origin = |(name, id): (&String, &u32)| {
+        Some((name.clone(), view.collection_by_id(*id)?.name.clone()))
+    };
+    let origins = migration.collection_ids.iter().filter_map(find_origin).collect();
+    let mut plan = plan_earlier_files(&catalog, &files, &origins)
+        .map_err(|failure| convert_error(&failure.error))?;
     complete_plan(&catalog, migration, &mut plan)?;
     plan.revert_columns(migration.start_revision);
     if run.progress.step < run.progress.step_count {
@@ -224,7 +230,8 @@ pub(super) fn plan_revert(
             continue;
         }
         close_table(change);
-        let (Some(after), Some(live)) = (&mut change.after, view.collection(&change.name)) else {
+        let live = view.collection(change.stored_name());
+        let (Some(after), Some(live)) = (&mut change.after, live) else {
             continue;
         };
         after.definition.remove("schema");

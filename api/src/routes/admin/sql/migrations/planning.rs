@@ -105,7 +105,7 @@ fn describe_loss(before: &StoredCatalog, change: &CollectionChange) -> Option<St
     if change.is_recreated || stored::is_drop(change) {
         return Some(format!("drops table {} and its rows", change.name));
     }
-    let found = before.collections.iter().find(|it| it.name == change.name)?;
+    let found = before.collections.iter().find(|it| it.name == change.stored_name())?;
     let (old, new) = found.table.as_ref().zip(change.table.as_ref())?;
     let lost = old.columns.iter().find(|old| new.columns.iter().all(|new| new.name != old.name))?;
     Some(format!("drops or replaces column {} of {}", lost.name, change.name))
@@ -156,6 +156,8 @@ pub(super) fn plan_start(
     }
     plan.affected = list_affected(view, &before, &file.sql, &plan);
     plan.start_revision = view.revision();
+    let originals = plan.originals.keys().filter_map(|name| view.collection(name));
+    plan.collection_ids = originals.map(|it| (it.name.clone(), it.id)).collect();
     Ok(plan)
 }
 
@@ -208,7 +210,8 @@ impl<'a> SimulatedCluster<'a> {
                 SqlError::new(sqlstate, problem.detail())
             })?;
             file_policies.get_or_insert_with(|| plan.file_policies_before.clone());
-            let tables = plan.collections.iter().map(|change| change.name.as_str());
+            let tables =
+                plan.collections.iter().flat_map(|it| [it.name.as_str(), it.stored_name()]);
             for name in tables.chain(plan.definitions.iter().map(|_| stored::DEFINITIONS_FILE)) {
                 planned.originals.insert(name.to_owned(), scripts.get(name).cloned());
             }
@@ -217,6 +220,7 @@ impl<'a> SimulatedCluster<'a> {
                     [&change.before, &change.after].map(|it| it.as_ref().map(|it| &it.policies));
                 if policies[0] != policies[1]
                     || change.is_recreated
+                    || change.renamed_from.is_some()
                     || loses_guard(before, change)
                     || change.adds_constraint()
                 {
@@ -224,6 +228,13 @@ impl<'a> SimulatedCluster<'a> {
                 }
                 if change.is_recreated || stored::is_drop(change) || change.drops_column() {
                     planned.affected.insert(change.name.clone());
+                }
+                if let Some(former) = &change.renamed_from {
+                    // Later statements write to it under the new name.
+                    planned.affected.insert(former.clone());
+                    if populated_at_start.contains(former) {
+                        populated_at_start.insert(change.name.clone());
+                    }
                 }
                 if starts_build(change) {
                     planned.builds.insert(change.name.clone());

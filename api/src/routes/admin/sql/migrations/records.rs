@@ -124,6 +124,9 @@ pub(super) struct MigrationPlan {
     /// The revision on which the migration was planned.
     #[serde(default)]
     pub(super) start_revision: u64,
+    /// The IDs that the collections in `originals` had then, by which a revert finds renamed ones.
+    #[serde(default)]
+    pub(super) collection_ids: BTreeMap<String, u32>,
 }
 
 pub(super) fn compute_checksum(text: &str) -> String {

@@ -203,6 +203,16 @@ impl ChangeCache {
         track.news.send_replace(());
     }
 
+    /// Drops the cached changes of a table whose columns have changed since they were read.
+    pub(super) fn replace_record(&self, place: CollectionEpoch, collection: Arc<Collection>) {
+        let mut state = self.state.lock();
+        let ChangeCacheState { tracks, bytes, .. } = &mut *state;
+        let Some(track) = tracks.get_mut(&place) else { return };
+        *bytes -= track.bytes();
+        track.batches.clear();
+        (track.from, track.collection) = (track.to, collection);
+    }
+
     /// Wakes all subscribers if API keys have changed since the last check, since a key may have
     /// been revoked.
     pub(super) fn note_keys(&self, mark: u64) {

@@ -113,6 +113,11 @@ fn read_on(
     if place.epoch != view.epoch() || !is_there(collection, view) {
         return Ok(None);
     }
+    if let Some(current) = view.collection(&collection.name)
+        && current.column_changes.last() != collection.column_changes.last()
+    {
+        recent.replace_record(*place, current);
+    }
     let revision = view.revision();
     if view.settled_revision(collection) < revision {
         // Changes written by a restore are read after it finishes.

@@ -177,12 +177,12 @@ impl MigrationSession<'_> {
         if let Ok(current) = self.require_current().await
             && current.version == version
         {
-            if let Err(error) = self.act("abandon", version).await {
-                self.output.note(format!("warning: while undoing the migration: {error}"));
-            }
+            let abandoned = self.act("abandon", version).await;
             if self.read().await.is_ok_and(|status| status.current.is_none()) {
                 self.delete_snapshot(&current.snapshot).await;
-                return failure.remedy(UNCHANGED).into();
+                let remedy =
+                    abandoned.map_or_else(|error| error.to_string(), |_| UNCHANGED.to_owned());
+                return failure.remedy(remedy).into();
             }
         }
         let remedy = if ["index_failed", "reference_failed"].contains(&problem.code().as_str()) {

@@ -11,7 +11,7 @@ use proto::{SqlColumn, SqlColumnSource};
 
 use super::super::builds::StartedBuilds;
 use super::super::{changes, run_planner, stored};
-use super::definitions;
+use super::definitions::{self, quote_name};
 use super::records::MigrationPhase;
 use super::runner::{CurrentMigration, MigrationRunner};
 use aerodb_api_http::error::{Code, Problem};
@@ -70,7 +70,9 @@ impl MigrationRunner<'_> {
             let replaced: Vec<_> = replaced.collect();
             let all = plan.collections.iter().chain(&replaced);
             let endangered = all.filter_map(|it| find_danger(view, it, start));
-            Ok((changes::list_changes(&state, view, &plan)?, endangered.collect::<Vec<_>>()))
+            let parents = plan.collections.iter().flat_map(|it| list_parents(view, it));
+            let endangered: Vec<_> = endangered.chain(parents).collect();
+            Ok((changes::list_changes(&state, view, &plan)?, endangered))
         })
         .await?;
         let CurrentMigration { view, run, plan } = current;
@@ -94,8 +96,22 @@ impl MigrationRunner<'_> {
     }
 }
 
-fn quote(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
+/// The tables that a restored foreign key refers to. Any write may have removed a referenced row.
+fn list_parents(view: &StateView, change: &CollectionChange) -> Vec<EndangeredTable> {
+    let Some((before, after)) = change.before.as_ref().zip(change.after.as_ref()) else {
+        return Vec::new();
+    };
+    let references = after.references.iter().filter(|it| !before.references.contains(it));
+    let live = view.collection(&change.name);
+    let known = live.as_ref().and_then(|it| it.sql_table.as_deref());
+    let keys = change.table.iter().flat_map(|it| &it.foreign_keys);
+    let keys = keys.filter(|key| known.is_none_or(|it| !it.foreign_keys.contains(key)));
+    let names = references.filter_map(|it| it["collection"].as_str());
+    let names = names.chain(keys.map(|it| it.collection.as_str()));
+    let query = "select 'affected'::text";
+    names
+        .map(|name| EndangeredTable { collection: name.to_owned(), query: query.to_owned() })
+        .collect()
 }
 
 /// `change` is a part of the revert to the revision `start`.
@@ -130,7 +146,7 @@ fn find_danger(view: &StateView, change: &CollectionChange, start: u64) -> Optio
     }
     let table = view.sql_schema().table(collection.id).map(|it| &it.table.definition);
     // Without a name the query fails, which counts as an affected row.
-    let name = table.map(|it| format!("{}.{}", quote(&it.schema), quote(&it.name)));
+    let name = table.map(|it| format!("{}.{}", quote_name(&it.schema), quote_name(&it.name)));
     let (name, condition) = (name.unwrap_or_default(), conditions.join(" or "));
     let query = format!("select 'affected'::text from {name} where {condition} limit 1");
     Some(EndangeredTable { collection: collection.name.clone(), query })
@@ -145,7 +161,7 @@ fn implies(now: &SqlColumn, earlier: &SqlColumn) -> bool {
 /// The condition that a client has chosen the value of `column`. `None` if it cannot.
 fn render_is_assigned(column: &SqlColumn) -> Option<String> {
     let SqlColumn { name, sql_type, expression, .. } = column;
-    let name = quote(name);
+    let name = quote_name(name);
     match column.source() {
         SqlColumnSource::Generated => None,
         SqlColumnSource::Default if !expression.is_empty() => {

@@ -1,6 +1,5 @@
 //! Applies a file as one command: its definitions, then its data statements, then its record.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use aerodb_ddl::StepAction;
@@ -36,8 +35,8 @@ pub(crate) struct MigrationAtomicity {
 pub(super) enum AtomicOutcome {
     Applied,
     NeedsSteps,
-    /// The attempt has exceeded a limit.
-    TooLarge(Problem),
+    /// The file could be one command, but not with these rows or at this time.
+    Prevented(String),
 }
 
 /// The contents of a file that can be one command.
@@ -102,19 +101,24 @@ impl AtomicScript {
     }
 }
 
-/// `populated` has the collections that may have rows before the file.
+/// Fails if a table of the file has an earlier build. Steps wait for it, and report its failure.
+fn check_settled(view: &StateView, plan: &MigrationPlan) -> Result<(), String> {
+    let mut tables = plan.originals.keys().filter_map(|name| view.collection(name));
+    match tables.find(|table| !matches!(builds::is_building(table), Ok(false))) {
+        Some(table) => {
+            Err(format!("{} has an unfinished or failed index or validation", table.name))
+        }
+        None => Ok(()),
+    }
+}
+
 pub(super) fn describe_atomicity(
     version: &str,
     plan: &MigrationPlan,
-    populated: &BTreeSet<String>,
-    feature_level: u32,
+    view: &StateView,
 ) -> MigrationAtomicity {
-    // Such a file waits for its builds before it is recorded, but they have no rows to fail on.
-    let is_one_change = matches!(&plan.script.steps[..], [only] if matches!(only.action, StepAction::Define { .. }))
-        && plan.script.buckets.is_empty()
-        && plan.builds.is_disjoint(populated);
-    let (is_atomic, remark) = match AtomicScript::read(plan, feature_level) {
-        _ if is_one_change => (true, None),
+    let script = AtomicScript::read(plan, view.feature_level());
+    let (is_atomic, remark) = match check_settled(view, plan).and(script) {
         Ok(script) if script.statements.is_empty() => (true, None),
         Ok(_) => (true, Some("if its data statements fit into one transaction".to_owned())),
         Err(reason) => (false, Some(reason)),
@@ -130,11 +134,12 @@ impl MigrationRunner<'_> {
         plan: &Arc<MigrationPlan>,
         progress: &MigrationProgress,
     ) -> Result<AtomicOutcome, Problem> {
-        // Steps wait for the earlier builds of a table, and report their failures.
-        let mut tables = plan.originals.keys().filter_map(|name| view.collection(name));
-        let is_settled = tables.all(|table| matches!(builds::is_building(&table), Ok(false)));
-        let script = AtomicScript::read(plan, view.feature_level()).ok().filter(|_| is_settled);
-        let Some(script) = script else { return Ok(AtomicOutcome::NeedsSteps) };
+        let Ok(script) = AtomicScript::read(plan, view.feature_level()) else {
+            return Ok(AtomicOutcome::NeedsSteps);
+        };
+        if let Err(reason) = check_settled(view, plan) {
+            return Ok(AtomicOutcome::Prevented(reason));
+        }
         let mut ledger = MigrationLedger::read(view)?;
         ledger.record(progress.to_applied(self.state.now_ms()));
         let (record, statements) =
@@ -159,7 +164,8 @@ impl MigrationRunner<'_> {
         match result {
             Ok(()) => Ok(AtomicOutcome::Applied),
             Err(problem) if exceeds_limit(&problem) || (can_be_slow && is_too_slow(&problem)) => {
-                Ok(AtomicOutcome::TooLarge(problem))
+                let reason = format!("it does not fit into one transaction ({})", problem.detail());
+                Ok(AtomicOutcome::Prevented(reason))
             }
             Err(problem) => {
                 let line = script.find_line(&problem);

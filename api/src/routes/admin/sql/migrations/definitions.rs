@@ -12,13 +12,20 @@ use aerodb_ddl::{
     classify_script, plan_earlier_files, plan_statements,
 };
 use aerodb_engine::StateView;
+use aerodb_engine::prepare::SystemCollection;
+use aerodb_engine::sql::SQL_COLLECTION;
 use aerodb_proto as proto;
+use serde_json::Value;
 
 use super::super::errors::convert_error;
 use super::super::stored;
 use super::records::{MigrationPlan, RunState, compute_checksum};
+use aerodb_api_core::access::TypedCollection;
 use aerodb_api_http::error::Problem;
 
+/// Has the last value of each sequence that was used.
+const SEQUENCE_VALUES: SystemCollection =
+    SystemCollection { name: SQL_COLLECTION, indexes: &[], history_seconds: 0 };
 /// The role that can call a function while it is closed.
 const SERVICE_ROLE: &str = "service_role";
 /// The check that refuses writes to a column whose values are moving.
@@ -182,6 +189,7 @@ pub(super) fn plan_step(
             close_table(change);
         }
     }
+    note_dropped_sequences(view, migration, &plan, &mut run)?;
     if is_last {
         run.withheld.clear();
     } else {
@@ -190,6 +198,32 @@ pub(super) fn plan_step(
         plan.file_policies_after.clone_from(&plan.file_policies_before);
     }
     Ok((plan, run))
+}
+
+/// Keeps the values of the sequences that `plan` drops, which would start again after a revert.
+/// Clients can take further values until the step commits, so that revert is not automatic.
+fn note_dropped_sequences(
+    view: &StateView,
+    migration: &MigrationPlan,
+    plan: &DefinitionPlan,
+    run: &mut RunState,
+) -> Result<(), Problem> {
+    let Some(wanted) = &plan.definitions else { return Ok(()) };
+    for (schema, name) in &migration.sequences {
+        if wanted.sequences.iter().all(|it| (&it.schema, &it.name) != (schema, name))
+            && let Some(stored) = SEQUENCE_VALUES.get::<Value>(view, &format!("{schema}.{name}"))?
+            && let Some(last) = stored["last"].as_i64()
+        {
+            let quoted = format!("{}.{}", quote_name(schema), quote_name(name));
+            run.dropped_sequences.entry(quoted).or_insert(last);
+            (run.progress.has_writes, run.only_drops_columns) = (true, false);
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn quote_name(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 /// Plans the return to the earlier definitions. While `awaits_rows`, the tables stay closed, and

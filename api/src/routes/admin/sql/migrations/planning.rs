@@ -58,9 +58,8 @@ pub(super) fn check_files(
     };
     let mut atomicity = Vec::new();
     for file in files {
-        let populated = cluster.inputs.populated.clone();
         let plan = cluster.plan_file(file)?;
-        atomicity.push(describe_atomicity(&file.version, &plan, &populated, view.feature_level()));
+        atomicity.push(describe_atomicity(&file.version, &plan, view));
         let script = plan.script;
         if has_users || !cluster.populated_at_start.is_empty() {
             let deletes = script.steps.iter().filter(|step| can_delete_rows(&step.action));
@@ -156,6 +155,8 @@ pub(super) fn plan_start(
     }
     plan.affected = list_affected(view, &before, &file.sql, &plan);
     plan.start_revision = view.revision();
+    let sequences = before.definitions.sequences.iter();
+    plan.sequences = sequences.map(|it| (it.schema.clone(), it.name.clone())).collect();
     let originals = plan.originals.keys().filter_map(|name| view.collection(name));
     plan.collection_ids = originals.map(|it| (it.name.clone(), it.id)).collect();
     Ok(plan)

@@ -20,8 +20,10 @@ use aerodb_api_http::error::Problem;
 const PROGRESS_ID: &str = "progress";
 /// The part of a plan that one document holds. Escaping can double it.
 const CHUNK_BYTES_MAX: usize = 256 << 10;
-/// The start of the versions of scripts that are not files. Only the last one is remembered.
+/// The start of the versions of scripts that are not files.
 const SCRIPT_PREFIX: &str = "script-";
+/// The scripts that the ledger remembers, so that their clients can see that they were applied.
+const SCRIPTS_MAX: usize = 100;
 
 /// A value as JSON in a string, because its keys need not be valid field names.
 #[derive(Serialize, Deserialize)]
@@ -97,6 +99,9 @@ pub(super) struct RunState {
     /// in rows that have not been written since.
     #[serde(default)]
     pub(super) only_drops_columns: bool,
+    /// The last values of the earlier sequences that were dropped, by their quoted names.
+    #[serde(default)]
+    pub(super) dropped_sequences: BTreeMap<String, i64>,
     /// The grantees of closed functions, by the checksum of their source.
     pub(super) withheld: BTreeMap<String, Vec<String>>,
     chunk_count: usize,
@@ -124,6 +129,9 @@ pub(super) struct MigrationPlan {
     /// The revision on which the migration was planned.
     #[serde(default)]
     pub(super) start_revision: u64,
+    /// The schema and name of each sequence at that revision.
+    #[serde(default)]
+    pub(super) sequences: BTreeSet<(String, String)>,
     /// The IDs that the collections in `originals` had then, by which a revert finds renamed ones.
     #[serde(default)]
     pub(super) collection_ids: BTreeMap<String, u32>,
@@ -153,9 +161,14 @@ impl MigrationLedger {
     }
 
     pub(super) fn record(&mut self, migration: AppliedMigration) {
-        self.applied
-            .retain(|it| it.version != migration.version && !it.version.starts_with(SCRIPT_PREFIX));
+        self.applied.retain(|it| it.version != migration.version);
         self.applied.push(migration);
+        let is_script = |it: &AppliedMigration| it.version.starts_with(SCRIPT_PREFIX);
+        if self.applied.iter().filter(|it| is_script(it)).count() > SCRIPTS_MAX
+            && let Some(oldest) = self.applied.iter().position(is_script)
+        {
+            self.applied.remove(oldest);
+        }
     }
 
     /// Stores the ledger, unless it has changed since it was read.

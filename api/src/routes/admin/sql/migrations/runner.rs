@@ -117,11 +117,9 @@ impl MigrationRunner<'_> {
         let warnings = match self.apply_atomically(&view, &plan, &progress).await? {
             AtomicOutcome::Applied => return Ok(Vec::new()),
             AtomicOutcome::NeedsSteps => Vec::new(),
-            AtomicOutcome::TooLarge(problem) => vec![format!(
-                "migration {} does not fit into one transaction, so it runs in steps: {}",
-                progress.version,
-                problem.detail()
-            )],
+            AtomicOutcome::Prevented(reason) => {
+                vec![format!("migration {} runs in steps: {reason}", progress.version)]
+            }
         };
         progress.step_count = plan.script.steps.len();
         progress.affected = plan.affected.iter().cloned().collect();
@@ -190,7 +188,7 @@ impl MigrationRunner<'_> {
                     )?;
                     Ok((plan, next.save()?))
                 };
-                return self.define(current, "sql_defined", plan_step).await.map(drop);
+                return self.define(current, "sql_defined", Vec::new(), plan_step).await.map(drop);
             }
             StepAction::Run(statements) => {
                 let sql = proto::RunSql { statements, ..Default::default() };
@@ -229,12 +227,13 @@ impl MigrationRunner<'_> {
         }
     }
 
-    /// Commits a catalog change together with the write that `plan` returns. Returns the builds
-    /// that it starts, and its revision.
+    /// Commits a catalog change together with the write that `plan` returns, and then
+    /// `statements`. Returns the builds that it starts, and its revision.
     async fn define(
         &self,
         current: &CurrentMigration,
         action: &str,
+        statements: Vec<String>,
         plan: impl FnOnce(&CurrentMigration) -> Result<(DefinitionPlan, SystemWrite), Problem>
         + Send
         + 'static,
@@ -246,7 +245,7 @@ impl MigrationRunner<'_> {
         })
         .await?;
         let (started, progress) = (StartedBuilds::of(&list), &current.run.progress);
-        let rest = proto::ApplyMigration::default();
+        let rest = proto::ApplyMigration { statements, ..Default::default() };
         Ok((started, self.commit((list, documents), rest, action, progress).await?))
     }
 
@@ -440,13 +439,19 @@ impl MigrationRunner<'_> {
             let mut next = run.clone();
             next.progress.phase = MigrationPhase::Reverting;
             next.withheld.clear();
+            next.dropped_sequences.clear();
             let mut reverted = definitions::plan_revert(view, plan, run, has_writes)?;
             if has_writes {
                 next.withheld = definitions::close_functions(plan, &mut reverted);
             }
             Ok((reverted, next.save()?))
         };
-        let (started, revision) = self.define(&current, "sql_defined", plan_revert).await?;
+        let has_level_9 = current.view.feature_level() >= proto::FEATURE_LEVEL_9;
+        let sequences = current.run.dropped_sequences.iter().filter(|_| has_level_9);
+        let restarts = sequences
+            .map(|(name, last)| format!("select setval('{}', {last})", name.replace('\'', "''")));
+        let (started, revision) =
+            self.define(&current, "sql_defined", restarts.collect(), plan_revert).await?;
         started.wait(self.state, revision).await?;
         Ok(current.plan.affected.iter().filter(|_| has_writes).cloned().collect())
     }
@@ -461,7 +466,7 @@ impl MigrationRunner<'_> {
             Ok((definitions::plan_revert(view, plan, run, false)?, run.remove()?))
         };
         let (started, revision) =
-            self.define(&current, "sql_migration_reverted", plan_revert).await?;
+            self.define(&current, "sql_migration_reverted", Vec::new(), plan_revert).await?;
         self.wait_for_constraints(&started, revision).await
     }
 

@@ -8,6 +8,7 @@ use aerodb_engine::sql::SqlReadContext;
 use aerodb_engine::sql::interpreter::TableDefinition;
 use aerodb_proto as proto;
 
+use super::definitions::quote_name;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::note_audited_reads;
 use aerodb_api_core::state::ApiState;
@@ -32,14 +33,13 @@ fn read_sample(
     view: &StateView,
     wanted: &TableDefinition,
 ) -> Option<Vec<Vec<Option<String>>>> {
-    let quote = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
     let stored = view.sql_schema().catalog().table(&wanted.schema, &wanted.name)?;
     let columns = wanted.columns.iter().map(|column| match stored.row_type.find(&column.name) {
-        Some(_) => format!("{}::text", quote(&column.name)),
+        Some(_) => format!("{}::text", quote_name(&column.name)),
         None => "null::text".to_owned(),
     });
     let columns = columns.collect::<Vec<_>>().join(", ");
-    let (schema, name) = (quote(&wanted.schema), quote(&wanted.name));
+    let (schema, name) = (quote_name(&wanted.schema), quote_name(&wanted.name));
     let query = format!("select {columns} from {schema}.{name} limit {SAMPLE_ROWS_MAX}");
     let (who, now_ms) = (caller.who(view).ok()?, state.now_ms());
     let context =

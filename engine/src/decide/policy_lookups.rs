@@ -74,7 +74,7 @@ impl LookupCache {
         if is_undone {
             return Ok(has_changed || !lookups.is_empty());
         }
-        for lookup in &mut lookups {
+        for lookup in lookups.iter_mut().filter(|it| overlay.may_have_staged(it.collection)) {
             meter.spend(from.abs_diff(to) * PASSED_WRITE_STEPS)?;
             let forward = overlay.list_writes(from.min(to)..to);
             let backward = overlay.list_writes(to..from.max(to)).rev();

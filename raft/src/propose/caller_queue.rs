@@ -42,6 +42,10 @@ const OVERDUE_AFTER: Duration = Duration::from_millis(10);
 pub(super) const OVERDUE_TURNS_TIME: Duration = Duration::from_millis(2);
 /// A command is denied if its turn has not come within this time.
 const HOLD_MAX: Duration = Duration::from_secs(5);
+/// The same for a trusted caller. Requests time out after 10 seconds by default.
+const TRUSTED_HOLD_MAX: Duration = Duration::from_secs(8);
+/// The run of a user or an anonymous caller is cancelled once a trusted command has waited so long.
+const PREEMPTION_AFTER: Duration = Duration::from_secs(4);
 /// The most held commands and their bytes, in total.
 const HELD_MAX: usize = 1_024;
 const HELD_BYTES_MAX: usize = 64 << 20;
@@ -59,6 +63,15 @@ pub(super) struct HeldCommand {
 impl HeldCommand {
     pub(super) fn new(task: PendingCommand, caller: String, kind: CallerKind) -> Self {
         Self { task, caller, since: Instant::now(), runs: RunHistory::new(kind) }
+    }
+
+    fn is_trusted(&self) -> bool {
+        self.runs.kind == CallerKind::Trusted
+    }
+
+    /// When it is denied if it is still waiting.
+    fn expiry(&self) -> Instant {
+        self.since + if self.is_trusted() { TRUSTED_HOLD_MAX } else { HOLD_MAX }
     }
 }
 
@@ -152,7 +165,7 @@ impl CallerQueue {
         if !is_in_debt && !self.held.iter().any(is_paced) {
             return Some((task, self.choose_grant(Some(&caller))));
         }
-        if self.has_capacity(&caller, task.bytes) {
+        if self.has_capacity(&caller, task.bytes, false) {
             self.hold(HeldCommand::new(task, caller, CallerKind::User), HeldStage::Paced);
             return None;
         }
@@ -187,7 +200,7 @@ impl CallerQueue {
     /// Queues a command for the worker.
     pub(super) fn defer(&mut self, held: HeldCommand) {
         let now = Instant::now();
-        let stage = if self.has_capacity(&held.caller, held.task.bytes) {
+        let stage = if self.has_capacity(&held.caller, held.task.bytes, held.is_trusted()) {
             HeldStage::Queued(now)
         } else {
             HeldStage::Granted(WorkGrant::Denied(deny_for(Duration::ZERO)), now)
@@ -228,14 +241,15 @@ impl CallerQueue {
         }
     }
 
-    fn has_capacity(&self, caller: &str, bytes: usize) -> bool {
+    /// Users cannot take the capacity of trusted callers, which are few.
+    fn has_capacity(&self, caller: &str, bytes: usize, is_trusted: bool) -> bool {
         let fits = |only: Option<&str>, fraction: usize| {
             let held = self.held.iter().filter(|it| only.is_none_or(|only| it.0.caller == only));
             let (count, sum) =
                 held.fold((0, bytes), |(count, sum), it| (count + 1, sum + it.0.task.bytes));
             count == 0 || (count < HELD_MAX / fraction && sum <= HELD_BYTES_MAX / fraction)
         };
-        fits(None, 1) && fits(Some(caller), CALLER_FRACTION)
+        (is_trusted || fits(None, 1)) && fits(Some(caller), CALLER_FRACTION)
     }
 
     fn hold(&mut self, held: HeldCommand, stage: HeldStage) {
@@ -291,12 +305,21 @@ impl CallerQueue {
     /// When the next held command is due, and its index.
     fn find_next(&self, applied_seq: u64, now: Instant) -> Option<(Instant, usize)> {
         let is_free = self.is_worker_free();
+        let is_waiting = |it: &&(HeldCommand, HeldStage)| {
+            it.0.is_trusted() && matches!(it.1, HeldStage::Queued(_))
+        };
+        let preemption = self.held.iter().find(is_waiting).map(|it| it.0.since + PREEMPTION_AFTER);
         let dues = self.held.iter().enumerate().filter_map(|(index, (held, stage))| {
-            let (expiry, is_retry) = (held.since + HOLD_MAX, held.runs.count > 0);
+            let (expiry, is_retry) = (held.expiry(), held.runs.count > 0);
             let due = match stage {
                 HeldStage::Granted(_, due) => *due,
                 HeldStage::Pinning(seq) if applied_seq >= *seq => now,
-                HeldStage::Pinning(_) | HeldStage::Running => held.runs.deadline()?,
+                HeldStage::Pinning(_) | HeldStage::Running => {
+                    let deadline = held.runs.deadline()?;
+                    preemption
+                        .filter(|_| !held.is_trusted())
+                        .map_or(deadline, |it| it.min(deadline))
+                }
                 HeldStage::Queued(due) if is_retry => is_free.then_some(*due)?,
                 HeldStage::Queued(_) => match self.worker.find_turn(&held.caller, now) {
                     // Waiting would not help.
@@ -307,7 +330,9 @@ impl CallerQueue {
                 HeldStage::Paced => self.find_turn(&held.caller, now).min(expiry),
             };
             let turn = self.accounts.get(&held.caller).map_or(0, |it| it.turn);
-            Some((due.max(now), !is_retry, turn, index))
+            // An overdue trusted command goes first, or it would cancel one run after another.
+            let is_urgent = is_retry || (held.is_trusted() && held.since + PREEMPTION_AFTER <= now);
+            Some((due.max(now), !is_urgent, turn, index))
         });
         dues.min().map(|(due, .., index)| (due, index))
     }
@@ -377,9 +402,7 @@ impl CallerQueue {
         let wait = self.worker.find_turn(&held.caller, now) - now;
         let grant = match stage {
             HeldStage::Granted(grant, _) => grant,
-            HeldStage::Paced if held.since + HOLD_MAX <= now => {
-                WorkGrant::Denied(deny_for(Duration::ZERO))
-            }
+            HeldStage::Paced if held.expiry() <= now => WorkGrant::Denied(deny_for(Duration::ZERO)),
             HeldStage::Paced => {
                 self.count_turn(&held.caller);
                 self.choose_grant(Some(&held.caller))
@@ -400,8 +423,9 @@ impl CallerQueue {
             }
             HeldStage::Pinning(_) | HeldStage::Running => {
                 self.worker.cancel();
-                let is_holding = held.runs.is_holding();
-                WorkGrant::Denied(if is_holding {
+                WorkGrant::Denied(if held.runs.deadline().is_some_and(|deadline| deadline > now) {
+                    deny_for(Duration::ZERO)
+                } else if held.runs.is_holding() {
                     DenialReason::Conflicts
                 } else {
                     DenialReason::TooSlow

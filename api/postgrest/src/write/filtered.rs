@@ -24,6 +24,8 @@ use aerodb_api_http::response::ReadRevision;
 
 /// Bytes of an argument in a command that an error names.
 const ARGUMENT_BYTES_MAX: usize = 1_000;
+/// Attempts of a large write that returns its rows, if other writes keep changing them.
+const LARGE_ROUNDS_MAX: usize = 2;
 
 impl<'a> RowWrite<'a> {
     /// Changes the rows that the filters select: by `all`, or, where they are wanted, each by the
@@ -71,10 +73,12 @@ impl<'a> RowWrite<'a> {
                 return self.answer(StatusCode::NO_CONTENT, WrittenRows::none(read)).await;
             }
             let operations = self.remembering(&rows, rows.iter().map(&change).collect());
+            let is_large = rows.len() > self.state.limits().bulk_documents_max;
+            let rounds_max = if is_large { LARGE_ROUNDS_MAX } else { ROUNDS_MAX };
             match self.transact(operations, read).await {
                 Err(RestFailure::Problem(problem))
                     if matches!(problem.code(), Code::Conflict | Code::NotFound)
-                        && round < ROUNDS_MAX => {}
+                        && round < rounds_max => {}
                 done => {
                     let mut written = done?;
                     // Deleted rows are shown with their last values.

@@ -1,13 +1,13 @@
 //! Where SQL runs, its limits, and what is refused when it is defined.
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use cluster_tests::{Cluster, Options, TestClient};
 use serde_json::json;
 
 use super::{SOON, TestAccount, assert_checks_pass, expect_result, expect_rows, expect_sqlstate};
 
-/// Failing calls in a row by which one user must have used up their share of the leader's time.
-const CALLS_BEFORE_THROTTLING_MAX: usize = 500;
+/// Simultaneous infinite loops that exceed one user's share of the leader's time.
+const RUNAWAY_CALLS: usize = 64;
 
 const SCHEMA: &str = "
     create table marks (id uuid primary key default gen_random_uuid(), label text,
@@ -161,17 +161,18 @@ async fn check_shares(service: &TestClient) -> Result<()> {
     service.query_rows(function).await?;
     let greedy = TestAccount::sign_up(service, "greedy").await?;
     let modest = TestAccount::sign_up(service, "modest").await?;
-    for _ in 0..CALLS_BEFORE_THROTTLING_MAX {
-        let response = greedy.client.call_rpc("spin", &json!({})).await?;
-        if response.status == 429 {
-            ensure!(response.header("retry-after").is_some(), "no Retry-After: {response}");
-            modest.client.call_rpc("add_mark", &json!({ "name": "modest" })).await?.ok()?;
-            return expect_result(service, "count_marks", json!({ "name": "spin" }), json!(0))
-                .await;
-        }
-        expect_sqlstate(&response, "54000")?;
-    }
-    bail!("{CALLS_BEFORE_THROTTLING_MAX} infinite loops in a row were not throttled")
+    let arguments = json!({});
+    let calls = (0..RUNAWAY_CALLS).map(|_| greedy.client.call_rpc("spin", &arguments));
+    let calls = futures::future::try_join_all(calls);
+    let mark = json!({ "name": "modest" });
+    let (responses, modest) = tokio::join!(calls, modest.client.call_rpc("add_mark", &mark));
+    modest?.ok()?;
+    let (throttled, failed): (Vec<_>, Vec<_>) =
+        responses?.into_iter().partition(|it| it.status == 429);
+    ensure!(!throttled.is_empty(), "{RUNAWAY_CALLS} infinite loops were not throttled");
+    ensure!(throttled.iter().all(|it| it.header("retry-after").is_some()), "no Retry-After");
+    failed.iter().try_for_each(|response| expect_sqlstate(response, "54000"))?;
+    expect_result(service, "count_marks", json!({ "name": "spin" }), json!(0)).await
 }
 
 /// The marks have random and time-dependent columns, which would differ if each node ran the SQL.

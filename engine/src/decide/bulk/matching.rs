@@ -66,7 +66,8 @@ pub(super) fn find_permitted(
         writer.allow_work_for(ids.len());
         failure.is_none() && ids.len() <= max
     };
-    let is_cancelled = state.snapshot.watch_cancellation();
+    let snapshot = &*state.snapshot;
+    let is_cancelled = || snapshot.is_cancelled();
     let searched =
         state.view.visit_matches(collection, (filter.clone(), max + 1), &is_cancelled, &mut visit);
     match (searched, failure) {

@@ -163,13 +163,12 @@ impl RecordingSnapshot {
         }
     }
 
-    /// A check of whether the run is cancelled, for work that does not read this snapshot.
-    pub(in crate::decide) fn watch_cancellation(&self) -> impl Fn() -> bool + Sync + '_ {
-        || self.is_cancelled.load(Ordering::Relaxed)
+    pub(in crate::decide) fn is_cancelled(&self) -> bool {
+        self.is_cancelled.load(Ordering::Relaxed)
     }
 
     fn check_cancelled(&self) -> kv::Result<()> {
-        if !self.is_cancelled.load(Ordering::Relaxed) {
+        if !self.is_cancelled() {
             return Ok(());
         }
         Err(kv::Error::new(StoreErrorKind::Misuse, "read", "the transaction was cancelled"))

@@ -234,6 +234,13 @@ impl SqlHost for OverlayHost<'_, '_> {
         (self.writer.stamp.time_ms as i64).saturating_mul(1_000)
     }
 
+    fn check_interrupt(&self) -> SqlResult<()> {
+        if self.writer.overlay.detached.as_ref().is_some_and(|it| it.snapshot.is_cancelled()) {
+            return Err(SqlError::new("57014", "the call was cancelled").with_kind(ErrorKind::Host));
+        }
+        Ok(())
+    }
+
     fn skips_triggers(&self) -> bool {
         self.writer.overlay.sql.skips_triggers
     }

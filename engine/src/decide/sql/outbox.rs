@@ -5,6 +5,7 @@ use aerodb_sql::{ChannelMessage, ErrorKind, HttpRequest, JsonValue, SqlError};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::decide::documents::DecideError;
+use crate::decide::refusal;
 use crate::json;
 use crate::prepare::{self, SystemCollection};
 use crate::state;
@@ -160,6 +161,13 @@ impl OverlayHost<'_, '_> {
                 format!("{:016}{separator}{:05}", self.writer.stamp.revision, state.request_count);
             state.request_count += 1;
             stage_system_document(self.writer, &to, (id, fields), None)?;
+        }
+        // The triggers of one command run in many sessions, each with its own memory limit.
+        let bytes_max = self.writer.limits.transaction_bytes_max;
+        if self.writer.overlay.staged_bytes() > 2 * bytes_max {
+            let detail =
+                format!("the rows and HTTP requests of the transaction exceed {bytes_max} bytes");
+            return Err(refusal("too_large", detail).into());
         }
         Ok(())
     }

@@ -123,6 +123,22 @@ async fn waiting_is_bounded() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn users_cannot_keep_a_trusted_caller_from_the_worker() {
+    let (mut queue, began) = (CallerQueue::default(), Instant::now());
+    for number in 0..HELD_MAX {
+        defer(&mut queue, &format!("user {}", number % CALLER_FRACTION), number as u64);
+    }
+    let (endless, _) = start_run(&mut queue).await;
+    queue.defer(HeldCommand::new(task(9_999, 1), "key".to_owned(), CallerKind::Trusted));
+    let (mut held, grant) = next_decision(&mut queue).await;
+    assert!(held.task.attempt_id.number == 0 && matches!(grant, WorkGrant::Denied(_)));
+    assert_eq!(began.elapsed(), PREEMPTION_AFTER);
+    queue.end_run(&mut held);
+    drop(endless);
+    assert_eq!(abandon_run(&mut queue).await.0.task.attempt_id.number, 9_999);
+}
+
+#[tokio::test(start_paused = true)]
 async fn conflicts_widen_the_hold_and_then_deny_the_command() {
     let (mut queue, some) = (CallerQueue::default(), WriteHold::Collections([7].into()));
     defer(&mut queue, "ann", 0);

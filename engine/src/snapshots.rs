@@ -211,6 +211,9 @@ pub struct RestoreTarget {
     pub is_new: bool,
     /// There was no such collection: it is dropped at the end.
     pub goes: bool,
+    /// Its sequences were created again and the snapshot lacks their values, so the rows give them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub derives_sequences: bool,
 }
 
 /// Something that cannot come back.

@@ -223,7 +223,9 @@ fn plan(
         None => SnapshotCollection::of(&into),
     };
     let effect = with_mark(writer.overlay, &into, mark(&wanted.name, source_at))?;
-    Ok(Some(RestorePlan { target: target(into.id, &wanted.name), undo, effect }))
+    let derives_sequences = into.id != source.id && snapshot.sql.is_empty();
+    let target = RestoreTarget { derives_sequences, ..target(into.id, &wanted.name) };
+    Ok(Some(RestorePlan { target, undo, effect }))
 }
 
 /// Marks a collection to which a restore writes.
@@ -325,6 +327,9 @@ pub(super) fn step(
     let Some(found) = found else { return Ok(noop) };
     // Of a dropped collection all documents are counted at the end.
     let (target, is_counted) = (TargetCollection::from(&*found), found.dropped().is_none());
+    if place.is_some_and(|target| target.derives_sequences) {
+        restore_sql::derive_sequences(writer.overlay, &found, step, &mut job.sequences);
+    }
     for document in &step.documents {
         let existing = writer.overlay.document(target.id, &document.id)?;
         if document.fields.is_empty() {

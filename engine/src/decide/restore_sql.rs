@@ -13,7 +13,9 @@ use aerodb_proto::{self as proto, ChangeCatalog, Collection, Effect, NewDocument
 use super::documents::{DecideError, OverlayWriter, TargetCollection, parse_stored};
 use super::overlay::Overlay;
 use super::{OperationDecision, catalog_change, refusal, sql_definitions};
-use crate::json::Value;
+use crate::field_access::name_field;
+use crate::ids::parse_integer_id;
+use crate::json::{self, Value};
 use crate::order::list_sql_columns;
 use crate::snapshots::{NamedSnapshot, RestoreJob, SnapshotCollection, pack_message};
 use crate::sql::{DEFINITIONS_DIFFER, RowLayout, SQL_COLLECTION};
@@ -122,6 +124,34 @@ pub(super) fn select_sequences(
             || (begin.definitions.is_some() && !current.contains(name))
     });
     values
+}
+
+/// Advances `values` to the numbers in the columns of `step` that take them from a sequence.
+pub(super) fn derive_sequences(
+    overlay: &Overlay,
+    table: &Collection,
+    step: &proto::RestoreStep,
+    values: &mut BTreeMap<String, i64>,
+) {
+    for sequence in overlay.catalog().sql_definitions().into_iter().flat_map(|it| &it.sequences) {
+        let name = format!("{}.{}", sequence.schema, sequence.name);
+        let call = format!("nextval('{name}')");
+        let further = if sequence.increment < 0 { i64::min } else { i64::max };
+        let columns = list_sql_columns(table).iter();
+        for column in columns.filter(|it| it.expression.replace('"', "") == call) {
+            let field = name_field(column);
+            let numbers = step.documents.iter().filter_map(|document| {
+                let fields = json::parse(&document.fields, &json::STORED).ok()?;
+                match fields.get(field) {
+                    _ if field == "id" => parse_integer_id(&document.id),
+                    Some(Value::Int(number)) => Some(*number),
+                    _ => None,
+                }
+            });
+            let last = numbers.chain(values.get(&name).copied()).reduce(further);
+            values.extend(last.map(|last| (name.clone(), last)));
+        }
+    }
 }
 
 /// Applies the `definitions` that have waited for the end of `job`, and advances its sequences so

@@ -93,7 +93,7 @@ impl FilterCondition {
 
 fn has_words(test: &TextTest, texts: Vec<&str>, meter: impl Metering) -> bool {
     let bytes: usize = texts.iter().map(|text| text.len() + 1).sum();
-    meter.allows(bytes * TEXT_BYTE_STEPS) && test.holds(texts)
+    meter.allows(bytes * TEXT_BYTE_STEPS * test.search.work_factor()) && test.holds(texts)
 }
 
 /// The value that a test compares.

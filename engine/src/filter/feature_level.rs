@@ -18,8 +18,10 @@ impl Filter {
     /// # Errors
     /// The detail for `upgrade_unfinished`, if one cannot.
     pub fn check_syntax_level(written: &Value, level: u32) -> Result<(), String> {
-        if level < FEATURE_LEVEL_9 && Self::parse(written).is_ok_and(|it| it.has_typed_test()) {
-            return levels::check(level, FEATURE_LEVEL_9, TYPED_FILTER);
+        if level < FEATURE_LEVEL_9
+            && let Ok(filter) = Self::parse(written)
+        {
+            filter.check_level_9_syntax(level)?;
         }
         if !has_level_8_syntax(written) {
             return Ok(());
@@ -34,17 +36,26 @@ impl Filter {
     /// # Errors
     /// The detail for `upgrade_unfinished`, if it may not.
     pub fn check_bulk_level(&self, collection: &Collection, level: u32) -> Result<(), String> {
-        if self.has_typed_test() {
-            return levels::check(level, FEATURE_LEVEL_9, TYPED_FILTER);
-        }
+        self.check_level_9_syntax(level)?;
         if level >= FEATURE_LEVEL_8 || !self.has_search() {
             return Ok(());
         }
-        if has_level_8_search(&self.clone().searching_as(collection)) {
+        let is_newer = |version: TokenizerVersion| version != TokenizerVersion::V1;
+        if has_tokenizer(&self.clone().searching_as(collection), is_newer, false) {
             let what = "A bulk write with `$text` on a field without a text index";
             return levels::check(level, FEATURE_LEVEL_8, what);
         }
         Self::check_syntax_level(&self.to_value(), level)
+    }
+
+    fn check_level_9_syntax(&self, level: u32) -> Result<(), String> {
+        if self.has_typed_test() {
+            levels::check(level, FEATURE_LEVEL_9, TYPED_FILTER)
+        } else if has_tokenizer(self, |version| version == TokenizerVersion::Postgres, true) {
+            levels::check(level, FEATURE_LEVEL_9, "A text search with PostgreSQL's rules")
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -72,27 +83,34 @@ fn has_wrapped_center(operand: &Value) -> bool {
     center.is_some_and(|(longitude, _)| longitude.abs() > 180.0)
 }
 
-fn has_level_8_search(filter: &Filter) -> bool {
+type VersionTest = fn(TokenizerVersion) -> bool;
+
+/// Whether a search uses a tokenizer that `is_wanted`. A search of a whole index, which stores its
+/// version, counts only if `includes_indexes`.
+fn has_tokenizer(filter: &Filter, is_wanted: VersionTest, includes_indexes: bool) -> bool {
+    let check = |filter: &Filter| has_tokenizer(filter, is_wanted, includes_indexes);
     filter.conditions.iter().any(|condition| match condition {
         FilterCondition::And(filters)
         | FilterCondition::Or(filters)
-        | FilterCondition::Nor(filters) => filters.iter().any(has_level_8_search),
-        FilterCondition::Not(filter) => has_level_8_search(filter),
-        FilterCondition::Field { tests, .. } => tests.iter().any(is_level_8_search),
-        // This form always searches an index, which stores its tokenizer version.
-        FilterCondition::Text(_) | FilterCondition::Predicate(_) => false,
+        | FilterCondition::Nor(filters) => filters.iter().any(check),
+        FilterCondition::Not(filter) => check(filter),
+        FilterCondition::Field { tests, .. } => {
+            tests.iter().any(|it| uses_tokenizer(it, is_wanted))
+        }
+        FilterCondition::Text(condition) => {
+            includes_indexes && is_wanted(condition.test.search.analysis().version())
+        }
+        FilterCondition::Predicate(_) => false,
     })
 }
 
-fn is_level_8_search(test: &FieldTest) -> bool {
+fn uses_tokenizer(test: &FieldTest, is_wanted: VersionTest) -> bool {
     match test {
-        FieldTest::Text(TextTest { search, .. }) => {
-            search.analysis().version() != TokenizerVersion::V1
-        }
+        FieldTest::Text(TextTest { search, .. }) => is_wanted(search.analysis().version()),
         FieldTest::Not(tests) | FieldTest::ElemMatch(ElemMatch::Value(tests)) => {
-            tests.iter().any(is_level_8_search)
+            tests.iter().any(|it| uses_tokenizer(it, is_wanted))
         }
-        FieldTest::ElemMatch(ElemMatch::Object(filter)) => has_level_8_search(filter),
+        FieldTest::ElemMatch(ElemMatch::Object(filter)) => has_tokenizer(filter, is_wanted, false),
         _ => false,
     }
 }

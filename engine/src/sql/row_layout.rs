@@ -22,6 +22,11 @@ pub struct RowLayout {
     primary_key: Vec<String>,
     /// The name and the definition of each constraint that a restore does not check.
     constraints: Vec<(String, String)>,
+    /// For a backup: the ID and the creation time of the collection, and the backup's revision.
+    origin: Option<(u32, u64, u64)>,
+    /// The names of the saved columns that are known to have been dropped.
+    #[serde(skip)]
+    dropped: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -68,7 +73,25 @@ impl RowLayout {
             columns: columns.collect(),
             primary_key: table.primary_key.clone(),
             constraints: checks.chain(keys).chain(triggers).collect(),
+            ..Self::default()
         })
+    }
+
+    /// The layout of `collection` in a backup at `revision`.
+    pub fn of_backup(collection: &Collection, revision: u64) -> Option<Self> {
+        let origin = Some((collection.id, collection.created_ms, revision));
+        Some(Self { origin, ..Self::of(collection.sql_table.as_deref())? })
+    }
+
+    /// If `collection` is the one that was backed up, notes the columns that have lost their names
+    /// since. Other columns can have taken these.
+    pub fn note_replaced_columns(&mut self, collection: &Collection) {
+        let Some((id, created_ms, revision)) = self.origin else { return };
+        if (id, created_ms) == (collection.id, collection.created_ms) {
+            let is_kept = |field: &str| follow_field(collection, field, revision) == Some(field);
+            let replaced = self.columns.iter().filter(|column| !is_kept(&column.field));
+            self.dropped = replaced.map(|column| column.name.clone()).collect();
+        }
     }
 
     /// Applies the column changes that `collection`, whose layout is `current`, has recorded since
@@ -79,14 +102,16 @@ impl RowLayout {
         collection: &Collection,
         revision: u64,
     ) {
-        let follow = |field: &str| follow_field(collection, field, revision).map(str::to_owned);
-        self.columns.retain_mut(|it| follow(&it.field).map(|field| it.field = field).is_some());
-        for column in &current.columns {
-            let is_filled = follow(&column.field).is_none() && column.generation.is_none();
-            if is_filled && self.find(&column.field).is_none() {
-                self.columns.push(column.clone());
+        for mut column in std::mem::take(&mut self.columns) {
+            if let Some(field) = follow_field(collection, &column.field, revision) {
+                column.field = field.to_owned();
+                self.columns.push(column);
+            } else {
+                self.dropped.push(column.name);
             }
         }
+        let added = current.columns.iter().filter(|it| is_filled(collection, &it.field, revision));
+        self.columns.extend(added.filter(|it| it.generation.is_none()).cloned());
     }
 
     fn find(&self, field: &str) -> Option<&LayoutColumn> {
@@ -104,7 +129,12 @@ impl RowLayout {
             }
         }
         for column in &current.columns {
-            let change = column.describe_change(self.find(&column.field), &renamed);
+            let saved = self.find(&column.field);
+            let change = if self.dropped.contains(&column.name) {
+                Some("was replaced by another column of that name".to_owned())
+            } else {
+                column.describe_change(saved, &renamed)
+            };
             differences.extend(change.map(|it| format!("column \"{}\" {it}", column.name)));
         }
         if !is_same_sql(&self.primary_key.join(","), &current.primary_key.join(","), &renamed) {
@@ -146,6 +176,20 @@ impl LayoutColumn {
             (self.is_not_null && !saved.is_not_null).then(|| "was made NOT NULL".to_owned())
         }
     }
+}
+
+/// Whether `field` was added after `revision` with a value for the rows of that revision.
+fn is_filled<'a>(collection: &'a Collection, mut field: &'a str, revision: u64) -> bool {
+    let changes = collection.column_changes.iter().rev();
+    for change in changes.filter(|it| it.revision > revision && it.first_revision <= revision) {
+        if change.to == field {
+            if change.from.is_empty() {
+                return !change.value.is_empty();
+            }
+            field = &change.from;
+        }
+    }
+    false
 }
 
 /// Whether two expressions differ at most in the names of renamed columns.

@@ -108,6 +108,11 @@ async fn rows_are_restored_only_into_definitions_that_they_fit() -> Result<()> {
     client.query_rows("alter table people rename column note to comment").await?;
     client.query_rows("alter table people drop column age").await?;
     check(&cluster, &into, 1, &["\"note\" was dropped or renamed", "\"age\""]).await;
+    // A column that takes the name of a dropped one must not show its values, or lose its own.
+    client.query_rows("alter table people rename column comment to note").await?;
+    client.query_rows("alter table people add column age int").await?;
+    check(&cluster, &into, 1, &["\"age\" was replaced"]).await;
+    check(&cluster, &["snapshot", "restore", "good"], 1, &["\"age\" was replaced"]).await;
     expect_rows(&client, "select count(*) from people", json!([[0]])).await?;
 
     for (change, difference) in [

@@ -175,6 +175,11 @@ impl TextSearch {
         &self.analysis
     }
 
+    /// How many times the work of analyzing a text it takes to match it.
+    pub fn work_factor(&self) -> usize {
+        1 + self.postgres_query.as_ref().map_or(0, |query| query.estimate_work(false) / 16)
+    }
+
     /// The same search of texts with other rules.
     #[must_use]
     pub fn with_analysis(self, analysis: &Arc<TextAnalysis>) -> Self {

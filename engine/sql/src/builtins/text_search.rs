@@ -97,7 +97,10 @@ fn prepare_match(
     context.meter().spend((text.str().len() + query.measure().0) / ANALYZED_BYTES_PER_STEP)?;
     let bytes = text.str().len() * DOCUMENT_EXPANSION + query.measure().0 * QUERY_EXPANSION;
     context.meter().check_memory(bytes)?;
-    Ok(read_text_query(query))
+    let search = read_text_query(query);
+    let passes = search.as_ref().map_or(0, |search| search.work_factor() - 1);
+    context.meter().spend(passes * text.str().len() / ANALYZED_BYTES_PER_STEP)?;
+    Ok(search)
 }
 
 /// It fails only at a limit, so it can run on the rows that a view hides.

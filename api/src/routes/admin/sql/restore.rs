@@ -66,6 +66,12 @@ impl SqlBackupScripts {
         Self { layouts, ..Self::new(SqlScripts::new(), String::new()) }
     }
 
+    /// This request for a node that does not know layouts.
+    #[must_use]
+    pub fn without_layouts(self) -> Self {
+        Self::new(self.tables, self.definitions)
+    }
+
     /// The definitions of `collections` in the backup `view`, or `None` if they have none.
     pub fn read(view: &StateView, collections: &[&str]) -> Option<Self> {
         let mut tables = stored::render_scripts(&stored::read_catalog(view));
@@ -187,12 +193,17 @@ pub(in crate::routes::admin) async fn restore(
     State(state): State<ApiState>,
     caller: Caller,
     _: NoQuery,
-    JsonBody(scripts): JsonBody<SqlBackupScripts, BODY_BYTES_MAX>,
+    JsonBody(mut scripts): JsonBody<SqlBackupScripts, BODY_BYTES_MAX>,
 ) -> Result<Response, Problem> {
     let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
     stored::check_feature_level(&view)?;
     let entry = ("sql_restored", json!({ "tables": scripts.tables.keys().collect::<Vec<_>>() }));
     let revision = if scripts.tables.is_empty() {
+        for (name, layout) in &mut scripts.layouts {
+            if let Some(current) = view.collection(name) {
+                layout.note_replaced_columns(&current);
+            }
+        }
         check_layouts(&scripts.layouts, &stored::read_catalog(&view))?;
         view.revision()
     } else {

@@ -14,7 +14,7 @@ use crate::text::TextLanguage;
 
 /// PostgreSQL does not stem a longer token.
 const STEMMED_BYTES_MAX: usize = 1_000;
-/// The French verb endings that start with `i`, and that are kept if they start with `ï`.
+/// The French verb endings that Snowball removes if they start with `i`, but not with `ï`.
 const FRENCH_VERB_ENDINGS: &str = "i ie ies ir ira irai iraient irais irait iras irent irez iriez \
     irions irons iront is issaient issais issait issant issante issantes issants isse issent isses \
     issez issiez issions issons it iment iments";

@@ -65,11 +65,12 @@ impl QueryNode {
             }
             let new = LexemeUses { first_offset: it.offset, positions: Vec::new() };
             let uses = found.entry(it.lexeme.to_owned()).or_insert(new);
-            let is_new = |at: &i32| uses.positions.last().is_none_or(|last| last.0 != *at);
-            if let Some(position) = it.position.filter(is_new)
-                && uses.positions.len() < POSITIONS_MAX + usize::from(it.offset > uses.first_offset)
-            {
-                uses.positions.push((position, it.weight));
+            let count_max = POSITIONS_MAX + usize::from(it.offset > uses.first_offset);
+            for &(position, weight) in it.positions {
+                let is_new = uses.positions.last().is_none_or(|last| last.0 != position);
+                if is_new && uses.positions.len() < count_max {
+                    uses.positions.push((position, weight));
+                }
             }
         });
         self.holds(&found)

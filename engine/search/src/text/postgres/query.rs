@@ -53,6 +53,20 @@ impl QueryNode {
         }
     }
 
+    /// The work of matching it for each token, in sixteenths of the work of analyzing the token.
+    pub(in crate::text) fn estimate_work(&self, is_in_phrase: bool) -> usize {
+        match self {
+            // These collect and merge positions.
+            Self::Lexeme(it) if is_in_phrase || it.is_prefix => 4,
+            Self::Lexeme(_) => 1,
+            Self::Not(node) => node.estimate_work(is_in_phrase),
+            Self::Pair(connective, sides) => {
+                let is_in_phrase = is_in_phrase || matches!(connective, Connective::FollowedBy(_));
+                sides.iter().map(|side| side.estimate_work(is_in_phrase)).sum()
+            }
+        }
+    }
+
     /// Whether it asks only that a text has certain index terms.
     pub(in crate::text) fn is_decided_by_terms(&self) -> bool {
         match self {
@@ -74,7 +88,11 @@ struct QueryPart {
 
 impl QueryPart {
     fn negate(self) -> Self {
-        Self { node: self.node.map(|node| QueryNode::Not(Box::new(node))), ..self }
+        let node = self.node.map(|node| match node {
+            QueryNode::Not(negated) => *negated,
+            node => QueryNode::Not(Box::new(node)),
+        });
+        Self { node, ..self }
     }
 
     fn join(self, connective: Connective, right: Self) -> Self {

@@ -3,6 +3,7 @@
 //!
 //! Source: the files `tsearch_data/*.stop` of PostgreSQL 15, which are distributed under the
 //! PostgreSQL License. They derive from the lists of the Snowball project (BSD 3-Clause License).
+//! The notices are in `engine/search/NOTICE`.
 
 use crate::text::TextLanguage;
 

@@ -70,6 +70,26 @@ fn queries_match_as_in_postgresql_and_their_index_terms_find_the_text() {
 }
 
 #[test]
+fn work_is_proportional_to_the_text_and_the_reported_factor() {
+    let analysis = TextAnalysis::load(Simple, true);
+    let repeated = format!("'{}':1{}", "a".repeat(2_000), ",1".repeat(100_000));
+    assert_eq!(analysis.words(&repeated).len(), 1);
+    let find_factor = |query: &str| {
+        TextSearch::new(query, SearchSyntax::Expression, analysis.clone()).unwrap().work_factor()
+    };
+    assert_eq!(find_factor("a & !b:*"), 1);
+    assert_eq!(find_factor(&["a:*"; 64].join(" <-> ")), 17);
+}
+
+#[test]
+fn a_vector_from_before_the_setting_keeps_its_weights() {
+    let search =
+        TextSearch::new("fox:A", SearchSyntax::Expression, TextAnalysis::load(English, true));
+    let search = search.unwrap();
+    assert!(search.matches(["dogs\n\u{1}foxes\n"]) && !search.matches(["foxes\n\u{1}dogs\n"]));
+}
+
+#[test]
 fn literals_are_sorted_and_quoted() {
     let formatted = format_vector_literal("b:3,1a 'it''s' b:2");
     assert_eq!(formatted.as_deref(), Some("'b':1A,2,3 'it''s'"));

@@ -31,15 +31,14 @@ const TOKEN_BYTES_MAX: usize = 2_046;
 /// PostgreSQL gives all later lexemes this position.
 const POSITION_MAX: i32 = 16_383;
 
-/// One occurrence of a lexeme.
+/// One occurrence of a lexeme in text, or its entry in a literal.
 pub(in crate::text) struct LexemeUse<'a> {
     pub(in crate::text) lexeme: &'a str,
     /// Where it is written, in bytes.
     pub(in crate::text) range: Range<usize>,
-    /// From 1. A literal can omit it.
-    pub(super) position: Option<i32>,
-    /// An index into [`WEIGHT_MARKS`].
-    pub(super) weight: usize,
+    /// Each position, from 1, with its weight as an index into [`WEIGHT_MARKS`]. A literal can omit
+    /// them.
+    pub(super) positions: &'a [(i32, usize)],
     /// The last position of the vectors that were concatenated before its own.
     pub(super) offset: i32,
 }
@@ -66,7 +65,8 @@ pub fn is_vector(value: &str) -> bool {
 }
 
 fn has_marks(value: &str) -> bool {
-    value.starts_with(WEIGHT_MARKS) || find_language_mark(value).is_some()
+    value.split('\n').any(|line| line.starts_with(WEIGHT_MARKS))
+        || find_language_mark(value).is_some()
 }
 
 /// The bytes of the first language mark, and its language.
@@ -89,7 +89,7 @@ fn read_literal(literal: &str) -> Option<Vec<LiteralEntry>> {
     let (mut entries, mut rest) = (Vec::new(), literal.trim_start_matches(is_space));
     while !rest.is_empty() {
         let (start, mut positions) = (literal.len() - rest.len(), Vec::new());
-        let lexeme = read_operand(&mut rest, |_| false)?;
+        let lexeme = read_operand(&mut rest, |_| false).filter(|it| it.len() <= TOKEN_BYTES_MAX)?;
         let range = start..literal.len() - rest.len();
         while let Some(number) = rest.strip_prefix(if positions.is_empty() { ':' } else { ',' }) {
             rest = number.trim_start_matches(|it: char| it.is_ascii_digit());
@@ -192,11 +192,19 @@ struct VectorReader<'a> {
 }
 
 impl VectorReader<'_> {
-    fn emit(&mut self, mut found: LexemeUse<'_>) {
-        found.position = found.position.map(|it| POSITION_MAX.min(found.offset + it));
-        found.weight = self.weight.unwrap_or(found.weight);
-        self.last_position = self.last_position.max(found.position.unwrap_or(0));
-        (self.visit)(found);
+    fn emit(
+        &mut self,
+        lexeme: &str,
+        range: Range<usize>,
+        offset: i32,
+        positions: &mut [(i32, usize)],
+    ) {
+        for (position, weight) in positions.iter_mut() {
+            *position = POSITION_MAX.min(offset + *position);
+            *weight = self.weight.unwrap_or(*weight);
+            self.last_position = self.last_position.max(*position);
+        }
+        (self.visit)(LexemeUse { lexeme, range, positions, offset });
     }
 
     fn read_unmarked(&mut self, language: TextLanguage, part: Range<usize>) {
@@ -204,18 +212,13 @@ impl VectorReader<'_> {
             return self.read_text(language, part, false);
         };
         let mut offset = self.last_position;
-        for LiteralEntry { lexeme, range, positions } in entries {
+        for LiteralEntry { lexeme, range, mut positions } in entries {
             let range = part.start + range.start..part.start + range.end;
             // Only concatenation leaves no space between entries.
             if !self.value[..range.start].ends_with(is_space) {
                 offset = self.last_position;
             }
-            let stripped = positions.is_empty().then_some((None, DEFAULT_WEIGHT));
-            let positions = positions.into_iter().map(|(at, weight)| (Some(at), weight));
-            for (position, weight) in positions.chain(stripped) {
-                let range = range.clone();
-                self.emit(LexemeUse { lexeme: &lexeme, range, position, weight, offset });
-            }
+            self.emit(&lexeme, range, offset, &mut positions);
         }
     }
 
@@ -225,10 +228,9 @@ impl VectorReader<'_> {
         for string in value[part].split(|it| is_marked && it == STRING_SEPARATOR) {
             let mut has_lexemes = false;
             let count = analyze_text(language, string, &mut |range, lexeme, position| {
-                let (range, position) = (start + range.start..start + range.end, before + position);
-                let (position, weight) = (Some(position), DEFAULT_WEIGHT);
                 has_lexemes = true;
-                self.emit(LexemeUse { lexeme: &lexeme, range, position, weight, offset });
+                let range = start + range.start..start + range.end;
+                self.emit(&lexeme, range, offset, &mut [(before + position, DEFAULT_WEIGHT)]);
             });
             before = POSITION_MAX.min(before + count + i32::from(has_lexemes));
             start += string.len() + 1;

@@ -49,7 +49,7 @@ pub(in crate::tools::backup) async fn restore_collections(
     let mut collections = select_collections(&view, &names, new_name.as_deref())?;
     let targets: Vec<String> = collections.iter().map(|found| found.name.clone()).collect();
     let mut warnings = list_renaming_warnings(&collections);
-    check_existing_tables(&client, &collections).await?;
+    warnings.extend(check_existing_tables(&client, &view, &collections).await?);
     let mut created = create_collections(&client, &view, &collections).await?;
     if created.iter().any(|(_, definition)| definition.is_sql_table) {
         // A table's permissive policies are already in effect, so its native restrictive ones must

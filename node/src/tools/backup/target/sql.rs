@@ -16,20 +16,32 @@ pub(super) fn is_sql_table(collection: &Collection) -> bool {
     collection.sql_table.as_ref().is_some_and(|table| !table.columns.is_empty())
 }
 
-/// Fails if the backup's rows do not fit a table that the cluster already has.
+/// Sends `scripts`. Returns false if the node is too old to check their layouts, and did nothing.
+async fn send_scripts(client: &ClusterClient, scripts: &SqlBackupScripts) -> anyhow::Result<bool> {
+    match client.send(&ApiRequest::post("/admin/sql/restore").json(scripts)?).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.to_string().contains("unknown field `layouts`") => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Fails if the backup's rows do not fit a table that the cluster already has. Returns a warning if
+/// the cluster cannot tell.
 pub(super) async fn check_existing_tables(
     client: &ClusterClient,
+    backup: &StateView,
     collections: &[RestoredCollection],
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Option<String>> {
     let layouts = collections.iter().filter_map(|found| {
-        Some((found.name.clone(), RowLayout::of(found.source.sql_table.as_deref())?))
+        Some((found.name.clone(), RowLayout::of_backup(&found.source, backup.revision())?))
     });
     let layouts: BTreeMap<_, _> = layouts.collect();
-    if !layouts.is_empty() {
-        let request = SqlBackupScripts::for_checking(layouts);
-        client.send(&ApiRequest::post("/admin/sql/restore").json(&request)?).await?;
+    if layouts.is_empty() || send_scripts(client, &SqlBackupScripts::for_checking(layouts)).await? {
+        return Ok(None);
     }
-    Ok(())
+    let warning = "this node's version cannot check whether the tables have changed since the \
+                   backup: compare their columns with the backup's";
+    Ok(Some(warning.to_owned()))
 }
 
 /// Creates the tables and triggers of `collections`, with the definitions that they use.
@@ -38,8 +50,10 @@ pub(super) async fn restore_definitions(
     backup: &StateView,
     collections: &[&str],
 ) -> anyhow::Result<()> {
-    if let Some(scripts) = SqlBackupScripts::read(backup, collections) {
-        client.send(&ApiRequest::post("/admin/sql/restore").json(&scripts)?).await?;
+    if let Some(scripts) = SqlBackupScripts::read(backup, collections)
+        && !send_scripts(client, &scripts).await?
+    {
+        send_scripts(client, &scripts.without_layouts()).await?;
     }
     Ok(())
 }

@@ -132,7 +132,9 @@ impl StateView {
                     has_tables |= current.sql_table.is_some();
                     catalog.remove(&saved.name);
                 }
-                (None, Some(dropped)) => {
+                (None, Some(dropped))
+                    if dropped.dropped().is_some_and(|it| it.name == saved.name) =>
+                {
                     has_tables |= dropped.sql_table.is_some();
                     returning.push(saved.name.clone());
                     catalog.remove(&dropped.name);

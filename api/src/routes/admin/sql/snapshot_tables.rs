@@ -109,6 +109,11 @@ fn include_tables(
         if let Some(change) = plan.collections.iter_mut().find(|it| it.name == found.name) {
             // The rows have met these constraints before.
             change.requires_empty = None;
+            // `before` lacks what could not be translated while its functions were missing.
+            if let Some((before, after)) = change.before.as_mut().zip(change.after.as_ref()) {
+                before.policies.extend(after.policies.iter().cloned());
+                before.indexes.extend(after.indexes.iter().cloned());
+            }
         } else if let Some(table) = translated.remove(&found.name) {
             plan.collections.push(CollectionChange {
                 name: found.name.clone(),

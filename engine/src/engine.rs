@@ -343,6 +343,11 @@ impl Engine {
         Ok(())
     }
 
+    /// True while a batch is being applied, or a snapshot installed.
+    pub fn is_applying(&self) -> bool {
+        self.writing.is_locked()
+    }
+
     /// True while applying would have to wait for the storage.
     pub fn is_stalled(&self) -> bool {
         self.current().store.is_stalled()

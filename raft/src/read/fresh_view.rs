@@ -12,6 +12,8 @@ use crate::node::{NodeStorage, RaftNode};
 
 /// The delay between attempts of a read during an election.
 const PAUSE: Duration = Duration::from_millis(20);
+/// How much longer a read waits if its node is still applying at the deadline.
+const LARGE_APPLY_TIME_MAX: Duration = Duration::from_secs(7);
 
 /// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +68,7 @@ impl RaftNode {
             ReadConsistency::Linearizable => self.linearizable(deadline).await,
             ReadConsistency::Session { min_revision } => {
                 let reached =
-                    self.storage.reach(deadline, |now| now.revision >= min_revision).await;
+                    self.storage.catch_up(deadline, |now| now.revision >= min_revision).await;
                 reached.map_err(|_| {
                     Error::DeadlineExceeded(format!(
                         "timed out waiting for this node to reach revision {min_revision}"
@@ -118,7 +120,7 @@ impl RaftNode {
                 }
                 Ok(Ok(point)) => {
                     let reached =
-                        self.storage.reach(deadline, |now| now.index >= point.index).await;
+                        self.storage.catch_up(deadline, |now| now.index >= point.index).await;
                     reached.map_err(|_| {
                         Error::DeadlineExceeded(
                             "this node did not catch up with the leader in time".into(),
@@ -185,6 +187,20 @@ impl NodeStorage {
             self.fence.fence(&error.to_string());
             Error::Fenced(error.to_string())
         })
+    }
+
+    /// Like [`Self::reach`], but waits longer for a large write that is being applied.
+    async fn catch_up(
+        &self,
+        deadline: Instant,
+        condition: impl Fn(&AppliedPosition) -> bool + Copy,
+    ) -> Result<(), ()> {
+        match self.reach(deadline, condition).await {
+            Err(()) if self.engine.is_applying() => {
+                self.reach(deadline + LARGE_APPLY_TIME_MAX, condition).await
+            }
+            reached => reached,
+        }
     }
 
     /// Waits until the applied position satisfies `condition`.

@@ -15,8 +15,8 @@ mod targets;
 pub use aerodb_engine::ids::format_integer_id;
 pub use definitions::{
     AdoptionPlan, CollectionColumn, ColumnKind, IdCounter, KeyCheck, close_unknown_access,
-    collection_columns, describe_custom_settings, document_id, is_app_schema, plan_adoption,
-    plan_project, read_schema,
+    collection_columns, describe_custom_settings, document_id, is_app_schema, is_translated_policy,
+    plan_adoption, plan_project, read_schema,
 };
 pub use plan::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 pub use server::{

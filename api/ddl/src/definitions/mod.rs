@@ -31,6 +31,7 @@ pub(crate) use indexes::split_computed_column;
 pub use names::is_app_schema;
 pub use omitted_settings::close_unknown_access;
 pub(crate) use policies::is_policy_role;
+pub use policies::is_translated_policy;
 pub(crate) use project::COLLECTIONS_MAX;
 pub use project::plan_project;
 pub use statements::read_schema;

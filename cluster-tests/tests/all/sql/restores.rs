@@ -86,7 +86,18 @@ async fn a_dropped_table_returns_with_everything_that_it_uses() -> Result<()> {
     ensure!(rows == json!([{ "id": 2, "number": 2, "note": "stamped" }]), "{rows}");
     expect_sqlstate(&client.delete("/rest/v1/shops?region=eq.1").await?, "23503")?;
     client.query_rows("alter table orders add column total int").await?;
-    expect_rows(&cluster.client(2), "select count(*) from orders", json!([[2]])).await
+    expect_rows(&cluster.client(2), "select count(*) from orders", json!([[2]])).await?;
+
+    // A policy follows a function that has changed while its table was dropped.
+    check(&cluster, &["snapshot", "create", "open"], 0, &[]).await;
+    client.query_rows("drop table orders").await?;
+    let close = "create or replace function is_mine(who uuid) returns boolean language sql stable
+        as 'select false'";
+    client.query_rows(close).await?;
+    restore(&cluster, "open").await?;
+    let rows = bob.client.get("/rest/v1/orders").await?.ok()?.body;
+    ensure!(rows == json!([]), "{rows}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -57,6 +57,8 @@ use crate::{DatabaseSchema, PolicyStatement, ROW_OPERATIONS, TableSchema};
 
 /// Bytes of a policy's name at most.
 const NAME_BYTES_MAX: usize = 64;
+/// The name of the policy that keeps an update from hiding its row.
+const READABLE_POLICY: &str = "changed documents stay readable";
 /// Policies of a collection at most.
 const POLICIES_MAX: usize = 64;
 
@@ -139,7 +141,7 @@ pub(super) fn policies(
         }
     }
     for (role, rule) in readable_updates(facts, table, access) {
-        let name = free_name("changed documents stay readable", &bodies);
+        let name = free_name(READABLE_POLICY, &bodies);
         bodies.push(rule.body(&name, &[role.to_owned()], true));
     }
     let is_permissive = |body: &Value| body.get("kind").is_none();
@@ -419,6 +421,26 @@ fn free_name(name: &str, bodies: &[Value]) -> String {
         free = format!("{}{end}", short(&base, NAME_BYTES_MAX - end.len()));
     }
     free
+}
+
+/// Whether a translation of the table with this `source` can have a native policy called `name`,
+/// whatever the functions and roles were at the time.
+pub fn is_translated_policy(source: &str, name: &str) -> bool {
+    let numbered = name.rsplit_once(' ').filter(|(_, number)| number.parse::<u16>().is_ok());
+    // A long name is cut before its number, by up to one character more than needed.
+    let may_be_cut = name.len() + 4 >= NAME_BYTES_MAX;
+    let is_named = |written: &str| {
+        let own = free_name(written, &[]);
+        own == name
+            || numbered
+                .is_some_and(|(base, _)| own == base || (may_be_cut && own.starts_with(base)))
+    };
+    let tokens = crate::definitions::tokens::tokenize(source);
+    let heads = tokens.windows(3).filter(|it| it[0].is("create") && it[1].is("policy"));
+    let fixed = [READABLE_POLICY, aerodb_engine::policy::UNEXPOSED_POLICY];
+    heads.filter_map(|it| it[2].name()).chain(fixed).any(is_named)
+        || name.starts_with("granted ")
+        || name.starts_with("columns to ")
 }
 
 /// The note about a policy without a counterpart, with what that means for those whom it is for.

@@ -5,12 +5,14 @@
 use std::sync::Arc;
 
 use aerodb_ddl::{
-    CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, plan_files, render_definitions_file,
+    CollectionChange, DefinitionPlan, SqlFile, StoredCatalog, is_translated_policy, plan_files,
+    render_definitions_file,
 };
 use aerodb_engine::snapshots::NamedSnapshot;
 use aerodb_engine::sql::RowLayout;
 use aerodb_engine::{StateView, levels};
 use aerodb_proto as proto;
+use serde_json::json;
 
 use super::restore::{SqlBackupScripts, check_layouts};
 use super::stored::{self, DEFINITIONS_FILE};
@@ -94,6 +96,13 @@ fn plan_definitions(
         layouts.filter_map(|it| Some((it.name.clone(), RowLayout::of(it.table.as_ref())?)));
     check_layouts(&layouts.collect(), &planned)?;
     include_tables(&mut plan, &planned, returning)?;
+    for change in plan.collections.iter_mut().filter(|it| returning.contains(&it.name)) {
+        // The rows have met the constraints before.
+        change.requires_empty = None;
+        if let Some(dropped) = after.collection(&change.name) {
+            replace_translation(change, &dropped);
+        }
+    }
     Ok(plan)
 }
 
@@ -106,15 +115,9 @@ fn include_tables(
 ) -> Result<(), Problem> {
     let mut translated = stored::translate_catalog(planned)?;
     for found in planned.collections.iter().filter(|it| returning.contains(&it.name)) {
-        if let Some(change) = plan.collections.iter_mut().find(|it| it.name == found.name) {
-            // The rows have met these constraints before.
-            change.requires_empty = None;
-            // `before` lacks what could not be translated while its functions were missing.
-            if let Some((before, after)) = change.before.as_mut().zip(change.after.as_ref()) {
-                before.policies.extend(after.policies.iter().cloned());
-                before.indexes.extend(after.indexes.iter().cloned());
-            }
-        } else if let Some(table) = translated.remove(&found.name) {
+        if plan.collections.iter().all(|it| it.name != found.name)
+            && let Some(table) = translated.remove(&found.name)
+        {
             plan.collections.push(CollectionChange {
                 name: found.name.clone(),
                 before: Some(table.clone()),
@@ -125,6 +128,16 @@ fn include_tables(
         }
     }
     Ok(())
+}
+
+/// `before` was translated with today's functions, so it can lack what SQL had defined in the
+/// `dropped` collection. That must not stay behind as if the native API had added it.
+fn replace_translation(change: &mut CollectionChange, dropped: &proto::Collection) {
+    let Some((before, after)) = change.before.as_mut().zip(change.after.as_ref()) else { return };
+    let source = dropped.sql_table.as_ref().map_or("", |table| table.source.as_str());
+    let policies = dropped.policies.iter().filter(|it| is_translated_policy(source, &it.name));
+    before.policies.extend(policies.map(|policy| json!({ "name": policy.name })));
+    before.indexes.extend(after.indexes.iter().cloned());
 }
 
 /// Below feature level 9, a restore cannot change definitions, so it must not need to.

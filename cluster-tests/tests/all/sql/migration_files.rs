@@ -63,23 +63,29 @@ const FAILURES: [&str; 4] = [
     "alter table gate add constraint small check (id < 2)",
     "create unique index on gate (tag)",
 ];
+/// What makes a statement unfit for an atomic file.
+const NEEDS_STEPS: [&str; 4] = ["type int", "check", "index", "truncate"];
 
 struct GeneratedFile {
     sql: String,
     failure: Option<&'static str>,
 }
 
-fn generate_file(rng: &mut StdRng) -> GeneratedFile {
+/// Few random files are atomic, so `is_atomic` leaves out what needs steps.
+fn generate_file(rng: &mut StdRng, is_atomic: bool) -> GeneratedFile {
+    let is_allowed = |it: &&str| !is_atomic || !NEEDS_STEPS.iter().any(|word| it.contains(word));
     let mut statements: Vec<&str> =
         DEFINITIONS.into_iter().filter(|_| rng.random_bool(0.25)).collect();
     statements.extend(WRITES.into_iter().filter(|_| rng.random_bool(0.3)));
-    let failure = FAILURES.choose(rng).copied().filter(|_| rng.random_bool(0.7));
+    statements.retain(is_allowed);
+    let failures: Vec<&str> = FAILURES.into_iter().filter(is_allowed).collect();
+    let failure = failures.choose(rng).copied().filter(|_| rng.random_bool(0.7));
     statements.extend(failure);
     statements.shuffle(rng);
     if let Some(at) = statements.iter().position(|it| it.starts_with("create table fresh")) {
         statements.insert(rng.random_range(at + 1..=statements.len()), FILL_FRESH);
     }
-    if rng.random_bool(0.6) {
+    if is_atomic || rng.random_bool(0.3) {
         let is_data = |it: &&str| !["alter", "create", "drop"].iter().any(|at| it.starts_with(at));
         statements.sort_by_key(is_data);
     }
@@ -167,7 +173,7 @@ async fn failed_files_leave_the_state_before_or_that_of_postgres() -> Result<()>
     let (client, mut rng) = (cluster.client(1), StdRng::seed_from_u64(seed));
     for number in 1..=FILES {
         let (GeneratedFile { sql, failure }, version) =
-            (generate_file(&mut rng), number.to_string());
+            (generate_file(&mut rng, number % 2 == 0), number.to_string());
         let kill_after = Some(rng.random_range(2..=6)).filter(|_| number % KILL_INTERVAL == 0);
         let can_resume = rng.random_bool(0.5) && failure != FAILURES.last().copied();
         cluster.define_sql(RESET).await?;
@@ -178,6 +184,7 @@ async fn failed_files_leave_the_state_before_or_that_of_postgres() -> Result<()>
         let path = directory.path().to_str().context("the path is not UTF-8")?;
         let dry_run =
             check(&cluster, &["migration", "up", "--dry-run", "--dir", path], 0, &[]).await;
+        ensure!(number % 2 == 1 || dry_run.contains("is atomic"), "{sql}{dry_run}");
         let output = apply_file(&cluster, path, kill_after).await?;
         let case =
             format!("seed {seed}, file {number}, kill {kill_after:?}:\n{sql}{dry_run}{output}");

@@ -8,6 +8,7 @@ mod definitions;
 
 use aerodb_proto::{Collection, ColumnChange};
 
+use crate::body::BodyHeader;
 use crate::error::Error;
 use crate::json::{self, write_string};
 use crate::state::record::DocumentRecord;
@@ -25,10 +26,54 @@ pub fn alters_rows(change: &ColumnChange) -> bool {
     !change.from.is_empty() || !change.value.is_empty()
 }
 
-/// The changes that alter a version which was written at `revision`, in order.
-fn list_applicable(changes: &[ColumnChange], revision: u64) -> impl Iterator<Item = &ColumnChange> {
-    let later = &changes[changes.partition_point(|change| change.revision <= revision)..];
-    later.iter().filter(move |change| change.first_revision <= revision && alters_rows(change))
+/// The changes that were made after a version was written.
+#[derive(Clone, Copy)]
+struct LaterChanges<'c> {
+    changes: &'c [ColumnChange],
+    /// The revision of the version.
+    revision: u64,
+}
+
+impl<'c> LaterChanges<'c> {
+    fn new(all: &'c [ColumnChange], revision: u64) -> Self {
+        Self { changes: &all[all.partition_point(|it| it.revision <= revision)..], revision }
+    }
+
+    fn applies(self, change: &ColumnChange) -> bool {
+        change.first_revision <= self.revision && alters_rows(change)
+    }
+
+    /// `None` if the version loses `field`. Otherwise its new name, if it gets one.
+    #[inline]
+    fn follow(self, field: &[u8]) -> Option<Option<&'c str>> {
+        let mut renamed: Option<&'c str> = None;
+        for change in self.changes {
+            let (from, to) = (change.from.as_bytes(), change.to.as_bytes());
+            let name = renamed.map_or(field, str::as_bytes);
+            if (from == name || to == name) && !name.is_empty() && self.applies(change) {
+                if from != name || to.is_empty() {
+                    return None;
+                }
+                renamed = Some(change.to.as_str());
+            }
+        }
+        Some(renamed)
+    }
+
+    /// Appends the added columns to the members in `body`, and closes it.
+    fn finish(self, mut body: Vec<u8>) -> Vec<u8> {
+        for (at, change) in self.changes.iter().enumerate() {
+            let rest = Self { changes: &self.changes[at + 1..], ..self };
+            if change.from.is_empty()
+                && self.applies(change)
+                && let Some(renamed) = rest.follow(change.to.as_bytes())
+            {
+                write_member(renamed.unwrap_or(change.to.as_str()), &change.value, &mut body);
+            }
+        }
+        body.push(b'}');
+        body
+    }
 }
 
 /// The field that now serves what `field` held at `revision`. `None` if its column was dropped.
@@ -37,13 +82,8 @@ pub fn follow_field<'a>(
     field: &'a str,
     revision: u64,
 ) -> Option<&'a str> {
-    list_applicable(&collection.column_changes, revision).try_fold(field, |field, change| {
-        if change.from == field {
-            Some(change.to.as_str()).filter(|to| !to.is_empty())
-        } else {
-            (change.to != field).then_some(field)
-        }
-    })
+    let renamed = LaterChanges::new(&collection.column_changes, revision).follow(field.as_bytes());
+    Some(renamed?.unwrap_or(field))
 }
 
 /// The JSON of a version that was written at `revision`, with the columns that `changes` leave.
@@ -57,17 +97,7 @@ pub(crate) fn upgrade_body(
     if changes.last().is_none_or(|last| last.revision <= revision) {
         return Ok(None);
     }
-    let changes = list_applicable(changes, revision);
-    if let Some(members) = json::members_as_text(body) {
-        return Ok(Some(write_upgraded(members, changes, body.len())));
-    }
-    // A name has an escape.
-    let document =
-        json::parse(body, &json::STORED).map_err(|error| Error::malformed("a document", error))?;
-    let members = document.as_object().unwrap_or_default().iter();
-    let members: Vec<_> = members.map(|(name, value)| (name, value.to_bytes())).collect();
-    let members = members.iter().map(|(name, value)| (name.as_str(), value.as_slice())).collect();
-    Ok(Some(write_upgraded(members, changes, body.len())))
+    write_upgraded(LaterChanges::new(changes, revision), body).map(Some)
 }
 
 /// Applies [`upgrade_body`] to a decoded version.
@@ -82,31 +112,44 @@ pub(crate) fn upgrade_record(
     Ok(())
 }
 
-fn write_upgraded<'a, 'c: 'a>(
-    mut members: Vec<(&'a str, &'a [u8])>,
-    changes: impl Iterator<Item = &'c ColumnChange>,
-    mut capacity: usize,
-) -> Vec<u8> {
-    for ColumnChange { from, to, value, .. } in changes {
-        capacity += to.len() + value.len() + r#","":"#.len();
-        let discarded = if to.is_empty() { from } else { to };
-        members.retain(|(name, _)| *name != discarded.as_str());
-        if from.is_empty() {
-            members.push((to.as_str(), &value[..]));
-        } else if let Some(member) = members.iter_mut().find(|(name, _)| *name == from.as_str()) {
-            member.0 = to.as_str();
+fn write_upgraded(later: LaterChanges<'_>, stored: &[u8]) -> Result<Vec<u8>, Error> {
+    let growth = later.changes.iter().map(|it| it.to.len() + it.value.len() + r#","":"#.len());
+    let mut body = Vec::with_capacity(stored.len() + growth.sum::<usize>());
+    if let Some(head) = BodyHeader::of(stored) {
+        body.extend_from_slice(&stored[..head.end]);
+        let scanned = json::each_member(stored, head.end, |member| {
+            match later.follow(member.name) {
+                Some(Some(name)) => write_member(name, member.value, &mut body),
+                Some(None) => {
+                    body.push(b',');
+                    body.extend_from_slice(member.text);
+                }
+                None => {}
+            }
+            true
+        });
+        if scanned.is_some() {
+            return Ok(later.finish(body));
         }
     }
-    let mut body = Vec::with_capacity(capacity);
+    // The ID or a name has an escape.
+    let document = json::parse(stored, &json::STORED)
+        .map_err(|error| Error::malformed("a document", error))?;
+    body.clear();
     body.push(b'{');
-    for (name, value) in members {
-        if body.len() > 1 {
-            body.push(b',');
+    for (name, value) in document.as_object().unwrap_or_default() {
+        if let Some(renamed) = later.follow(name.as_bytes()) {
+            write_member(renamed.unwrap_or(name.as_str()), &value.to_bytes(), &mut body);
         }
-        write_string(name, &mut body);
-        body.push(b':');
-        body.extend_from_slice(value);
     }
-    body.push(b'}');
-    body
+    Ok(later.finish(body))
+}
+
+fn write_member(name: &str, value: &[u8], body: &mut Vec<u8>) {
+    if body.len() > 1 {
+        body.push(b',');
+    }
+    write_string(name, body);
+    body.push(b':');
+    body.extend_from_slice(value);
 }

@@ -15,7 +15,7 @@ pub enum ColumnChangeError {
     /// The list of changes is full.
     #[error(
         "table {0:?} has reached column_changes_max ({COLUMN_CHANGES_MAX} added, renamed or dropped \
-         columns, or {COLUMN_CHANGES_BYTES_MAX} bytes of them): update every row, let the history \
+         columns, or {COLUMN_CHANGES_BYTES_MAX} bytes of them): change every row, let the history \
          expire and delete older snapshots, or copy the rows to a new table"
     )]
     TooMany(String),

@@ -112,8 +112,9 @@ impl StateView {
         former.or(current.filter(|current| !current.was_absent(revision)))
     }
 
-    /// If restoring `names` (none: all) from `snapshot` brings back or removes SQL tables: this view
-    /// with those changes to its collections, and the tables that come back. It is only for planning.
+    /// If restoring `names` (none: all) from `snapshot` brings back or removes SQL tables: this
+    /// view with those changes to its collections, and the tables that come back. It is only for
+    /// planning.
     ///
     /// # Errors
     /// When the record of a dropped collection is damaged.

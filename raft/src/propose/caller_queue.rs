@@ -330,8 +330,12 @@ impl CallerQueue {
                 HeldStage::Paced => self.find_turn(&held.caller, now).min(expiry),
             };
             let turn = self.accounts.get(&held.caller).map_or(0, |it| it.turn);
-            // An overdue trusted command goes first, or it would cancel one run after another.
-            let is_urgent = is_retry || (held.is_trusted() && held.since + PREEMPTION_AFTER <= now);
+            // Work in progress goes first. So does an overdue trusted command, or it would cancel
+            // one run after another.
+            let is_waiting = matches!(stage, HeldStage::Paced | HeldStage::Queued(_));
+            let is_urgent = !is_waiting
+                || is_retry
+                || (held.is_trusted() && held.since + PREEMPTION_AFTER <= now);
             Some((due.max(now), !is_urgent, turn, index))
         });
         dues.min().map(|(due, .., index)| (due, index))

@@ -61,7 +61,7 @@ async fn abandon_run(queue: &mut CallerQueue) -> (HeldCommand, WriteHold) {
 
 #[tokio::test(start_paused = true)]
 async fn a_burst_is_paced_only_while_others_write() {
-    for (is_contended, wait_ms) in [(true, 800), (false, 0)] {
+    for (is_contended, wait_ms) in [(true, 784), (false, 0)] {
         let (mut queue, began) = (CallerQueue::default(), Instant::now());
         if is_contended {
             queue.charge(Some("bob"), cost(0));
@@ -135,7 +135,9 @@ async fn users_cannot_keep_a_trusted_caller_from_the_worker() {
     assert_eq!(began.elapsed(), PREEMPTION_AFTER);
     queue.end_run(&mut held);
     drop(endless);
-    assert_eq!(abandon_run(&mut queue).await.0.task.attempt_id.number, 9_999);
+    let _running = start_run(&mut queue).await;
+    let running = queue.held.iter().find(|it| matches!(it.1, HeldStage::Running)).unwrap();
+    assert_eq!(running.0.task.attempt_id.number, 9_999);
 }
 
 #[tokio::test(start_paused = true)]

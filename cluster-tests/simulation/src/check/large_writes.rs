@@ -189,7 +189,7 @@ impl ObservedFamilyWrite {
                 documents.get(&(PARENTS, id.clone())).ok_or("not_found")?;
                 changes.insert((PARENTS, id.clone()), None);
                 let children = find_children(documents, &("parent", json!(id)));
-                changes.extend(children.into_iter().map(|(key, _)| (key, None)));
+                changes.extend(children.into_keys().map(|key| (key, None)));
             }
             FamilyOperation::InsertChildren(parent, children) => {
                 documents.get(&(PARENTS, parent.clone())).ok_or("reference_violation")?;
@@ -210,7 +210,7 @@ impl ObservedFamilyWrite {
             }
             FamilyOperation::DeleteChildren(filter) => {
                 let children = find_children(documents, filter);
-                changes.extend(children.into_iter().map(|(key, _)| (key, None)));
+                changes.extend(children.into_keys().map(|key| (key, None)));
             }
         }
         Ok(changes)

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{SOON, TestAccount, assert_checks_pass, expect_result, expect_rows, expect_sqlstate};
 
 /// Simultaneous infinite loops that exceed one user's share of the leader's time.
-const RUNAWAY_CALLS: usize = 64;
+const RUNAWAY_CALLS: usize = 128;
 
 const SCHEMA: &str = "
     create table marks (id uuid primary key default gen_random_uuid(), label text,

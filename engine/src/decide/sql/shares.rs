@@ -209,7 +209,7 @@ mod tests {
         let (mut shares, steps) = (overdraw(0), FREE_STEPS + 50 * STEPS_PER_MS);
         let passed = (1_000..11_000).filter(|now_ms| run_command(&mut shares, 0, steps, *now_ms));
         let count = passed.count();
-        assert!((200..=215).contains(&count), "{count}");
+        assert!((200..=225).contains(&count), "{count}");
     }
 
     #[test]

@@ -153,7 +153,7 @@ fn a_hold_defers_only_writes_to_its_collections() {
 #[test]
 fn a_run_does_not_commit_after_a_duplicate_or_a_revocation() {
     let mut leader = open_shop(2, 20);
-    let once = keyed(insert("orders", "{}"), "orders", "key", "body");
+    let once = keyed(insert("notes", r#"{"id":"new"}"#), "notes", "key", "body");
     let replayed = race(&mut leader, &once, std::slice::from_ref(&once)).unwrap();
     assert!(matches!(replayed, CommandVerdict::Read { .. }), "{replayed:?}");
 

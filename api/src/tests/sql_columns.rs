@@ -57,7 +57,8 @@ async fn existing_rows_get_the_first_default_and_never_a_dropped_value() {
     let api = TestApi::start().await;
     api.run_sql(TASKS).await;
     api.run_sql("update tasks set title = 'c' where id = 2").await;
-    let written = api.get("/api/tasks/2").await.json()["_revision"].clone();
+    let row = "/api/tasks/0000000000000002";
+    let written = api.get(row).await.json()["_revision"].as_u64().unwrap();
     api.run_sql(
         "alter table tasks drop secret, add secret text not null default 'open',
            add seen timestamptz not null default now(), add price numeric(6, 2) default 1.5;
@@ -65,13 +66,13 @@ async fn existing_rows_get_the_first_default_and_never_a_dropped_value() {
          create index by_secret on tasks (secret)",
     )
     .await;
-    assert_eq!(api.get("/api/tasks/2").await.json()["_revision"], written);
+    assert_eq!(api.get(row).await.json()["_revision"], written);
     api.run_sql("insert into tasks (id) values (3); update tasks set rank = 4 where id = 1").await;
     let rows = "select secret, seen > '2020-01-01', price::text from tasks order by id";
     let expected = json!([["open", true, "1.50"], ["open", true, "1.50"], ["later", true, "1.50"]]);
     assert_eq!(api.run_sql(rows).await, expected);
     assert_eq!(api.run_sql("select count(*) from tasks where secret = 'open'").await, json!([[2]]));
-    for path in ["/api/tasks", "/api/tasks/2/_history", "/rest/v1/tasks"] {
+    for path in ["/api/tasks", "/api/tasks/0000000000000002/_history", "/rest/v1/tasks"] {
         let body = api.get(path).await.json().to_string();
         assert!(body.contains("open") && !body.contains("hush"), "{path}: {body}");
     }

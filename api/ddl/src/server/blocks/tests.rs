@@ -195,6 +195,8 @@ fn buckets_accept_every_form_of_write() {
 #[test]
 fn long_inserts_are_divided_and_updates_fill_no_table() {
     let mut cluster = TestCluster::create();
+    // Below feature level 9, only an empty table can be renamed.
+    cluster.0.is_below_level_9 = true;
     cluster.migrate("update tasks set cost = 1; alter table tasks rename to chores").unwrap();
     let rows: Vec<_> = (1..=1_000).map(|id| format!("({id}, 'a), (b')")).collect();
     let script =

@@ -174,7 +174,12 @@ fn with_host<T>(
     // Steps beyond the limit are those of parsing, or of work that the limit prevented.
     let steps = steps.min(steps_max + u64::from(failure == Some(ErrorKind::Limit)));
     // A command that exceeds its grant is decided again, and is charged to its share then.
-    writer.meter.spend(usize::try_from(steps * WORK_STEPS_PER_SQL_STEP).unwrap_or(usize::MAX))?;
+    let spent =
+        writer.meter.spend(usize::try_from(steps * WORK_STEPS_PER_SQL_STEP).unwrap_or(usize::MAX));
+    // On the worker the limit is final, and SQL's own error says what has exceeded it.
+    if detached_limits.is_none() || result.is_ok() {
+        spent?;
+    }
     let SqlState { shares, budget, .. } = &mut writer.overlay.sql;
     match budget.charge(shares, caller, steps, now_ms) {
         Some(throttled) => Err(throttled.into()),

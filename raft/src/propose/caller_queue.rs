@@ -226,7 +226,7 @@ impl CallerQueue {
         } else if has_held {
             Ok(now)
         } else {
-            self.worker.find_exclusive_turn(held.runs.kind, true)
+            self.worker.find_exclusive_turn((held.runs.kind, held.since), true)
         };
         let deny = |reason| HeldStage::Granted(WorkGrant::Denied(reason), now);
         self.hold(held, due.map_or_else(deny, HeldStage::Queued));
@@ -366,7 +366,8 @@ impl CallerQueue {
         held.runs.ran_for = held.runs.began.map_or(Duration::ZERO, |began| now - began);
         let granted = match end {
             RunEnd::Finished(Ok(run)) if run.is_large() && !held.runs.is_holding() => {
-                let due = self.worker.find_exclusive_turn(held.runs.kind, is_contended);
+                let due =
+                    self.worker.find_exclusive_turn((held.runs.kind, held.since), is_contended);
                 due.map(|due| (WorkGrant::Detached(run), due))
             }
             RunEnd::Finished(Ok(run)) => Ok((WorkGrant::Detached(run), now)),

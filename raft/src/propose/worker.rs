@@ -23,7 +23,8 @@ const SHARE_PARTS: u32 = 4;
 /// nothing.
 const WORKER_CREDIT: Duration = Duration::from_secs(10);
 const EXCLUSIVE_CREDIT: Duration = Duration::from_secs(2);
-/// How long a command waits for exclusive time. A trusted caller then gets it anyway.
+/// How long a command waits for exclusive time. A trusted command gets it anyway once it is this
+/// old, so that waiting does not push a long run past its request's deadline.
 const EXCLUSIVE_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The runs of one command: without a hold, holding the conflicting collections, and holding all.
 const RUNS_MAX: u32 = 3;
@@ -186,11 +187,12 @@ impl DetachedWorker {
         self.exclusive_paid_at = Some(from + began.elapsed() * SHARE_PARTS);
     }
 
-    /// When a caller may hold other writes or commit a large one. Large writes also delay
-    /// linearizable reads, so only a trusted caller is exempt while no one else writes.
+    /// When a command that was queued at `since` may hold other writes or commit a large one. Large
+    /// writes also delay linearizable reads, so only a trusted caller is exempt while no one else
+    /// writes.
     pub(super) fn find_exclusive_turn(
         &self,
-        kind: CallerKind,
+        (kind, since): (CallerKind, Instant),
         is_contended: bool,
     ) -> Result<Instant, DenialReason> {
         let now = Instant::now();
@@ -198,7 +200,7 @@ impl DetachedWorker {
             self.exclusive_paid_at.unwrap_or(now).saturating_duration_since(now + EXCLUSIVE_CREDIT);
         match kind {
             CallerKind::Trusted if !is_contended => Ok(now),
-            CallerKind::Trusted => Ok(now + wait.min(EXCLUSIVE_WAIT_MAX)),
+            CallerKind::Trusted => Ok((now + wait).min(since + EXCLUSIVE_WAIT_MAX).max(now)),
             _ if wait <= EXCLUSIVE_WAIT_MAX => Ok(now + wait),
             _ => Err(deny_for(wait)),
         }
@@ -255,11 +257,18 @@ mod tests {
         advance(SECOND * 2).await;
         worker.charge_exclusive(began);
         let now = Instant::now();
-        assert_eq!(worker.find_exclusive_turn(CallerKind::User, false), Err(deny_for(SECOND * 4)));
-        assert_eq!(worker.find_exclusive_turn(CallerKind::Trusted, false), Ok(now));
-        assert_eq!(worker.find_exclusive_turn(CallerKind::Trusted, true), Ok(now + SECOND * 2));
+        assert_eq!(
+            worker.find_exclusive_turn((CallerKind::User, now), false),
+            Err(deny_for(SECOND * 4))
+        );
+        assert_eq!(worker.find_exclusive_turn((CallerKind::Trusted, now), false), Ok(now));
+        assert_eq!(
+            worker.find_exclusive_turn((CallerKind::Trusted, now), true),
+            Ok(now + SECOND * 2)
+        );
+        assert_eq!(worker.find_exclusive_turn((CallerKind::Trusted, began), true), Ok(now));
         advance(SECOND * 3).await;
-        assert_eq!(worker.find_exclusive_turn(CallerKind::User, true), Ok(now + SECOND * 4));
+        assert_eq!(worker.find_exclusive_turn((CallerKind::User, now), true), Ok(now + SECOND * 4));
     }
 
     #[test]

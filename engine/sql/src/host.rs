@@ -175,9 +175,6 @@ pub struct ScanSearch<'a> {
     pub field: &'a TableField,
     /// What is searched for.
     pub kind: SearchKind,
-    /// An index serves it only if the field is declared as `tsvector`, because plain text would be
-    /// analyzed in another language than the query's.
-    pub needs_tsvector: bool,
 }
 
 /// What a [`ScanSearch`] asks for.

@@ -279,10 +279,10 @@ pub(crate) struct SearchPlan {
 /// How the field of a text search becomes a `tsvector`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TextConversion {
-    /// The field is the operand itself.
-    Implicit,
-    /// By `to_tsvector`, in a language that is known if it is a constant.
-    Explicit(Option<aerodb_search::text::TextLanguage>),
+    /// The field is a `tsvector`.
+    Stored,
+    /// The field is text. The language is known unless `to_tsvector` computes it.
+    Analyzed(Option<aerodb_search::text::TextLanguage>),
 }
 
 #[derive(Clone, Debug)]

@@ -26,7 +26,7 @@ pub(super) fn with_latest_tokenizer(text: TextIndex, feature_level: u32) -> Text
 }
 
 pub(super) fn has_postgres_tokenizer(text: &TextIndex) -> bool {
-    text.analysis_version == TokenizerVersion::Postgres.number()
+    TokenizerVersion::from_number(text.analysis_version).is_some_and(TokenizerVersion::is_postgres)
 }
 
 /// Starts a rebuild of the text index `name`. Does nothing if one is already in progress, and

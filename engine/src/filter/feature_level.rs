@@ -51,7 +51,7 @@ impl Filter {
     fn check_level_9_syntax(&self, level: u32) -> Result<(), String> {
         if self.has_typed_test() {
             levels::check(level, FEATURE_LEVEL_9, TYPED_FILTER)
-        } else if has_tokenizer(self, |version| version == TokenizerVersion::Postgres, true) {
+        } else if has_tokenizer(self, TokenizerVersion::is_postgres, true) {
             levels::check(level, FEATURE_LEVEL_9, "A text search with PostgreSQL's rules")
         } else {
             Ok(())

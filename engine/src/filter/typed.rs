@@ -8,8 +8,8 @@
 use std::sync::Arc;
 
 use aerodb_sql::{
-    EnumType, JsonValue, ScalarExpression, ScanOperator, SqlCatalog, SqlError, SqlLimits,
-    SqlResult, SqlType, SqlValue, StructuredType, limit_conversion, translate_regex,
+    EnumType, JsonValue, ScalarExpression, ScanOperator, SqlError, SqlLimits, SqlResult, SqlType,
+    SqlValue, StructuredType, limit_conversion, translate_regex,
 };
 
 use super::typed_shortcut::TypedShortcut;
@@ -153,7 +153,7 @@ impl TypedComparison {
         }
         let (name, literal) = name.zip(literal).ok_or_else(malformed)?;
         let column_type = match labels {
-            None => SqlCatalog::default().parse_type(name)?,
+            None => ScalarExpression::parse_type(name)?,
             Some(labels) => {
                 let element = EnumType { name: name.trim_end_matches("[]").to_owned(), labels };
                 let element = SqlType::Enum(Arc::new(element));

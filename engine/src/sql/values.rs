@@ -184,7 +184,7 @@ pub(super) fn read_value_within(
             }
         }
         (Value::Int(int), SqlType::Int2) if i16::try_from(*int).is_ok() => Ok(SqlValue::Int(*int)),
-        (Value::String(text), _) => SqlValue::parse_within(text, column_type, charge),
+        (Value::String(text), _) => SqlValue::parse_stored(text, column_type, charge),
         (Value::Int(int), SqlType::Int8) => Ok(SqlValue::Int(*int)),
         (Value::Int(int), SqlType::Int4) if i32::try_from(*int).is_ok() => Ok(SqlValue::Int(*int)),
         (Value::Bool(value), SqlType::Bool) => Ok(SqlValue::Bool(*value)),

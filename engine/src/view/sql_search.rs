@@ -7,7 +7,7 @@ use super::{ListQuery, StateView};
 use crate::filter::Filter;
 use crate::index::SearchIndex;
 use crate::json::{FieldPath, Value};
-use crate::order::{DISTANCE, SortOrder, list_sql_columns};
+use crate::order::{DISTANCE, SortOrder};
 
 /// A collection of at most this many documents is scanned instead of using its vector index. That
 /// is about as fast, and exact.
@@ -22,10 +22,6 @@ impl StateView {
         search: &ScanSearch<'_>,
     ) -> bool {
         let is_field = |path: &FieldPath| matches!(path.segments(), [only] if only.name() == field);
-        let is_tsvector = || {
-            let mut columns = list_sql_columns(collection).iter();
-            columns.any(|column| column.name == field && column.sql_type == "tsvector")
-        };
         let is_worthwhile = || {
             collection.full_scans_forbidden
                 || self.counts(collection).is_ok_and(|it| it.documents > SCANNED_VECTORS_MAX)
@@ -34,9 +30,7 @@ impl StateView {
         let mut indexes = indexes.filter(|it| it.serves(self.revision()) && it.filter.is_none());
         indexes.any(|index| match (&index.search, &search.kind) {
             (Some(SearchIndex::Text(own)), SearchKind::Text(wanted)) => {
-                own.paths().any(is_field)
-                    && own.analysis == *wanted.analysis()
-                    && (!search.needs_tsvector || is_tsvector())
+                own.paths().any(is_field) && own.analysis == *wanted.analysis()
             }
             (Some(SearchIndex::Vector(own)), SearchKind::Nearest { distance, vector }) => {
                 is_field(&own.path)

@@ -207,7 +207,7 @@ impl SqlRelation<'_> {
         let column = self.render_column(path, !is_json && path.contains('.'));
         let vector = if is_json {
             format!("to_tsvector({configuration}, to_jsonb({column}))")
-        } else if language == TextLanguage::default() {
+        } else if language == TextLanguage::default() || compared.searches_vector(column_type) {
             column
         } else {
             let cast = if *column_type == SqlType::Dynamic { "::text" } else { "" };

@@ -46,8 +46,13 @@ fn describe_index(
 ) -> Option<(&'static str, Value)> {
     let [key] = &index.keys[..] else { return None };
     let describe_text = |column: &ModelColumn, language: TextLanguage| {
-        let language = TextAnalysis::load(language, has_postgres_rules).name();
-        ("text", json!({ "fields": [{ "path": column.name, "weight": 1 }], "language": language }))
+        let analysis = if has_postgres_rules && find_type(column) == Some("tsvector") {
+            TextAnalysis::load_for_vectors(language)
+        } else {
+            TextAnalysis::load(language, has_postgres_rules)
+        };
+        let fields = json!([{ "path": column.name, "weight": 1 }]);
+        ("text", json!({ "fields": fields, "language": analysis.name() }))
     };
     match index.method.as_str() {
         "gin" | "gist" if key.is_expression => {

@@ -13,7 +13,7 @@ use super::oracle::{quote, read_seed, start_postgres};
 use super::{SOON, expect_sqlstate};
 
 const QUERIES: usize = 100;
-const TEXTS: [&str; 12] = [
+const TEXTS: [&str; 15] = [
     "The quick foxes jumped over the lazy dog",
     "A fox would also run, and the dogs were running",
     "Her résumé names the Café Zoë",
@@ -26,7 +26,14 @@ const TEXTS: [&str; 12] = [
     "C++ in /usr/local/bin, 東京都 and Ёлки",
     "to be or not to be",
     "",
+    // These are plain text, although they look like vectors.
+    "'dogs':2 'the':1",
+    "'quick' 'running'",
+    "the dogs are running\n",
 ];
+/// Literals of a `tsvector`, whose words are lexemes as they are written.
+const LITERALS: [&str; 5] =
+    ["The dogs run", "'dogs'", "fox:3,1b lazy:2A fox:1a the", "running Haus quick:2 cat:1", ""];
 const WORDS: &str = "the fox dog would also run résumé resume café cafe example example.com ada \
     ada@example.com mail e-mail email art 450 kx-450 kg 1.5 3.25 -3.25 cat don't class Haus Schiff \
     héros école c bin 東京 東京都 be quick lazy";
@@ -36,17 +43,31 @@ const EXPRESSIONS: [&str; 10] =
 const SENTENCES: [&str; 6] = ["A", "A", "A B", "A or B", "A -B", "\"A the B\""];
 const CONFIGURATIONS: [&str; 6] = ["", "", "english", "simple", "german", "french"];
 /// A filter's column, and its `tsvector` in PostgreSQL. `L` stands for the configuration.
-const COLUMNS: [(&str, &str); 6] = [
+const COLUMNS: [(&str, &str); 7] = [
     ("body", "to_tsvector(L, body)"),
     ("body", "to_tsvector(L, body)"),
     ("words", "words"),
     ("data", "to_tsvector(L, data)"),
     ("data->>a", "to_tsvector(L, data->>'a')"),
     ("imported", "imported"),
+    ("typed", "typed"),
 ];
+/// Left sides of `@@`.
+const OPERANDS: [&str; 6] = [
+    "body",
+    "to_tsvector('simple', body)",
+    "words",
+    "typed",
+    "(setweight(typed, 'A') || ' ' || imported)",
+    "words::text",
+];
+const VECTORS: &str =
+    "select json_agg(array[words, typed, typed || words, to_tsvector('simple', data)]
+    order by typed, words, id) from plain where id < 99";
 
 fn build_schema() -> String {
     let columns = "(id int primary key, mark int, body text, data jsonb, imported tsvector,
+        typed tsvector,
         words tsvector generated always as (setweight(to_tsvector('english', body), 'A')
           || to_tsvector('simple', 'the dogs')) stored)";
     format!(
@@ -54,6 +75,7 @@ fn build_schema() -> String {
          create table indexed {columns};
          create index on indexed using gin (to_tsvector('english', body));
          create index on indexed using gin (words);
+         create index on indexed using gin (typed);
          create view viewed as select * from indexed;
          create function listed() returns setof plain language sql stable as 'select * from plain';"
     )
@@ -63,10 +85,12 @@ fn build_schema() -> String {
 fn build_rows(vectors: &[String]) -> String {
     let rows = TEXTS.iter().zip(vectors).enumerate().map(|(at, (text, vector))| {
         let data = json!({ "a": text, "fox": [7, TEXTS[(at + 1) % TEXTS.len()]] }).to_string();
-        format!("({}, {}, {}, {})", at + 1, quote(text), quote(&data), quote(vector))
+        let values = [*text, &data, vector, LITERALS[at % LITERALS.len()]].map(quote);
+        format!("({}, {})", at + 1, values.join(", "))
     });
-    let rows = rows.collect::<Vec<_>>().join(", ") + ", (99, null, null, null)";
-    let insert = |table| format!("insert into {table} (id, body, data, imported) values {rows};");
+    let rows = rows.collect::<Vec<_>>().join(", ") + ", (99, null, null, null, null)";
+    let insert =
+        |table| format!("insert into {table} (id, body, data, imported, typed) values {rows};");
     insert("plain") + &insert("indexed")
 }
 
@@ -83,6 +107,9 @@ async fn text_searches_select_the_rows_that_postgresql_selects() -> Result<()> {
     let client = cluster.client(1);
     cluster.wait_until(SOON, "the setting", || client.query_rows(POSTGRES_RULES)).await?;
     client.query_rows(&rows).await?;
+
+    let expected: Value = serde_json::from_str(&postgres.run_sql(VECTORS)?)?;
+    assert_eq!(client.query_rows(VECTORS).await?[0][0], expected);
 
     let seed = read_seed()?;
     let (mut rng, words) = (StdRng::seed_from_u64(seed), WORDS.split(' ').collect::<Vec<_>>());
@@ -101,7 +128,7 @@ async fn text_searches_select_the_rows_that_postgresql_selects() -> Result<()> {
         let test = format!("@@ {function}({language}, {})", quote(&query));
         let filtered = format!("{not} ({} {test})", vector.replace('L', &language));
         // The configuration of the text need not be that of the query.
-        let other = ["body", "to_tsvector('simple', body)", "words"].choose(&mut rng).unwrap();
+        let other = OPERANDS.choose(&mut rng).unwrap();
         let other = format!("{other} {test}");
         calls.push(format!(
             "json_build_array(find({}), find({}))",
@@ -149,5 +176,7 @@ async fn text_searches_select_the_rows_that_postgresql_selects() -> Result<()> {
         Ok(())
     };
     cluster.wait_until(SOON, "the text index", uses_index).await?;
+    let malformed = client.run_sql("update plain set typed = 'a: b'").await?;
+    expect_sqlstate(&malformed, "42601")?;
     expect_sqlstate(&client.delete("/rest/v1/plain?body=fts(finnish).talo").await?, "0A000")
 }

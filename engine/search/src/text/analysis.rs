@@ -91,22 +91,34 @@ impl TextAnalysis {
     /// The rules of PostgreSQL's configuration for `language` if `is_postgres`, and otherwise
     /// those of [`Self::of`].
     pub fn load(language: TextLanguage, is_postgres: bool) -> Arc<Self> {
-        static LOADED: [[OnceLock<Arc<TextAnalysis>>; TextLanguage::ALL.len()]; 2] =
-            [const { [const { OnceLock::new() }; TextLanguage::ALL.len()] }; 2];
-        let build = || {
-            Arc::new(if is_postgres {
-                Self::new(TokenizerVersion::Postgres, language, [])
-            } else {
-                Self::of(language)
-            })
-        };
-        LOADED[usize::from(is_postgres)][language as usize].get_or_init(build).clone()
+        let version =
+            if is_postgres { TokenizerVersion::Postgres } else { TokenizerVersion::LATEST };
+        Self::load_version(version, language)
     }
 
-    /// The rules with this name: a language, or PostgreSQL's for it, as in `postgresql:english`.
+    /// The rules for a field that stores a `tsvector`, and for queries in `language`.
+    pub fn load_for_vectors(language: TextLanguage) -> Arc<Self> {
+        Self::load_version(TokenizerVersion::PostgresVector, language)
+    }
+
+    fn load_version(version: TokenizerVersion, language: TextLanguage) -> Arc<Self> {
+        static LOADED: [[OnceLock<Arc<TextAnalysis>>; TextLanguage::ALL.len()]; 4] =
+            [const { [const { OnceLock::new() }; TextLanguage::ALL.len()] }; 4];
+        let build = || {
+            let stop_words = language.stop_words().filter(|_| !version.is_postgres());
+            Arc::new(Self::new(version, language, stop_words.map(str::to_owned)))
+        };
+        LOADED[version as usize - 1][language as usize].get_or_init(build).clone()
+    }
+
+    /// The rules with this name: a language, or PostgreSQL's for it, as in `postgresql:english` for
+    /// text and `tsvector:english` for vectors.
     pub fn from_name(name: &str) -> Option<Arc<Self>> {
-        let language = name.strip_prefix(TokenizerVersion::Postgres.name_prefix());
-        Some(Self::load(TextLanguage::from_name(language.unwrap_or(name))?, language.is_some()))
+        use TokenizerVersion::{Postgres, PostgresVector};
+        [Postgres, PostgresVector, TokenizerVersion::LATEST].into_iter().find_map(|version| {
+            let language = TextLanguage::from_name(name.strip_prefix(version.name_prefix())?)?;
+            Some(Self::load_version(version, language))
+        })
     }
 
     /// The name that [`Self::from_name`] reads.
@@ -116,7 +128,7 @@ impl TextAnalysis {
 
     /// Whether these are the rules of PostgreSQL, whose stop words are fixed.
     pub fn is_postgres(&self) -> bool {
-        self.version == TokenizerVersion::Postgres
+        self.version.is_postgres()
     }
 
     /// Whether a word is also found inside compound words.
@@ -150,7 +162,9 @@ impl TextAnalysis {
     /// only ASCII operators.
     pub(super) fn normalize_operators(&self, query: &str) -> String {
         match self.version {
-            TokenizerVersion::V1 | TokenizerVersion::Postgres => query.to_owned(),
+            TokenizerVersion::V1
+            | TokenizerVersion::Postgres
+            | TokenizerVersion::PostgresVector => query.to_owned(),
             TokenizerVersion::V2 => query.chars().map(punctuation::to_ascii_operator).collect(),
         }
     }
@@ -192,9 +206,9 @@ impl TextAnalysis {
     /// Calls `visit` with each word of `text`: where it begins, how it is written, and the word.
     pub(super) fn each_word_at(&self, text: &str, visit: &mut dyn FnMut(usize, &str, Word)) {
         if self.is_postgres() {
-            return postgres::each_lexeme(self.language, text, &mut |found| {
-                let written = &text[found.range.clone()];
-                visit(found.range.start, written, postgres::convert_to_word(written, found.lexeme));
+            return postgres::each_lexeme(self, text, &mut |lexeme, range, _| {
+                let written = &text[range.clone()];
+                visit(range.start, written, postgres::convert_to_word(written, lexeme));
             });
         }
         // Consecutive words with a hyphen or an apostrophe between them.
@@ -292,7 +306,9 @@ impl TextAnalysis {
         let kind = if self.stop_words.contains(&form) { WordKind::Stop } else { WordKind::Single };
         let stem = self.stem(&lower, &form);
         let restored = match self.version {
-            TokenizerVersion::V1 | TokenizerVersion::Postgres => None,
+            TokenizerVersion::V1
+            | TokenizerVersion::Postgres
+            | TokenizerVersion::PostgresVector => None,
             TokenizerVersion::V2 => accents::restore_suffix(self.language, &form),
         };
         // This depends only on `form`, so all spellings of a word share it.

@@ -10,8 +10,8 @@ impl TextSearch {
     /// one of them, except under PostgreSQL's rules, which concatenate them.
     pub fn matches<'t>(&self, texts: impl IntoIterator<Item = &'t str>) -> bool {
         if let Some(query) = &self.postgres_query {
-            let value = texts.into_iter().collect::<Vec<_>>().join("\n");
-            return query.matches(self.analysis().language(), &value);
+            let value = texts.into_iter().collect::<Vec<_>>().join(" ");
+            return query.matches(self.analysis(), &value);
         }
         let Some(root) = &self.root else { return false };
         let read_words = |text: &str| match &self.prefilter {

@@ -26,7 +26,7 @@ mod version;
 
 pub use analysis::{TextAnalysis, Word, WordKind};
 pub use language::TextLanguage;
-pub use postgres::{WEIGHT_MARKS, build_vector, format_vector_literal, is_vector};
+pub use postgres::{TextVector, WEIGHT_MARKS, is_source_text};
 pub use postings::{BlockSummary, PostingCursor, PostingList};
 pub use relevance::{RelevanceScale, WeightSet, WordScores, WordWeight};
 pub use search::{SEARCH_BYTES_MAX, SEARCH_WORDS_MAX, SearchError, SearchSyntax, TextSearch};

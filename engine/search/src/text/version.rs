@@ -10,6 +10,8 @@ pub enum TokenizerVersion {
     V2 = 2,
     /// The lexemes of PostgreSQL's configurations. It is used only where it is asked for.
     Postgres = 3,
+    /// Like [`Self::Postgres`], for a field that stores a `tsvector` instead of plain text.
+    PostgresVector = 4,
 }
 
 impl TokenizerVersion {
@@ -23,11 +25,21 @@ impl TokenizerVersion {
 
     /// What precedes the language in the name of an analysis, as in `postgresql:english`.
     pub const fn name_prefix(self) -> &'static str {
-        if matches!(self, Self::Postgres) { "postgresql:" } else { "" }
+        match self {
+            Self::V1 | Self::V2 => "",
+            Self::Postgres => "postgresql:",
+            Self::PostgresVector => "tsvector:",
+        }
+    }
+
+    /// Whether it has the lexemes of PostgreSQL.
+    pub const fn is_postgres(self) -> bool {
+        matches!(self, Self::Postgres | Self::PostgresVector)
     }
 
     /// The version with this number, if this binary supports it.
     pub fn from_number(number: u32) -> Option<Self> {
-        [Self::V1, Self::V2, Self::Postgres].into_iter().find(|version| version.number() == number)
+        let all = [Self::V1, Self::V2, Self::Postgres, Self::PostgresVector];
+        all.into_iter().find(|version| version.number() == number)
     }
 }

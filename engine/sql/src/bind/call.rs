@@ -315,6 +315,11 @@ impl QueryBinder<'_> {
                 };
                 return self.call_built_in(name, operands);
             }
+            ("||", _)
+                if types.contains(&&SqlType::TEXT_VECTOR) && types.contains(&&SqlType::Unknown) =>
+            {
+                common = Some(SqlType::TEXT_VECTOR)
+            }
             ("||", _) if types.iter().any(is_string) && !types.iter().all(is_json_or_bytes) => {
                 common = Some(SqlType::Text)
             }
@@ -397,6 +402,7 @@ impl QueryBinder<'_> {
         let (types, names) = (list_types(&arguments), &call.argument_names);
         let built_in = builtins::find_function(&call.name)
             .iter()
+            .filter(|it| it.postgres_rules.is_none_or(|on| on == self.catalog.has_postgres_rules))
             .filter_map(|it| match_built_in(it, &types, names));
         let defined = self
             .catalog

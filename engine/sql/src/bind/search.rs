@@ -33,10 +33,14 @@ impl ScanPlan {
         if !is_call_of(condition, "@@") || !self.is_known(query) {
             return None;
         }
+        let by_default = TextConversion::Analyzed(Some(TextLanguage::English));
         let (text, conversion) = match &text.operands[..] {
-            _ if !is_call_of(text, "to_tsvector") => (text, TextConversion::Implicit),
-            [configuration, text] => (text, TextConversion::Explicit(find_language(configuration))),
-            operands => (operands.last()?, TextConversion::Explicit(Some(TextLanguage::English))),
+            [configuration, field] if is_call_of(text, "to_tsvector") => {
+                (field, TextConversion::Analyzed(find_language(configuration)))
+            }
+            [field] if is_call_of(text, "to_tsvector") => (field, by_default),
+            _ if text.result == SqlType::TEXT_VECTOR => (text, TextConversion::Stored),
+            _ => (text, by_default),
         };
         // A text index does not have the strings inside a JSON object.
         if text.result == SqlType::Jsonb {
@@ -56,7 +60,7 @@ impl ScanPlan {
         let (_, distance) = DISTANCES.into_iter().find(|(symbol, _)| is_call_of(key, symbol))?;
         [(a, b), (b, a)].into_iter().find_map(|(column, vector)| {
             let field = self.find_vector_field(column).filter(|_| self.is_known(vector))?;
-            let (operand, conversion) = (vector.clone(), TextConversion::Implicit);
+            let (operand, conversion) = (vector.clone(), TextConversion::Stored);
             Some(SearchPlan { field, distance: Some(distance), operand, conversion })
         })
     }

@@ -25,6 +25,7 @@ mod strings;
 mod structured;
 mod templates;
 mod text_search;
+mod text_vectors;
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -153,6 +154,8 @@ pub(crate) struct BuiltInFunction {
     pub(crate) is_extension: bool,
     /// It is no candidate if all arguments are literals or dynamic, which it would make ambiguous.
     pub(crate) needs_typed_argument: bool,
+    /// The value of `aerodb.postgres_rules` with which it exists, if it does not with both.
+    pub(crate) postgres_rules: Option<bool>,
     /// False if the work does not depend on the size of the arguments.
     pub(crate) reads_arguments: bool,
     /// The fixed cost of a call.
@@ -257,6 +260,7 @@ impl FunctionRegistry {
                         && name != "isfinite",
                     is_extension: false,
                     needs_typed_argument: false,
+                    postgres_rules: None,
                     reads_arguments: true,
                     steps: if name.starts_with(char::is_alphabetic) { 6 } else { 1 },
                 };
@@ -342,6 +346,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         structured::register,
         templates::register,
         text_search::register,
+        text_vectors::register,
     ];
     modules.iter().for_each(|register| register(&mut registry));
     registry

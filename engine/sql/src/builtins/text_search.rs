@@ -4,37 +4,36 @@
 //! such a column therefore finds exactly what `@@` matches. A `tsquery` is a row with the name of
 //! the analysis, the syntax and the query as it was written.
 //!
-//! With `aerodb.postgres_rules`, a configuration stands for PostgreSQL's analysis, and each line
-//! also records its language.
+//! With `aerodb.postgres_rules`, a configuration stands for PostgreSQL's analysis, and the
+//! functions of `text_vectors` replace those that take or return a `tsvector`.
 
 use std::sync::{Arc, LazyLock};
 
 use aerodb_search::text::{
-    SearchError, SearchSyntax, TextAnalysis, TextLanguage, TextSearch, WEIGHT_MARKS, build_vector,
-    is_vector,
+    SearchError, SearchSyntax, TextAnalysis, TextLanguage, TextSearch, TextVector, WEIGHT_MARKS,
 };
 
-use super::{CallContext, FunctionRegistry};
+use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, Bool, Real, Text};
+use crate::value::structured::LEXEME_EXPANSION;
 use crate::{JsonValue, RowType, SqlResult, SqlType};
 
 /// PostgreSQL's `default_text_search_config` in a Supabase project.
-const DEFAULT_LANGUAGE: TextLanguage = TextLanguage::English;
+pub(super) const DEFAULT_LANGUAGE: TextLanguage = TextLanguage::English;
 /// Each label of `setweight`, the control character that marks it, and its weight in a rank.
-const WEIGHTS: [(&str, char, f32); 4] = [
+pub(super) const WEIGHTS: [(&str, char, f32); 4] = [
     ("a", WEIGHT_MARKS[0], 1.0),
     ("b", WEIGHT_MARKS[1], 0.4),
     ("c", WEIGHT_MARKS[2], 0.2),
     ("d", WEIGHT_MARKS[3], 0.1),
 ];
 /// The weight of a line without a mark.
-const DEFAULT_WEIGHT: f32 = WEIGHTS[3].2;
+pub(super) const DEFAULT_WEIGHT: f32 = WEIGHTS[3].2;
 /// The sum of 1/n², by which `ts_rank` scales the occurrences of one word.
 const RANK_SCALE: f32 = std::f32::consts::PI * std::f32::consts::PI / 6.0;
 /// The bytes that are tokenized and stemmed in one step.
-const ANALYZED_BYTES_PER_STEP: usize = 2;
-/// The memory that the words of a document, and of a query, take for each of its bytes.
-const DOCUMENT_EXPANSION: usize = 24;
+pub(super) const ANALYZED_BYTES_PER_STEP: usize = 2;
+/// The memory that the words of a query take for each of its bytes.
 const QUERY_EXPANSION: usize = 100;
 
 static QUERY_FIELDS: LazyLock<Arc<RowType>> = LazyLock::new(|| {
@@ -48,13 +47,18 @@ pub(crate) fn text_query_type() -> SqlType {
 }
 
 /// The search that a `tsquery` stands for. `None` if it is null or was not built by a function.
-pub(crate) fn read_text_query(query: &SqlValue) -> Option<TextSearch> {
+/// It searches stored vectors if `is_for_vectors`, and otherwise text.
+pub(crate) fn read_text_query(query: &SqlValue, is_for_vectors: bool) -> Option<TextSearch> {
     let [Text(language), Text(syntax), Text(text)] = query.items() else { return None };
-    TextSearch::new(text, SearchSyntax::from_name(syntax)?, TextAnalysis::from_name(language)?).ok()
+    let mut analysis = TextAnalysis::from_name(language)?;
+    if is_for_vectors {
+        analysis = TextAnalysis::load_for_vectors(analysis.language());
+    }
+    TextSearch::new(text, SearchSyntax::from_name(syntax)?, analysis).ok()
 }
 
 /// The analysis that the optional configuration of a call stands for, and its last argument.
-fn split_arguments<'v>(
+pub(super) fn split_arguments<'v>(
     context: &CallContext<'_, '_>,
     arguments: &'v [SqlValue],
 ) -> SqlResult<(Arc<TextAnalysis>, &'v SqlValue)> {
@@ -65,8 +69,7 @@ fn split_arguments<'v>(
     let Some(named) = TextAnalysis::from_name(name) else {
         bail!("42704", "text search configuration \"{name}\" does not exist");
     };
-    let is_postgres = named.is_postgres() || context.session.catalog.has_postgres_rules;
-    Ok((TextAnalysis::load(named.language(), is_postgres), value))
+    Ok((TextAnalysis::load(named.language(), context.session.catalog.has_postgres_rules), value))
 }
 
 fn build_query(
@@ -89,69 +92,45 @@ fn build_query(
 }
 
 /// Charges for searching `text`, and returns the search.
-fn prepare_match(
+pub(super) fn prepare_match(
     context: &mut CallContext<'_, '_>,
-    text: &SqlValue,
+    text: &str,
     query: &SqlValue,
+    is_vector: bool,
 ) -> SqlResult<Option<TextSearch>> {
-    context.meter().spend((text.str().len() + query.measure().0) / ANALYZED_BYTES_PER_STEP)?;
-    let bytes = text.str().len() * DOCUMENT_EXPANSION + query.measure().0 * QUERY_EXPANSION;
+    context.meter().spend((text.len() + query.measure().0) / ANALYZED_BYTES_PER_STEP)?;
+    let bytes = text.len() * LEXEME_EXPANSION + query.measure().0 * QUERY_EXPANSION;
     context.meter().check_memory(bytes)?;
-    let search = read_text_query(query);
+    let search = read_text_query(query, is_vector);
     let passes = search.as_ref().map_or(0, |search| search.work_factor() - 1);
-    context.meter().spend(passes * text.str().len() / ANALYZED_BYTES_PER_STEP)?;
+    context.meter().spend(passes * text.len() / ANALYZED_BYTES_PER_STEP)?;
     Ok(search)
 }
 
 /// It fails only at a limit, so it can run on the rows that a view hides.
 fn test_match(
     context: &mut CallContext<'_, '_>,
-    text: &SqlValue,
+    text: &str,
     query: &SqlValue,
 ) -> SqlResult<SqlValue> {
-    let Some(search) = prepare_match(context, text, query)? else { return Ok(Bool(false)) };
-    let (analysis, text) = (search.analysis(), text.str());
-    // PostgreSQL converts plain text with the default configuration. A vector that was stored
-    // without its language ends with a line break, and is read in the language of the query.
-    if analysis.is_postgres()
-        && analysis.language() != DEFAULT_LANGUAGE
-        && !text.ends_with('\n')
-        && !is_vector(text)
-    {
-        let vector = build_vector(DEFAULT_LANGUAGE, [text].into_iter());
+    let Some(search) = prepare_match(context, text, query, false)? else { return Ok(Bool(false)) };
+    let language = search.analysis().language();
+    // PostgreSQL converts text with the default configuration, not with that of the query.
+    if search.analysis().is_postgres() && language != DEFAULT_LANGUAGE {
+        let vector = TextVector::analyze(DEFAULT_LANGUAGE, &[text]).to_string();
+        let search = search.with_analysis(&TextAnalysis::load_for_vectors(language));
         return Ok(Bool(search.matches([vector.as_str()])));
     }
     Ok(Bool(search.matches([text])))
 }
 
-fn format_vector(analysis: &TextAnalysis, strings: &[&str]) -> SqlValue {
-    SqlValue::text(if analysis.is_postgres() {
-        build_vector(analysis.language(), strings.iter().copied())
-    } else {
-        strings.iter().map(|text| text.replace(char::is_control, " ") + "\n").collect()
-    })
-}
-
-/// A vector is returned unchanged, because `/rest/v1` cannot tell one from text in a view.
-fn convert_text(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
-    let (analysis, text) = split_arguments(context, arguments)?;
-    if analysis.is_postgres() {
-        context.meter().spend(text.str().len() / ANALYZED_BYTES_PER_STEP)?;
-        context.meter().check_memory(text.str().len() * DOCUMENT_EXPANSION)?;
-        if is_vector(text.str()) {
-            return Ok(text.clone());
-        }
-    }
-    Ok(format_vector(&analysis, &[text.str()]))
-}
-
-/// A `tsvector` of the strings in a JSON value, without its keys.
-fn collect_strings(
+/// The argument of `to_tsvector`, or the strings in it without the keys if it is JSON.
+pub(super) fn list_strings<'v>(
     context: &mut CallContext<'_, '_>,
-    arguments: &[SqlValue],
-) -> SqlResult<SqlValue> {
-    let (analysis, json) = split_arguments(context, arguments)?;
-    let (mut pending, mut strings) = (vec![json.json()], Vec::<&str>::new());
+    source: &'v SqlValue,
+) -> SqlResult<Vec<&'v str>> {
+    let SqlValue::Json(json) = source else { return Ok(vec![source.str()]) };
+    let (mut pending, mut strings) = (vec![json], Vec::<&str>::new());
     while let Some(json) = pending.pop() {
         context.meter().spend(1)?;
         match json {
@@ -161,26 +140,34 @@ fn collect_strings(
             _ => {}
         }
     }
-    Ok(format_vector(&analysis, &strings))
+    Ok(strings)
+}
+
+fn convert_text(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+    let (_, source) = split_arguments(context, arguments)?;
+    let lines = list_strings(context, source)?.into_iter();
+    Ok(SqlValue::text(lines.map(|it| it.replace(char::is_control, " ") + "\n").collect::<String>()))
+}
+
+/// The position of a label of `setweight` in [`WEIGHTS`].
+pub(super) fn find_weight(label: &str) -> SqlResult<usize> {
+    let found = WEIGHTS.iter().position(|it| it.0.eq_ignore_ascii_case(label));
+    found.ok_or_else(|| error!("22023", "unrecognized weight \"{label}\": expected A, B, C or D"))
 }
 
 fn set_weight(_: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
-    let label = arguments[1].str();
-    let Some((_, mark, _)) = WEIGHTS.iter().find(|it| it.0.eq_ignore_ascii_case(label)) else {
-        bail!("22023", "unrecognized weight \"{label}\": expected A, B, C or D");
-    };
+    let mark = WEIGHT_MARKS[find_weight(arguments[1].str())?];
     let mut weighted = String::new();
     for line in arguments[0].str().lines() {
-        weighted.push(*mark);
+        weighted.push(mark);
         weighted.extend(line.split(WEIGHT_MARKS));
         weighted.push('\n');
     }
     Ok(SqlValue::text(weighted))
 }
 
-/// The mean over the query's words of their weighted occurrences, of which the n-th counts 1/n².
 fn compute_rank(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
-    let Some(search) = prepare_match(context, &arguments[0], &arguments[1])? else {
+    let Some(search) = prepare_match(context, arguments[0].str(), &arguments[1], false)? else {
         return Ok(Real(0.0));
     };
     let (groups, analysis, text) = (search.words(), search.analysis(), arguments[0].str());
@@ -199,6 +186,11 @@ fn compute_rank(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
             }
         });
     }
+    Ok(rank_occurrences(occurrences))
+}
+
+/// The mean over the query's words of their weighted occurrences, of which the n-th counts 1/n².
+pub(super) fn rank_occurrences(mut occurrences: Vec<Vec<f32>>) -> SqlValue {
     let mut total = 0.0_f32;
     for weights in &mut occurrences {
         weights.sort_by(|a: &f32, b: &f32| b.total_cmp(a));
@@ -206,19 +198,23 @@ fn compute_rank(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
             total += weight / ((at + 1) as f32).powi(2);
         }
     }
-    Ok(Real(total / RANK_SCALE / groups.len().max(1) as f32))
+    Real(total / RANK_SCALE / occurrences.len().max(1) as f32)
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
     const QUERY: &str = "text -> tsquery; text, text -> tsquery";
-    r.add("to_tsvector", "text -> text; text, text -> text", convert_text);
-    r.add("to_tsvector", "jsonb -> text; text, jsonb -> text", collect_strings);
-    r.add("setweight", "text, text -> text", set_weight);
+    let mut add_without_rules = |names: &str, signatures: &'static str, body: ScalarBody| {
+        let body = FunctionBody::Scalar(body);
+        r.register(names, signatures, body, |it| it.postgres_rules = Some(false));
+    };
+    add_without_rules("to_tsvector", "text -> text; text, text -> text", convert_text);
+    add_without_rules("to_tsvector", "jsonb -> text; text, jsonb -> text", convert_text);
+    add_without_rules("setweight", "text, text -> text", set_weight);
+    add_without_rules("ts_rank ts_rank_cd", "text, tsquery -> float4", compute_rank);
     r.add("to_tsquery", QUERY, |c, a| build_query(c, a, SearchSyntax::Expression));
     r.add("plainto_tsquery", QUERY, |c, a| build_query(c, a, SearchSyntax::Plain));
     r.add("phraseto_tsquery", QUERY, |c, a| build_query(c, a, SearchSyntax::Phrase));
     r.add("websearch_to_tsquery", QUERY, |c, a| build_query(c, a, SearchSyntax::Web));
-    r.add("@@", "text, tsquery -> bool", |c, a| test_match(c, &a[0], &a[1]));
-    r.add("@@", "tsquery, text -> bool", |c, a| test_match(c, &a[1], &a[0]));
-    r.add("ts_rank ts_rank_cd", "text, tsquery -> float4", compute_rank);
+    r.add("@@", "text, tsquery -> bool", |c, a| test_match(c, a[0].str(), &a[1]));
+    r.add("@@", "tsquery, text -> bool", |c, a| test_match(c, a[1].str(), &a[0]));
 }

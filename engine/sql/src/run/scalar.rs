@@ -11,13 +11,22 @@ use crate::{
     SqlResult, SqlSession, SqlStatement, SqlType, SqlValue, contain_panics,
 };
 
-static EMPTY_CATALOG: LazyLock<SqlCatalog> = LazyLock::new(SqlCatalog::default);
+static EMPTY_CATALOG: LazyLock<SqlCatalog> = LazyLock::new(|| {
+    let mut catalog = SqlCatalog::default();
+    catalog.set_postgres_rules(true);
+    catalog
+});
 
 /// A bound expression of the parameter `$1`.
 #[derive(Debug)]
 pub struct ScalarExpression(BoundExpr);
 
 impl ScalarExpression {
+    /// The built-in type with this name.
+    pub fn parse_type(name: &str) -> SqlResult<SqlType> {
+        EMPTY_CATALOG.parse_type(name)
+    }
+
     /// Binds `source` for a parameter of type `input`. The source must be generated, and call only
     /// immutable built-in functions.
     pub fn bind(source: &str, input: &SqlType) -> SqlResult<Self> {

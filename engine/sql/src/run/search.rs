@@ -1,7 +1,5 @@
 //! Turns a planned text or vector search into a request to the host.
 
-use aerodb_search::text::TextLanguage;
-
 use super::QueryFrame;
 use crate::builtins::read_text_query;
 use crate::plan::{ScanPlan, TextConversion};
@@ -26,21 +24,19 @@ impl SqlSession<'_> {
                 Some(SearchKind::Nearest { distance, vector })
             }
             (Some(_), _) => None,
-            (None, query) => read_text_query(&query).map(SearchKind::Text),
-        };
-        let mut needs_tsvector = false;
-        // An index analyzes the field in the language of the query, and PostgreSQL does not.
-        if let Some(SearchKind::Text(query)) = &kind
-            && query.analysis().is_postgres()
-        {
-            let language = query.analysis().language();
-            match plan.conversion {
-                TextConversion::Implicit => needs_tsvector = language != TextLanguage::English,
-                TextConversion::Explicit(written) if written == Some(language) => {}
-                TextConversion::Explicit(_) => return Ok(None),
+            (None, query) => {
+                let search = read_text_query(&query, plan.conversion == TextConversion::Stored);
+                // An index analyzes text in the language of the query, and PostgreSQL does not.
+                let search = search.filter(|it| match plan.conversion {
+                    TextConversion::Analyzed(language) if it.analysis().is_postgres() => {
+                        language == Some(it.analysis().language())
+                    }
+                    _ => true,
+                });
+                search.map(SearchKind::Text)
             }
-        }
-        let search = kind.map(|kind| ScanSearch { field: &plan.field, kind, needs_tsvector });
+        };
+        let search = kind.map(|kind| ScanSearch { field: &plan.field, kind });
         Ok(search.filter(|search| self.host.can_search(&scan.table, search)))
     }
 }

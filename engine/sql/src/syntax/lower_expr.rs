@@ -468,9 +468,12 @@ impl<'a> TreeLowering<'a> {
                     (SyntaxExpr::Constant(SqlValue::Text(words), SqlType::Unknown), _)
                         if data_type.to_string().eq_ignore_ascii_case("tsvector") =>
                     {
-                        let formatted = aerodb_search::text::format_vector_literal(&words);
-                        let vector = formatted.map_or(SqlValue::Text(words), SqlValue::text);
-                        SyntaxExpr::Constant(vector, SqlType::Text)
+                        // The literal is sorted and quoted even where `tsvector` is `text`.
+                        let parsed = aerodb_search::text::TextVector::parse(&words);
+                        let text = parsed.map(|it| SqlValue::text(it.to_string()));
+                        let text = text.unwrap_or(SqlValue::Text(words));
+                        let literal = SyntaxExpr::Constant(text, SqlType::Unknown);
+                        SyntaxExpr::Cast(Box::new(literal), lower_type(data_type)?)
                     }
                     (operand, _) => SyntaxExpr::Cast(Box::new(operand), lower_type(data_type)?),
                 }

@@ -395,7 +395,7 @@ impl<'a> TokenCursor<'a> {
         let is_system = matches!(name.name.as_str(), "vector" | "citext")
             || matches!(name.schema.as_deref(), None | Some("pg_catalog"));
         let built_in = match name.name.as_str() {
-            "tsvector" | "regconfig" | "regdictionary" => Some(SqlType::Text),
+            "regconfig" | "regdictionary" => Some(SqlType::Text),
             // Dumps write the labels of `setweight` with this type.
             "char" if is_quoted => Some(SqlType::Text),
             "tsquery" => Some(crate::builtins::text_query_type()),

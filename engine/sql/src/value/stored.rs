@@ -63,6 +63,20 @@ impl SqlValue {
         })
     }
 
+    /// Reads a stored string. Unlike a literal, it can be a `tsvector` that was made without
+    /// PostgreSQL's rules, which is kept as it is because its language is unknown.
+    pub fn parse_stored(
+        text: &str,
+        target: &SqlType,
+        charge: ConversionCharge<'_>,
+    ) -> SqlResult<Self> {
+        if *target == SqlType::TEXT_VECTOR && aerodb_search::text::is_source_text(text) {
+            let parts = vec![Self::Bytes(text.as_bytes().into())];
+            return Ok(crate::StructuredType::TextVector.build(text.to_owned(), parts));
+        }
+        Self::parse_within(text, target, charge)
+    }
+
     /// Reads a stored field or an RPC argument as a value of `target`. JSON `null` is `NULL`.
     pub fn from_json(json: &JsonValue, target: &SqlType) -> SqlResult<Self> {
         Self::from_json_within(json, target, &mut limit_conversion())
@@ -78,7 +92,7 @@ impl SqlValue {
             (JsonValue::Null, _) => Self::Null,
             (_, SqlType::Json | SqlType::Jsonb | SqlType::Dynamic) => Self::Json(json.clone()),
             (JsonValue::String(text), SqlType::Text) => Self::Text(text.clone()),
-            (JsonValue::String(text), _) => Self::parse_within(text, target, charge)?,
+            (JsonValue::String(text), _) => Self::parse_stored(text, target, charge)?,
             (JsonValue::Number(number), _) if target.is_integer() && number.is_integer() => {
                 super::cast::check_integer(number.to_integer(), target)?
             }

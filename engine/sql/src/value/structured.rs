@@ -1,8 +1,11 @@
 //! Types that documents store in their text form: `char(n)`, `bit(n)`, network addresses,
-//! `timetz`, `point` and ranges. A value keeps that form, and the parts by which it is compared.
+//! `timetz`, `point`, `tsvector` and ranges. A value keeps that form, and the parts by which it is
+//! compared.
 
 use std::net::IpAddr;
 use std::sync::Arc;
+
+use aerodb_search::text::TextVector;
 
 use super::range::ValueRange;
 use super::text::{decode_hex, encode_hex};
@@ -12,6 +15,9 @@ use crate::{SqlResult, SqlType, SqlValue};
 
 /// The length of `char(n)`. Padding is allocated before it is charged for.
 pub(crate) const PADDED_CHARS_MAX: u32 = 1_024;
+
+/// The memory that the lexemes of a text or `tsvector` take for each of its bytes.
+pub(crate) const LEXEME_EXPANSION: usize = 24;
 
 /// A type whose values are [`SqlValue::Structured`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +36,8 @@ pub enum StructuredType {
     TimeTz,
     /// `point`.
     Point,
+    /// `tsvector`.
+    TextVector,
     /// `int4range`.
     Int4Range,
     /// `int8range`.
@@ -53,7 +61,7 @@ pub struct StructuredValue {
     pub(crate) parts: Vec<SqlValue>,
 }
 
-const TYPE_NAMES: [(&str, StructuredType); 16] = [
+const TYPE_NAMES: [(&str, StructuredType); 17] = [
     ("bit", StructuredType::Bits(1)),
     ("character", StructuredType::Char(Some(1))),
     ("char", StructuredType::Char(Some(1))),
@@ -64,6 +72,7 @@ const TYPE_NAMES: [(&str, StructuredType); 16] = [
     ("time with time zone", StructuredType::TimeTz),
     ("timetz", StructuredType::TimeTz),
     ("point", StructuredType::Point),
+    ("tsvector", StructuredType::TextVector),
     ("int4range", StructuredType::Int4Range),
     ("int8range", StructuredType::Int8Range),
     ("numrange", StructuredType::NumericRange),
@@ -91,6 +100,11 @@ impl StructuredType {
         let parsed = match self {
             Self::Char(length) => return pad_text(text, length),
             Self::Bits(length) => return read_bits(text, length, false),
+            Self::TextVector => {
+                let vector = TextVector::parse(text).map(|it| build_text_vector(&it));
+                return vector
+                    .ok_or_else(|| error!("42601", "syntax error in tsvector: \"{text}\""));
+            }
             Self::TimeTz => {
                 let input = DateTimeInput::parse(text)?;
                 let micros = DateTimeInput::require(input.micros, text)?;
@@ -160,6 +174,11 @@ pub(crate) fn build_zoned_time(micros: i64, offset: i64) -> SqlValue {
     let parts =
         vec![SqlValue::Int(micros - offset), SqlValue::Int(-offset), SqlValue::Time(micros)];
     StructuredType::TimeTz.build(text, parts)
+}
+
+pub(crate) fn build_text_vector(vector: &TextVector) -> SqlValue {
+    let parts = vec![SqlValue::Bytes(vector.build_sort_key().into())];
+    StructuredType::TextVector.build(vector.to_string(), parts)
 }
 
 pub(crate) fn build_point(x: f64, y: f64) -> SqlValue {

@@ -312,7 +312,12 @@ impl SqlValue {
                 let parts: Result<_, _> = parts.map(|part| part.trim_ascii().parse()).collect();
                 build_vector(parts.map_err(|_| invalid())?, *dimensions)?
             }
-            SqlType::Structured(kind) => kind.parse(text)?,
+            SqlType::Structured(kind) => {
+                if *target == SqlType::TEXT_VECTOR {
+                    charge(text.len() * super::structured::LEXEME_EXPANSION)?;
+                }
+                kind.parse(text)?
+            }
             SqlType::Enum(enum_type) => match enum_type.labels.iter().position(|it| it == text) {
                 // Each label that was compared counts as a byte.
                 Some(index) => charge(index).map(|()| Self::Enum(enum_type.clone(), index))?,

@@ -65,7 +65,7 @@ pub enum SqlType {
     Jsonb,
     /// `vector`, with an optional number of dimensions.
     Vector(Option<u32>),
-    /// `char(n)`, a network address, `timetz`, `point` or a range.
+    /// `char(n)`, a network address, `timetz`, `point`, `tsvector` or a range.
     Structured(StructuredType),
     /// An enum.
     Enum(Arc<EnumType>),
@@ -142,6 +142,8 @@ pub(crate) enum TypeCategory {
 
 impl SqlType {
     pub(crate) const NUMERIC: Self = Self::Numeric(None);
+    /// `tsvector`. Without `aerodb.postgres_rules`, that name stands for `text`.
+    pub const TEXT_VECTOR: Self = Self::Structured(StructuredType::TextVector);
 
     /// The built-in type with this name or alias.
     pub(crate) fn from_name(name: &str) -> Option<Self> {

@@ -67,7 +67,7 @@ pub(crate) fn list_samples(sql_type: &SqlType) -> Vec<SqlValue> {
         }
         SqlType::Dynamic => return list_samples(&SqlType::Jsonb),
         SqlType::Json | SqlType::Jsonb => list_documents(),
-        SqlType::Text => list_strings(),
+        SqlType::Text | SqlType::Structured(StructuredType::TextVector) => list_strings(),
         SqlType::Bytea
         | SqlType::Citext
         | SqlType::Varchar(_)

@@ -21,7 +21,7 @@ const STOP_WORD_BYTES_MAX: usize = 64;
 /// ```
 pub(super) fn text_index(value: &Value) -> Result<proto::TextIndex, Error> {
     let (mut language, mut stop_words) = (TextLanguage::English, None::<Vec<String>>);
-    let (mut fields, mut is_postgres) = (Vec::new(), false);
+    let (mut fields, mut version) = (Vec::new(), TokenizerVersion::LATEST);
     match value {
         Value::Array(items) => fields = text_fields(items)?,
         Value::Object(members) => {
@@ -31,7 +31,7 @@ pub(super) fn text_index(value: &Value) -> Result<proto::TextIndex, Error> {
                     ("language", Value::String(name)) => {
                         let analysis = read_language(name)
                             .map_err(|problem| invalid("/text/language", problem))?;
-                        (language, is_postgres) = (analysis.language(), analysis.is_postgres());
+                        (language, version) = (analysis.language(), analysis.version());
                     }
                     ("stop_words", Value::Null) => {}
                     ("stop_words", Value::Array(items)) => stop_words = Some(words(items)?),
@@ -44,7 +44,7 @@ pub(super) fn text_index(value: &Value) -> Result<proto::TextIndex, Error> {
     if fields.is_empty() {
         return Err(invalid("/text/fields", "a text index must have at least one field"));
     }
-    if is_postgres && !stop_words.get_or_insert_default().is_empty() {
+    if version.is_postgres() && !stop_words.get_or_insert_default().is_empty() {
         let problem = "PostgreSQL's configurations have fixed stop words: omit `stop_words`";
         return Err(invalid("/text/stop_words", problem));
     }
@@ -52,7 +52,7 @@ pub(super) fn text_index(value: &Value) -> Result<proto::TextIndex, Error> {
     let stop_words =
         stop_words.unwrap_or_else(|| language.stop_words().map(str::to_owned).collect());
     // Every leader supports version 1. From feature level 8, the leader substitutes the latest.
-    let version = if is_postgres { TokenizerVersion::Postgres } else { TokenizerVersion::V1 };
+    let version = if version.is_postgres() { version } else { TokenizerVersion::V1 };
     let (analysis_version, language) = (version.number(), language.name().to_owned());
     Ok(proto::TextIndex { analysis_version, language, fields, stop_words })
 }

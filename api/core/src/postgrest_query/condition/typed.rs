@@ -71,6 +71,11 @@ impl ColumnCondition {
             && !self.path.contains('.')
     }
 
+    /// Whether its subject is a `tsvector`, whose lexemes are not analyzed again.
+    pub(in crate::postgrest_query) fn searches_vector(&self, column_type: &SqlType) -> bool {
+        *column_type == SqlType::TEXT_VECTOR && !self.path.contains('.')
+    }
+
     /// The text search with PostgreSQL's meaning, unless this is another or a fuzzy condition.
     pub(super) fn to_postgres_search(
         &self,
@@ -87,7 +92,11 @@ impl ColumnCondition {
             let message = format!("this operator does not exist for the type {column_type}");
             return Err(reject("42883", message));
         }
-        let analysis = TextAnalysis::load(language.unwrap_or_default(), true);
+        let analysis = if self.searches_vector(column_type) {
+            TextAnalysis::load_for_vectors(language.unwrap_or_default())
+        } else {
+            TextAnalysis::load(language.unwrap_or_default(), true)
+        };
         let search = TextSearch::new(&self.operand, syntax, analysis);
         search.map(Some).map_err(|error| reject(error.sqlstate(), error.to_string()))
     }
@@ -124,7 +133,11 @@ impl ColumnCondition {
             (ColumnOperator::Text { .. }, base) => {
                 matches!(
                     base,
-                    Text | Citext | Json | Jsonb | Dynamic | Structured(StructuredType::Char(_))
+                    Text | Citext
+                        | Json
+                        | Jsonb
+                        | Dynamic
+                        | Structured(StructuredType::Char(_) | StructuredType::TextVector)
                 )
             }
             (ColumnOperator::Range(_), Structured(StructuredType::Point)) => false,

@@ -2,23 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::lexemes::each_lexeme;
 use super::query::{Connective, QueryLexeme, QueryNode};
-use super::vector::each_lexeme;
-use crate::text::TextLanguage;
+use super::vector::{ANALYZED_POSITIONS_MAX, push_position};
+use crate::text::TextAnalysis;
 
-/// The positions of one lexeme that `to_tsvector` keeps. A concatenation keeps one more.
-const POSITIONS_MAX: usize = 255;
-
-/// The occurrences of one lexeme.
-struct LexemeUses {
-    /// Identifies the first of the concatenated vectors that has it.
-    first_offset: i32,
-    /// Each position with its weight. Empty if a literal has omitted them.
-    positions: Vec<(i32, usize)>,
-}
-
-/// The lexemes of a value that a query mentions.
-type FoundLexemes = BTreeMap<String, LexemeUses>;
+/// The lexemes of a value that a query mentions. Each has its positions with their weights, unless
+/// a literal has omitted them.
+type FoundLexemes = BTreeMap<String, Vec<(i32, usize)>>;
 
 /// Where a part of a phrase matches.
 #[derive(Default)]
@@ -46,31 +37,27 @@ impl QueryLexeme {
     fn find_positions(&self, found: &FoundLexemes) -> Option<BTreeSet<i32>> {
         let mut positions = BTreeSet::new();
         for (_, uses) in found.range(self.text.clone()..).take_while(|it| self.accepts(it.0)) {
-            uses.positions.first()?;
+            uses.first()?;
             let is_accepted =
                 |weight: usize| self.weights == 0 || self.weights & (1 << weight) != 0;
-            positions.extend(uses.positions.iter().filter(|it| is_accepted(it.1)).map(|it| it.0));
+            positions.extend(uses.iter().filter(|it| is_accepted(it.1)).map(|it| it.0));
         }
         Some(positions)
     }
 }
 
 impl QueryNode {
-    /// Whether `value` matches. `language` applies to text that does not name its own.
-    pub(in crate::text) fn matches(&self, language: TextLanguage, value: &str) -> bool {
+    /// Whether `value` matches.
+    pub(in crate::text) fn matches(&self, analysis: &TextAnalysis, value: &str) -> bool {
         let mut found = FoundLexemes::new();
-        each_lexeme(language, value, &mut |it| {
-            if !self.mentions(it.lexeme) {
+        each_lexeme(analysis, value, &mut |lexeme, _, positions| {
+            if !self.mentions(lexeme) {
                 return;
             }
-            let new = LexemeUses { first_offset: it.offset, positions: Vec::new() };
-            let uses = found.entry(it.lexeme.to_owned()).or_insert(new);
-            let count_max = POSITIONS_MAX + usize::from(it.offset > uses.first_offset);
-            for &(position, weight) in it.positions {
-                let is_new = uses.positions.last().is_none_or(|last| last.0 != position);
-                if is_new && uses.positions.len() < count_max {
-                    uses.positions.push((position, weight));
-                }
+            let list = found.entry(lexeme.to_owned()).or_default();
+            match positions {
+                [only] => push_position(list, *only, ANALYZED_POSITIONS_MAX),
+                _ => list.extend(positions),
             }
         });
         self.holds(&found)

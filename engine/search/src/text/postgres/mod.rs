@@ -1,10 +1,11 @@
 //! The tokenizer version that reproduces the built-in text search configurations of PostgreSQL 15
 //! with a UTF-8 locale.
 //!
-//! `tokens` splits a string, `dictionary` turns a token into a lexeme, `vector` gives the lexemes
-//! of a value their positions, `query` parses the four query syntaxes, and `matching` is `@@`.
+//! `tokens` splits a string, `dictionary` turns a token into a lexeme, `lexemes` finds those of a
+//! value, `vector` is `tsvector`, `query` parses the four query syntaxes, and `matching` is `@@`.
 
 mod dictionary;
+mod lexemes;
 mod matching;
 mod query;
 mod stop_words;
@@ -13,9 +14,10 @@ mod tests;
 mod tokens;
 mod vector;
 
+pub(super) use lexemes::each_lexeme;
+pub use lexemes::{WEIGHT_MARKS, is_source_text};
 pub(super) use query::{QueryNode, parse_query};
-pub(super) use vector::each_lexeme;
-pub use vector::{WEIGHT_MARKS, build_vector, format_vector_literal, is_vector};
+pub use vector::TextVector;
 
 use super::analysis::{Word, WordKind};
 

@@ -1,8 +1,8 @@
 //! Parses queries as `to_tsquery`, `plainto_tsquery`, `phraseto_tsquery` and
 //! `websearch_to_tsquery` do.
 
+use super::lexemes::analyze_text;
 use super::tokens::{is_alphanumeric, is_space};
-use super::vector::analyze_text;
 use super::{TERM_CHARS_MAX, convert_to_word};
 use crate::text::search::SearchNode;
 use crate::text::{SEARCH_WORDS_MAX, SearchError, SearchSyntax, TextLanguage};

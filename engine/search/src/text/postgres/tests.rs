@@ -1,7 +1,7 @@
 //! The expected results are those of PostgreSQL 15.
 
 use crate::text::TextLanguage::{self, English, French, Russian, Simple};
-use crate::text::{SearchSyntax, TextAnalysis, TextSearch, build_vector, format_vector_literal};
+use crate::text::{SearchSyntax, TextAnalysis, TextSearch, TextVector};
 
 fn list_lexemes(language: TextLanguage, text: &str) -> String {
     let words = TextAnalysis::load(language, true).words(text);
@@ -19,7 +19,7 @@ fn texts_have_the_lexemes_of_postgresql() {
         (Simple, "<a b='>'>c</a>&lt;<style>d</style><!-- e -->f <g", "c f g"),
         (French, "héroïques haïr aiguë", "héro haïr aigu"),
         (Russian, "Ёлки running", "елк run"),
-        (English, "'running':2 'the':1", "running the"),
+        (English, "'running':2 'the':1", "run 2 1"),
         (English, "'Running dogs'", "run dog"),
     ] {
         assert_eq!(list_lexemes(language, text), expected, "{text}");
@@ -38,12 +38,10 @@ fn tokenizing_takes_linear_time() {
 #[test]
 fn queries_match_as_in_postgresql_and_their_index_terms_find_the_text() {
     use SearchSyntax::{Expression, Phrase, Web};
-    let text = format!(
-        "\u{1}{}{}",
-        build_vector(English, ["foxes of the north"].into_iter()),
-        build_vector(Simple, ["the dogs"].into_iter())
-    );
-    let analysis = TextAnalysis::load(English, true);
+    let text = TextVector::analyze(English, &["foxes of the north"]).with_weight(0);
+    let text = text.concatenate(TextVector::analyze(Simple, &["the dogs"])).to_string();
+    assert_eq!(text, "'dogs':6 'fox':1A 'north':4A 'the':5");
+    let analysis = TextAnalysis::load_for_vectors(English);
     for (syntax, query, expected) in [
         (Expression, "the", false),
         (Expression, "!the", false),
@@ -71,7 +69,7 @@ fn queries_match_as_in_postgresql_and_their_index_terms_find_the_text() {
 
 #[test]
 fn work_is_proportional_to_the_text_and_the_reported_factor() {
-    let analysis = TextAnalysis::load(Simple, true);
+    let analysis = TextAnalysis::load_for_vectors(Simple);
     let repeated = format!("'{}':1{}", "a".repeat(2_000), ",1".repeat(100_000));
     assert_eq!(analysis.words(&repeated).len(), 1);
     let find_factor = |query: &str| {
@@ -84,14 +82,14 @@ fn work_is_proportional_to_the_text_and_the_reported_factor() {
 #[test]
 fn a_vector_from_before_the_setting_keeps_its_weights() {
     let search =
-        TextSearch::new("fox:A", SearchSyntax::Expression, TextAnalysis::load(English, true));
+        TextSearch::new("fox:A", SearchSyntax::Expression, TextAnalysis::load_for_vectors(English));
     let search = search.unwrap();
     assert!(search.matches(["dogs\n\u{1}foxes\n"]) && !search.matches(["foxes\n\u{1}dogs\n"]));
 }
 
 #[test]
 fn literals_are_sorted_and_quoted() {
-    let formatted = format_vector_literal("b:3,1a 'it''s' b:2");
+    let formatted = TextVector::parse("b:3,1a 'it''s' b:2,1").map(|it| it.to_string());
     assert_eq!(formatted.as_deref(), Some("'b':1A,2,3 'it''s'"));
-    assert_eq!(format_vector_literal("'open"), None);
+    assert!(TextVector::parse("'open").is_none());
 }

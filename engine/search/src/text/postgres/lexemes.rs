@@ -1,0 +1,105 @@
+//! Finds the lexemes of plain text and of a stored `tsvector`, with their positions and weights.
+
+use std::ops::Range;
+
+use super::dictionary::find_lexeme;
+use super::query::read_operand;
+use super::tokens::{each_token, is_space};
+use crate::text::{TextAnalysis, TextLanguage, TokenizerVersion};
+
+/// The characters that give a line of source text the weight A, B, C or D.
+pub const WEIGHT_MARKS: [char; 4] = ['\u{1}', '\u{2}', '\u{3}', '\u{4}'];
+/// The weight D, as an index into [`WEIGHT_MARKS`].
+pub(super) const DEFAULT_WEIGHT: usize = 3;
+/// PostgreSQL ignores a longer token.
+const TOKEN_BYTES_MAX: usize = 2_046;
+/// PostgreSQL gives all later lexemes this position.
+pub(super) const POSITION_MAX: i32 = 16_383;
+
+/// Receives a lexeme, its byte range, and its positions, each with a weight.
+type LexemeVisitor<'v> = dyn FnMut(&str, Range<usize>, &[(i32, usize)]) + 'v;
+
+/// A lexeme of a `tsvector` literal.
+pub(super) struct LiteralEntry {
+    pub(super) lexeme: String,
+    range: Range<usize>,
+    /// Each position with its weight.
+    pub(super) positions: Vec<(i32, usize)>,
+}
+
+pub(super) fn read_literal(literal: &str) -> Option<Vec<LiteralEntry>> {
+    let (mut entries, mut rest) = (Vec::new(), literal.trim_start_matches(is_space));
+    while !rest.is_empty() {
+        let (start, mut positions) = (literal.len() - rest.len(), Vec::new());
+        let lexeme = read_operand(&mut rest, |_| false).filter(|it| it.len() <= TOKEN_BYTES_MAX)?;
+        let range = start..literal.len() - rest.len();
+        while let Some(number) = rest.strip_prefix(if positions.is_empty() { ':' } else { ',' }) {
+            rest = number.trim_start_matches(|it: char| it.is_ascii_digit());
+            let position: i32 = number[..number.len() - rest.len()].parse().ok()?;
+            let weight = rest.chars().next().and_then(|it| "ABCD".find(it.to_ascii_uppercase()));
+            rest = &rest[usize::from(weight.is_some())..];
+            let position = Some(position.min(POSITION_MAX)).filter(|it| *it > 0)?;
+            positions.push((position, weight.unwrap_or(DEFAULT_WEIGHT)));
+        }
+        entries.push(LiteralEntry { lexeme, range, positions });
+        rest = rest.trim_start_matches(is_space);
+    }
+    Some(entries)
+}
+
+/// Calls `visit` with the range, the lexeme and the position of each token of plain text that is
+/// not a stop word. Returns the number of positions.
+pub(super) fn analyze_text(
+    language: TextLanguage,
+    text: &str,
+    visit: &mut dyn FnMut(Range<usize>, String, i32),
+) -> i32 {
+    let mut position = 0;
+    each_token(text, &mut |range, kind| {
+        if range.len() <= TOKEN_BYTES_MAX {
+            position = POSITION_MAX.min(position + 1);
+            if let Some(lexeme) = find_lexeme(language, &text[range.clone()], kind) {
+                visit(range, lexeme, position);
+            }
+        }
+    });
+    position
+}
+
+/// Whether a stored `tsvector` was made without PostgreSQL's rules. It then has a line of source
+/// text for each part, after an optional weight mark.
+pub fn is_source_text(stored: &str) -> bool {
+    stored.ends_with('\n')
+}
+
+/// Calls `visit` with each lexeme of `value`, which is plain text or a stored `tsvector`, as
+/// `analysis` says. Source text is analyzed in the language of `analysis`.
+pub(in crate::text) fn each_lexeme(
+    analysis: &TextAnalysis,
+    value: &str,
+    visit: &mut LexemeVisitor<'_>,
+) {
+    if analysis.version() != TokenizerVersion::PostgresVector {
+        analyze_text(analysis.language(), value, &mut |range, lexeme, position| {
+            visit(&lexeme, range, &[(position, DEFAULT_WEIGHT)]);
+        });
+    } else if let Some(entries) = (!is_source_text(value)).then(|| read_literal(value)).flatten() {
+        entries.into_iter().for_each(|it| visit(&it.lexeme, it.range, &it.positions));
+    } else {
+        each_source_lexeme(analysis.language(), value, visit);
+    }
+}
+
+fn each_source_lexeme(language: TextLanguage, source: &str, visit: &mut LexemeVisitor<'_>) {
+    let (mut start, mut last_position) = (0, 0);
+    for line in source.split('\n') {
+        let weight = WEIGHT_MARKS.iter().position(|mark| line.starts_with(*mark));
+        let offset = last_position;
+        analyze_text(language, line, &mut |range, lexeme, position| {
+            last_position = POSITION_MAX.min(offset + position);
+            let positions = [(last_position, weight.unwrap_or(DEFAULT_WEIGHT))];
+            visit(&lexeme, start + range.start..start + range.end, &positions);
+        });
+        start += line.len() + 1;
+    }
+}

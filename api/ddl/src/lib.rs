@@ -6,18 +6,22 @@
 //! and refuse whatever would be lost. [`plan_adoption`] selects the statements of a dump that the
 //! server accepts.
 
+mod copy_rows;
 mod definitions;
+mod lexer;
 mod plan;
 mod server;
 mod tables;
 mod targets;
 
 pub use aerodb_engine::ids::format_integer_id;
+pub use copy_rows::{split_copy_row, unescape};
 pub use definitions::{
     AdoptionPlan, CollectionColumn, ColumnKind, IdCounter, KeyCheck, close_unknown_access,
     collection_columns, describe_custom_settings, document_id, is_app_schema, is_translated_policy,
     plan_adoption, plan_project, read_schema,
 };
+pub use lexer::SqlLexer;
 pub use plan::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 pub use server::{
     AccessSnapshot, CollectionChange, CollectionOrigins, DefinitionError, DefinitionPlan,

@@ -157,6 +157,8 @@ pub(super) fn write_user(
             // These are derived, or describe emails that were not sent from here.
             "updated_at" | "confirmed_at" | "instance_id" => {}
             name if name.ends_with("_sent_at") => {}
+            // A dump has the tokens of emails that another server sent. They are never valid here.
+            name if is_new && is_token_column(name) => {}
             // `old` is a document that has not been stored yet.
             "id" if old_value.is_null() => {}
             "encrypted_password" if is_new => {}

@@ -21,6 +21,7 @@ mod queries;
 mod reshaping;
 mod restores;
 mod seats;
+mod seeds;
 mod supabase_projects;
 mod text_search;
 mod views;

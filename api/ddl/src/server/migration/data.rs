@@ -17,6 +17,8 @@ use crate::definitions::tokens::{TokenCursor, tokenize};
 
 /// The size up to which consecutive statements share a transaction.
 const TRANSACTION_BYTES_MAX: usize = 8 << 10;
+/// Of a longer `INSERT`, only the first part is checked, because the parser would refuse the whole.
+const CHECKED_BYTES_MAX: usize = 512 << 10;
 /// The rows of one part of a long `INSERT`.
 const INSERT_ROWS_MAX: usize = 100;
 /// The errors of an unknown table, column, function or schema, which do not depend on rows.
@@ -59,21 +61,27 @@ impl MigrationPlanner<'_, '_> {
                 self.plan_truncation(&model, statement).map_err(|it| statement.locate_error(it))?;
                 continue;
             }
-            check_statement(&compiled, text).map_err(|error| statement.locate_error(error))?;
+            let is_replica = self.replica_sections.contains(statement.position);
+            let parts = split_insert(&model, text, is_replica);
+            let first_part = parts.as_ref().filter(|_| text.len() > CHECKED_BYTES_MAX);
+            check_statement(&compiled, first_part.map_or(text, |parts| &parts[0]))
+                .map_err(|error| statement.locate_error(error))?;
             self.note_writes(&model, text);
-            if let Some(action) = read_batched_write(&model, text) {
+            if !is_replica && let Some(action) = read_batched_write(&model, text) {
                 self.push(statement.position, action);
                 continue;
             }
-            for text in split_insert(&model, text).unwrap_or_else(|| vec![text.to_owned()]) {
+            for text in parts.unwrap_or_else(|| vec![text.to_owned()]) {
                 if let Some(last) = self.planned.steps.last_mut()
-                    && let StepAction::Run(earlier) = &mut last.action
+                    && let (StepAction::Run(earlier), false) | (StepAction::Load(earlier), true) =
+                        (&mut last.action, is_replica)
                     && earlier.iter().map(String::len).sum::<usize>() + text.len()
                         <= TRANSACTION_BYTES_MAX
                 {
                     earlier.push(text);
                 } else {
-                    self.push(statement.position, StepAction::Run(vec![text]));
+                    let build = if is_replica { StepAction::Load } else { StepAction::Run };
+                    self.push(statement.position, build(vec![text]));
                 }
             }
         }
@@ -116,13 +124,14 @@ impl MigrationPlanner<'_, '_> {
 }
 
 /// Divides a long `INSERT ... VALUES` into statements that each fit into a transaction.
-fn split_insert(model: &DefinitionModel, text: &str) -> Option<Vec<String>> {
+fn split_insert(model: &DefinitionModel, text: &str, is_replica: bool) -> Option<Vec<String>> {
     let tokens = (text.len() > TRANSACTION_BYTES_MAX).then(|| tokenize(text))?;
     let mut cursor = StatementCursor::new(text, &tokens);
     cursor.eat("insert into").then_some(())?;
     let key = cursor.read_key().ok()?;
     // A row must not see, or depend on, other rows of the same statement.
-    let is_recursive = model.tables.get(&key)?.foreign_keys.iter().any(|it| it.table == key);
+    let is_recursive =
+        !is_replica && model.tables.get(&key)?.foreign_keys.iter().any(|it| it.table == key);
     let reads_itself = cursor.tokens.read_tables().any(|name| name.resolve() == key);
     if !cursor.is_at("values") {
         cursor.take_until(&["values", "select", "with"]);

@@ -2,6 +2,7 @@
 
 pub(super) mod buckets;
 mod data;
+mod dumps;
 mod expansion;
 mod key_changes;
 mod rewrite;
@@ -9,6 +10,7 @@ mod truncation;
 
 use std::collections::BTreeSet;
 
+use aerodb_proto::SqlNotice;
 use aerodb_sql::{SourcePosition, SqlResult};
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +25,7 @@ use super::{
     classify_script, plan_statements, run_guarded,
 };
 use crate::definitions::tokens::{TokenCursor, tokenize};
+use dumps::{ReplicaSections, SkippedStatement};
 
 /// The steps of one migration.
 const STEPS_MAX: usize = 5_000;
@@ -54,6 +57,8 @@ pub enum StepAction {
     },
     /// One transaction of data statements.
     Run(Vec<String>),
+    /// Like `Run`, without triggers and foreign key checks. It needs feature level 9.
+    Load(Vec<String>),
     /// An `UPDATE` or `DELETE`, in batches.
     Write {
         /// The rows.
@@ -150,6 +155,7 @@ pub fn plan_migration(
         planned,
         awaits_builds: false,
         function_targets: None,
+        replica_sections: ReplicaSections::default(),
     };
     run_guarded(|| planner.plan_script(script).map_err(DefinitionError::from))
         .map_err(|failure| failure.error)?;
@@ -165,16 +171,20 @@ struct MigrationPlanner<'p, 'r> {
     awaits_builds: bool,
     /// The tables that functions write to, while one group of data statements is planned.
     function_targets: Option<BTreeSet<String>>,
+    replica_sections: ReplicaSections,
 }
 
 impl MigrationPlanner<'_, '_> {
     fn plan_script(&mut self, script: &str) -> SqlResult<()> {
-        let script = super::table_copies::expand_script(script)?;
+        let script = dumps::expand_copies(script)?;
+        let script = super::table_copies::expand_script(&script)?;
         let mut statements = classify_script(&script)?;
         if let Some(found) = statements.iter().find(|it| it.kind == StatementKind::Rollback) {
             return Err(found.locate_error(refuse("ROLLBACK in a migration", "Remove it.")));
         }
         statements.iter().try_for_each(ScriptStatement::check_transaction_options)?;
+        self.replica_sections = ReplicaSections::extract(&mut statements);
+        self.skip_service_rows(&mut statements)?;
         // The whole file can be reverted, which is what its transaction is for.
         statements.retain(|it| !matches!(it.kind, StatementKind::Begin | StatementKind::Commit));
         let expanded = self.expand_statements(&statements)?;
@@ -195,8 +205,9 @@ impl MigrationPlanner<'_, '_> {
             }
         }
         let is_definition = |it: &MigrationStep| matches!(it.action, StepAction::Define { .. });
-        let writes =
-            |it: &MigrationStep| matches!(it.action, StepAction::Run(_) | StepAction::Write { .. });
+        let writes = |it: &MigrationStep| {
+            matches!(it.action, StepAction::Run(_) | StepAction::Load(_) | StepAction::Write { .. })
+        };
         // Tables must close before rows are written that a later definition protects.
         let steps = &mut self.planned.steps;
         if let Some(first) = steps.iter().position(is_definition)
@@ -215,6 +226,25 @@ impl MigrationPlanner<'_, '_> {
             self.push_definition(position, Vec::new(), None);
         }
         Ok(())
+    }
+
+    fn skip_service_rows(&mut self, statements: &mut Vec<ScriptStatement<'_>>) -> SqlResult<()> {
+        let mut warnings = BTreeSet::new();
+        statements.retain(|it| {
+            let skipped =
+                SkippedStatement::recognize(it, self.replica_sections.contains(it.position));
+            if let Some(SkippedStatement::Rows(warning)) = &skipped {
+                warnings.insert(warning.clone());
+            }
+            skipped.is_none()
+        });
+        warnings.into_iter().try_for_each(|message| self.warn(message))
+    }
+
+    fn warn(&mut self, message: String) -> SqlResult<()> {
+        let mut plan = self.plan(&[])?;
+        plan.notices.push(SqlNotice { level: "warning".to_owned(), message });
+        (self.review)(self.catalog, &plan).map(drop)
     }
 
     fn push(&mut self, position: SourcePosition, action: StepAction) {

@@ -1,6 +1,5 @@
 //! `TRUNCATE`, as deletions in batches that fire no triggers.
 
-use aerodb_proto::SqlNotice;
 use aerodb_sql::{SourcePosition, SqlResult};
 
 use super::super::ScriptStatement;
@@ -101,9 +100,7 @@ impl MigrationPlanner<'_, '_> {
                      highest ID that was ever assigned",
                     describe_key(table)
                 );
-                let mut plan = self.plan(&[])?;
-                plan.notices.push(SqlNotice { level: "warning".to_owned(), message });
-                (self.review)(self.catalog, &plan)?;
+                self.warn(message)?;
             } else {
                 let name = quote_string(&quote_key(key));
                 let statement = format!("select setval({name}, {}, false)", sequence.start);

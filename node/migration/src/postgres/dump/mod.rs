@@ -3,7 +3,6 @@
 mod content;
 mod encoding;
 mod input;
-mod lexer;
 mod script;
 mod settings;
 

@@ -8,12 +8,11 @@ use encoding_rs::{UTF_16BE, UTF_16LE};
 
 use crate::postgres::SqlStatement;
 use crate::postgres::dump::input::no_dump;
-use crate::postgres::dump::lexer::SqlLexer;
 use crate::postgres::dump::settings::ScriptSettings;
 use crate::postgres::dump::{DumpContent, InputFile};
 use crate::postgres::rows::{RowFormat, RowPart, RowSource, read_line, skip_copy_rows};
 use crate::{NoteKind, PlanNote, SourceError};
-use aerodb_ddl::{InsertStart, RowTarget, copy_target, insert_start};
+use aerodb_ddl::{InsertStart, RowTarget, SqlLexer, copy_target, insert_start};
 
 /// The longest statement other than rows: functions with whole programs in them have megabytes.
 const STATEMENT_BYTES_MAX: usize = 64 << 20;
@@ -57,7 +56,7 @@ impl ScriptReader {
         Self {
             settings: ScriptSettings::new(file.encoding),
             file,
-            lexer: SqlLexer::new(),
+            lexer: SqlLexer::default(),
             line: 0,
             offset: 0,
             statement: OpenStatement::default(),
@@ -339,7 +338,7 @@ impl ScriptReader {
 
 /// The statements of a text that has no rows.
 pub(crate) fn split_statements(text: &str, place: &str) -> Vec<SqlStatement> {
-    let (mut lexer, mut found, mut statement) = (SqlLexer::new(), Vec::new(), String::new());
+    let (mut lexer, mut found, mut statement) = (SqlLexer::default(), Vec::new(), String::new());
     let mut add = |statement: &mut String| {
         let text = mem::take(statement);
         if !text.trim().is_empty() {

@@ -1,9 +1,9 @@
 //! Rows as `COPY` writes them: a line each, tabs between the values, `\N` for null.
 
 use std::io::{self, BufRead, Read};
-use std::ops::Range;
 
-use memchr::{memchr, memchr2};
+use aerodb_ddl::split_copy_row;
+use memchr::memchr;
 
 use crate::SourceError;
 use crate::postgres::rows::{LINE_BYTES_MAX, RowReader, RowValues};
@@ -40,7 +40,7 @@ impl<R: BufRead> RowReader for CopyReader<R> {
             return Ok(false);
         }
         row.fill(|bytes, cells| {
-            split_line(line, bytes, cells);
+            split_copy_row(line, bytes, cells);
             Ok(())
         })?;
         Ok(true)
@@ -97,70 +97,6 @@ fn without_line_end(line: &[u8]) -> &[u8] {
     let line = line.strip_suffix(b"\n").unwrap_or(line);
     // A carriage return of a value is written as `\r`.
     line.strip_suffix(b"\r").unwrap_or(line)
-}
-
-fn split_line(mut line: &[u8], bytes: &mut Vec<u8>, cells: &mut Vec<Option<Range<usize>>>) {
-    loop {
-        let start = bytes.len();
-        let is_null = line.starts_with(b"\\N") && matches!(line.get(2), None | Some(b'\t'));
-        if is_null {
-            line = &line[2..];
-        }
-        let is_last = loop {
-            let Some(found) = memchr2(b'\t', b'\\', line) else {
-                bytes.extend_from_slice(line);
-                break true;
-            };
-            bytes.extend_from_slice(&line[..found]);
-            let is_tab = line[found] == b'\t';
-            line = &line[found + 1..];
-            if is_tab {
-                break false;
-            }
-            line = unescape(line, bytes);
-        };
-        cells.push((!is_null).then_some(start..bytes.len()));
-        if is_last {
-            return;
-        }
-    }
-}
-
-/// Appends what an escape stands for, and returns what follows it. `text` begins behind the
-/// backslash. `E''` has the same escapes.
-pub(super) fn unescape<'t>(text: &'t [u8], bytes: &mut Vec<u8>) -> &'t [u8] {
-    let Some((&first, rest)) = text.split_first() else {
-        bytes.push(b'\\');
-        return text;
-    };
-    let digits = |text: &[u8], radix: u32, most: usize| {
-        let is_digit = |byte: &&u8| char::from(**byte).is_digit(radix);
-        let count = text.iter().take(most).take_while(is_digit).count();
-        let add =
-            |sum: u32, byte: &u8| sum * radix + char::from(*byte).to_digit(radix).unwrap_or(0);
-        (count, text[..count].iter().fold(0, add))
-    };
-    let meant = match first {
-        b'b' => 8,
-        b'f' => 12,
-        b'n' => b'\n',
-        b'r' => b'\r',
-        b't' => b'\t',
-        b'v' => 11,
-        b'0'..=b'7' => {
-            let (count, value) = digits(text, 8, 3);
-            bytes.push((value & 0xff) as u8);
-            return &text[count..];
-        }
-        b'x' => {
-            let (count, value) = digits(rest, 16, 2);
-            bytes.push(if count == 0 { b'x' } else { value as u8 });
-            return &rest[count..];
-        }
-        other => other,
-    };
-    bytes.push(meant);
-    rest
 }
 
 #[cfg(test)]

@@ -2,9 +2,9 @@
 
 use std::io::BufRead;
 
+use aerodb_ddl::unescape;
 use memchr::{memchr, memchr2};
 
-use super::copy::unescape;
 use crate::SourceError;
 use crate::postgres::rows::{RowReader, RowValues};
 

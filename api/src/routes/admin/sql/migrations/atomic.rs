@@ -73,6 +73,7 @@ impl AtomicScript {
                     script.statements.push(format!("{head} where ({})", rows.filter));
                     script.can_batch = true;
                 }
+                StepAction::Load(_) => return Err(format!("line {line} runs without triggers")),
                 _ => return Err(format!("line {line} rewrites, verifies or truncates a table")),
             }
             script.lines.resize(script.statements.len(), line);

@@ -11,7 +11,7 @@ use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::sql::interpreter::{SqlError, SqlResult};
 
-use super::super::errors::convert_error;
+use super::super::errors::{convert_error, sql_problem};
 use super::super::redaction::contains_word;
 use super::super::undo::DefinitionUndo;
 use super::super::{builds, changes, stored};
@@ -74,7 +74,9 @@ pub(super) fn check_files(
             || actions.any(|it| {
                 matches!(
                     it,
-                    StepAction::Verify { .. } | StepAction::Write { fires_triggers: false, .. }
+                    StepAction::Verify { .. }
+                        | StepAction::Load(_)
+                        | StepAction::Write { fires_triggers: false, .. }
                 )
             });
     }
@@ -93,7 +95,9 @@ pub(super) fn check_files(
 /// Whether a step has a `DELETE`. The planner has turned each `TRUNCATE` into one.
 fn can_delete_rows(action: &StepAction) -> bool {
     match action {
-        StepAction::Run(statements) => statements.iter().any(|it| contains_word(it, "delete")),
+        StepAction::Run(statements) | StepAction::Load(statements) => {
+            statements.iter().any(|it| contains_word(it, "delete"))
+        }
         StepAction::Write { head, .. } => contains_word(head, "delete"),
         StepAction::Define { .. } | StepAction::Verify { .. } => false,
     }
@@ -253,6 +257,13 @@ impl<'a> SimulatedCluster<'a> {
         let sql = file.sql.strip_prefix('\u{feff}').unwrap_or(&file.sql);
         let script = plan_migration(catalog, inputs, sql, &mut review)
             .map_err(|error| convert_error(&error).with("version", file.version.as_str()))?;
+        if script.steps.iter().any(|step| matches!(step.action, StepAction::Load(_)))
+            && view.feature_level() < aerodb_proto::FEATURE_LEVEL_9
+        {
+            let message = "session_replication_role = replica needs feature level 9; finish the \
+                           upgrade of the cluster first";
+            return Err(sql_problem("0A000", message));
+        }
         Ok(MigrationPlan { script, file_policies: file_policies.unwrap_or_default(), ..planned })
     }
 }
@@ -316,7 +327,7 @@ fn list_affected(
     for step in &plan.script.steps {
         let statements = match &step.action {
             StepAction::Write { head, .. } => std::slice::from_ref(head),
-            StepAction::Run(statements) => statements.as_slice(),
+            StepAction::Run(statements) | StepAction::Load(statements) => statements.as_slice(),
             _ => &[],
         };
         targets.extend(statements.iter().flat_map(|it| list_write_targets(it)));

@@ -196,12 +196,15 @@ impl MigrationRunner<'_> {
                 let has_inserts =
                     texts.any(|it| it.get(..6).is_some_and(|it| it.eq_ignore_ascii_case("insert")));
                 if has_inserts || view.sql_schema().can_write(&sql) != Ok(false) {
-                    return self.run_statements(run, sql.statements).await;
+                    return self.run_statements(run, sql.statements, true).await;
                 }
                 // Assertions can read far more rows outside the leader's transaction.
                 let request = SqlRequest { mode: SqlMode::ReadOnly, ..SqlRequest::new(sql) };
                 run_sql(self.state, self.caller, request).await?;
                 return self.submit(run.clone().finish_step().save()?).await;
+            }
+            StepAction::Load(statements) => {
+                return self.run_statements(run, statements, false).await;
             }
             StepAction::Write { rows, head, fires_triggers }
                 if !run.is_batched && run.progress.batches == 0 =>
@@ -276,10 +279,15 @@ impl MigrationRunner<'_> {
     }
 
     /// Runs a step's statements in one transaction, or each alone if that exceeds a limit.
-    async fn run_statements(&self, run: &RunState, all: Vec<String>) -> Result<(), Problem> {
+    async fn run_statements(
+        &self,
+        run: &RunState,
+        all: Vec<String>,
+        fires_triggers: bool,
+    ) -> Result<(), Problem> {
         let (mut next, count) = (run.clone(), all.len());
         if run.halvings == 0 {
-            return match self.write(all, true, next.clone().finish_step()).await {
+            return match self.write(all, fires_triggers, next.clone().finish_step()).await {
                 Err(problem) if exceeds_limit(&problem) && count > 1 => {
                     next.halvings = 1;
                     self.submit(next.save()?).await
@@ -290,7 +298,7 @@ impl MigrationRunner<'_> {
         let done = usize::try_from(run.progress.batches).map_err(Problem::internal)?;
         next.progress.batches += 1;
         let next = if done + 1 < count { next } else { next.finish_step() };
-        self.write(all.into_iter().skip(done).take(1).collect(), true, next).await
+        self.write(all.into_iter().skip(done).take(1).collect(), fires_triggers, next).await
     }
 
     /// Runs data statements, and stores `next` in the same transaction.

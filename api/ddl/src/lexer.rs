@@ -9,10 +9,10 @@ const FIRST_WORDS: usize = 4;
 
 /// Follows SQL line by line.
 #[derive(Debug)]
-pub(crate) struct SqlLexer {
+pub struct SqlLexer {
     context: LexerContext,
     /// Backslashes are ordinary characters of a text without `E`.
-    pub(crate) standard_strings: bool,
+    pub standard_strings: bool,
     /// The first words of the statement outside of parentheses, in lower case.
     words: Vec<String>,
     open_parentheses: u32,
@@ -37,8 +37,8 @@ enum LexerContext {
     },
 }
 
-impl SqlLexer {
-    pub(crate) fn new() -> Self {
+impl Default for SqlLexer {
+    fn default() -> Self {
         Self {
             context: LexerContext::Code,
             standard_strings: true,
@@ -49,9 +49,11 @@ impl SqlLexer {
             in_values: false,
         }
     }
+}
 
+impl SqlLexer {
     /// The position behind blanks and comments; the line's length if nothing else is left.
-    pub(crate) fn skip_blanks(&mut self, line: &[u8], mut at: usize) -> usize {
+    pub fn skip_blanks(&mut self, line: &[u8], mut at: usize) -> usize {
         while at < line.len() {
             if self.context != LexerContext::Code {
                 at = self.leave_context(line, at);
@@ -71,7 +73,7 @@ impl SqlLexer {
 
     /// The position of the semicolon that ends the statement, if this line has it. `at` lies in
     /// the statement.
-    pub(crate) fn find_end(&mut self, line: &[u8], mut at: usize) -> Option<usize> {
+    pub fn find_end(&mut self, line: &[u8], mut at: usize) -> Option<usize> {
         while at < line.len() {
             if self.context != LexerContext::Code {
                 at = self.leave_context(line, at);
@@ -125,7 +127,7 @@ impl SqlLexer {
     }
 
     /// Begins with the next statement.
-    pub(crate) fn next_statement(&mut self) {
+    pub fn next_statement(&mut self) {
         self.words.clear();
         self.open_parentheses = 0;
         self.open_blocks = 0;
@@ -134,24 +136,24 @@ impl SqlLexer {
     }
 
     /// Whether the statement begins with this word, in lower case.
-    pub(crate) fn begins_with(&self, word: &str) -> bool {
+    pub fn begins_with(&self, word: &str) -> bool {
         self.words.first().is_some_and(|first| first == word)
     }
 
     /// Whether the statement begins as the first one of a dump may.
-    pub(crate) fn begins_with_definition(&self) -> bool {
+    pub fn begins_with_definition(&self) -> bool {
         ["set", "select", "create", "alter", "copy", "insert", "begin"]
             .iter()
             .any(|word| self.begins_with(word))
     }
 
     /// Rows of `VALUES` that have begun.
-    pub(crate) fn rows(&self) -> u64 {
+    pub fn rows(&self) -> u64 {
         self.rows
     }
 
     /// What is open at the end of the text, if that is no place to end.
-    pub(crate) fn open_context(&self) -> Option<&'static str> {
+    pub fn open_context(&self) -> Option<&'static str> {
         match &self.context {
             LexerContext::Code => None,
             LexerContext::Text { .. } => Some("a string"),
@@ -265,7 +267,7 @@ mod tests {
 
     /// The statements of a script, found line by line.
     fn split(script: &str) -> Vec<String> {
-        let (mut lexer, mut found, mut text) = (SqlLexer::new(), Vec::new(), String::new());
+        let (mut lexer, mut found, mut text) = (SqlLexer::default(), Vec::new(), String::new());
         for line in script.split_inclusive('\n') {
             let mut at = 0;
             loop {
@@ -301,7 +303,7 @@ mod tests {
 
     #[test]
     fn rows_of_values_are_counted() {
-        let mut lexer = SqlLexer::new();
+        let mut lexer = SqlLexer::default();
         let line = b"INSERT INTO t (a, b) VALUES (1, f(2)), ('(', 3) ON CONFLICT (a) DO NOTHING;";
         assert_eq!(lexer.find_end(line, 0), Some(line.len() - 1));
         assert_eq!(lexer.rows(), 2);

@@ -1,0 +1,106 @@
+//! Loads the output of `pg_dump --data-only` as a seed, and compares the rows with PostgreSQL's.
+
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use cluster_tests::{Cluster, Options, PostgresServer};
+use serde_json::{Value, json};
+
+use super::oracle::start_postgres;
+use crate::backups::aerodb;
+
+/// The keys form a cycle, and each team has a row in `history` that its trigger wrote.
+const SCHEMA: &str = r#"
+create table history (id int generated always as identity primary key, team text);
+create table "Teams" (name text primary key, lead int, "odd ""name" bytea, tags text[]);
+create table people (
+  id serial primary key, team text references "Teams", boss int references people, note text);
+alter table "Teams" add foreign key (lead) references people;
+create table unused (id int primary key);
+create function remember() returns trigger language plpgsql as $$
+  begin insert into public.history (team) values (new.name); return new; end $$;
+create trigger remember after insert on "Teams" for each row execute function remember();
+"#;
+const ROWS: &str = r#"
+insert into "Teams" values ('red', null, '\x00ff5c', array['a "b"', null]), ('it''s', null, '', '{}');
+insert into people (team, note) select 'red', repeat('x', 40) || n from generate_series(1, 400) n;
+update people set boss = 401 - id;
+insert into people (note) values (e'a\tb\r\n\\.\n'), ('\N'), (''), (null), ('COPY t FROM stdin;');
+update "Teams" set lead = 400;
+"#;
+const SERVICE_ROWS: &str = r#"
+INSERT INTO "auth"."sessions" ("id") VALUES ('00000000-0000-4000-8000-000000000002');
+INSERT INTO auth.users (id, email, recovery_token)
+  VALUES ('00000000-0000-4000-8000-000000000001', 'a@example.test', 'sent-earlier');
+SELECT pg_catalog.setval('"auth"."refresh_tokens_id_seq"', 9, true);
+"#;
+/// Triggers fire again, and both sequences continue.
+const LATER_ROWS: &str = r#"
+RESET ALL;
+insert into public."Teams" (name) values ('blue');
+insert into public.people (team) values ('blue');
+"#;
+const STATE: &str = r#"select jsonb_build_array(
+  (select jsonb_agg(t order by id) from history t),
+  (select jsonb_agg(t order by name) from "Teams" t),
+  (select jsonb_agg(t order by id) from people t))"#;
+
+/// Applies the schema and `seed`, and returns whether that succeeded, and the messages.
+async fn apply_seed(cluster: &Cluster, seed: &str) -> Result<(bool, String)> {
+    let project = tempfile::tempdir()?;
+    let migrations = project.path().join("migrations");
+    std::fs::create_dir(&migrations)?;
+    std::fs::write(migrations.join("1_schema.sql"), SCHEMA)?;
+    std::fs::write(project.path().join("seed.sql"), seed)?;
+    let arguments = ["migration", "up", "--include-seed", "--dir", &migrations.to_string_lossy()];
+    let output = aerodb(cluster, &arguments).output().await?;
+    Ok((output.status.success(), String::from_utf8([output.stdout, output.stderr].concat())?))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_data_dump_loads_as_it_does_in_postgresql() -> Result<()> {
+    let Some(postgres) = start_postgres().await? else { return Ok(()) };
+    postgres.run_sql(&[SCHEMA, ROWS].concat())?;
+    let mut dumps = Vec::new();
+    for options in [&[][..], &["--column-inserts", "--rows-per-insert=1000"]] {
+        let mut command = Command::new(PostgresServer::find_binaries()?.join("pg_dump"));
+        let output = command.args(["--data-only", postgres.url()]).args(options).output()?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        dumps.push(String::from_utf8(output.stdout)?);
+    }
+    postgres.run_sql(LATER_ROWS)?;
+    let mut expected: Value = serde_json::from_str(&postgres.run_sql(STATE)?)?;
+    for dump in dumps {
+        let cluster = Cluster::start(1, Options::unproxied()).await?;
+        let seed =
+            format!("SET session_replication_role = replica;\n{dump}{SERVICE_ROWS}{LATER_ROWS}");
+        let (is_applied, messages) = apply_seed(&cluster, &seed).await?;
+        ensure!(is_applied && messages.contains("auth.sessions are skipped"), "{messages}");
+        let client = cluster.client(1);
+        assert_eq!(client.query_rows(STATE).await?[0][0], expected);
+        assert_eq!(
+            client.query_rows("select email from auth.users").await?,
+            json!([["a@example.test"]])
+        );
+        // `--inserts` writes line breaks as they are, and a file's `\r\n` is read as `\n`.
+        expected[2][400]["note"] = json!("a\tb\n\\.\n");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dump_that_cannot_be_loaded_names_its_line() -> Result<()> {
+    let cluster = Cluster::start(1, Options::unproxied()).await?;
+    let copies = "COPY unused (id) FROM stdin;\n\\.\nCOPY unused (id)\nFROM stdin;\n1\n2\n\\.\n";
+    for (rest, expected) in [
+        ("COPY unused FROM stdin;\n3\n", "the file is incomplete"),
+        ("COPY unused FROM stdin with (format csv);\n3\n\\.\n", "COPY in this form"),
+        ("insert into auth.mfa_factors (id) values (gen_random_uuid());", "mfa_factors"),
+        ("insert into missing values (1);", "does not exist"),
+    ] {
+        let (is_applied, messages) = apply_seed(&cluster, &format!("{copies}{rest}")).await?;
+        ensure!(!is_applied && messages.contains(expected), "{messages}");
+        ensure!(messages.contains("LINE 8:"), "{messages}");
+    }
+    Ok(())
+}

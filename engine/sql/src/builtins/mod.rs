@@ -13,6 +13,7 @@ mod datetime;
 mod fuzzy;
 mod jobs;
 mod json;
+mod json_path;
 mod math;
 mod ordered_sets;
 mod patterns;
@@ -334,6 +335,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         fuzzy::register,
         jobs::register,
         json::register,
+        json_path::register,
         math::register,
         ordered_sets::register,
         patterns::register,
@@ -408,7 +410,9 @@ pub(crate) fn refuse_known_gap(name: &QualifiedName) -> SqlResult<()> {
             "Use net.http_post, which does not wait for the response."
         }
         (_, "pg_sleep") => "Wait in the client.",
-        (_, other) if other.starts_with("jsonb_path_") => "Use -> and jsonb_array_elements.",
+        (_, other) if other.starts_with("jsonb_path_") && other.ends_with("_tz") => {
+            "Use the function without _tz."
+        }
         _ => return Ok(()),
     };
     refuse!(format!("the function {name}"), alternative)

@@ -267,7 +267,7 @@ fn search_text(
     Ok(matches)
 }
 
-fn is_match(
+pub(super) fn is_match(
     context: &mut CallContext<'_, '_>,
     arguments: &[SqlValue],
     flags: &str,

@@ -83,6 +83,19 @@ fn is_regclass(data_type: &ast::DataType) -> bool {
     matches!(data_type, ast::DataType::Regclass) || data_type.to_string() == "\"regclass\""
 }
 
+/// The operand of a cast to `jsonpath`, or any other expression itself. A path is text here, so the
+/// cast is accepted only where the path is evaluated.
+fn strip_path_cast(expr: &Expr) -> &Expr {
+    match expr {
+        Expr::Cast { kind: _, expr, data_type, format: None }
+            if data_type.to_string().trim_matches('"').eq_ignore_ascii_case("jsonpath") =>
+        {
+            expr
+        }
+        other => other,
+    }
+}
+
 impl<'a> TreeLowering<'a> {
     pub(super) fn new(summary: &'a mut SyntaxSummary, position: SourcePosition) -> Self {
         Self { summary, position, relations: 0, windows: BTreeMap::new(), nodes: 0, depth: 0 }
@@ -398,6 +411,9 @@ impl<'a> TreeLowering<'a> {
                 }
                 _ => bail!("42601", "each side of OVERLAPS must have two values"),
             },
+            Expr::BinaryOp { left, op: Binary::AtQuestion, right } => {
+                self.lower_operator("@?", [&**left, strip_path_cast(right)])?
+            }
             Expr::BinaryOp { left, op, right } => {
                 let left = self.lower_expr(left)?;
                 let (symbol, right) = (self.lower_symbol(op)?, self.lower_expr(right)?);
@@ -631,6 +647,9 @@ impl<'a> TreeLowering<'a> {
                 }
             };
             match value {
+                Argument::Expr(expr) if call.name.name.starts_with("jsonb_path_") => {
+                    call.arguments.push(self.lower_expr(strip_path_cast(expr))?);
+                }
                 Argument::Expr(expr) => call.arguments.push(self.lower_expr(expr)?),
                 Argument::QualifiedWildcard(path) => {
                     let row = SyntaxExpr::Name(self.lower_path(path)?, self.position);

@@ -520,6 +520,7 @@ impl SqlCatalog {
             }
             TypeSyntax::Named(name) => {
                 let named = list_keys(name, path).find_map(|key| self.types.get(&key));
+                let named = named.or(builtins::http::find_type(name));
                 named.cloned().ok_or_else(|| error!("42704", "type \"{name}\" does not exist"))
             }
             TypeSyntax::TypeOf(parts) => {

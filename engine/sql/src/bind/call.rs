@@ -341,6 +341,11 @@ impl QueryBinder<'_> {
 
     /// Binds the name and arguments of a call. Also tells whether it returns a set.
     pub(super) fn resolve_call(&mut self, call: &CallSyntax) -> SqlResult<(BoundExpr, bool)> {
+        if builtins::http::is_function(&call.name)
+            && self.catalog.find_functions(&call.name, self.path).is_empty()
+        {
+            return Err(builtins::http::report_call(&call.name));
+        }
         let mut arguments = if call.is_row_constructor() {
             self.bind_row_fields(&call.arguments)?
         } else {

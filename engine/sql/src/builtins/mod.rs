@@ -11,6 +11,7 @@ mod cron;
 mod crypto;
 mod datetime;
 mod fuzzy;
+pub(crate) mod http;
 mod jobs;
 mod json;
 mod json_path;
@@ -406,9 +407,7 @@ pub(crate) fn refuse_known_gap(name: &QualifiedName) -> SqlResult<()> {
             "Handle secrets in a JavaScript function."
         }
         (_, "ts_headline") => "Select _excerpts from the table through the API.",
-        (None | Some("extensions"), "http" | "http_get" | "http_post") => {
-            "Use net.http_post, which does not wait for the response."
-        }
+
         (_, "pg_sleep") => "Wait in the client.",
         (_, other) if other.starts_with("jsonb_path_") && other.ends_with("_tz") => {
             "Use the function without _tz."

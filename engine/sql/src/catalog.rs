@@ -206,7 +206,8 @@ pub(crate) fn list_keys<'a>(
 ) -> impl Iterator<Item = ObjectKey> + 'a {
     let schemas = match (&name.schema, path) {
         (Some(schema), _) => vec![schema.clone()],
-        (None, Some(path)) => path.to_vec(),
+        // Only functions can be in `pg_temp`, and PostgreSQL never searches it for them.
+        (None, Some(path)) => path.iter().filter(|it| *it != "pg_temp").cloned().collect(),
         (None, None) => vec!["public".to_owned()],
     };
     schemas.into_iter().map(|schema| (schema, name.name.clone()))

@@ -289,7 +289,7 @@ impl DefinitionReader {
         if name == "public" && std::mem::take(&mut self.is_public_dropped) {
             return Ok(());
         }
-        if self.require_known_schema(&name).is_ok() {
+        if name != super::routines::TEMPORARY_SCHEMA && self.require_known_schema(&name).is_ok() {
             let error = SqlError::new("42P06", format!("schema \"{name}\" already exists"));
             return self.fail_unless(is_optional, error);
         }

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use aerodb_engine::sql::SqlSchema;
-use aerodb_sql::{SqlError, SqlResult};
+use aerodb_sql::{ErrorKind, SqlError, SqlResult};
 
-use super::cursor::{StatementCursor, refuse};
+use super::cursor::{StatementCursor, advise, refuse};
 use super::dependents::replace_key;
 use super::model::{ObjectKey, describe_key, mentions, name_collection};
 use super::query_names::apply_edits;
@@ -17,8 +17,10 @@ use crate::definitions::tokens::{SqlToken, TokenCursor, tokenize};
 
 /// The kind of the options that need not replace an earlier one.
 const ADDED_OPTION: &str = "other";
+/// The schema of temporary functions. It exists only while a migration file runs.
+pub(super) const TEMPORARY_SCHEMA: &str = "pg_temp";
 /// The starts of the statements that create a function.
-const CREATE_VERBS: [&str; 4] = [
+pub(super) const CREATE_VERBS: [&str; 4] = [
     "create or replace function",
     "create function",
     "create or replace procedure",
@@ -89,7 +91,14 @@ impl DefinitionReader {
 
     pub(super) fn create_function(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let (schema, _) = cursor.read_key()?;
-        self.require_own_schema(&schema)?;
+        if schema != TEMPORARY_SCHEMA {
+            self.require_own_schema(&schema)?;
+        } else if !self.model.schemas.contains(&schema) {
+            // `aerodb sql` runs a script as a migration when it fails with this SQLSTATE.
+            let error = SqlError::new("55000", "a temporary function needs a migration");
+            let hint = "Create it outside any block, with `aerodb sql` or `aerodb migration up`.";
+            return Err(advise(error, hint).with_kind(ErrorKind::Unsupported));
+        }
         let defaults = self.model.list_defaults(&schema).into_iter();
         let roles = defaults.filter(|(_, privilege)| *privilege == "execute").map(|(role, _)| role);
         self.compile()?.set_default_grantees(roles.collect());

@@ -10,6 +10,7 @@ use super::model::{ModelColumn, ObjectKey, ValueSource};
 use super::query_names::apply_edits;
 use super::reader::{DefinitionReader, report_missing_relation};
 use super::render::{quote_key, quote_name, quote_string};
+use super::routines::{CREATE_VERBS, TEMPORARY_SCHEMA};
 use super::script::{classify_script, find_block_body};
 use super::tables::USE_COLLECTION_API;
 use super::validate::run_probe;
@@ -140,13 +141,18 @@ fn spell_query(query: &str) -> String {
 
 /// Replaces the statements of a migration that both define and write by ordinary ones, on the same
 /// lines. A temporary table becomes an ordinary one without privileges, which is dropped at the
-/// end.
+/// end. So is the schema of temporary functions.
 pub(super) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
     let (mut edits, mut temporary) = (Vec::new(), BTreeSet::new());
+    let mut has_temporary_functions = false;
     for statement in classify_script(script)? {
         let expanded = match statement.command.as_str() {
             "CREATE TABLE" => expand_table(statement.text, &mut temporary),
             "ALTER SEQUENCE" => expand_restart(statement.text),
+            "CREATE FUNCTION" | "CREATE PROCEDURE" if is_temporary_function(statement.text) => {
+                has_temporary_functions = true;
+                Some(format!("create schema if not exists {TEMPORARY_SCHEMA}; {}", statement.text))
+            }
             "ALTER TABLE" | "DROP TABLE" => {
                 let tokens = tokenize(statement.text);
                 let cursor = StatementCursor::new(statement.text, &tokens);
@@ -169,7 +175,18 @@ pub(super) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
         return Ok(Cow::Borrowed(script));
     }
     let drops = temporary.iter().map(|name| format!("\n;drop table if exists {name} cascade"));
-    Ok(Cow::Owned(apply_edits(script, edits) + &drops.collect::<String>()))
+    let mut expanded = apply_edits(script, edits);
+    if has_temporary_functions {
+        expanded += &format!("\n;drop schema {TEMPORARY_SCHEMA} cascade");
+    }
+    Ok(Cow::Owned(expanded + &drops.collect::<String>()))
+}
+
+fn is_temporary_function(text: &str) -> bool {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    cursor.eat_any(&CREATE_VERBS);
+    cursor.read_key().is_ok_and(|(schema, _)| schema == TEMPORARY_SCHEMA)
 }
 
 /// Stops tracking the names that a statement drops or renames, since a permanent table can take

@@ -28,7 +28,9 @@ create table drafts (id int primary key);
 create temporary table kept (id int);
 drop table kept;
 alter table drafts rename to kept;
-insert into kept values (1);
+create function pg_temp.halve(n int) returns int language sql as 'select n / 2';
+insert into kept values (2);
+update kept set id = pg_temp.halve(id);
 ";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -47,6 +49,7 @@ async fn renamed_objects_keep_their_policies_and_constraints() -> Result<()> {
     expect_rows(&service, "select total from totals", json!([[6]])).await?;
     expect_rows(&service, "select id from kept", json!([[1]])).await?;
     ensure!(service.query_rows("select n from _numbers").await.is_err());
+    ensure!(service.query_rows("select pg_temp.halve(2)").await.is_err());
     let ann = TestAccount::sign_up(&service, "ann").await?;
     let bob = TestAccount::sign_up(&service, "bob").await?;
     let wall = json!({ "id": 1, "keeper": ann.id });

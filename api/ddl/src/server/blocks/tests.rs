@@ -240,3 +240,17 @@ fn a_handler_cannot_hide_syntax_that_the_planner_lacks() {
         exception when others then null; end $$";
     assert_eq!(TestCluster::create().migrate(script).unwrap_err().code, "42601");
 }
+
+#[test]
+fn temporary_functions_last_until_the_end_of_their_file() {
+    let mut cluster = TestCluster::create();
+    let before = cluster.0.definitions.clone();
+    let script = "create function pg_temp.one() returns int language sql as 'select 1';
+        create or replace function pg_temp.two(n int = 2) returns int language sql as 'select n';
+        insert into teams values (pg_temp.one(), pg_temp.two())";
+    cluster.migrate(script).unwrap();
+    assert_eq!(cluster.0.definitions.source, before.source);
+    assert_eq!(cluster.0.definitions.functions.len(), before.functions.len());
+    let failure = plan_statements(&cluster.0, &classify_script(script).unwrap()[..1]);
+    assert_eq!(failure.unwrap_err().error.code, "55000");
+}

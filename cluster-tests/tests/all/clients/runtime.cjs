@@ -150,7 +150,7 @@ function bundled(code) {
   const folder = mkdtempSync(join(tmpdir(), "function-"))
   const file = join(folder, "index.ts")
   writeFileSync(file, code)
-  const input = ["imports", "builtins", "unicode", "source-map", "bundle"].map((name) => readFileSync(join(commands, `${name}.cjs`), "utf8"))
+  const input = ["packages", "imports", "builtins", "unicode", "source-map", "bundle"].map((name) => readFileSync(join(commands, `${name}.cjs`), "utf8"))
   const { status, stdout, stderr } = spawnSync(process.execPath, ["-", file], { input: input.join(""), encoding: "utf8" })
   rmSync(folder, { recursive: true })
   if (status === 3) return undefined

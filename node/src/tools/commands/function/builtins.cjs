@@ -4,7 +4,8 @@ const { builtinModules } = require("node:module");
 const fromNode = {
   name: "node",
   setup(build) {
-    build.onResolve({ filter: /^(?:node:)?[a-z_\d]+(?:\/[a-z]+)?$/ }, ({ path }) => {
+    build.onResolve({ filter: /^(?:node:)?[a-z_\d]+(?:\/[a-z]+)?$/ }, ({ path, pluginData }) => {
+      if (pluginData === IS_PACKAGE) return undefined;
       const name = path.replace(/^node:/, "");
       // As in Node.js, they go before installed packages of the same name.
       return name !== path || builtinModules.includes(name) ? { path: name, namespace: "node" } : undefined;

@@ -1,20 +1,15 @@
-// Bundles a function with esbuild: `node - FILE` prints {"code": .., "files": [..]}. `imports.cjs`,
-// `builtins.cjs`, `unicode.cjs` and `source-map.cjs` precede this in the same file.
+// Bundles a function with esbuild: `node - FILE [IMPORT_MAP]` prints {"code": .., "files": [..]}.
+// The other scripts of this directory precede this one in the same file.
 const { createRequire } = require("node:module");
 
-const NO_ESBUILD = 3;
+/** For projects that have no esbuild. */
+const ESBUILD_VERSION = "0.28.2";
 // For a function that has `export default` instead of a call of `Deno.serve`. It is the last line.
 const FOOTER = "if (__exported?.default) Deno.serve(__exported.default);";
 const entry = resolve(process.argv[2]);
-let esbuild;
-try {
-  esbuild = createRequire(entry)("esbuild");
-} catch {
-  process.exit(NO_ESBUILD);
-}
 
 // A bundle contains relative paths, which must not depend on where the command runs.
-const absWorkingDir = require("node:fs").realpathSync(dirname(entry));
+const absWorkingDir = realpathSync(dirname(entry));
 const options = {
   entryPoints: [entry],
   absWorkingDir,
@@ -42,21 +37,51 @@ const options = {
   // Calls of `RegExp` take the place of such literals.
   supported: { "regexp-sticky-and-unicode-flags": false },
   logLevel: "silent",
-  plugins: [forDeno(entry), fromNode],
 };
-esbuild.build(options).then(
-  ({ outputFiles, metafile }) => {
-    const files = Object.keys(metafile.inputs).filter((file) => !file.includes(":")).map((file) => resolve(absWorkingDir, file));
-    const readOutput = (ending) => outputFiles.find(({ path }) => path.endsWith(ending)).text;
-    const code = replaceProperties(readOutput(".bundle.js"));
-    const edits = findRegExpEdits(readOutput(".bundle.js"), code);
-    const entryName = require("node:path").basename(entry);
-    const comment = buildMapComment(JSON.parse(readOutput(".bundle.js.map")), entryName, edits);
-    process.stdout.write(JSON.stringify({ code: `${code}${comment}\n${FOOTER}\n`, files }));
-  },
-  async (failure) => {
-    const lines = await esbuild.formatMessages(failure.errors ?? [{ text: String(failure) }], { kind: "error" });
-    process.stderr.write(lines.join("").trim());
+
+function loadEsbuild() {
+  try {
+    return createRequire(entry)("esbuild");
+  } catch {
+    return require(join(install({ esbuild: ESBUILD_VERSION }, absWorkingDir), "node_modules/esbuild"));
+  }
+}
+
+/** Builds again after each installation, because a build is what finds the imported packages. */
+async function buildWithPackages(esbuild, packages) {
+  const plugins = [forDeno(absWorkingDir, process.argv[3] && resolve(process.argv[3]), packages), fromNode];
+  for (;;) {
+    const result = await esbuild.build({ ...options, plugins }).catch(async (failure) => {
+      if (!failure.errors) throw failure;
+      throw new Error((await esbuild.formatMessages(failure.errors, { kind: "error" })).join("").trim());
+    });
+    if (!packages.isIncomplete) return result;
+    packages.install(absWorkingDir);
+  }
+}
+
+async function bundle() {
+  const packages = new PackageSet();
+  const { outputFiles, metafile } = await buildWithPackages(loadEsbuild(), packages);
+  const inputs = Object.keys(metafile.inputs).filter((file) => !file.includes(":")).map((file) => resolve(absWorkingDir, file));
+  const readOutput = (ending) => outputFiles.find(({ path }) => path.endsWith(ending)).text;
+  const output = readOutput(".bundle.js");
+  let code = replaceProperties(output);
+  const edits = findRegExpEdits(output, code);
+  if (packages.directory) {
+    // The location of the cache would make the bundle differ between machines.
+    const prefix = `${relative(absWorkingDir, packages.directory)}/`;
+    edits.push(...findRemovalEdits(output, prefix));
+    code = code.replaceAll(prefix, "");
+  }
+  const comment = buildMapComment(JSON.parse(readOutput(".bundle.js.map")), require("node:path").basename(entry), edits);
+  return { code: `${code}${comment}\n${FOOTER}\n`, files: [...new Set([...inputs, ...consulted])] };
+}
+
+bundle().then(
+  (result) => process.stdout.write(JSON.stringify(result)),
+  (error) => {
+    process.stderr.write(error.message);
     process.exitCode = 1;
   },
 );

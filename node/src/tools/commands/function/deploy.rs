@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// The function to deploy.
 #[derive(Debug, Args)]
 #[command(
-    after_help = r#"TypeScript files and JavaScript files with imports are bundled with the project's installed esbuild.
+    after_help = r#"TypeScript files and JavaScript files with imports are bundled, which requires Node.js. Packages that the project lacks are installed in ~/.cache/aerodb.
 
 Examples:
   aerodb function deploy hello.js --access public

@@ -1,80 +1,116 @@
-// Imports that are written for Deno: names of an import map, `npm:`, `jsr:`, `https:`, and texts.
-// Packages of `npm:`, `jsr:` and `https://esm.sh/` are the installed ones of npm.
-const { existsSync, readFileSync } = require("node:fs");
-const { dirname, join, resolve } = require("node:path");
-
-const PACKAGE = /^(?:npm:|jsr:|https:\/\/esm\.sh\/)\/?((?:@[^/@]+\/)?[^/@?]+)(?:@[^/?]+)?(\/[^?]*)?/;
+// Resolves imports that are written for Deno: import maps, `npm:`, `jsr:`, `https:` and text files.
+// An import gets the version that it names, or the bundle fails.
+const REGISTRY_SPECIFIER = /^(npm:|jsr:|https:\/\/esm\.sh\/(?:v\d+\/)?)\/?((?:@[\w.-]+\/)?\w[\w.-]*)(?:@([^/?]+))?(\/[^?]*)?(\?.*)?$/;
+/** What only esm.sh can serve: other registries, its own build files, and replaced dependencies. */
+const ESM_SH_ONLY = /^https:\/\/esm\.sh\/(?:v\d+\/)?(?:gh|jsr|pr|node|stable)\/|\/(?:es20\d\d|esnext|denonext|deno)\/|[?&](?:deps|alias)=/;
+/** A range or a tag. npm would take anything else for a path, a URL or a Git repository. */
+const VERSION_RANGE = /^(?!\.|.*\.(?:tgz|tar|tar\.gz)$)[\w.+*^~<>=| -]+$/i;
+/** JSR packages whose authors publish the same versions on npm. */
+const JSR_ON_NPM = {
+  "@hono/hono": "hono", "@panva/jose": "jose", "@supabase/server": "@supabase/server", "@supabase/supabase-js": "@supabase/supabase-js",
+};
 const SERVE = /^https:\/\/deno\.land\/.*\/http\/server\.ts$/;
-/** How long a module may take to come. */
 const DOWNLOAD_MS_MAX = 30_000;
+/** Marks the lookup of an installed package, which no plugin may redirect. */
+const IS_PACKAGE = {};
 
-/** JSON with comments, as `deno.jsonc` may have them. */
-function parsed(file) {
-  const text = readFileSync(file, "utf8").replace(/("(?:\\.|[^"\\])*")|\/\/.*|\/\*[^]*?\*\//g, (_, quoted) => quoted ?? "");
-  return JSON.parse(text.replace(/,(\s*[}\]])/g, "$1"));
+/** The import map in `file`, or else the nearest one in `directory` or above. */
+function readImportMap(directory, file) {
+  const hasMap = (found) => ["imports", "scopes", "importMap"].some((key) => readJson(found)[key]);
+  file ||= findUpwards(directory, ["deno.json", "deno.jsonc", "import_map.json"], hasMap);
+  const { imports, scopes, importMap } = file ? readJson(file) : {};
+  const source = importMap && !imports && !scopes ? resolve(dirname(file), importMap) : file;
+  const map = source ? readJson(source) : {};
+  const toAbsolute = (path) => (/^\.{0,2}\//.test(path) ? resolve(dirname(source), path) + (path.endsWith("/") ? "/" : "") : path);
+  const readEntries = (entries) => Object.entries(entries ?? {}).flatMap(([name, target]) => {
+    if (typeof target !== "string") throw new Error(`cannot read ${source}: the target of "${name}" is not a string`);
+    // The entry of a package also covers its subpaths.
+    const subpaths = /^(npm|jsr):/.test(target) && !name.endsWith("/") && !entries[`${name}/`] ? [[`${name}/`, `${target}/`]] : [];
+    return [[name, toAbsolute(target)], ...subpaths];
+  }).sort(([one], [other]) => other.length - one.length);
+  const all = Object.entries({ ...map.scopes, "": map.imports }).map(([scope, entries]) => [toAbsolute(scope), readEntries(entries)]);
+  return all.sort(([one], [other]) => other.length - one.length);
 }
 
-/** The nearest import map in the folder of the function or above. */
-function importMap(folder) {
-  for (const name of ["deno.json", "deno.jsonc", "import_map.json"]) {
-    const file = join(folder, name);
-    if (!existsSync(file)) continue;
-    const { imports, importMap: other } = parsed(file);
-    if (imports) return { folder, imports };
-    if (other) return { folder: dirname(resolve(folder, other)), imports: parsed(resolve(folder, other)).imports ?? {} };
-  }
-  const above = dirname(folder);
-  return above === folder ? { folder, imports: {} } : importMap(above);
+/** The target of `path` in the most specific scope of `importer` that has one. */
+function applyImportMap(scopes, path, importer) {
+  const entries = scopes.filter(([scope]) => importer.startsWith(scope)).flatMap(([, entries]) => entries);
+  const [name, target] = entries.find(([name]) => name === path || (name.endsWith("/") && path.startsWith(name))) ?? [];
+  return target && target + path.slice(name.length);
 }
 
-/** What the import map has for a name, or for the beginning of one that ends with a slash. */
-function mapped({ folder, imports }, path) {
-  const fits = (name) => name === path || (name.endsWith("/") && path.startsWith(name));
-  const [name] = Object.keys(imports).filter(fits).sort((one, other) => other.length - one.length);
-  if (name === undefined) return undefined;
-  const target = imports[name] + path.slice(name.length);
-  return /^\.{0,2}\//.test(target) ? resolve(folder, target) : target;
+/** The `npm:` specifier for a bare one whose version the nearest `package.json` declares. */
+function applyManifest(path, directory) {
+  const [, name, subpath] = /^((?:@[\w.-]+\/)?\w[\w.-]*)(\/.*|)$/.exec(path) ?? [];
+  const file = name && !require("node:module").isBuiltin(path) && findUpwards(directory, ["package.json"]);
+  const { dependencies, devDependencies } = file ? readJson(file) : {};
+  const range = { ...devDependencies, ...dependencies }[name];
+  return SIMPLE_RANGE.test(range) ? `npm:${name}@${range}${subpath}` : undefined;
 }
 
-/** The answer to each URL: modules name others relative to where they were found. */
-const found = new Map();
+/** The versions in the nearest `deno.lock`, by specifier. */
+function readLockedVersions(directory) {
+  const file = findUpwards(directory, ["deno.lock"]);
+  const lock = file ? readJson(file) : {};
+  const specifiers = Object.entries(lock.specifiers ?? lock.packages?.specifiers ?? {});
+  // Format 3 omits `@*`, and repeats the name before the version. Peers follow an underscore.
+  return new Map(specifiers.map(([specifier, locked]) =>
+    [specifier.includes("@", 5) ? specifier : `${specifier}@*`, locked.replace(/^\w+:.[^@]*@/, "").split("_")[0]]));
+}
+
+/** The downloads by URL. Modules import others relative to their URL after redirects. */
+const downloads = new Map();
 
 async function download({ path }) {
-  const answer = await fetch(path, { signal: AbortSignal.timeout(DOWNLOAD_MS_MAX) });
-  if (!answer.ok) throw new Error(`${path} returned HTTP ${answer.status}`);
-  found.set(path, answer.url);
-  const type = answer.headers.get("content-type") ?? "";
-  const extension = /\.([a-z]+)$/.exec(new URL(answer.url).pathname)?.[1];
-  const loader = ["ts", "tsx", "jsx", "json"].includes(extension) ? extension : /typescript/.test(type) ? "ts" : "js";
-  return { contents: await answer.text(), loader };
+  if (!downloads.has(path)) {
+    const response = await fetch(path, { signal: AbortSignal.timeout(DOWNLOAD_MS_MAX) }).catch((error) => error);
+    if (!response.ok) {
+      const cause = response.status ? `HTTP ${response.status}` : (response.cause ?? response).message;
+      return { errors: [{ text: `cannot download ${path}: ${cause}` }] };
+    }
+    const type = response.headers.get("content-type") ?? "";
+    const extension = /\.([a-z]+)$/.exec(new URL(response.url).pathname)?.[1];
+    const loader = ["ts", "tsx", "jsx", "json"].includes(extension) ? extension : /typescript/.test(type) ? "ts" : "js";
+    downloads.set(path, { url: response.url, module: { contents: await response.text(), loader } });
+  }
+  return downloads.get(path).module;
 }
 
-const forDeno = (entry) => ({
-  name: "deno",
-  setup(build) {
-    const map = importMap(dirname(entry));
-    const isMapped = {};
+/** The esbuild plugin for the function in `directory`. `mapFile` replaces the nearest import map. */
+function forDeno(directory, mapFile, packages) {
+  const [scopes, locked, isMapped] = [readImportMap(directory, mapFile), readLockedVersions(directory), {}];
+
+  async function resolvePackage(build, { path, kind, resolveDir }) {
+    const [, registry, listed, written = "*", subpath = ""] = REGISTRY_SPECIFIER.exec(path) ?? [];
+    const isUrl = path.startsWith("https:");
+    if (isUrl && (!listed || ESM_SH_ONLY.test(path))) return undefined;
+    const asked = isUrl ? decodeURIComponent(written) : written;
+    const range = locked.get(`${registry}${listed}@${asked}`) ?? asked;
+    if (!listed || !VERSION_RANGE.test(range) || (registry === "jsr:" && !listed.startsWith("@"))) {
+      return { errors: [{ text: `invalid import "${path}": expected npm:NAME@VERSION or jsr:@SCOPE/NAME@VERSION` }] };
+    }
+    // These have only types.
+    if (subpath.endsWith(".d.ts")) return { path: "empty", namespace: "deno" };
+    const onNpm = registry === "jsr:" ? JSR_ON_NPM[listed] : listed;
+    const name = onNpm ?? `@jsr/${listed.slice(1).replace("/", "__")}`;
+    const [root, alias] = packages.locate(resolveDir || directory, onNpm ?? listed, name, range) ?? [];
+    if (!root) return { path, external: true };
+    const found = await build.resolve(alias + subpath.replace(/\/$/, ""), { kind, resolveDir: root, pluginData: IS_PACKAGE });
+    return found.errors.length > 0 && isUrl ? undefined : found;
+  }
+
+  const setup = (build) => {
     build.onResolve({ filter: /^[^.]/ }, ({ path, ...from }) => {
-      const target = from.pluginData !== isMapped && from.namespace === "file" && !/node_modules/.test(from.importer) && mapped(map, path);
+      if (from.pluginData || from.kind === "entry-point" || /node_modules/.test(from.importer)) return undefined;
+      const target = applyImportMap(scopes, path, from.importer) ?? applyManifest(path, from.resolveDir || directory);
       if (!target || target === path) return undefined;
-      return build.resolve(target, { ...from, pluginData: isMapped });
+      return build.resolve(target, { kind: from.kind, resolveDir: from.resolveDir || directory, pluginData: isMapped });
     });
     build.onResolve({ filter: SERVE }, () => ({ path: "serve", namespace: "deno" }));
-    build.onResolve({ filter: PACKAGE }, async ({ path, ...from }) => {
-      const [, name, below = ""] = PACKAGE.exec(path);
-      // Only types.
-      if (name === "@supabase/functions-js" || path.endsWith(".d.ts")) return { path: "empty", namespace: "deno" };
-      // Where modules from the web import packages, those of the function count.
-      const resolveDir = from.resolveDir || dirname(entry);
-      const installed = await build.resolve(name + below, { ...from, namespace: "file", resolveDir, pluginData: isMapped });
-      if (installed.errors.length === 0) return installed;
-      if (path.startsWith("https:")) return { path, namespace: "web" };
-      const command = path.startsWith("jsr:") ? "npx jsr add" : "npm install";
-      return { errors: [{ text: `${name} is not installed: ${command} ${name}` }] };
-    });
+    build.onResolve({ filter: /^(npm:|jsr:|https:\/\/esm\.sh\/)/ }, (request) => resolvePackage(build, request));
     build.onResolve({ filter: /^https?:\/\// }, ({ path }) => ({ path, namespace: "web" }));
     build.onResolve({ filter: /^[./]/, namespace: "web" }, ({ path, importer }) =>
-      ({ path: new URL(path, found.get(importer)).href, namespace: "web" }));
+      ({ path: new URL(path, downloads.get(importer).url).href, namespace: "web" }));
     build.onLoad({ filter: /./, namespace: "web" }, download);
     build.onLoad({ filter: /./, namespace: "deno" }, ({ path }) => ({
       contents: path === "serve" ? "export const serve = (handler) => Deno.serve(handler);" : "",
@@ -84,5 +120,6 @@ const forDeno = (entry) => ({
       const loader = { bytes: "binary", text: "text" }[type];
       return loader && { contents: readFileSync(path), loader };
     });
-  },
-});
+  };
+  return { name: "deno", setup };
+}

@@ -36,6 +36,12 @@ function findRegExpEdits(before, after) {
   });
 }
 
+/** The edits that remove every occurrence of `removed` from `code`. */
+const findRemovalEdits = (code, removed) => code.split("\n").flatMap((text, line) => {
+  let end = 0;
+  return text.split(removed).slice(0, -1).map((piece) => ({ line, column: (end += piece.length + removed.length), growth: -removed.length }));
+});
+
 /** Whether a source is a script of the project, rather than a package, a URL or a data file. */
 const isOwnSource = (path) => /\.[cm]?[jt]sx?$/.test(path) && !/:|(^|\/)node_modules\//.test(path);
 

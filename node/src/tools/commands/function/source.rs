@@ -10,16 +10,15 @@ use tokio::process::Command;
 
 use crate::shared::exit::UserError;
 
-/// Runs in Node, with the esbuild that the project has installed.
+/// The bundler, which runs in Node.js.
 const BUNDLE: &str = concat!(
+    include_str!("packages.cjs"),
     include_str!("imports.cjs"),
     include_str!("builtins.cjs"),
     include_str!("unicode.cjs"),
     include_str!("source-map.cjs"),
     include_str!("bundle.cjs")
 );
-/// The exit code of [`BUNDLE`] where esbuild is not installed.
-const NO_ESBUILD: i32 = 3;
 /// Files that stand for their folder, as in `supabase/functions/hello/index.ts`.
 pub(crate) const INDEX: [&str; 4] = ["index.ts", "index.js", "index.tsx", "index.mjs"];
 /// The last statement of every bundle; see `FOOTER` in `bundle.cjs`.
@@ -32,6 +31,8 @@ pub(crate) struct SourceFile {
     /// Its name without the extension, or its folder's.
     pub(super) name: String,
     kind: SourceKind,
+    /// Replaces the nearest `deno.json` or `import_map.json`.
+    import_map: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +47,7 @@ enum SourceKind {
 pub(crate) struct FunctionArtifact {
     pub(super) content_type: &'static str,
     pub(crate) body: Vec<u8>,
-    /// The files that it is made of.
+    /// The files that it depends on, including configuration files that do not exist.
     pub(super) files: Vec<PathBuf>,
 }
 
@@ -90,7 +91,12 @@ impl SourceFile {
         let named =
             if is_index { absolute.parent().and_then(Path::file_name) } else { path.file_stem() };
         let name = named.map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-        Ok(Self { path, name, kind })
+        Ok(Self { path, name, kind, import_map: None })
+    }
+
+    /// Resolves imports with the map in `file`, if there is one.
+    pub(crate) fn with_import_map(self, file: Option<PathBuf>) -> Self {
+        Self { import_map: file, ..self }
     }
 
     /// Reads the file, and bundles it if it has imports.
@@ -107,7 +113,7 @@ impl SourceFile {
         if is_whole {
             return Ok(FunctionArtifact { content_type, body, files: vec![self.path.clone()] });
         }
-        let Bundle { code, files } = bundle(&self.path).await?;
+        let Bundle { code, files } = bundle(&self.path, self.import_map.as_deref()).await?;
         Ok(FunctionArtifact { content_type, body: code.into_bytes(), files })
     }
 }
@@ -136,10 +142,11 @@ fn has_imports(source: &str) -> bool {
     source.lines().any(is_import)
 }
 
-async fn bundle(file: &Path) -> anyhow::Result<Bundle> {
+async fn bundle(file: &Path, import_map: Option<&Path>) -> anyhow::Result<Bundle> {
     let node = Command::new("node")
         .arg("-")
         .arg(file)
+        .args(import_map)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -154,18 +161,11 @@ async fn bundle(file: &Path) -> anyhow::Result<Bundle> {
         stdin.write_all(BUNDLE.as_bytes()).await?;
     }
     let output = node.wait_with_output().await?;
-    let failed = || UserError::failed(format!("cannot bundle {}", file.display()));
-    match output.status.code() {
-        Some(0) => Ok(serde_json::from_slice(&output.stdout)?),
-        Some(NO_ESBUILD) => Err(failed()
-            .why(
-                "imports and TypeScript require esbuild, which is not installed in the \
-                 function's directory or its parents",
-            )
-            .remedy("npm install --save-dev esbuild")
-            .into()),
-        _ => Err(failed().why(String::from_utf8_lossy(&output.stderr).trim()).into()),
+    if !output.status.success() {
+        let error = UserError::failed(format!("cannot bundle {}", file.display()));
+        return Err(error.why(String::from_utf8_lossy(&output.stderr).trim()).into());
     }
+    Ok(serde_json::from_slice(&output.stdout)?)
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 // A hook of an auth service, signed as Standard Webhooks has it.
-import { Webhook } from "https://esm.sh/standardwebhooks@1.0.0"
+import { Webhook } from "https://esm.sh/standardwebhooks@1.4.2"
 
 Deno.serve(async (request) => {
   const payload = await request.text()

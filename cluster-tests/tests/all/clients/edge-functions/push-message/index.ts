@@ -1,5 +1,5 @@
 // Sends a notification to phones by Firebase, as a service account.
-import { importPKCS8, SignJWT } from "https://esm.sh/jose@5"
+import { importPKCS8, SignJWT } from "https://esm.sh/jose@6"
 
 const account = JSON.parse(Deno.env.get("SERVICE_ACCOUNT")!)
 

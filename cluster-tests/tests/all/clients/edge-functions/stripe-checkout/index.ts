@@ -1,5 +1,5 @@
 // Begins a payment. Node's way of checking a signature is used by older code.
-import Stripe from "https://esm.sh/stripe@14?target=denonext"
+import Stripe from "https://esm.sh/stripe@17?target=denonext"
 
 const services = new URL(Deno.env.get("SERVICES")!)
 const stripe = Stripe(Deno.env.get("STRIPE_API_KEY")!, { protocol: "http", host: services.hostname, port: services.port })

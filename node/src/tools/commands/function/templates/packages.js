@@ -1,6 +1,6 @@
 // Uses npm packages, which are bundled when you deploy the function:
 //
-//   npm install @supabase/supabase-js esbuild
+//   npm install @supabase/supabase-js
 //   aerodb function deploy NAME.js
 
 import { createClient } from "@supabase/supabase-js";

@@ -93,6 +93,8 @@ pub struct ApiOptions {
     pub history_seconds_max: u64,
     /// How long unreferenced file content is kept.
     pub unused_content: Duration,
+    /// Whether the node is a fork: a temporary copy of a cluster that cannot open connections.
+    pub is_fork: bool,
     /// Requests that take longer than this are logged as slow.
     pub slow_request: Duration,
     /// The node's logs, metric history and traces.
@@ -139,6 +141,7 @@ impl Default for ApiOptions {
             private_networks: Vec::new(),
             history_seconds_max: 366 * 86_400,
             unused_content: Duration::from_secs(60),
+            is_fork: false,
             slow_request: Duration::from_secs(1),
             telemetry: Telemetry::default(),
             node_settings: NodeSettings::default(),

@@ -31,6 +31,7 @@ use super::error::{RestError, RestFailure};
 use super::profiles::resolve_relation;
 use super::request::{RequestPreferences, RowFormat, UrlQuery};
 use super::rows::DocumentRow;
+use super::sql_calls::attach_request;
 use super::sql_queries::WrittenRowsQuery;
 use aerodb_api_core::access::WriteScope;
 use aerodb_api_core::caller::Caller;
@@ -66,6 +67,7 @@ pub(super) async fn insert(
 ) -> Result<Response, RestFailure> {
     let (mut parts, body) = request.into_parts();
     let name = resolve_relation(&state, &caller, &mut parts, name).await?;
+    let caller = attach_request(&state.catalog(), caller, &parts, &name);
     let begun = RowWrite::begin(&state, &caller, &name, AccessOperation::Insert, parts, body).await;
     let mut write = begun.map_err(|failure| failure.for_caller(&caller))?;
     // Moved and not cloned: parsed rows take up to sixteen times the memory of their text.
@@ -97,6 +99,7 @@ pub(super) async fn update(
 ) -> Result<Response, RestFailure> {
     let (mut parts, body) = request.into_parts();
     let name = resolve_relation(&state, &caller, &mut parts, name).await?;
+    let caller = attach_request(&state.catalog(), caller, &parts, &name);
     let begun = RowWrite::begin(&state, &caller, &name, AccessOperation::Update, parts, body).await;
     let mut write = begun.map_err(|failure| failure.for_caller(&caller))?;
     let row = write.with_nulls(write.named(write.body.clone()), |_| true);
@@ -133,6 +136,7 @@ pub(super) async fn delete(
 ) -> Result<Response, RestFailure> {
     let (mut parts, body) = request.into_parts();
     let name = resolve_relation(&state, &caller, &mut parts, name).await?;
+    let caller = attach_request(&state.catalog(), caller, &parts, &name);
     let begun = RowWrite::begin(&state, &caller, &name, AccessOperation::Delete, parts, body).await;
     let write = begun.map_err(|failure| failure.for_caller(&caller))?;
     let change = |row: &DocumentRow| write.operation("delete", Some(&row.id()), "", Value::Null);

@@ -44,6 +44,44 @@ async fn sql_calls_obey_grants_and_rate_limits_and_hide_credentials() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn postgres_rules_show_sql_only_the_authorization_of_apps() {
+    let api = TestApi::start().await;
+    api.load_rpc_script(
+        "create function header() returns text language sql as $$
+           select current_setting('request.headers', true)::jsonb ->> 'authorization' $$;
+         create table notes (id serial primary key, seen text);
+         create function stamp() returns trigger language plpgsql as $$
+           begin new.seen := header(); return new; end $$;
+         create trigger stamp before insert on notes for each row execute function stamp();",
+    )
+    .await;
+    api.run_sql("alter database postgres set aerodb.postgres_rules = on").await;
+    let create_key = async |body: Value| {
+        let created = api.done("POST", "/admin/api-keys", Some(KEY), &body).await;
+        created["key"].as_str().unwrap().to_owned()
+    };
+    let publishable = create_key(json!({ "name": "app", "kind": "publishable" })).await;
+    let service = create_key(json!({ "name": "server", "kind": "service" })).await;
+    let user = api.sign_up("ann@x.example", "authenticated").await;
+    let admin = api.sign_up("root@x.example", "admin").await;
+    let cases = [(user, true), (publishable, true), (admin, false), (service, false)];
+    for (id, (token, is_shown)) in (1..).zip(cases) {
+        let expected = json!(is_shown.then(|| format!("Bearer {token}")));
+        let called = api.done("POST", "/rest/v1/rpc/header", Some(&token), &json!({})).await;
+        assert_eq!(called, expected);
+        let row = json!({ "id": id }).to_string();
+        assert_eq!(api.ask("POST", "/rest/v1/notes", Some(&token), &row).await.status, 201);
+        let written = api.get(&format!("/rest/v1/notes?select=seen&id=eq.{id}")).await.json();
+        assert_eq!(written, json!([{ "seen": expected }]));
+    }
+    // The next write does not inherit the settings.
+    api.done("POST", "/api/notes", Some(KEY), &json!({ "id": 9 })).await;
+    let written = api.get("/rest/v1/notes?select=seen&id=eq.9").await.json();
+    assert_eq!(written, json!([{ "seen": null }]));
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn sql_definitions_reserve_rpc_names_and_describe_columns() {
     let api = TestApi::start().await;
     api.load_rpc_script(

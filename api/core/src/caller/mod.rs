@@ -12,6 +12,7 @@ mod read_only_keys;
 mod third_party;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -57,6 +58,8 @@ pub struct Caller {
     network: Option<IpAddr>,
     /// The request has [`SKIP_TRIGGERS`]. The leader checks whether the caller may send it.
     pub(crate) skips_triggers: bool,
+    /// What the SQL triggers of this caller's writes learn about the request.
+    pub(crate) request_settings: Option<Arc<BTreeMap<String, String>>>,
     meter: RequestMeter,
 }
 
@@ -214,7 +217,14 @@ impl Caller {
             ));
         }
         let meter = RequestMeter::default();
-        Ok(Self { known, access, network: None, skips_triggers: false, meter })
+        Ok(Self {
+            known,
+            access,
+            network: None,
+            skips_triggers: false,
+            request_settings: None,
+            meter,
+        })
     }
 
     /// The caller as recorded in commands.
@@ -294,6 +304,17 @@ impl Caller {
         self.is_service() || self.role() == ADMIN
     }
 
+    /// Whether the credential, if there is one, is an end user's token or a publishable key.
+    pub fn has_app_credential(&self) -> bool {
+        let Identity { who, is_invocation, .. } = &*self.known;
+        let is_of_app = match who {
+            Principal::User(_) => !self.is_operator_account(),
+            Principal::Anonymous => true,
+            Principal::Scoped(_) | Principal::Service => false,
+        };
+        is_of_app && !is_invocation
+    }
+
     /// Whether the credential is an invocation token.
     pub fn has_invocation_token(&self) -> bool {
         self.known.is_invocation
@@ -359,6 +380,11 @@ impl Caller {
             }
         };
         Ok(Self { skips_triggers, ..self })
+    }
+
+    /// Sets what `current_setting` returns in the triggers of this caller's writes.
+    pub fn with_request_settings(self, settings: BTreeMap<String, String>) -> Self {
+        Self { request_settings: Some(Arc::new(settings)), ..self }
     }
 
     /// Admins and admin routes are never limited, so no rule can lock them out.
@@ -442,6 +468,7 @@ impl Caller {
             access: RouteAccess::default(),
             network: None,
             skips_triggers: false,
+            request_settings: None,
             meter: RequestMeter::default(),
         }
     }
@@ -489,6 +516,7 @@ impl Caller {
             access: self.access,
             network: self.network,
             skips_triggers: self.skips_triggers,
+            request_settings: self.request_settings.clone(),
             meter: self.meter.clone(),
         }))
     }

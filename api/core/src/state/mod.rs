@@ -646,7 +646,8 @@ impl ApiState {
     ) -> Result<proto::Outcome, Problem> {
         caller.meter().count_command(command.op.as_ref())?;
         let skips_triggers = command.skips_triggers || caller.skips_triggers;
-        let command = proto::Command { skips_triggers, ..command };
+        let request_settings = caller.request_settings.as_deref().cloned().unwrap_or_default();
+        let command = proto::Command { skips_triggers, request_settings, ..command };
         let command = proto::Command { caller: Some(caller.identity()), ..command };
         self.submit_command(Some(caller), command).await
     }

@@ -18,7 +18,7 @@ use http::request::Parts;
 
 use self::arguments::CallArguments;
 use self::results::{CallSite, ResultQuery};
-pub(super) use self::settings::describe_request;
+pub(super) use self::settings::{attach_request, describe_request};
 use crate::error::{RestError, RestFailure};
 use crate::profiles::{check_exposed, get_schema, resolve_embedded};
 use crate::request::{RequestPreferences, UrlQuery, find_time_zone, freshness};
@@ -100,7 +100,8 @@ impl SqlCall<'_> {
         let (schema, name) = (get_schema(parts).to_owned(), name.to_owned());
         let time_zone =
             find_time_zone(&parts.headers).filter(|_| planned.site != CallSite::OldLeader);
-        let settings = describe_request(parts, &format!("/rpc/{name}"), time_zone);
+        let path = format!("/rpc/{name}");
+        let settings = describe_request(&state.catalog(), caller, parts, &path, time_zone);
         let call = proto::RunSql {
             call: Some(proto::SqlCall { schema, name, arguments: planned.arguments }),
             settings: settings.into_iter().collect(),

@@ -1,11 +1,15 @@
 //! What `current_setting` tells a function about its request. The engine adds
 //! `request.jwt.claims`.
 
+use aerodb_engine::Catalog;
 use http::HeaderMap;
+use http::header::AUTHORIZATION;
 use http::request::Parts;
 use serde_json::{Map, Value};
 
-use aerodb_api_core::caller::secret;
+use aerodb_api_core::caller::{Caller, Preauthenticated, secret};
+
+use crate::profiles::split_name;
 
 /// Headers that carry credentials.
 const CREDENTIAL_HEADERS: [&str; 5] =
@@ -16,17 +20,43 @@ const CREDENTIAL_PREFIXES: [&str; 6] =
 
 /// The names and values of the settings.
 pub(crate) fn describe_request(
+    catalog: &Catalog,
+    caller: &Caller,
     parts: &Parts,
     path: &str,
     time_zone: Option<&str>,
 ) -> Vec<(String, String)> {
+    let mut headers = describe_headers(&parts.headers);
+    // Triggers forward it to functions. A preauthenticated request's header was never verified.
+    if catalog.has_postgres_rules()
+        && caller.has_app_credential()
+        && parts.extensions.get::<Preauthenticated>().is_none()
+        && let Some(Ok(verified)) = parts.headers.get(AUTHORIZATION).map(|it| it.to_str())
+    {
+        headers[AUTHORIZATION.as_str()] = verified.into();
+    }
     let settings = [
-        ("request.headers", describe_headers(&parts.headers).to_string()),
+        ("request.headers", headers.to_string()),
         ("request.method", parts.method.to_string()),
         ("request.path", path.to_owned()),
     ];
     let settings = settings.into_iter().chain(time_zone.map(|name| ("timezone", name.to_owned())));
     settings.map(|(name, value)| (name.to_owned(), value)).collect()
+}
+
+/// Under PostgreSQL's rules, describes a write of `collection` to its triggers and defaults.
+pub(crate) fn attach_request(
+    catalog: &Catalog,
+    caller: Caller,
+    parts: &Parts,
+    collection: &str,
+) -> Caller {
+    if !catalog.has_postgres_rules() {
+        return caller;
+    }
+    let path = format!("/{}", split_name(catalog, collection).1);
+    let settings = describe_request(catalog, &caller, parts, &path, None);
+    caller.with_request_settings(settings.into_iter().collect())
 }
 
 /// The headers without credentials. A developer's function could otherwise store the key of an

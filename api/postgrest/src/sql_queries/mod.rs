@@ -86,8 +86,9 @@ impl RowReader<'_> {
         };
         check_readable(state, caller, &tables).await?;
         let path = format!("/{}", split_name(&state.catalog(), name).1);
-        let settings =
-            describe_request(parts, &path, find_time_zone(&parts.headers)).into_iter().collect();
+        let time_zone = find_time_zone(&parts.headers);
+        let settings = describe_request(&state.catalog(), caller, parts, &path, time_zone);
+        let settings = settings.into_iter().collect();
         let sql = proto::RunSql { statements, settings, is_generated: true, ..Default::default() };
         let request = SqlRequest { mode: SqlMode::ReadOnly, freshness, ..SqlRequest::new(sql) };
         let SqlOutcome { results, at, .. } = run_sql(state, caller, request).await?;

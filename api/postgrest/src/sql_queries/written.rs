@@ -49,8 +49,8 @@ impl WrittenRowsQuery {
         }
         let mut builder = QueryBuilder::new(catalog, asked, caller);
         let (statement, tables) = builder.build_for_written(collection)?;
-        let settings =
-            describe_request(parts, &format!("/{}", split_name(catalog, collection).1), None);
+        let path = format!("/{}", split_name(catalog, collection).1);
+        let settings = describe_request(catalog, caller, parts, &path, None);
         Ok(Some(Self { statement, settings, tables }))
     }
 

@@ -290,7 +290,8 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn read_setting(&self, name: &str) -> Option<String> {
-        self.request?.settings.get(name).cloned()
+        let of_write = &self.writer.overlay.sql.request_settings;
+        self.request.map_or(of_write, |request| &request.settings).get(name).cloned()
     }
 
     fn authorize_setting(&mut self, name: &str) -> SqlResult<()> {

@@ -52,6 +52,8 @@ pub(super) struct SqlState {
     budget: CommandBudget,
     /// The command migrates or restores data, so no trigger fires.
     pub(super) skips_triggers: bool,
+    /// The settings that describe the HTTP request of a native write.
+    request_settings: BTreeMap<String, String>,
     pub(super) native: native::NativeState,
     /// The caller as SQL sees it.
     caller: OnceCell<SqlCaller>,
@@ -80,6 +82,7 @@ impl SqlState {
         }
         self.native = native::NativeState::default();
         self.skips_triggers = command.skips_triggers;
+        self.request_settings.clone_from(&command.request_settings);
         // The leader paces expiry itself, and a refusal would keep documents.
         self.budget.is_exempt = matches!(command.op, Some(Op::Expire(_)));
     }

@@ -79,8 +79,8 @@ const KEYS: &[(&str, KeyClass, &str)] = &[
     ("edge_runtime", Reported, "enabled=true secrets.*"),
     ("experimental", Irrelevant, "orioledb_version s3_host s3_region s3_access_key s3_secret_key"),
     ("experimental", Irrelevant, "webhooks.enabled pgdelta.** inspect.**"),
-    ("functions.*", Applied, "enabled verify_jwt"),
-    ("functions.*", Reported, "import_map entrypoint static_files="),
+    ("functions.*", Applied, "enabled verify_jwt import_map entrypoint"),
+    ("functions.*", Reported, "static_files="),
     ("inbucket", Irrelevant, "enabled port smtp_port pop3_port admin_email sender_name"),
     ("local_smtp", Irrelevant, "enabled port smtp_port pop3_port admin_email sender_name"),
     ("realtime", Irrelevant, "ip_version max_header_length"),
@@ -124,17 +124,6 @@ fn classify(key: &str) -> Option<(KeyClass, Option<&'static str>)> {
     })
 }
 
-/// Whether it names the file that a deployment uses anyway, as `supabase functions new` writes it.
-fn is_conventional_path(key: &str, value: &str) -> bool {
-    let Some((table, name)) = key.rsplit_once('.') else { return false };
-    let directory = format!("{}/", table.replace('.', "/"));
-    let path = value.trim_start_matches("./").to_lowercase();
-    matches!(
-        (name, path.strip_prefix(&directory)),
-        ("entrypoint", Some("index.ts")) | ("import_map", Some("deno.json"))
-    )
-}
-
 /// Whether the file has the hook that enables phone sign-ups in AeroDB, but closes them.
 pub(super) fn withholds_sms_hook(values: &ConfigValues) -> bool {
     values.read_bool("auth.sms.enable_signup") != Ok(Some(true))
@@ -155,7 +144,7 @@ pub(super) fn list_unapplied(values: &ConfigValues) -> UnappliedKeys {
         } else {
             values.read_bool(&format!("{table}.enabled")) == Ok(Some(false))
         };
-        if matches!(class, Applied | Irrelevant) || is_inert || is_conventional_path(key, value) {
+        if matches!(class, Applied | Irrelevant) || is_inert {
             continue;
         }
         if class == Deployment || Some(value) == default {

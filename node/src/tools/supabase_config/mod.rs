@@ -5,6 +5,7 @@
 
 mod auth;
 mod changes;
+mod function_paths;
 mod keys;
 #[cfg(test)]
 mod tests;
@@ -21,6 +22,7 @@ use crate::tools::commands::sql::read_script;
 use crate::tools::env_file::EnvFile;
 use crate::tools::postgres_rules::PostgresRules;
 pub(crate) use changes::{AUTH_SETTINGS, ConfigChanges, NEEDS_RULES, REVOKE_DEFAULT_GRANTS};
+pub(crate) use function_paths::{FunctionPaths, read_function_paths};
 use values::ConfigValues;
 pub(crate) use values::find_variable_name;
 

@@ -45,8 +45,8 @@ fn unknown_and_restrictive_keys_are_significant() {
         ("local_smtp.port = 1\nstorage.vector.enabled = true", 0),
         ("realtime.enabled = false", 1),
         ("remotes.live = { project_id = 'a', auth.enable_signup = false }", 1),
-        ("functions.a.entrypoint = './functions/a/index.ts'", 0),
-        ("functions.a.entrypoint = './functions/a/guarded.ts'", 1),
+        ("functions.a.entrypoint = './functions/a/guarded.ts'", 0),
+        ("functions.a.static_files = ['./functions/a/page.html']", 1),
         ("project_id = 'a'\ndb.port = 1", 0),
     ] {
         assert_eq!(parse(text).unwrap().unapplied.significant.len(), count, "{text}");

@@ -18,7 +18,7 @@ pub(super) async fn apply_config(
     client: &ClusterClient,
     output: CommandOutput,
 ) -> anyhow::Result<Option<&'static str>> {
-    let source = std::fs::canonicalize(&file.path)?;
+    let source = std::fs::canonicalize(&file.origin).unwrap_or_else(|_| file.origin.clone());
     let located = source.ancestors().find_map(|own| {
         let root = own.parent().filter(|it| it.ends_with("functions"))?.parent()?;
         root.join(CONFIG_FILE).exists().then_some((root, own.file_stem()?.to_string_lossy()))

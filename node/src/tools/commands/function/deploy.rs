@@ -1,6 +1,6 @@
 //! `aerodb function deploy`: a new version, and how it is called.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -200,18 +200,8 @@ impl FunctionSettingsArgs {
     }
 
     fn variables(&self, output: CommandOutput) -> anyhow::Result<Map<String, Value>> {
-        let file = self.env_file.as_deref().map(EnvFile::read).transpose()?.unwrap_or_default();
-        for warning in &file.warnings {
-            output.note(format!("warning: {warning}; single quotes make a value literal"));
-        }
-        let mut env = Map::new();
-        for (name, value) in file.variables {
-            if name.starts_with("SUPABASE_") {
-                output.note(format!("warning: skipping {name}: the prefix SUPABASE_ is reserved"));
-            } else {
-                env.insert(name, value.into());
-            }
-        }
+        let read = |file: &Path| read_variables(file, output);
+        let mut env = self.env_file.as_deref().map(read).transpose()?.unwrap_or_default();
         for pair in &self.env {
             let Some((name, value)) = pair.split_once('=') else {
                 // Not with the line itself, which may be a secret.
@@ -223,6 +213,26 @@ impl FunctionSettingsArgs {
         }
         Ok(env)
     }
+}
+
+/// The variables of a `.env` file that a function can have.
+pub(super) fn read_variables(
+    path: &Path,
+    output: CommandOutput,
+) -> Result<Map<String, Value>, UserError> {
+    let file = EnvFile::read(path)?;
+    for warning in &file.warnings {
+        output.note(format!("warning: {warning}; single quotes make a value literal"));
+    }
+    let mut env = Map::new();
+    for (name, value) in file.variables {
+        if name.starts_with("SUPABASE_") {
+            output.note(format!("warning: skipping {name}: the prefix SUPABASE_ is reserved"));
+        } else {
+            env.insert(name, value.into());
+        }
+    }
+    Ok(env)
 }
 
 /// A value as shells write it.

@@ -73,7 +73,7 @@ async fn renew(
     Ok(())
 }
 
-fn times(files: &[PathBuf]) -> HashMap<PathBuf, Option<SystemTime>> {
+pub(super) fn times(files: &[PathBuf]) -> HashMap<PathBuf, Option<SystemTime>> {
     let time = |path: &Path| path.metadata().and_then(|metadata| metadata.modified()).ok();
     files.iter().map(|path| (path.clone(), time(path))).collect()
 }

@@ -5,6 +5,7 @@ mod config;
 mod deploy;
 mod dev;
 mod invoke;
+mod local;
 mod logs;
 mod new;
 pub(super) mod source;
@@ -19,6 +20,7 @@ use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs, segment};
 use crate::shared::exit::UserError;
 use crate::shared::output::{Align, CommandOutput, TextTable, cell};
 pub(crate) use compile::{CompileCommand, run as compile};
+pub(crate) use local::{LocalFunctions, list_function_directories};
 
 const FUNCTIONS: &str = "/admin/functions";
 

@@ -9,6 +9,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 use crate::shared::exit::UserError;
+use crate::tools::supabase_config::{FunctionPaths, read_function_paths};
 
 /// The bundler, which runs in Node.js.
 const BUNDLE: &str = concat!(
@@ -28,6 +29,8 @@ const BUNDLE_FOOTER: &str = "if (__exported?.default) Deno.serve(__exported.defa
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SourceFile {
     pub(super) path: PathBuf,
+    /// The file or directory that was named. `config.toml` can put `path` elsewhere.
+    pub(super) origin: PathBuf,
     /// Its name without the extension, or its folder's.
     pub(super) name: String,
     kind: SourceKind,
@@ -44,6 +47,7 @@ enum SourceKind {
 }
 
 /// A function in the form in which a node takes it.
+#[derive(Clone)]
 pub(crate) struct FunctionArtifact {
     pub(super) content_type: &'static str,
     pub(crate) body: Vec<u8>,
@@ -58,17 +62,25 @@ struct Bundle {
 }
 
 impl SourceFile {
-    pub(crate) fn find(path: &Path) -> anyhow::Result<Self> {
-        let path = match path.is_dir() {
-            true => {
-                INDEX.iter().map(|name| path.join(name)).find(|path| path.is_file()).ok_or_else(
-                    || {
-                        UserError::usage(format!("{} has no index.ts or index.js", path.display()))
-                            .remedy("specify the function's entry file")
-                    },
-                )?
-            }
-            false => path.to_owned(),
+    /// `entrypoint` and `import_map` apply if the function is in a `supabase` directory.
+    pub(crate) fn find(named: &Path) -> anyhow::Result<Self> {
+        let origin = std::path::absolute(named)?;
+        let is_index = origin.file_name().is_some_and(|it| INDEX.iter().any(|index| it == *index));
+        let directory = if origin.is_file() { origin.parent() } else { Some(&*origin) };
+        let directory_name = directory.and_then(Path::file_name).unwrap_or_default();
+        let FunctionPaths { entrypoint, import_map } = directory
+            .and_then(|it| {
+                let key = directory_name.to_string_lossy().to_lowercase();
+                read_function_paths(it.parent()?).remove(&key)
+            })
+            .unwrap_or_default();
+        let path = match entrypoint.filter(|_| !origin.is_file()) {
+            Some(entrypoint) => entrypoint,
+            None if named.is_dir() => find_index(named).ok_or_else(|| {
+                UserError::usage(format!("{} has no index.ts or index.js", named.display()))
+                    .remedy("specify the function's entry file")
+            })?,
+            None => named.to_owned(),
         };
         let extension =
             path.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
@@ -85,18 +97,9 @@ impl SourceFile {
                 .into());
             }
         };
-        let absolute = std::path::absolute(&path)?;
-        let is_index =
-            path.file_name().is_some_and(|name| INDEX.iter().any(|index| name == *index));
-        let named =
-            if is_index { absolute.parent().and_then(Path::file_name) } else { path.file_stem() };
-        let name = named.map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-        Ok(Self { path, name, kind, import_map: None })
-    }
-
-    /// Resolves imports with the map in `file`, if there is one.
-    pub(crate) fn with_import_map(self, file: Option<PathBuf>) -> Self {
-        Self { import_map: file, ..self }
+        let stem = path.file_stem().filter(|_| path == named && !is_index);
+        let name = stem.unwrap_or(directory_name).to_string_lossy().into_owned();
+        Ok(Self { path, origin, name, kind, import_map })
     }
 
     /// Reads the file, and bundles it if it has imports.
@@ -116,6 +119,10 @@ impl SourceFile {
         let Bundle { code, files } = bundle(&self.path, self.import_map.as_deref()).await?;
         Ok(FunctionArtifact { content_type, body: code.into_bytes(), files })
     }
+}
+
+pub(super) fn find_index(directory: &Path) -> Option<PathBuf> {
+    INDEX.iter().map(|name| directory.join(name)).find(|path| path.is_file())
 }
 
 /// Whether `code` is the output of the bundler.

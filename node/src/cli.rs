@@ -17,7 +17,7 @@ use crate::tools::commands::{
     job, logs as node_logs, policy, project, query, rate_limit, snapshot, sql, sql_migration,
     transaction, types,
 };
-use crate::tools::{backup, bench, export, import, mcp, migration};
+use crate::tools::{backup, bench, export, fork, import, mcp, migration};
 
 /// AeroDB: a replicated document database with auth, REST, storage, functions and realtime
 #[derive(Debug, Parser)]
@@ -216,6 +216,10 @@ fn run(cli: AerodbCli, arguments: &ServerArguments, output: CommandOutput) -> an
         // read.
         AerodbCommand::Server(command) => {
             on_all_cores(server::server(*command, log, log_format, arguments, output))
+        }
+        AerodbCommand::Dev(command) if command.fork.from.is_some() => {
+            let origins = command.cors_origins.unwrap_or_default();
+            on_one_core(fork::serve(&command.fork, command.http_port, &origins, output))
         }
         AerodbCommand::Dev(command) => {
             let opened = command.open_project()?;

@@ -7,6 +7,7 @@ mod certificates;
 mod config;
 mod disk_full;
 mod freed_memory;
+mod isolation;
 mod limits;
 pub(crate) mod logs;
 mod machine_memory;
@@ -38,6 +39,7 @@ use crate::shared::dev_project::{
     DevProject, PROJECT_DATA_DIR, check_project_directory, load_service_key,
 };
 use crate::shared::exit::UserError;
+use crate::shared::fork::ForkArgs;
 use crate::shared::node_config::{ConfigLayer, LogFormat};
 use crate::shared::output::CommandOutput;
 use run::ShutdownReason;
@@ -79,16 +81,18 @@ pub(crate) struct DevCommand {
     data_dir: Option<PathBuf>,
     /// HTTP port on the loopback interface
     #[arg(long, env = "AERODB_HTTP_PORT", value_name = "PORT", default_value_t = 7400)]
-    http_port: u16,
+    pub(crate) http_port: u16,
     /// Peer port on the loopback interface (unused with a single node)
     #[arg(long, env = "AERODB_PEER_PORT", value_name = "PORT", default_value_t = 7500)]
     peer_port: u16,
     /// Allowed CORS origins, such as http://localhost:3000, or * for all
     #[arg(long, env = "AERODB_CORS_ORIGINS", value_name = "ORIGIN", value_delimiter = ',')]
-    cors_origins: Option<Vec<String>>,
+    pub(crate) cors_origins: Option<Vec<String>>,
     /// Private networks that functions may connect to, such as 10.1.0.0/16 [default: none]
     #[arg(long, env = "AERODB_PRIVATE_NETWORKS", value_name = "RANGE", value_delimiter = ',')]
     private_networks: Option<Vec<String>>,
+    #[command(flatten)]
+    pub(crate) fork: ForkArgs,
 }
 
 impl DevCommand {
@@ -180,6 +184,7 @@ async fn start(
 ) -> anyhow::Result<()> {
     // Before anything in the folder is touched: another node may run on it.
     let _lock = data_folder::lock(&config.data_dir)?;
+    isolation::isolate_fork(&config.data_dir)?;
     let opened = RecordLog::open(&config.data_dir.join("records"), RecordLimits::default());
     let records = opened.as_ref().cloned().unwrap_or_default();
     let log_level =

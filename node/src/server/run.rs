@@ -336,6 +336,7 @@ fn api_options(config: &ServerConfig) -> ApiOptions {
             .filter_map(|proxy| proxy.parse().ok())
             .collect(),
         path_prefix: config.path_prefix.clone(),
+        is_fork: crate::shared::fork::is_fork(&config.data_dir),
         functions: Some(FunctionOptions {
             dir: config.data_dir.join("functions"),
             // The program that runs, also where its file was replaced by a newer one.

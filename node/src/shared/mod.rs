@@ -7,6 +7,7 @@ pub(crate) mod dashboard;
 pub(crate) mod data_folder;
 pub(crate) mod dev_project;
 pub(crate) mod exit;
+pub(crate) mod fork;
 pub(crate) mod keys;
 pub(crate) mod node_config;
 pub(crate) mod os;

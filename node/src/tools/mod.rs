@@ -6,6 +6,7 @@ pub(crate) mod bench;
 pub(crate) mod commands;
 mod env_file;
 pub(crate) mod export;
+pub(crate) mod fork;
 pub(crate) mod import;
 pub(crate) mod mcp;
 pub(crate) mod migration;

@@ -9,7 +9,7 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use futures::{StreamExt, stream};
 use http::{HeaderValue, StatusCode, header};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::checkpoints::{BackupCheckpoint, BackupRegistry};
 use super::sending::{BackupStream, send};
@@ -17,12 +17,14 @@ use aerodb_api_core::audit::record_action;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::params::QueryParams;
 use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
-use aerodb_api_http::error::Problem;
+use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::panics::{self, of_cluster};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, typed, unbuffered};
 
 const CONTENT_TYPE: &str = "application/vnd.aerodb.backup";
+/// The header in which a client tells the audit log what the backup is for.
+const PURPOSE: &str = "aerodb-backup-purpose";
 
 /// Streams a single-file backup of the cluster at one revision, as written by `aerodb backup
 /// create`. Any node can serve it while clients write; prefer a follower.
@@ -49,6 +51,15 @@ pub(super) async fn stream(
     let resume = params.take("resume");
     let parts = params.take_number("parts", 0, u64::MAX)?.unwrap_or(0);
     params.finish()?;
+    if state.options().is_fork {
+        // Its storage files can still contain the secrets that were deleted from it.
+        let detail = "a fork cannot be backed up or forked again; use its source instead";
+        return Err(Problem::new(Code::Forbidden, detail));
+    }
+    let detail = match request.headers().get(PURPOSE) {
+        Some(purpose) if purpose == "fork" => json!({ "purpose": "fork" }),
+        _ => Value::Null,
+    };
     let open = (state.acquire_stream()?, state.metrics().stream());
     let backup = match resume {
         Some(id) => kept.get(&id)?,
@@ -58,7 +69,7 @@ pub(super) async fn stream(
             let (state, caller, revision) = (state.clone(), caller.clone(), backup.header.revision);
             panics::spawn(async move {
                 let target = revision.to_string();
-                record_action(&state, &caller, "backup_downloaded", &target, Value::Null).await;
+                record_action(&state, &caller, "backup_downloaded", &target, detail).await;
             });
             backup
         }

@@ -58,6 +58,12 @@ pub(crate) struct ConnectArgs {
 }
 
 impl ConnectArgs {
+    /// For a command that takes the cluster's URL in a flag of its own.
+    pub(crate) fn for_url(url: &str, token_file: Option<PathBuf>, ca: Option<PathBuf>) -> Self {
+        let url = url.split(',').map(str::to_owned).collect();
+        Self { url, config: None, token: None, token_file, ca, request_timeout: None }
+    }
+
     /// The client that these flags describe.
     pub(crate) fn client(&self) -> Result<ClusterClient, UserError> {
         ClusterClient::new(self.options(&|name| std::env::var(name).ok())?)

@@ -1,6 +1,7 @@
 //! `aerodb backup create`.
 
 use std::io::Write;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use aerodb_backup_format::{ArchiveReader, ArchiveRecord, ArchiveWriter, Error};
@@ -26,6 +27,16 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// Niceness of the thread that writes the file: a node on the same machine comes first.
 const NICENESS: i32 = 10;
 
+/// What kind of backup to ask for.
+struct BackupRequest<'a> {
+    /// The public keys to encrypt it to, or files that contain them.
+    recipients: &'a [String],
+    /// Whether a node without a quorum may serve it.
+    is_stale: bool,
+    /// For the audit log.
+    purpose: Option<&'static str>,
+}
+
 /// A backup that was written.
 struct WrittenBackup {
     header: BackupHeader,
@@ -40,11 +51,40 @@ pub(super) async fn run(command: BackupCreateCommand, output: CommandOutput) -> 
     let begun_at = Instant::now();
     let target = BackupTarget::of(&command.file, &super::files::now())?;
     let client = command.connect.patient_client()?;
-    let node = choose(&client, target.source_node_id(), output).await;
+    let request =
+        BackupRequest { recipients: &command.recipient, is_stale: command.stale, purpose: None };
+    let (header, summary, bytes) = download(&request, &client, &target, output).await?;
+    note(&client, &header, bytes, output).await;
+    report(&target, &header, &summary, bytes, begun_at.elapsed(), output)?;
+    match (&target.path, command.keep) {
+        (Some(path), Some(keep)) => super::files::keep(path, &header.cluster_id, keep, output),
+        _ => Ok(()),
+    }
+}
+
+/// Downloads a backup for a fork. The cluster does not count it as its latest backup.
+pub(crate) async fn download_for_fork(
+    client: &ClusterClient,
+    file: &Path,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
+    let request = BackupRequest { recipients: &[], is_stale: false, purpose: Some("fork") };
+    download(&request, client, &BackupTarget { path: Some(file.to_owned()) }, output).await?;
+    Ok(())
+}
+
+/// Writes a backup to `target`. Returns its header, its summary and its size in bytes.
+async fn download(
+    request: &BackupRequest<'_>,
+    client: &ClusterClient,
+    target: &BackupTarget,
+    output: CommandOutput,
+) -> anyhow::Result<(BackupHeader, BackupSummary, u64)> {
+    let node = choose(client, target.source_node_id(), output).await;
     let bar = bar(output);
     let mut attempts = 1;
     let done = loop {
-        let error = match attempt(&command, &client, node.as_deref(), &target, &bar).await {
+        let error = match attempt(request, client, node.as_deref(), target, &bar).await {
             Ok(done) => break done,
             Err(error) => error,
         };
@@ -65,16 +105,10 @@ pub(super) async fn run(command: BackupCreateCommand, output: CommandOutput) -> 
     };
     bar.finish_and_clear();
     let WrittenBackup { header, summary, output: file, bytes } = done;
-    target.publish(file).map_err(|error| cannot_write(&target, &error))?;
+    target.publish(file).map_err(|error| cannot_write(target, &error))?;
     // With the directory at its end.
     let written = target.path.as_ref().and_then(|path| std::fs::metadata(path).ok());
-    let bytes = written.map_or(bytes, |file| file.len());
-    note(&client, &header, bytes, output).await;
-    report(&target, &header, &summary, bytes, begun_at.elapsed(), output)?;
-    match (&target.path, command.keep) {
-        (Some(path), Some(keep)) => super::files::keep(path, &header.cluster_id, keep, output),
-        _ => Ok(()),
-    }
+    Ok((header, summary, written.map_or(bytes, |file| file.len())))
 }
 
 /// Tells the cluster of the backup, for the metric of its age. The backup is good without it.
@@ -92,16 +126,20 @@ async fn note(client: &ClusterClient, header: &BackupHeader, bytes: u64, output:
 struct DownloadInterrupted(String);
 
 async fn attempt(
-    command: &BackupCreateCommand,
+    request: &BackupRequest<'_>,
     client: &ClusterClient,
     node: Option<&str>,
     target: &BackupTarget,
     bar: &ProgressBar,
 ) -> anyhow::Result<WrittenBackup> {
-    let recipients = keys::recipients(&command.recipient)?;
+    let recipients = keys::recipients(request.recipients)?;
     let mut begun = target.begun().filter(|begun| begun.is_for(recipients.as_ref()));
-    let call = ApiRequest::get("/admin/backups/stream")
-        .maybe_query("consistency", command.stale.then_some("stale"));
+    let mut call = ApiRequest::get("/admin/backups/stream")
+        .maybe_query("consistency", request.is_stale.then_some("stale"));
+    if let Some(purpose) = request.purpose {
+        // A header, because older nodes refuse unknown parameters.
+        call = call.header("aerodb-backup-purpose", purpose);
+    }
     let response = match &begun {
         None => client.open(&call, node).await?,
         Some(there) => {

@@ -10,7 +10,7 @@ use rand::Rng;
 use serde_json::json;
 
 use super::unpack::{self, UnpackOptions};
-use super::{RestoreCommand, create, keys, owner};
+use super::{KeyArgs, RestoreCommand, create, keys, owner};
 use crate::shared::data_folder;
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
@@ -34,7 +34,22 @@ pub(super) fn run(
     output: CommandOutput,
 ) -> anyhow::Result<()> {
     let begun = Instant::now();
-    let keys = keys::identities(&command.key)?;
+    let dir = command.data_dir()?;
+    let (header, restored) = restore_file(file, &command.key, dir, output, Ok)?;
+    let (source, restored) =
+        (file.display().to_string(), RestoredState { time_ms: header.time_ms, ..restored });
+    RestoreReport { source, dir, begun, header: &header, restored }.print(output)
+}
+
+/// Restores `file` into `dir`. `adapt` can change the state before it becomes a new cluster's.
+pub(super) fn restore_file(
+    file: &Path,
+    key: &KeyArgs,
+    dir: &Path,
+    output: CommandOutput,
+    adapt: impl FnOnce(Engine) -> anyhow::Result<Engine>,
+) -> anyhow::Result<(BackupHeader, RestoredState)> {
+    let keys = keys::identities(key)?;
     let (backup, _) = unpack::open(file)?;
     let header = backup.header().clone();
     if header.encryption() == BackupEncryption::Age && keys.is_none() {
@@ -42,18 +57,15 @@ pub(super) fn run(
             .remedy("specify the secret key file with --key-file")
             .into());
     }
-    let dir = command.data_dir()?;
     let restored = into_data_dir(dir, &file.display().to_string(), |state| {
         unpack::check_room(dir, header.content_bytes)?;
         let bar = create::bar(output);
         let unpacking = UnpackOptions { path: file, keys: keys.as_ref(), state, durable: true };
         let engine = unpacking.run(&bar);
         bar.finish_and_clear();
-        engine
+        adapt(engine?)
     })?;
-    let (source, restored) =
-        (file.display().to_string(), RestoredState { time_ms: header.time_ms, ..restored });
-    RestoreReport { source, dir, begun, header: &header, restored }.print(output)
+    Ok((header, restored))
 }
 
 /// The state of a former cluster in a data folder.

@@ -4,6 +4,7 @@ mod development;
 mod directory;
 mod files;
 mod project;
+mod rehearsal;
 mod session;
 mod single;
 
@@ -43,6 +44,10 @@ pub(crate) enum MigrationCommand {
         /// Check the pending files and report which are atomic, without changing anything
         #[arg(long)]
         dry_run: bool,
+        /// Apply the pending files to a temporary fork of the cluster instead, and report the
+        /// duration and the changed rows. Needs the permission to create backups
+        #[arg(long, conflicts_with = "dry_run")]
+        rehearse: bool,
         #[command(flatten)]
         source: DirectoryArgs,
     },
@@ -92,10 +97,13 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
     let client = connect.query_client(Some(CHECK_TIME))?;
     let session = MigrationSession { client: &client, output };
     match command {
-        MigrationCommand::Up { include_seed, include_all, dry_run, source } => {
+        MigrationCommand::Up { include_seed, include_all, dry_run, rehearse, source } => {
             let mut project = MigrationProject::read(&session, &source.dir).await?;
             if include_seed {
                 project.files.push(read_seed(&source.dir.join("..").join("seed.sql"))?);
+            }
+            if rehearse {
+                return rehearsal::rehearse(project, &session, include_all).await;
             }
             let versions = project.apply(&session, include_all, dry_run).await?;
             report(output, if dry_run { "checked" } else { "applied" }, &versions)

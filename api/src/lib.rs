@@ -20,6 +20,7 @@
 mod budget_errors;
 mod cors;
 mod fast_path;
+mod local_guard;
 mod member_origins;
 mod openapi;
 mod paused;
@@ -41,11 +42,13 @@ pub use aerodb_api_core::access::PageSize;
 pub use aerodb_api_core::caller::KEY_BYTES_MAX;
 pub use aerodb_api_core::postgrest_query::parameters as list_query_parameters;
 pub use aerodb_api_core::state::{
-    ApiOptions, ApiState, NodeInfo, NodeSetting, NodeSettings, SettingSource,
+    ApiOptions, ApiState, LOCAL_VERSION_SUFFIX, LocalKeyRole, LocalKeyVerifier, LocalMode,
+    NodeInfo, NodeSetting, NodeSettings, SettingSource,
 };
 pub use aerodb_api_http::address::IpNetwork;
 pub use aerodb_api_http::error::{Code, Problem};
 pub use aerodb_api_http::https::ClientListener;
+pub use aerodb_api_http::outgoing::OwnFunctions;
 pub use aerodb_api_http::panics::{ContainedPanic, contained_panic};
 pub use aerodb_api_http::path_prefix::is_path_prefix;
 pub use aerodb_telemetry as telemetry;

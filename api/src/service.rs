@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use axum::Router;
 use axum::extract::Request;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use futures::FutureExt;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use tower::ServiceExt;
@@ -17,6 +17,7 @@ use tower::ServiceExt;
 use crate::budget_errors;
 use crate::cors;
 use crate::fast_path::FastPath;
+use crate::local_guard;
 use crate::member_origins::MemberOrigins;
 use crate::request_record::{AnsweredRequest, HEALTH, known_method, record_of};
 use aerodb_api_core::state::NodeInfo;
@@ -157,6 +158,11 @@ impl ApiService {
 
     /// Hands a request to the fast path or the router.
     async fn route(&self, request: Request) -> Response {
+        if let Some(mode) = &self.front.options().local_mode
+            && let Err(refusal) = local_guard::check_request(mode, &request)
+        {
+            return refusal.into_response();
+        }
         if is_preflight(&request)
             && MemberOrigins::page_of(request.headers(), &self.front).is_some()
         {

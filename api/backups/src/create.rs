@@ -118,7 +118,7 @@ impl BackupMaker<'_> {
             id: index.to_string(),
             cluster_id: checkpoint.contents.cluster_id.clone(),
             node_id: self.state.node_id(),
-            version: self.state.options().version.clone(),
+            version: self.state.options().backup_version(),
             revision: meta.revision,
             time_ms: meta.last_clock_ms(),
             feature_level: meta.level_in_force(),

@@ -100,7 +100,8 @@ pub(super) struct ReadyVersion {
 /// Has this node call functions, which reach its API through `api`.
 pub fn start(state: &ApiState, api: LocalApi) {
     let node = state.service::<FunctionHost>();
-    let outgoing = OutgoingClient::new(&state.options().private_networks);
+    let own = state.options().local_mode.as_ref().map(|mode| mode.own_functions);
+    let outgoing = OutgoingClient::new(&state.options().private_networks).with_own_functions(own);
     *node.serving.lock() = Some(HostServices { api, threads: Handle::current(), outgoing });
     match Metrics::new(state.front().registry()) {
         Ok(metrics) => node.activity.measure(metrics),

@@ -91,12 +91,43 @@ pub enum OutgoingError {
     Http(#[from] hyper::Error),
 }
 
+/// The functions of a local development node, which projects for the Supabase CLI address as its
+/// containers would.
+#[derive(Clone, Copy, Debug)]
+pub struct OwnFunctions {
+    /// Where the node listens.
+    pub address: SocketAddr,
+    /// The port that the project expects, which can differ.
+    pub configured_port: u16,
+}
+
+impl OwnFunctions {
+    /// The host as seen from a container, and from the host itself.
+    const HOSTS: [&str; 4] = ["host.docker.internal", "172.17.0.1", "localhost", "127.0.0.1"];
+    /// The port of Supabase's API gateway within the containers' network.
+    const GATEWAY_PORT: u16 = 8_000;
+
+    fn contains(self, uri: &Uri) -> bool {
+        let (Some(host), Some(port)) = (uri.host(), uri.port_u16()) else { return false };
+        let is_gateway = ["kong", "api.supabase.internal"].contains(&host)
+            || (host.starts_with("supabase_kong_") && !host.contains('.'));
+        let is_own = if is_gateway {
+            port == Self::GATEWAY_PORT
+        } else {
+            Self::HOSTS.contains(&host)
+                && [self.address.port(), self.configured_port].contains(&port)
+        };
+        is_own && uri.scheme_str() == Some("http") && uri.path().starts_with("/functions/v1/")
+    }
+}
+
 /// Sends requests to others. Cheap to clone.
 #[derive(Clone)]
 pub struct OutgoingClient {
     network: Arc<dyn OutgoingNetwork>,
     /// Private addresses that may be reached.
     opened: Arc<[IpNetwork]>,
+    own_functions: Option<OwnFunctions>,
     tls: Arc<OnceLock<Arc<ClientConfig>>>,
 }
 
@@ -107,7 +138,17 @@ impl OutgoingClient {
     }
 
     pub(crate) fn over(network: Arc<dyn OutgoingNetwork>, opened: &[IpNetwork]) -> Self {
-        Self { network, opened: opened.into(), tls: Arc::default() }
+        Self { network, opened: opened.into(), own_functions: None, tls: Arc::default() }
+    }
+
+    /// Also reaches the node's own functions, but none of its other routes.
+    #[must_use]
+    pub fn with_own_functions(self, own_functions: Option<OwnFunctions>) -> Self {
+        Self { own_functions, ..self }
+    }
+
+    fn find_own_address(&self, uri: &Uri) -> Option<SocketAddr> {
+        self.own_functions.filter(|own| own.contains(uri)).map(|own| own.address)
     }
 
     /// Sends `request` and waits for the head of its answer.
@@ -123,10 +164,11 @@ impl OutgoingClient {
         let connecting = timeout(CONNECT_TIME_MAX, self.connect(&uri)).await;
         let connection = connecting
             .unwrap_or_else(|_| Err(OutgoingError::Connect(io::ErrorKind::TimedOut.into())))?;
+        let own = self.find_own_address(&uri).map(|address| address.to_string());
         let host = uri
             .authority()
             .map(|authority| authority.as_str().rsplit('@').next().unwrap_or_default());
-        if let Some(Ok(host)) = host.map(HeaderValue::from_str) {
+        if let Some(Ok(host)) = own.as_deref().or(host).map(HeaderValue::from_str) {
             request.headers_mut().insert(HOST, host);
         }
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
@@ -140,6 +182,9 @@ impl OutgoingClient {
     }
 
     async fn connect(&self, uri: &Uri) -> Result<Box<dyn OutgoingConnection>, OutgoingError> {
+        if let Some(address) = self.find_own_address(uri) {
+            return self.network.connect(address).await.map_err(OutgoingError::Connect);
+        }
         let is_secure = match uri.scheme_str() {
             Some("https") => true,
             Some("http") => false,
@@ -335,6 +380,23 @@ mod tests {
                 .contains("cannot resolve")
         );
         assert!(ask(&[], &[], "ftp://name.example/").await.0.unwrap_err().contains("http://"));
+    }
+
+    #[test]
+    fn own_functions_are_no_other_route_port_or_host() {
+        let own =
+            OwnFunctions { address: "127.0.0.1:4000".parse().unwrap(), configured_port: 54_321 };
+        for (url, expected) in [
+            ("http://host.docker.internal:54321/functions/v1/a", true),
+            ("http://127.0.0.1:4000/functions/v1/a/b?c", true),
+            ("http://supabase_kong_app:8000/functions/v1/a", true),
+            ("http://127.0.0.1:4000/admin/sql", false),
+            ("http://127.0.0.1:8000/functions/v1/a", false),
+            ("http://supabase_kong_app.example:8000/functions/v1/a", false),
+            ("http://app.example:54321/functions/v1/a", false),
+        ] {
+            assert_eq!(own.contains(&url.parse().unwrap()), expected, "{url}");
+        }
     }
 
     #[test]

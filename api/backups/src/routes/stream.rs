@@ -128,7 +128,7 @@ async fn begin(
         id,
         cluster_id: checkpoint.contents.cluster_id.clone(),
         node_id: state.handle().node_id(),
-        version: state.options().version.clone(),
+        version: state.options().backup_version(),
         revision: meta.revision,
         time_ms: checkpoint.time_ms,
         feature_level: meta.level_in_force(),

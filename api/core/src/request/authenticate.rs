@@ -160,12 +160,18 @@ pub fn key_holder(state: &ApiState, secret: &str) -> Result<Caller, Problem> {
     if let Some(grant) = find_local_grant(state, &id) {
         return Caller::authorized(Arc::new(grant.identify(state, &view)?), RouteAccess::OPEN);
     }
-    let identity = match view.has_api_key(&id)? {
-        true => proto::Caller { key_id: id, ..Default::default() },
-        false => proto::Caller { client_key_id: id, ..Default::default() },
+    let identity = match find_local_caller(state, secret) {
+        Some(identity) => identity,
+        None if view.has_api_key(&id)? => proto::Caller { key_id: id, ..Default::default() },
+        None => proto::Caller { client_key_id: id, ..Default::default() },
     };
     let known = Identity::of(identity, None, &view, state.clock())?;
     Caller::authorized(Arc::new(known), RouteAccess::OPEN)
+}
+
+/// The caller behind a well-known key, which only a node in local mode accepts.
+fn find_local_caller(state: &ApiState, secret: &str) -> Option<proto::Caller> {
+    state.options().local_mode.as_ref()?.find_caller(secret)
 }
 
 /// Verifies any key or token, and returns its holder. It is not recorded as the caller.
@@ -176,6 +182,9 @@ pub async fn credential_holder(state: &ApiState, secret: &str) -> Result<Caller,
 
 /// Resolves `secret` to an identity.
 async fn identify(state: &ApiState, secret: &str, local: &StateView) -> Result<Identity, Problem> {
+    if let Some(identity) = find_local_caller(state, secret) {
+        return Identity::of(identity, None, local, state.clock());
+    }
     let token = state.read_token(secret).await?;
     let issuer = match &token {
         Some(VerifiedToken::Own(claims)) => claims.invocation_node,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use aerodb_telemetry::Telemetry;
 use aerodb_wasm::Options as FunctionOptions;
 
-use super::NodeSettings;
+use super::{LOCAL_VERSION_SUFFIX, LocalMode, NodeSettings};
 use aerodb_api_http::address::IpNetwork;
 
 /// API settings and limits. The defaults suit a node with a few gigabytes of memory.
@@ -89,6 +89,8 @@ pub struct ApiOptions {
     pub backup_prover: Option<(PathBuf, Vec<String>)>,
     /// Private IP ranges that functions can connect to.
     pub private_networks: Vec<IpNetwork>,
+    /// Set for a local development node.
+    pub local_mode: Option<LocalMode>,
     /// The maximum history retention of a collection, in seconds.
     pub history_seconds_max: u64,
     /// How long unreferenced file content is kept.
@@ -101,6 +103,14 @@ pub struct ApiOptions {
     pub telemetry: Telemetry,
     /// The node's startup settings, for display.
     pub node_settings: NodeSettings,
+}
+
+impl ApiOptions {
+    /// The version in the header of this node's backups.
+    pub fn backup_version(&self) -> String {
+        let suffix = if self.local_mode.is_some() { LOCAL_VERSION_SUFFIX } else { "" };
+        format!("{}{suffix}", self.version)
+    }
 }
 
 impl Default for ApiOptions {
@@ -139,6 +149,7 @@ impl Default for ApiOptions {
             functions: None,
             backup_prover: None,
             private_networks: Vec::new(),
+            local_mode: None,
             history_seconds_max: 366 * 86_400,
             unused_content: Duration::from_secs(60),
             is_fork: false,

@@ -8,16 +8,17 @@ use clap::{Arg, Args, Command, CommandFactory, FromArgMatches, Parser, Subcomman
 use crate::server::{self, ServerArguments, logs, panics, quickstart, supervisor};
 use crate::shared::client::Error;
 use crate::shared::dev_project::DevProject;
-use crate::shared::exit::{self, Exit};
+use crate::shared::exit::{self, Exit, UserError};
+use crate::shared::local_node::LOCAL_NODE_COMMAND;
 use crate::shared::node_config::LogFormat;
 use crate::shared::output::{self, CommandOutput, OutputFormat};
 use crate::shared::{os, version};
 use crate::tools::commands::{
-    admin, api_key, audit, bulk, cert, cluster, collection, dashboard, explain, function, index,
-    job, logs as node_logs, policy, project, query, rate_limit, snapshot, sql, sql_migration,
-    transaction, types,
+    admin, api_key, audit, bulk, cert, cluster, collection, dashboard, db, explain, function,
+    index, job, logs as node_logs, policy, project, query, rate_limit, snapshot, sql,
+    sql_migration, transaction, types,
 };
-use crate::tools::{backup, bench, export, fork, import, mcp, migration};
+use crate::tools::{backup, bench, export, fork, import, local, mcp, migration};
 
 /// AeroDB: a replicated document database with auth, REST, storage, functions and realtime
 #[derive(Debug, Parser)]
@@ -74,6 +75,17 @@ struct GlobalArgs {
 
 #[derive(Debug, Subcommand)]
 enum AerodbCommand {
+    /// Run the Supabase project in this repository, with Supabase's local URL and keys
+    Start(local::StartCommand),
+    /// Stop the project that `aerodb start` runs
+    Stop(local::StopCommand),
+    /// Show the URLs and keys of the project that `aerodb start` runs
+    Status(local::StatusCommand),
+    /// Preview and apply a Supabase project's migrations, configuration and functions to a cluster
+    Deploy(project::DeployCommand),
+    /// Run the node of a local project (used internally by `aerodb start`)
+    #[command(name = LOCAL_NODE_COMMAND, hide = true)]
+    LocalNode,
     /// Start a three-node cluster with sample data in the background
     Quickstart(quickstart::QuickstartCommand),
     /// Create a project directory
@@ -120,6 +132,9 @@ enum AerodbCommand {
     /// Apply a directory of SQL migrations, and resume or revert one that failed
     #[command(subcommand)]
     Migration(sql_migration::MigrationCommand),
+    /// Reset the local database
+    #[command(subcommand)]
+    Db(db::DbCommand),
     /// Generate type definitions from collection schemas and SQL definitions
     #[command(subcommand)]
     Types(types::TypesCommand),
@@ -188,7 +203,10 @@ pub(crate) fn main() -> ExitCode {
     let cli = AerodbCli::from_arg_matches(&matches)
         .unwrap_or_else(|error| output::exit_with_usage(&error));
     let output = CommandOutput::new(cli.global.output);
-    let is_node = matches!(cli.command, AerodbCommand::Server(_) | AerodbCommand::Dev(_));
+    let is_node = matches!(
+        cli.command,
+        AerodbCommand::Server(_) | AerodbCommand::Dev(_) | AerodbCommand::LocalNode
+    );
     let arguments = match matches.subcommand() {
         Some((_, matches)) if is_node => {
             ServerArguments::new(AerodbCli::server_arguments(), matches)
@@ -211,6 +229,9 @@ pub(crate) fn main() -> ExitCode {
 
 fn run(cli: AerodbCli, arguments: &ServerArguments, output: CommandOutput) -> anyhow::Result<()> {
     let GlobalArgs { log, log_format, .. } = cli.global;
+    if output.is_env() && !matches!(cli.command, AerodbCommand::Status(_)) {
+        return Err(UserError::usage("only `aerodb status` supports --output env").into());
+    }
     match cli.command {
         // A node uses all the cores there are, and starts its own logging once its configuration is
         // read.
@@ -220,6 +241,24 @@ fn run(cli: AerodbCli, arguments: &ServerArguments, output: CommandOutput) -> an
         AerodbCommand::Dev(command) if command.fork.from.is_some() => {
             let origins = command.cors_origins.unwrap_or_default();
             on_one_core(fork::serve(&command.fork, command.http_port, &origins, output))
+        }
+        AerodbCommand::LocalNode => on_all_cores(server::run_local_node(output)),
+        // These run their node as a child process, which gets the log settings.
+        AerodbCommand::Start(command) => {
+            panics::exit_on_panic();
+            on_one_core(local::start(command, log, log_format, output))
+        }
+        AerodbCommand::Dev(command) if command.ephemeral => {
+            panics::exit_on_panic();
+            let options = local::LocalOptions {
+                skips_seed: command.no_seed,
+                origins: command.cors_origins.unwrap_or_default(),
+                private_networks: command.private_networks.unwrap_or_default(),
+                log,
+                log_format,
+                ..local::LocalOptions::default()
+            };
+            on_one_core(local::run_ephemeral(command.project, options, output))
         }
         AerodbCommand::Dev(command) => {
             let opened = command.open_project()?;
@@ -258,6 +297,9 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
         AerodbCommand::Cluster(ClusterCommand::Client(command)) => {
             on_one_core(cluster::run(command, output))
         }
+        AerodbCommand::Stop(command) => on_one_core(local::stop(command, output)),
+        AerodbCommand::Status(command) => on_one_core(local::status(command, output)),
+        AerodbCommand::Deploy(command) => on_one_core(project::deploy(command, output)),
         AerodbCommand::Quickstart(command) => on_one_core(quickstart::run(command, output)),
         AerodbCommand::Dashboard(command) => on_one_core(dashboard::run(command, output)),
         AerodbCommand::Cert(command) => cert::run(command, output),
@@ -274,6 +316,7 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
         AerodbCommand::Transaction(command) => on_one_core(transaction::run(command, output)),
         AerodbCommand::Sql(command) => on_one_core(sql::run(command, output)),
         AerodbCommand::Migration(command) => on_one_core(sql_migration::run(command, output)),
+        AerodbCommand::Db(command) => on_one_core(db::run(command, output)),
         AerodbCommand::Types(command) => on_one_core(types::run(command, output)),
         AerodbCommand::Mcp(command) => on_one_core(mcp::run(command)),
         AerodbCommand::Admin(command) => on_one_core(admin::run(command, output)),
@@ -296,7 +339,10 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
             Ok(output.line(String::from_utf8_lossy(&script).trim_end())?)
         }
         AerodbCommand::Version => version::run(output),
-        AerodbCommand::Server(_) | AerodbCommand::Dev(_) => {
+        AerodbCommand::Server(_)
+        | AerodbCommand::Dev(_)
+        | AerodbCommand::Start(_)
+        | AerodbCommand::LocalNode => {
             anyhow::bail!("a server command cannot run as a client command")
         }
     }

@@ -32,6 +32,9 @@ pub(crate) struct ServerConfig {
     /// A node of a cluster, or one on its own.
     #[serde(skip)]
     pub(crate) mode: NodeMode,
+    /// Set for the node of `aerodb start`. No flag, variable or file of `aerodb server` sets it.
+    #[serde(skip)]
+    pub(crate) local_mode: Option<aerodb_api::LocalMode>,
     /// The number of this node in its cluster; 0: the data folder knows it, or the node joins and
     /// gets it from the cluster.
     #[serde(skip_serializing_if = "is_zero")]
@@ -231,6 +234,7 @@ fn fill(layer: ConfigLayer) -> Result<ServerConfig, UserError> {
     let advertise_http = advertise_http.unwrap_or_else(|| http_addr.to_string());
     Ok(ServerConfig {
         mode: NodeMode::Server,
+        local_mode: None,
         node_id,
         data_dir,
         http_addr,

@@ -9,6 +9,7 @@ mod disk_full;
 mod freed_memory;
 mod isolation;
 mod limits;
+mod local;
 pub(crate) mod logs;
 mod machine_memory;
 mod manual;
@@ -32,12 +33,11 @@ use clap::Args;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use config::{NodeMode, ServerConfig};
+pub(crate) use local::run_local_node;
 pub(crate) use settings::ServerArguments;
 
 use crate::shared::data_folder;
-use crate::shared::dev_project::{
-    DevProject, PROJECT_DATA_DIR, check_project_directory, load_service_key,
-};
+use crate::shared::dev_project::{DevProject, PROJECT_DATA_DIR, ProjectLayout, load_service_key};
 use crate::shared::exit::UserError;
 use crate::shared::fork::ForkArgs;
 use crate::shared::node_config::{ConfigLayer, LogFormat};
@@ -69,7 +69,14 @@ pub(crate) struct ServerCommand {
 pub(crate) struct DevCommand {
     /// Project directory to apply at the start and after each change
     #[arg(long, value_name = "DIR")]
-    project: Option<PathBuf>,
+    pub(crate) project: Option<PathBuf>,
+    /// Run a throwaway node for tests on a free port, and print its settings as JSON [default
+    /// project: supabase, if it exists]
+    #[arg(long, conflicts_with_all = ["delete", "yes", "data_dir", "http_port", "peer_port", "from"])]
+    pub(crate) ephemeral: bool,
+    /// Do not run the project's seed files
+    #[arg(long, requires = "ephemeral")]
+    pub(crate) no_seed: bool,
     /// Delete resources that are not defined in the project directory, including their data
     #[arg(long, requires = "project")]
     delete: bool,
@@ -90,7 +97,7 @@ pub(crate) struct DevCommand {
     pub(crate) cors_origins: Option<Vec<String>>,
     /// Private networks that functions may connect to, such as 10.1.0.0/16 [default: none]
     #[arg(long, env = "AERODB_PRIVATE_NETWORKS", value_name = "RANGE", value_delimiter = ',')]
-    private_networks: Option<Vec<String>>,
+    pub(crate) private_networks: Option<Vec<String>>,
     #[command(flatten)]
     pub(crate) fork: ForkArgs,
 }
@@ -104,11 +111,12 @@ impl DevCommand {
     /// The project to apply, if there is one. Creates the service key of a new data directory.
     pub(crate) fn open_project(&self) -> Result<Option<DevProject>, UserError> {
         let Some(directory) = self.project.clone() else { return Ok(None) };
-        check_project_directory(&directory)?;
+        let layout = ProjectLayout::detect(&directory)?;
         let given = std::env::var("AERODB_SERVICE_KEY").ok();
         let (key, key_file) = load_service_key(&self.choose_data_dir(), given.as_deref())?;
         Ok(Some(DevProject {
             directory,
+            layout,
             url: format!("http://127.0.0.1:{}", self.http_port),
             key,
             key_file,
@@ -148,17 +156,9 @@ pub(crate) async fn dev(
     let layer = ConfigLayer {
         log: choose_dev_log(log, project.is_some(), logs::is_terminal()),
         log_format,
-        node_id: Some(1),
-        data_dir: Some(command.choose_data_dir()),
-        http_addr: Some(format!("127.0.0.1:{}", command.http_port)),
-        peer_addr: Some(format!("127.0.0.1:{}", command.peer_port)),
-        peers: Some(
-            format!("1=127.0.0.1:{}", command.peer_port).parse().map_err(anyhow::Error::msg)?,
-        ),
-        insecure: Some(true),
-        cors_origins: command.cors_origins,
-        private_networks: command.private_networks,
-        ..ConfigLayer::default()
+        cors_origins: command.cors_origins.clone(),
+        private_networks: command.private_networks.clone(),
+        ..build_single_node_layer(command.choose_data_dir(), command.http_port, command.peer_port)?
     };
     let read_variable = |name: &str| match &project {
         Some(project) if name == "AERODB_SERVICE_KEY" => Some(project.key.expose().to_owned()),
@@ -168,6 +168,23 @@ pub(crate) async fn dev(
     let settings = settings::of_node(&config, arguments, None)?;
     start(ServerConfig { mode: NodeMode::Dev, ..config }, settings, project.map(|it| it.ready))
         .await
+}
+
+/// The configuration of a node that is its own cluster, on the loopback interface.
+fn build_single_node_layer(
+    data_dir: PathBuf,
+    http_port: u16,
+    peer_port: u16,
+) -> anyhow::Result<ConfigLayer> {
+    Ok(ConfigLayer {
+        node_id: Some(1),
+        data_dir: Some(data_dir),
+        http_addr: Some(format!("127.0.0.1:{http_port}")),
+        peer_addr: Some(format!("127.0.0.1:{peer_port}")),
+        peers: Some(format!("1=127.0.0.1:{peer_port}").parse().map_err(anyhow::Error::msg)?),
+        insecure: Some(true),
+        ..ConfigLayer::default()
+    })
 }
 
 /// The log filter of `aerodb dev`; `None` is the default of all nodes. On a terminal, informational
@@ -185,6 +202,7 @@ async fn start(
     // Before anything in the folder is touched: another node may run on it.
     let _lock = data_folder::lock(&config.data_dir)?;
     isolation::isolate_fork(&config.data_dir)?;
+    local::check_data_dir(&config)?;
     let opened = RecordLog::open(&config.data_dir.join("records"), RecordLimits::default());
     let records = opened.as_ref().cloned().unwrap_or_default();
     let log_level =

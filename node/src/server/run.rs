@@ -327,7 +327,12 @@ fn api_options(config: &ServerConfig) -> ApiOptions {
         body_bytes_max: config.limits.body_bytes_max as usize,
         download_bytes_max: (super::machine_memory::bytes() / 4) as usize,
         slow_request: Duration::from_millis(config.limits.slow_request_ms),
-        cors_origins: config.cors_origins.clone(),
+        // In local mode, requests from other origins are refused before CORS applies.
+        cors_origins: match config.local_mode {
+            Some(_) => vec!["*".to_owned()],
+            None => config.cors_origins.clone(),
+        },
+        local_mode: config.local_mode.clone(),
         https: config.acme.is_some() || config.https_cert.is_some(),
         // They have been checked, as private_networks have.
         trusted_proxies: config
@@ -415,6 +420,11 @@ async fn announce(
         event = "node_started", node = handle.node_id(), url, data = %config.data_dir.display(), version = version::LINE.as_str(),
         "ready to serve requests"
     );
+    // The parent process sets up a local node, and prints its banner.
+    if let (Some(_), Some(ready)) = (&config.local_mode, &project_ready) {
+        ready.cancel();
+        return;
+    }
     if let Some(configured) = &config.service_key {
         warn_of_revoked_key(&handle, configured.expose()).await;
     }

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use aerodb_api::{IpNetwork, KEY_BYTES_MAX, is_path_prefix};
+use aerodb_api::{IpNetwork, KEY_BYTES_MAX, LocalKeyVerifier, is_path_prefix};
 
 use super::config::{NodeMode, ServerConfig};
 use super::limits::Limits;
 use crate::server::logs;
 use crate::shared::exit::UserError;
+use crate::shared::local_keys::LocalKeys;
 use crate::shared::{address, secret};
 
 /// Service keys shorter than this can be guessed: they are taken, with a warning.
@@ -429,6 +430,11 @@ fn check_service_key(config: &ServerConfig) -> Result<(), UserError> {
         return Err(UserError::usage("invalid service key")
             .why("a key must contain only printable ASCII characters and no spaces")
             .remedy("omit the service key on the first start to have one generated"));
+    }
+    if LocalKeys::new(None).find_role(key.expose()).is_some() {
+        return Err(UserError::usage("the service key is a local key of the Supabase CLI")
+            .why("that key is public, so anyone could take over the cluster")
+            .remedy("use a random key, or run `aerodb start` for local development"));
     }
     if key.expose().len() > KEY_BYTES_MAX {
         return Err(UserError::usage(format!(

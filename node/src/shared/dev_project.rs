@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::shared::exit::UserError;
 use crate::shared::keys::random_service_key;
+use crate::shared::local_node::SUPABASE_DIRECTORY;
 use crate::shared::secret::Secret;
 
 /// The file that identifies a project directory.
@@ -25,6 +26,7 @@ const LOG_DIR: &str = "log";
 #[derive(Clone, Debug)]
 pub(crate) struct DevProject {
     pub(crate) directory: PathBuf,
+    pub(crate) layout: ProjectLayout,
     pub(crate) url: String,
     pub(crate) key: Secret,
     /// Where the key is stored. `None` if it comes from the environment.
@@ -37,14 +39,29 @@ pub(crate) struct DevProject {
     pub(crate) ready: CancellationToken,
 }
 
-/// Fails unless `directory` is a project directory.
-pub(crate) fn check_project_directory(directory: &Path) -> Result<(), UserError> {
-    if directory.join(PROJECT_MARKER).is_file() {
-        return Ok(());
+/// How the files of a project directory are arranged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProjectLayout {
+    /// As `aerodb init` and `aerodb project pull` write them.
+    Native,
+    /// As the Supabase CLI expects them. Unrelated files are ignored.
+    Supabase,
+}
+
+impl ProjectLayout {
+    /// Fails unless `directory` is a project directory.
+    pub(crate) fn detect(directory: &Path) -> Result<Self, UserError> {
+        if directory.join(PROJECT_MARKER).is_file() {
+            return Ok(Self::Native);
+        }
+        let is_named = directory.canonicalize().is_ok_and(|it| it.ends_with(SUPABASE_DIRECTORY));
+        if (is_named && directory.is_dir()) || directory.join("config.toml").is_file() {
+            return Ok(Self::Supabase);
+        }
+        Err(UserError::usage(format!("{} is not a project directory", directory.display()))
+            .why(format!("it has no {PROJECT_MARKER} and no config.toml"))
+            .remedy("specify another directory, or create a project with `aerodb init`"))
     }
-    Err(UserError::usage(format!("{} is not a project directory", directory.display()))
-        .why(format!("it has no {PROJECT_MARKER}"))
-        .remedy("specify another directory, or create a project with `aerodb init`"))
 }
 
 /// Returns the service key of `data_dir`, and the file that holds it. A `given` key is never

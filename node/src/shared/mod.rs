@@ -9,6 +9,8 @@ pub(crate) mod dev_project;
 pub(crate) mod exit;
 pub(crate) mod fork;
 pub(crate) mod keys;
+pub(crate) mod local_keys;
+pub(crate) mod local_node;
 pub(crate) mod node_config;
 pub(crate) mod os;
 pub(crate) mod output;

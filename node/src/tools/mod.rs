@@ -8,6 +8,7 @@ mod env_file;
 pub(crate) mod export;
 pub(crate) mod fork;
 pub(crate) mod import;
+pub(crate) mod local;
 pub(crate) mod mcp;
 pub(crate) mod migration;
 mod postgres_rules;

@@ -7,6 +7,7 @@ use clap::Args;
 
 use super::{ClusterClient, LocalSettings, Options, REFUSED_PATIENCE, TrustedCas};
 use crate::shared::exit::UserError;
+use crate::shared::local_node::{RunningProject, StateDirectory, find_supabase_directory};
 use crate::shared::secret::Secret;
 use crate::shared::units;
 
@@ -33,8 +34,8 @@ const QUERY_WAIT: Duration = Duration::from_secs(15);
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct ConnectArgs {
-    /// URL of a cluster node. Specify several URLs for failover [default: this machine's node, or
-    /// local ports 7400 to 7403]
+    /// URL of a cluster node. Specify several URLs for failover [default: the node of `aerodb
+    /// start` in this project, this machine's node, or local ports 7400 to 7403]
     #[arg(long, env = "AERODB_URL", value_name = "URL", value_delimiter = ',')]
     pub(crate) url: Vec<String>,
     /// Configuration file of the local node. Provides the node's URL and CA certificate, and also
@@ -108,15 +109,20 @@ impl ConnectArgs {
     ) -> Result<Options, UserError> {
         let given: Vec<&str> =
             self.url.iter().map(|url| url.trim()).filter(|url| !url.is_empty()).collect();
+        let started = self.find_started_project();
         let settings = match &self.config {
             Some(file) => Some(LocalSettings::read(file)?),
-            None if given.is_empty() => LocalSettings::installed()?,
+            None if given.is_empty() && started.is_none() => LocalSettings::installed()?,
             None => None,
         };
         let token = self.token(env)?;
-        let found = match settings {
-            Some(settings) if given.is_empty() => self.of_this_machine(&settings, token)?,
-            settings => {
+        let found = match (started, settings) {
+            (Some(RunningProject { url, service_key, .. }), _) => {
+                let token = token.unwrap_or_else(|| Secret::new(&service_key));
+                Options::plain(vec![url], Some(token), TIMEOUT)
+            }
+            (None, Some(settings)) if given.is_empty() => self.of_this_machine(&settings, token)?,
+            (None, settings) => {
                 let list = if given.is_empty() { &URLS_DEFAULT[..] } else { &given[..] };
                 let urls: Vec<_> =
                     list.iter().map(|url| base_url(url)).collect::<Result<_, _>>()?;
@@ -142,6 +148,18 @@ impl ConnectArgs {
                 .max(self.request_timeout.unwrap_or_default()),
             refused_timeout: self.request_timeout.unwrap_or(REFUSED_PATIENCE),
         })
+    }
+
+    /// Whether a flag or a variable names the cluster.
+    pub(crate) fn names_cluster(&self) -> bool {
+        self.config.is_some() || self.url.iter().any(|url| !url.trim().is_empty())
+    }
+
+    fn find_started_project(&self) -> Option<RunningProject> {
+        if self.names_cluster() {
+            return None;
+        }
+        StateDirectory::of(&find_supabase_directory()?).read_running()
     }
 
     /// The node that `settings` describe. Its service key is for that node only; with another key

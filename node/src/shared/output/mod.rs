@@ -24,18 +24,31 @@ pub(crate) enum OutputFormat {
     Table,
     /// JSON for scripts.
     Json,
+    /// Variable assignments, for `aerodb status` only.
+    Env,
 }
 
 /// Where commands put their results.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CommandOutput {
     format: OutputFormat,
+    can_prompt: bool,
 }
 
 impl CommandOutput {
     /// Output in one form.
     pub(crate) fn new(format: OutputFormat) -> Self {
-        Self { format }
+        Self { format, can_prompt: true }
+    }
+
+    /// Output for work that must not block: every question counts as declined.
+    pub(crate) fn without_prompts(self) -> Self {
+        Self { can_prompt: false, ..self }
+    }
+
+    /// Whether the result is wanted as variable assignments.
+    pub(crate) fn is_env(self) -> bool {
+        self.format == OutputFormat::Env
     }
 
     /// Whether a program reads the result.
@@ -121,7 +134,7 @@ impl CommandOutput {
 
     /// Asks a question that is answered by yes or no. Without a terminal the answer is no.
     pub(crate) fn confirm(self, question: &str) -> io::Result<bool> {
-        if !io::stdin().is_terminal() {
+        if !self.can_prompt || !io::stdin().is_terminal() {
             return Ok(false);
         }
         // Standard error must not stay locked: a node in this process logs to it.

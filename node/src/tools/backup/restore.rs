@@ -34,6 +34,7 @@ pub(super) fn run(
     output: CommandOutput,
 ) -> anyhow::Result<()> {
     let begun = Instant::now();
+    refuse_local_backup(unpack::open(file)?.0.header())?;
     let dir = command.data_dir()?;
     let (header, restored) = restore_file(file, &command.key, dir, output, Ok)?;
     let (source, restored) =
@@ -66,6 +67,18 @@ pub(super) fn restore_file(
         adapt(engine?)
     })?;
     Ok((header, restored))
+}
+
+/// Seed data, such as users with known passwords, must not reach a cluster.
+pub(super) fn refuse_local_backup(header: &BackupHeader) -> Result<(), UserError> {
+    if header.version.ends_with(aerodb_api::LOCAL_VERSION_SUFFIX) {
+        return Err(UserError::usage("cannot restore a backup of a local development node")
+            .why("it has seed data and development settings, which must not reach a cluster")
+            .remedy(
+                "deploy the project with `aerodb deploy`, and copy rows with `aerodb export`",
+            ));
+    }
+    Ok(())
 }
 
 /// The state of a former cluster in a data folder.

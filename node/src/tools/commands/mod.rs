@@ -8,6 +8,7 @@ pub(crate) mod cert;
 pub(crate) mod cluster;
 pub(crate) mod collection;
 pub(crate) mod dashboard;
+pub(crate) mod db;
 pub(crate) mod explain;
 pub(crate) mod function;
 pub(crate) mod index;

@@ -1,5 +1,6 @@
 //! `aerodb migration up | status | resume | revert | mark`.
 
+mod deployment;
 mod development;
 mod directory;
 mod files;
@@ -13,10 +14,9 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+pub(super) use self::deployment::{deploy_migrations, preview_migrations};
 pub(super) use self::development::DevMigrator;
-use self::files::{
-    FileState, MigrationFile, MigrationStatus, UNKNOWN_HISTORY, compare_files, read_seed,
-};
+use self::files::{FileState, MigrationFile, MigrationStatus, UNKNOWN_HISTORY, compare_files};
 use self::project::MigrationProject;
 use self::session::MigrationSession;
 pub(crate) use self::single::CheckedMigration;
@@ -34,7 +34,7 @@ const CHECK_TIME: std::time::Duration = std::time::Duration::from_secs(600);
 pub(crate) enum MigrationCommand {
     /// Check all pending migration files, take a snapshot, and apply them in order
     Up {
-        /// Also apply seed.sql, from the parent of the directory, unless it was applied before
+        /// Also apply the seed files that have not run, and create the buckets of config.toml
         #[arg(long)]
         include_seed: bool,
         /// Also apply files that are older than an applied one, or that the source of `aerodb move`
@@ -100,7 +100,7 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
         MigrationCommand::Up { include_seed, include_all, dry_run, rehearse, source } => {
             let mut project = MigrationProject::read(&session, &source.dir).await?;
             if include_seed {
-                project.files.push(read_seed(&source.dir.join("..").join("seed.sql"))?);
+                project.include_seeds(output)?;
             }
             if rehearse {
                 return rehearsal::rehearse(project, &session, include_all).await;

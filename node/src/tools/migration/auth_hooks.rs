@@ -19,13 +19,15 @@ const SUPPORTED_HOOKS: [&str; 6] = [
     "send_sms",
 ];
 const UNSUPPORTED: &str = "this hook is not supported, so its checks do not apply";
-/// The hosts at which a local Supabase project reaches its own Edge Functions.
-const LOCAL_HOSTS: [&str; 4] = ["host.docker.internal", "localhost", "127.0.0.1", "kong"];
 
 /// The enabled hooks, in which the URL of one of the project's `functions` is replaced by its name.
 pub(super) fn list_hooks(config: &SupabaseConfig, functions: &[&str]) -> Vec<HookConfig> {
-    let translate =
-        |hook: &HookConfig| HookConfig { uri: translate_uri(&hook.uri, functions), ..hook.clone() };
+    let translate = |hook: &HookConfig| match hook.find_function_name() {
+        Some(name) if functions.contains(&name.as_str()) => {
+            HookConfig { uri: format!("function:{name}"), ..hook.clone() }
+        }
+        _ => hook.clone(),
+    };
     config.hooks.iter().map(translate).collect()
 }
 
@@ -39,17 +41,6 @@ pub(super) fn revise_notes(hooks: &[HookConfig], notes: &mut Vec<PlanNote>) {
         if !SUPPORTED_HOOKS.contains(&name.as_str()) {
             notes.push(PlanNote::new(NoteKind::Missing, format!("auth hook {name}"), UNSUPPORTED));
         }
-    }
-}
-
-/// Replaces the URL of one of the project's own `functions` with its name.
-fn translate_uri(uri: &str, functions: &[&str]) -> String {
-    let Ok(url) = reqwest::Url::parse(uri) else { return uri.to_owned() };
-    let is_own =
-        url.host_str().is_some_and(|it| LOCAL_HOSTS.contains(&it) || it.ends_with(".supabase.co"));
-    match url.path().strip_prefix("/functions/v1/") {
-        Some(name) if is_own && functions.contains(&name) => format!("function:{name}"),
-        _ => uri.to_owned(),
     }
 }
 

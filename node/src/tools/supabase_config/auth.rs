@@ -1,5 +1,5 @@
 //! Maps `[auth]` to the cluster's auth settings. The file usually describes local development, so
-//! it only ever makes them stricter.
+//! it only ever makes those of a cluster stricter.
 
 use serde_json::{Value, json};
 
@@ -68,6 +68,16 @@ impl AuthRule {
             _ => return None,
         };
         Some(self.setting[1..].rsplit('/').fold(value, |inner, name| json!({ name: inner })))
+    }
+
+    /// The value of the setting that equals the key, for a development node.
+    pub(super) fn exact_value(&self) -> Value {
+        match &self.bound {
+            AuthBound::Equal(value) => json!(value),
+            AuthBound::Unwanted(value) => json!(!value),
+            AuthBound::AtMost(limit) | AuthBound::AtLeast(limit) => json!(limit),
+            AuthBound::Includes(wanted) => json!(wanted),
+        }
     }
 }
 

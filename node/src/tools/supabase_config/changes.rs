@@ -9,7 +9,7 @@ use crate::shared::output::CommandOutput;
 use crate::tools::postgres_rules::{DEFINITIONS, PostgresRules, read_json};
 
 pub(crate) const AUTH_SETTINGS: &str = "/admin/settings/auth";
-const BUCKETS: &str = "/storage/v1/bucket";
+pub(super) const BUCKETS: &str = "/storage/v1/bucket";
 pub(crate) const NEEDS_RULES: &str = "the key is not applied, because aerodb.postgres_rules is off";
 pub(crate) const REVOKE_DEFAULT_GRANTS: &str = "
     alter default privileges in schema public revoke all on tables from anon, authenticated;
@@ -126,6 +126,23 @@ impl<'a> ConfigChanges<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Creates the buckets that the cluster lacks, and returns their definitions.
+    pub(crate) async fn create_buckets(&mut self) -> anyhow::Result<Vec<Value>> {
+        let (config, buckets) = (self.config, self.read(BUCKETS).await?);
+        let mut created = Vec::new();
+        for wanted in config.buckets.iter().filter(|it| find_bucket(&buckets, &it.name).is_none()) {
+            let definition = wanted.build_definition();
+            let access = if wanted.is_public == Some(true) { "public" } else { "private" };
+            self.add(
+                &format!("storage.buckets.{}", wanted.name),
+                format!("creating a {access} bucket"),
+                ApiRequest::post(BUCKETS).json(&definition)?,
+            );
+            created.push(definition);
+        }
+        Ok(created)
     }
 
     /// `planned` are the buckets that the command will create.
@@ -278,9 +295,15 @@ fn list_exposed(definitions: &Value) -> Vec<String> {
         .unwrap_or_else(|_| vec!["public".to_owned()])
 }
 
+/// The ID of the bucket whose lowercase ID is `name`.
+pub(super) fn find_bucket<'a>(buckets: &'a Value, name: &str) -> Option<&'a str> {
+    let mut ids = buckets.as_array()?.iter().filter_map(|bucket| bucket["id"].as_str());
+    ids.find(|id| id.to_lowercase() == name)
+}
+
 fn tighten_bucket(wanted: &BucketConfig, current: &Value) -> Map<String, Value> {
     let mut update = Map::new();
-    if wanted.is_private && current["public"] == true {
+    if wanted.is_public == Some(false) && current["public"] == true {
         update.insert("public".to_owned(), false.into());
     }
     let is_lower = |bytes: &u64| current["file_size_limit"].as_u64().is_none_or(|it| it > *bytes);

@@ -62,7 +62,7 @@ const KEYS: &[(&str, KeyClass, &str)] = &[
     ("auth.webauthn", Reported, "rp_display_name rp_id rp_origins"),
     ("db", Irrelevant, "port shadow_port health_timeout major_version root_key"),
     ("db", Irrelevant, "migrations.schema_paths"),
-    ("db", Deployment, "seed.enabled=true seed.sql_paths=./seed.sql"),
+    ("db", Applied, "seed.enabled seed.sql_paths"),
     ("db", Reported, "migrations.enabled=true ssl_enforcement.enabled=false vault.*"),
     ("db.network_restrictions", Reported, "enabled=false allowed_cidrs allowed_cidrs_v6"),
     ("db.pooler", Irrelevant, "enabled port pool_mode default_pool_size max_client_conn"),
@@ -98,6 +98,16 @@ const KEYS: &[(&str, KeyClass, &str)] = &[
     ("studio", Irrelevant, "enabled port api_url openai_api_key"),
 ];
 
+/// Tables and their keys for [`is_settled_locally`].
+const LOCAL_KEYS: &[(&str, &str)] = &[
+    ("auth", "site_url additional_redirect_urls"),
+    ("auth.email.template.*", "subject content_path"),
+    ("auth.email.notification.*", "enabled subject content_path"),
+    ("auth.external.*", "enabled client_id secret url"),
+    ("remotes.*", "**"),
+    ("storage.buckets.*", "objects_path"),
+];
+
 /// The keys of a file that no command applies.
 #[derive(Debug, Default)]
 pub(crate) struct UnappliedKeys {
@@ -113,15 +123,22 @@ fn classify(key: &str) -> Option<(KeyClass, Option<&'static str>)> {
         names.split(' ').find_map(|entry| {
             let (name, default) =
                 entry.split_once('=').map_or((entry, None), |(name, it)| (name, Some(it)));
-            let mut pattern = table.split_terminator('.').chain(name.split('.'));
-            let mut parts = key.split('.');
-            let has_prefix = pattern.all(|wanted| {
-                parts.next().is_some_and(|it| it == wanted || wanted.starts_with('*'))
-            });
-            (has_prefix && (name.ends_with("**") || parts.next().is_none()))
-                .then_some((class, default))
+            matches_key(key, table, name).then_some((class, default))
         })
     })
+}
+
+fn matches_key(key: &str, table: &str, name: &str) -> bool {
+    let mut pattern = table.split_terminator('.').chain(name.split('.'));
+    let mut parts = key.split('.');
+    let has_prefix = pattern
+        .all(|wanted| parts.next().is_some_and(|it| it == wanted || wanted.starts_with('*')));
+    has_prefix && (name.ends_with("**") || parts.next().is_none())
+}
+
+/// Whether a development node applies a key that a cluster does not, or has no use for it.
+pub(super) fn is_settled_locally(key: &str) -> bool {
+    LOCAL_KEYS.iter().any(|(table, names)| names.split(' ').any(|it| matches_key(key, table, it)))
 }
 
 /// Whether the file has the hook that enables phone sign-ups in AeroDB, but closes them.

@@ -1,18 +1,22 @@
 //! The only reader of the Supabase CLI's `config.toml`.
 //!
 //! `values` parses the file, `keys` classifies its keys, and `changes` compares the applied ones
-//! with a cluster. All values are validated before a command writes anything.
+//! with a cluster. All values are validated before a command writes anything. A development node
+//! also gets the keys that `local` reads, through `local_changes`.
 
 mod auth;
 mod changes;
 mod function_paths;
 mod keys;
+mod local;
+mod local_changes;
+mod templates;
 #[cfg(test)]
 mod tests;
 mod values;
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use aerodb_migration::is_app_schema;
 
@@ -23,10 +27,13 @@ use crate::tools::env_file::EnvFile;
 use crate::tools::postgres_rules::PostgresRules;
 pub(crate) use changes::{AUTH_SETTINGS, ConfigChanges, NEEDS_RULES, REVOKE_DEFAULT_GRANTS};
 pub(crate) use function_paths::{FunctionPaths, read_function_paths};
+pub(crate) use local_changes::LocalConfigurator;
 use values::ConfigValues;
 pub(crate) use values::find_variable_name;
 
 pub(crate) const CONFIG_FILE: &str = "config.toml";
+/// The hosts at which a local Supabase project reaches its own Edge Functions.
+const LOCAL_HOSTS: [&str; 4] = ["host.docker.internal", "localhost", "127.0.0.1", "kong"];
 
 /// The keys that commands apply. `None` means that the file omits one.
 pub(crate) struct SupabaseConfig {
@@ -42,6 +49,10 @@ pub(crate) struct SupabaseConfig {
     functions: BTreeMap<String, FunctionConfig>,
     buckets: Vec<BucketConfig>,
     pub(crate) unapplied: keys::UnappliedKeys,
+    /// The directory of the file.
+    directory: PathBuf,
+    /// Keys that only some commands apply are validated when they are read.
+    values: ConfigValues,
 }
 
 #[derive(Clone)]
@@ -61,9 +72,31 @@ pub(crate) struct FunctionConfig {
 struct BucketConfig {
     /// In lowercase.
     name: String,
-    is_private: bool,
+    is_public: Option<bool>,
     file_bytes_max: Option<u64>,
     mime_types: Vec<String>,
+}
+
+impl HookConfig {
+    /// The name in the hook's URL, if that is the URL of an Edge Function of the project.
+    pub(crate) fn find_function_name(&self) -> Option<String> {
+        let url = reqwest::Url::parse(&self.uri).ok()?;
+        url.host_str().filter(|it| LOCAL_HOSTS.contains(it) || it.ends_with(".supabase.co"))?;
+        url.path().strip_prefix("/functions/v1/").map(str::to_owned)
+    }
+}
+
+impl BucketConfig {
+    /// The body of a request that creates the bucket.
+    fn build_definition(&self) -> serde_json::Value {
+        serde_json::json!({
+            "id": self.name,
+            "name": self.name,
+            "public": self.is_public.unwrap_or_default(),
+            "file_size_limit": self.file_bytes_max,
+            "allowed_mime_types": (!self.mime_types.is_empty()).then_some(&self.mime_types),
+        })
+    }
 }
 
 impl FunctionConfig {
@@ -85,10 +118,21 @@ impl SupabaseConfig {
         if path.symlink_metadata().is_err() {
             return Ok(None);
         }
-        let config = Self::parse(&read_script(&path)?, read_variables(directory, output));
-        config
-            .map(Some)
-            .map_err(|why| UserError::usage(format!("cannot read {}", path.display())).why(why))
+        Self::parse_file(&read_script(&path)?, directory, output).map(Some)
+    }
+
+    /// As [`Self::read`], but a missing file counts as an empty one.
+    pub(crate) fn read_or_default(
+        directory: &Path,
+        output: CommandOutput,
+    ) -> Result<Self, UserError> {
+        Self::read(directory, output)?.map_or_else(|| Self::parse_file("", directory, output), Ok)
+    }
+
+    fn parse_file(text: &str, directory: &Path, output: CommandOutput) -> Result<Self, UserError> {
+        let config = Self::parse(text, read_variables(directory, output))
+            .map_err(|why| describe_invalid(directory, why))?;
+        Ok(Self { directory: directory.to_owned(), ..config })
     }
 
     /// As [`Self::read`], but an invalid file is only a warning if the setting is off.
@@ -122,6 +166,8 @@ impl SupabaseConfig {
             functions: read_functions(&values)?,
             buckets: read_buckets(&values)?,
             unapplied: keys::list_unapplied(&values),
+            directory: PathBuf::new(),
+            values,
         })
     }
 
@@ -143,6 +189,10 @@ impl SupabaseConfig {
             output.hint(format!("{CONFIG_FILE}: the cluster's own settings replace {keys}"));
         }
     }
+}
+
+fn describe_invalid(directory: &Path, why: String) -> UserError {
+    UserError::usage(format!("cannot read {}", directory.join(CONFIG_FILE).display())).why(why)
 }
 
 fn read_hooks(values: &ConfigValues) -> Vec<HookConfig> {
@@ -174,7 +224,7 @@ fn read_buckets(values: &ConfigValues) -> Result<Vec<BucketConfig>, String> {
         let key = |last: &str| format!("storage.buckets.{name}.{last}");
         Ok(BucketConfig {
             name: name.to_owned(),
-            is_private: values.read_bool(&key("public"))? == Some(false),
+            is_public: values.read_bool(&key("public"))?,
             file_bytes_max: values.read_bytes(&key("file_size_limit"))?.filter(|it| *it > 0),
             mime_types: values.read_list(&key("allowed_mime_types"))?.unwrap_or_default(),
         })

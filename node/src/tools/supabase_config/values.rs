@@ -66,6 +66,11 @@ impl ConfigValues {
         self.entries.keys().map(String::as_str)
     }
 
+    /// The keys of the file and the variables that can override a key, with their values.
+    pub(super) fn list_entries(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.entries.iter().chain(self.variables.iter().filter(|it| it.0.starts_with("SUPABASE_")))
+    }
+
     /// The names of the tables directly within `section`.
     pub(super) fn list_tables(&self, section: &str) -> BTreeSet<&str> {
         let inner = self.list_keys().filter_map(|key| key.strip_prefix(section)?.strip_prefix('.'));
@@ -96,6 +101,12 @@ impl ConfigValues {
             "false" | "f" | "0" | "" => Some(false),
             _ => None,
         })
+    }
+
+    /// An empty string counts as omitted.
+    pub(super) fn read_string(&self, key: &str) -> ValueResult<String> {
+        let text = self.read(key, "a string", |text| Some(text.to_owned()))?;
+        Ok(text.filter(|text| !text.is_empty()))
     }
 
     pub(super) fn read_integer(&self, key: &str) -> ValueResult<u64> {

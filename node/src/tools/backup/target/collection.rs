@@ -25,6 +25,7 @@ use crate::shared::keys::random_key;
 use crate::shared::output::CommandOutput;
 use crate::shared::units;
 use crate::tools::backup::files::time;
+use crate::tools::backup::restore::refuse_local_backup;
 use crate::tools::backup::unpack::UnpackOptions;
 use crate::tools::backup::{RestoreCommand, keys, unpack};
 
@@ -233,6 +234,7 @@ async fn unpacked(
     if let Some(file) = command.file {
         let work = move || -> anyhow::Result<_> {
             let header = unpack::open(&file)?.0.header().clone();
+            refuse_local_backup(&header)?;
             unpack::check_room(state.parent().unwrap_or(&state), header.content_bytes)?;
             let options =
                 UnpackOptions { path: &file, keys: keys.as_ref(), state: &state, durable: false };
@@ -245,8 +247,9 @@ async fn unpacked(
     backup.check_key()?;
     let runtime = Handle::current();
     let work = move || -> anyhow::Result<_> {
-        let bytes = backup.manifest.header.as_ref().map_or(0, |header| header.content_bytes);
-        unpack::check_room(state.parent().unwrap_or(&state), bytes)?;
+        let header = backup.manifest.header.clone().unwrap_or_default();
+        refuse_local_backup(&header)?;
+        unpack::check_room(state.parent().unwrap_or(&state), header.content_bytes)?;
         let engine = backup.make_state(&state, &runtime, output, |backup| {
             let (runtime, bar) = (&runtime, &ProgressBar::hidden());
             let (files, output) = (UserFiles::LeftOut, Some(output));

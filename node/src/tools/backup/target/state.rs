@@ -25,7 +25,7 @@ use super::replay::{RestorePoint, fetch, replay};
 use super::{FoundBackup, describe};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
-use crate::tools::backup::restore::{RestoreReport, into_data_dir};
+use crate::tools::backup::restore::{RestoreReport, into_data_dir, refuse_local_backup};
 use crate::tools::backup::{RestoreCommand, create, keys, unpack};
 
 /// Bytes of the cache of a state that is being made.
@@ -74,6 +74,7 @@ pub(in crate::tools::backup) async fn restore(
     let work = move || -> anyhow::Result<()> {
         let (dir, header) =
             (command.data_dir()?, backup.manifest.header.clone().unwrap_or_default());
+        refuse_local_backup(&header)?;
         let source = command.target.from.clone().unwrap_or_default();
         let bar = create::bar(output);
         let restored = into_data_dir(dir, &source, |state| {

@@ -28,7 +28,7 @@ const BUNDLE_FOOTER: &str = "if (__exported?.default) Deno.serve(__exported.defa
 /// A function's file, or the folder that has it as `index.ts`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SourceFile {
-    pub(super) path: PathBuf,
+    pub(crate) path: PathBuf,
     /// The file or directory that was named. `config.toml` can put `path` elsewhere.
     pub(super) origin: PathBuf,
     /// Its name without the extension, or its folder's.

@@ -7,7 +7,8 @@ use aerodb_api::list_project_schemas;
 use serde_json::{Value, json};
 
 use super::folder::{pretty, write_if_changed};
-use crate::shared::dev_project::check_project_directory;
+use crate::shared::dev_project::ProjectLayout;
+use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 
 /// The directory of the schemas. It is hidden, so that every version of the CLI ignores it.
@@ -15,7 +16,11 @@ const SCHEMAS_DIR: &str = ".schemas";
 
 /// `aerodb project schemas`.
 pub(super) fn run(directory: &Path, output: CommandOutput) -> anyhow::Result<()> {
-    check_project_directory(directory)?;
+    if ProjectLayout::detect(directory)? == ProjectLayout::Supabase {
+        let error =
+            format!("{} is a Supabase project, which has no JSON files", directory.display());
+        return Err(UserError::usage(error).into());
+    }
     write_schemas(directory)?;
     configure_editor(directory, output)?;
     let written = directory.join(SCHEMAS_DIR).display().to_string();

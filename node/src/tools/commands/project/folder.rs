@@ -16,11 +16,12 @@ use serde_json::Value;
 
 use super::file_names::file_name;
 use super::read::{
-    FoundFile, TOOL_FILES, choose_ending, decode_script, entries, files_of, is_foreign, misplaced,
-    parsed, unreadable,
+    DIRECTORY, FoundFile, TOOL_FILES, choose_ending, decode_script, entries, files_of, is_foreign,
+    misplaced, parsed, unreadable,
 };
-use crate::shared::dev_project::PROJECT_MARKER as MARKER;
+use crate::shared::dev_project::{PROJECT_MARKER as MARKER, ProjectLayout};
 use crate::shared::exit::UserError;
+use crate::tools::commands::function::list_function_directories;
 use crate::tools::commands::function::source::{SourceFile, is_bundle, needs_bundling};
 use crate::tools::commands::sql::has_statements;
 use crate::tools::supabase_config::CONFIG_FILE;
@@ -74,6 +75,7 @@ pub(super) struct ProjectFolder {
     found: Vec<FoundFile>,
     /// Whether `migrations/` has SQL files. They then define all SQL, in place of `sql/`.
     pub(super) has_migrations: bool,
+    layout: ProjectLayout,
 }
 
 /// The code of a function, as it is deployed.
@@ -177,7 +179,12 @@ impl ProjectFolder {
             Err(error) => return Err(unreadable(path, &error)),
         };
         match is_empty {
-            true => Ok(Self { path: path.to_owned(), found: Vec::new(), has_migrations: false }),
+            true => Ok(Self {
+                path: path.to_owned(),
+                found: Vec::new(),
+                has_migrations: false,
+                layout: ProjectLayout::Native,
+            }),
             false => Self::open(path),
         }
     }
@@ -218,10 +225,27 @@ impl ProjectFolder {
         let migrations = path.join(MIGRATIONS);
         let is_script = |(_, name): &(PathBuf, String)| name.to_ascii_lowercase().ends_with(".sql");
         let has_migrations = migrations.is_dir() && entries(&migrations)?.iter().any(is_script);
-        let folder = Self { path: path.to_owned(), found, has_migrations };
+        let folder =
+            Self { path: path.to_owned(), found, has_migrations, layout: ProjectLayout::Native };
         folder.check_twins()?;
         folder.check_sql_source()?;
         Ok(folder)
+    }
+
+    /// The functions of a `supabase` directory, whose settings are in `config.toml`. Its SQL is
+    /// always in migrations.
+    pub(super) fn open_supabase(path: &Path) -> anyhow::Result<Self> {
+        let mut found = Vec::new();
+        for (name, directory) in list_function_directories(&path.join(FUNCTIONS))? {
+            let path = SourceFile::find(&directory)?.path;
+            found.push(FoundFile { kind: FUNCTIONS, name, ending: DIRECTORY, path });
+        }
+        Ok(Self {
+            path: path.to_owned(),
+            found,
+            has_migrations: true,
+            layout: ProjectLayout::Supabase,
+        })
     }
 
     /// Refuses definitions in `sql/` next to migrations: a push would undo what they have added.
@@ -283,7 +307,12 @@ impl ProjectFolder {
         let is_component = file.ending == "wasm";
         let is_source = !is_component && (file.ending != "js" || needs_bundling(&code));
         let content = FunctionSource { is_component, code: code.into() };
-        Ok(Some(LocalCode { path: file.path.clone(), content, is_source }))
+        // `config.toml` configures the bundler by the function's directory.
+        let path = match self.layout {
+            ProjectLayout::Native => file.path.clone(),
+            ProjectLayout::Supabase => self.path.join(FUNCTIONS).join(function),
+        };
+        Ok(Some(LocalCode { path, content, is_source }))
     }
 
     /// The names of the functions in the directory.

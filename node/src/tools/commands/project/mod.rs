@@ -1,5 +1,7 @@
-//! `aerodb project`, `aerodb init` and `aerodb dev --project`: a cluster's configuration as files.
+//! `aerodb project`, `init`, `deploy` and `dev --project`: a cluster's configuration as files.
 
+mod applier;
+mod deploy;
 mod dev;
 mod editor;
 mod file_names;
@@ -20,14 +22,17 @@ use serde_json::Value;
 
 use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs};
 use crate::shared::output::CommandOutput;
-pub(crate) use dev::watch as watch_project;
+pub(crate) use applier::{ApplierOptions, ProjectApplier};
+pub(crate) use deploy::{DeployCommand, deploy};
+pub(crate) use dev::{ensure_publishable_key, watch as watch_project};
 use folder::SetupFiles;
 pub(crate) use folder::wants_postgres_rules;
 pub(crate) use init::{InitCommand, init as init_project};
+pub(crate) use watch::DirectorySnapshot;
 
 const PROJECT: &str = "/admin/project";
 /// How long one request may take: all nodes compile the code of a new function.
-const TIME: Duration = Duration::from_secs(600);
+pub(crate) const TIME: Duration = Duration::from_secs(600);
 
 /// Commands for projects.
 #[derive(Debug, Subcommand)]

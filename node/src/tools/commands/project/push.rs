@@ -8,7 +8,9 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::dev::adapt_auth_settings;
-use super::folder::{FunctionSource, MIGRATIONS, ProjectFolder, SQL, SetupFiles, is_sql_file};
+use super::folder::{
+    FUNCTIONS, FunctionSource, KINDS, MIGRATIONS, ProjectFolder, SQL, SetupFiles, is_sql_file,
+};
 use super::shown::{SetupDifferences, SetupWarning};
 use super::{PROJECT, ProjectArgs, TIME, read_setup, text, wants_postgres_rules};
 use crate::shared::client::{self, ApiRequest, ClusterClient, segment};
@@ -48,7 +50,13 @@ impl PushChoiceArgs {
         Self { delete, except: PRODUCTION_FILES.map(str::to_owned).to_vec(), is_development: true }
     }
 
-    fn is_excluded(&self, file: &str) -> bool {
+    /// Selects the functions, other than those in `except`.
+    pub(super) fn for_functions(mut except: Vec<String>) -> Self {
+        except.extend(KINDS.into_iter().filter(|kind| *kind != FUNCTIONS).map(str::to_owned));
+        Self { delete: false, except, is_development: false }
+    }
+
+    pub(super) fn is_excluded(&self, file: &str) -> bool {
         self.except.iter().any(|except| {
             let rest = file.strip_prefix(except.trim_end_matches('/'));
             rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -57,7 +65,7 @@ impl PushChoiceArgs {
 }
 
 /// A folder that was read, with all that a push sends.
-struct LocalSetup {
+pub(super) struct LocalSetup {
     folder: ProjectFolder,
     files: SetupFiles,
     secrets: BTreeMap<String, String>,
@@ -74,7 +82,18 @@ impl LocalSetup {
         known: &SetupFiles,
     ) -> anyhow::Result<Self> {
         let folder = ProjectFolder::open(directory)?;
-        let (mut files, mut sources) = (folder.files()?, BTreeMap::new());
+        let files = folder.files()?;
+        Self::build(folder, files, choice, known).await
+    }
+
+    /// Bundles the functions that `files` define.
+    pub(super) async fn build(
+        folder: ProjectFolder,
+        mut files: SetupFiles,
+        choice: &PushChoiceArgs,
+        known: &SetupFiles,
+    ) -> anyhow::Result<Self> {
+        let mut sources = BTreeMap::new();
         if let Some(settings) = files.get_mut("settings/auth").filter(|_| choice.is_development) {
             adapt_auth_settings(settings);
         }
@@ -110,7 +129,7 @@ impl LocalSetup {
     }
 
     /// Sends the files to be compared or applied. `invalid` is the exit code for invalid files.
-    async fn send(
+    pub(super) async fn send(
         &self,
         client: &ClusterClient,
         choice: &PushChoiceArgs,
@@ -133,6 +152,33 @@ impl LocalSetup {
             Ok(answer) => Ok(answer.json()?),
             Err(error) => Err(self.explained(error, invalid)),
         }
+    }
+
+    /// Uploads the code that `planned` changes. Nothing invokes it until the files are applied.
+    pub(super) async fn upload_code(
+        &self,
+        client: &ClusterClient,
+        planned: &SetupDifferences,
+        known: &SetupFiles,
+        output: CommandOutput,
+    ) -> anyhow::Result<()> {
+        for change in &planned.changes {
+            let Some(name) = change.file.strip_prefix("functions/") else { continue };
+            let Some(source) = self.sources.get(name).filter(|source| {
+                let active = known.get(&change.file).map(|known| text(&known["code"], "digest"));
+                active != Some(&*source.digest())
+            }) else {
+                continue;
+            };
+            output.hint(format!("uploading {name} and compiling it on all nodes"));
+            upload(client, name, source).await.map_err(|error| {
+                let place = self.folder.place(&change.file);
+                let exit = error.exit();
+                let what = format!("cannot upload the code for {place}; nothing was changed");
+                UserError::failed(what).why(error.to_string()).with_exit(exit)
+            })?;
+        }
+        Ok(())
     }
 
     /// Prints the warnings about policies and SQL. JSON output has them in the result.
@@ -232,7 +278,7 @@ fn describe_no_changes(directory: &Path, differences: &SetupDifferences) -> Stri
 }
 
 /// Prints what stays, what is opened and what is lost. JSON output has these in the result.
-fn print_effects(differences: &SetupDifferences, output: CommandOutput) {
+pub(super) fn print_effects(differences: &SetupDifferences, output: CommandOutput) {
     for file in &differences.kept {
         output.hint(format!("kept: {file} has no file and stays in the cluster"));
     }
@@ -295,22 +341,7 @@ pub(super) async fn push_directory(
             .into());
     }
     confirm(&planned, is_confirmed, output)?;
-    for change in &planned.changes {
-        let Some(name) = change.file.strip_prefix("functions/") else { continue };
-        let Some(source) = local.sources.get(name).filter(|source| {
-            let active = known.get(&change.file).map(|known| text(&known["code"], "digest"));
-            active != Some(&*source.digest())
-        }) else {
-            continue;
-        };
-        output.hint(format!("uploading {name} and compiling it on all nodes"));
-        upload(client, name, source).await.map_err(|error| {
-            let place = local.folder.place(&change.file);
-            let exit = error.exit();
-            let what = format!("cannot upload the code for {place}; nothing was changed");
-            UserError::failed(what).why(error.to_string()).with_exit(exit)
-        })?;
-    }
+    local.upload_code(client, &planned, &known, output).await?;
     let done = local.send(client, choice, false, Exit::Failed).await?;
     // A repetition whose first answer was lost finds nothing to do.
     let done = if done.changes.is_empty() { planned } else { done };

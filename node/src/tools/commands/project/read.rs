@@ -16,7 +16,7 @@ use crate::tools::commands::function::source::INDEX;
 /// The extensions of function code.
 const SOURCES: [&str; 7] = ["ts", "js", "wasm", "tsx", "jsx", "mts", "mjs"];
 /// The [`FoundFile::ending`] of the index file in a function's directory.
-const DIRECTORY: &str = "/";
+pub(super) const DIRECTORY: &str = "/";
 /// What package managers and the bundler use in the root of a project.
 pub(super) const TOOL_FILES: [&str; 12] = [
     "bun.lock",

@@ -17,11 +17,11 @@ const WATCHED_ENTRIES_MAX: usize = 20_000;
 
 /// The size and the change time (seconds and nanoseconds) of each file.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct DirectorySnapshot(BTreeMap<PathBuf, (u64, i64, i64)>);
+pub(crate) struct DirectorySnapshot(BTreeMap<PathBuf, (u64, i64, i64)>);
 
 impl DirectorySnapshot {
     /// Skips what cannot be read: a file can disappear at any time, and applying reports the rest.
-    pub(super) fn take(directory: &Path) -> Result<Self, UserError> {
+    pub(crate) fn take(directory: &Path) -> Result<Self, UserError> {
         let (mut files, mut pending) = (BTreeMap::new(), vec![directory.to_owned()]);
         let mut count = 0;
         while let Some(parent) = pending.pop() {
@@ -46,9 +46,13 @@ impl DirectorySnapshot {
         Ok(Self(files))
     }
 
+    pub(crate) fn into_paths(self) -> impl Iterator<Item = PathBuf> {
+        self.0.into_keys()
+    }
+
     /// Waits until the directory differs from this snapshot and has stopped changing, so that the
     /// files of a checkout are applied together.
-    pub(super) async fn wait_for_change(&self, directory: &Path) -> Result<Self, UserError> {
+    pub(crate) async fn wait_for_change(&self, directory: &Path) -> Result<Self, UserError> {
         let mut previous = None;
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -62,7 +66,7 @@ impl DirectorySnapshot {
 }
 
 fn is_watched(name: &str) -> bool {
-    !is_foreign(name) && name != "node_modules" && name != TYPES_FILE
+    (!is_foreign(name) || name.starts_with(".env")) && name != "node_modules" && name != TYPES_FILE
 }
 
 #[cfg(test)]
@@ -78,6 +82,7 @@ mod tests {
             ("functions/node_modules/a/index.js", false),
             (TYPES_FILE, false),
             ("functions/_shared/cors.ts", true),
+            ("functions/.env", true),
             ("migrations/1_notes.sql", true),
         ] {
             let (before, path) = (take(), directory.path().join(file));

@@ -1,52 +1,64 @@
-//! Applies migrations and seed data for `aerodb dev --project`. There, saving a file starts them,
-//! so whatever can destroy data needs confirmation.
+//! Applies migrations and seed data to a development node. There, saving a file starts them, so
+//! whatever can destroy data needs confirmation.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use super::files::{FileState, MigrationFile, SEED_PREFIX, read_seed};
-use super::project::MigrationProject;
+use super::files::{FileState, MigrationFile, read_seeds};
+use super::project::{ConfigScope, MigrationProject};
 use super::session::MigrationSession;
 use super::{apply_pending, list_pending};
 use crate::shared::client::ClusterClient;
+use crate::shared::dev_project::ProjectLayout;
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
 use crate::tools::commands::sql::has_statements;
 
 /// Migrates one development node.
 pub(crate) struct DevMigrator<'a> {
-    session: MigrationSession<'a>,
+    pub(crate) client: &'a ClusterClient,
+    /// The project directory.
+    pub(crate) root: &'a Path,
     /// Whether every question counts as confirmed.
-    is_confirmed: bool,
-    /// The version of the seed that the user chose not to run.
-    declined_seed: Option<String>,
+    pub(crate) is_confirmed: bool,
+    /// Whether `aerodb db reset` can start over. Such a node never asks.
+    pub(crate) can_reset: bool,
+    pub(crate) output: CommandOutput,
 }
 
-impl<'a> DevMigrator<'a> {
-    pub(crate) fn new(
-        client: &'a ClusterClient,
-        is_confirmed: bool,
-        output: CommandOutput,
-    ) -> Self {
-        Self { session: MigrationSession { client, output }, is_confirmed, declined_seed: None }
+impl DevMigrator<'_> {
+    fn open_session(&self) -> MigrationSession<'_> {
+        MigrationSession { client: self.client, output: self.output }
     }
 
-    /// Applies the pending files of `directory`.
-    pub(crate) async fn apply_migrations(&self, directory: &Path) -> anyhow::Result<()> {
-        let output = self.session.output;
-        let mut project = MigrationProject::read(&self.session, directory).await?;
+    /// Applies the pending files.
+    pub(crate) async fn apply_migrations(&self, layout: ProjectLayout) -> anyhow::Result<()> {
+        let session = self.open_session();
+        let mut project = match layout {
+            ProjectLayout::Native => {
+                MigrationProject::read(&session, &self.root.join("migrations")).await?
+            }
+            ProjectLayout::Supabase => {
+                MigrationProject::read_supabase(&session, self.root, ConfigScope::Local).await?
+            }
+        };
         // A file that was just created would be recorded as applied before it has been written.
         project.files.retain(|file| has_statements(&file.sql));
         let files = &project.files;
-        let status = self.session.read().await?;
-        let is_changed = |file: &&MigrationFile| status.find_state(file) == FileState::Changed;
-        if let Some(file) = files.iter().find(is_changed) {
-            return Err(UserError::failed(format!("{} has changed since it ran", file.label()))
-                .remedy(
-                    "undo the edit and add another migration, or stop the node and delete its \
-                     data directory to start over",
-                )
+        let status = session.read().await?;
+        for file in files {
+            let (what, remedy) = match status.find_state(file) {
+                FileState::Changed => {
+                    ("has changed since it ran", "undo the edit and add another migration")
+                }
+                FileState::OutOfOrder if !file.is_duplicate => {
+                    ("is older than an applied migration", "give it a later version")
+                }
+                _ => continue,
+            };
+            return Err(UserError::failed(format!("{} {what}", file.label()))
+                .remedy(format!("{remedy}, or {}", self.describe_reset()))
                 .into());
         }
         // The unfinished file was confirmed when it started, and nothing can be checked before it
@@ -54,52 +66,77 @@ impl<'a> DevMigrator<'a> {
         let is_unfinished =
             |file: &&MigrationFile| status.find_state(file) == FileState::Unfinished;
         if let Some(file) = files.iter().find(is_unfinished) {
-            self.session.complete(&file.version).await?;
+            session.complete(&file.version).await?;
         }
-        let pending = list_pending(&self.session, files, false).await?;
+        let pending = list_pending(&session, files, false).await?;
         if !pending.is_empty() {
             let check = json!({ "action": "check", "files": pending });
-            let dangers = self.session.send(&check, &pending).await?.dangers;
+            let dangers = session.send(&check, &pending).await?.dangers;
             for danger in &dangers {
-                output.note(format!("! migration {danger}"));
+                self.output.note(format!("! migration {danger}"));
             }
             if !dangers.is_empty() && !self.confirm("Apply these destructive migrations?")? {
+                let remedy = if self.can_reset {
+                    "apply them with `aerodb migration up`, or start over with `aerodb db reset`"
+                } else {
+                    "enter y or pass --yes"
+                };
                 return Err(UserError::usage("the pending migrations were not applied")
                     .why("the operation was not confirmed")
-                    .remedy("enter y or pass --yes")
+                    .remedy(remedy)
                     .into());
             }
         }
-        project.apply(&self.session, false, false).await.map(drop)
+        project.apply(&session, false, false).await.map(drop)
     }
 
-    /// Runs the first seed of a cluster. Later ones can duplicate or overwrite rows, so they need
-    /// confirmation.
-    pub(crate) async fn apply_seed(&mut self, path: &Path) -> anyhow::Result<()> {
-        let (seed, status) = (read_seed(path)?, self.session.read().await?);
-        let state = status.find_state(&seed);
-        if !has_statements(&seed.sql)
-            || state == FileState::Applied
-            || self.declined_seed.as_ref() == Some(&seed.version)
-        {
+    /// Runs each seed file once. Running a changed one can duplicate or overwrite rows, so that
+    /// needs confirmation. `declined` has the versions that the user chose not to run.
+    pub(crate) async fn apply_seeds(
+        &self,
+        paths: &[PathBuf],
+        declined: &mut Vec<String>,
+    ) -> anyhow::Result<()> {
+        let session = self.open_session();
+        let (status, mut pending) = (session.read().await?, Vec::new());
+        for seed in read_seeds(self.root, paths)? {
+            let (state, label) = (status.find_state(&seed), seed.label());
+            if !has_statements(&seed.sql)
+                || state == FileState::Applied
+                || declined.contains(&seed.version)
+            {
+                continue;
+            }
+            if status.has_run_seed(&seed)
+                && state != FileState::Unfinished
+                && !self
+                    .confirm(&format!("{label} has changed. Run all of it on the existing data?"))?
+            {
+                let confirmation = if self.can_reset { "" } else { "enter y or pass --yes, or " };
+                self.output.note(format!(
+                    "{label} has changed and was not run again: {confirmation}{}",
+                    self.describe_reset()
+                ));
+                declined.push(seed.version);
+                continue;
+            }
+            pending.push(seed);
+        }
+        if pending.is_empty() {
             return Ok(());
         }
-        let is_seeded = status.applied.iter().any(|it| it.version.starts_with(SEED_PREFIX));
-        if is_seeded
-            && state != FileState::Unfinished
-            && !self.confirm("seed.sql has changed. Run all of it on the existing data?")?
-        {
-            self.session.output.note(
-                "seed.sql has changed and was not run again: enter y or pass --yes, or delete the \
-                 data directory to start over",
-            );
-            self.declined_seed = Some(seed.version);
-            return Ok(());
+        apply_pending(&session, &pending, false, false).await.map(drop)
+    }
+
+    fn describe_reset(&self) -> &'static str {
+        if self.can_reset {
+            "run `aerodb db reset` to start over"
+        } else {
+            "stop the node and delete its data directory to start over"
         }
-        apply_pending(&self.session, &[seed], false, false).await.map(drop)
     }
 
     fn confirm(&self, question: &str) -> anyhow::Result<bool> {
-        Ok(self.is_confirmed || self.session.output.confirm(question)?)
+        Ok(self.is_confirmed || self.output.confirm(question)?)
     }
 }

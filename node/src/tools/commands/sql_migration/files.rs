@@ -1,6 +1,6 @@
 //! Migration files, and how they compare with the cluster's records.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -10,7 +10,7 @@ use crate::shared::exit::UserError;
 use crate::tools::commands::sql::read_script;
 
 /// The start of a seed's version.
-pub(super) const SEED_PREFIX: &str = "seed-";
+const SEED_PREFIX: &str = "seed-";
 /// The version which records that the source of `aerodb move` had no migration history.
 pub(super) const UNKNOWN_HISTORY: &str = "source-history-unknown";
 /// Stands for any content of a file that the source of `aerodb move` has applied.
@@ -200,6 +200,11 @@ impl MigrationStatus {
             && self.applied.iter().all(|it| parse_version(&it.version).is_none())
     }
 
+    /// Whether a seed with the name of `seed` has run, with any content.
+    pub(super) fn has_run_seed(&self, seed: &MigrationFile) -> bool {
+        self.applied.iter().any(|it| it.version.starts_with(SEED_PREFIX) && it.name == seed.name)
+    }
+
     pub(super) fn find_state(&self, file: &MigrationFile) -> FileState {
         let applied = self.applied.iter().find(|it| it.version == file.version);
         let current = self.current.as_ref().filter(|it| it.version == file.version);
@@ -231,17 +236,20 @@ pub(super) fn compute_checksum(text: &str) -> String {
     Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
 }
 
-/// Reads a seed file. Its version depends on its content, so each content runs once.
-pub(super) fn read_seed(path: &Path) -> Result<MigrationFile, UserError> {
-    let sql = read_script(path)?;
-    let version = format!("{SEED_PREFIX}{}", &compute_checksum(&sql)[..SEED_DIGITS]);
-    Ok(MigrationFile {
-        version,
-        name: "seed".to_owned(),
-        sql,
-        file_name: "seed.sql".to_owned(),
-        ..Default::default()
-    })
+/// Reads the seed files of the project in `root`. The version of a seed depends on its content, so
+/// each content runs once.
+pub(super) fn read_seeds(root: &Path, paths: &[PathBuf]) -> Result<Vec<MigrationFile>, UserError> {
+    let mut seeds: Vec<MigrationFile> = Vec::new();
+    for path in paths {
+        let sql = read_script(path)?;
+        let version = format!("{SEED_PREFIX}{}", &compute_checksum(&sql)[..SEED_DIGITS]);
+        let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        let file_name = path.strip_prefix(root).unwrap_or(path).display().to_string();
+        if seeds.iter().all(|seed| seed.version != version) {
+            seeds.push(MigrationFile { version, name, sql, file_name, ..Default::default() });
+        }
+    }
+    Ok(seeds)
 }
 
 /// The state of each file, and of each applied version that has no file.

@@ -1,13 +1,14 @@
 //! A directory of migrations together with the project around it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
 use super::directory::{MigrationDirectory, SkippedFile};
-use super::files::MigrationFile;
+use super::files::{MigrationFile, read_seeds};
 use super::session::MigrationSession;
 use super::{apply_pending, list_pending};
+use crate::shared::output::CommandOutput;
 use crate::tools::commands::project::wants_postgres_rules;
 use crate::tools::postgres_rules::{PostgresRules, read_json};
 use crate::tools::supabase_config::{AUTH_SETTINGS, CONFIG_FILE, ConfigChanges, SupabaseConfig};
@@ -15,17 +16,32 @@ use crate::tools::supabase_config::{AUTH_SETTINGS, CONFIG_FILE, ConfigChanges, S
 /// From this day on, no Supabase project grants new tables to the app's callers by default.
 const LAST_DEFAULT_GRANTS: &str = "20261030";
 
-pub(super) struct MigrationProject<'a> {
-    directory: &'a Path,
+/// Which parts of `config.toml` are applied with the files.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ConfigScope {
+    /// Its restrictions.
+    Restrictions,
+    /// Its restrictions and its buckets.
+    Deployment,
+    /// The API's keys. A development node gets the others exactly, by other means.
+    Local,
+}
+
+pub(super) struct MigrationProject {
+    /// The parent of the migrations directory.
+    root: PathBuf,
     pub(super) files: Vec<MigrationFile>,
     pub(super) skipped: Vec<SkippedFile>,
     rules: PostgresRules,
+    scope: ConfigScope,
+    /// Whether the Supabase CLI's defaults apply even without `config.toml`.
+    has_defaults: bool,
 }
 
-impl<'a> MigrationProject<'a> {
+impl MigrationProject {
     pub(super) async fn read(
         session: &MigrationSession<'_>,
-        directory: &'a Path,
+        directory: &Path,
     ) -> anyhow::Result<Self> {
         let root = directory.join("..");
         let rules = if wants_postgres_rules(&root) {
@@ -33,13 +49,46 @@ impl<'a> MigrationProject<'a> {
         } else {
             PostgresRules::Off
         };
-        let (status, is_supabase) = (session.read().await?, root.join(CONFIG_FILE).exists());
         let MigrationDirectory { files, skipped } =
-            MigrationDirectory::read(directory, &status.list_records(), is_supabase)?;
-        for SkippedFile { file, reason } in &skipped {
-            session.output.note(format!("skipping {file}: {reason}"));
+            read_directory(session, directory, root.join(CONFIG_FILE).exists()).await?;
+        let scope = ConfigScope::Restrictions;
+        Ok(Self { root, files, skipped, rules, scope, has_defaults: false })
+    }
+
+    /// Reads a `supabase` directory, in which both the migrations and `config.toml` are optional.
+    pub(super) async fn read_supabase(
+        session: &MigrationSession<'_>,
+        root: &Path,
+        scope: ConfigScope,
+    ) -> anyhow::Result<Self> {
+        let directory = root.join("migrations");
+        let MigrationDirectory { files, skipped } = if directory.exists() {
+            read_directory(session, &directory, true).await?
+        } else {
+            MigrationDirectory::default()
+        };
+        let rules = PostgresRules::read(session.client).await?;
+        Ok(Self { root: root.to_owned(), files, skipped, rules, scope, has_defaults: true })
+    }
+
+    /// Adds the seed files and the buckets of `config.toml`.
+    pub(super) fn include_seeds(&mut self, output: CommandOutput) -> anyhow::Result<()> {
+        let paths = match SupabaseConfig::read(&self.root, output)? {
+            Some(config) => {
+                let found = config.find_seed_files()?;
+                for pattern in found.unmatched {
+                    output.note(format!("warning: no seed file matches {pattern}"));
+                }
+                found.paths
+            }
+            None => vec![self.root.join("seed.sql")],
+        };
+        if paths.is_empty() {
+            output.note("warning: the project has no enabled seed files");
         }
-        Ok(Self { directory, files, skipped, rules })
+        self.files.extend(read_seeds(&self.root, &paths)?);
+        self.scope = ConfigScope::Deployment;
+        Ok(())
     }
 
     /// Applies the pending files and `config.toml`, and returns the versions. Restrictions come
@@ -51,7 +100,12 @@ impl<'a> MigrationProject<'a> {
         is_dry_run: bool,
     ) -> anyhow::Result<Vec<String>> {
         let MigrationSession { client, output } = *session;
-        let config = SupabaseConfig::read_for(self.rules, &self.directory.join(".."), output)?;
+        let config = if self.has_defaults {
+            Some(SupabaseConfig::read_or_default(&self.root, output)?)
+        } else {
+            SupabaseConfig::read_for(self.rules, &self.root, output)?
+        };
+        let is_cluster = self.scope != ConfigScope::Local;
         list_pending(session, &self.files, include_all).await?;
         if config.is_some() && self.rules != PostgresRules::Off {
             // A caller who lacks this permission must fail before anything changes.
@@ -63,7 +117,9 @@ impl<'a> MigrationProject<'a> {
         let Some(mut config) = config else {
             return apply_pending(session, &self.files, include_all, is_dry_run).await;
         };
-        config.print_unapplied(output);
+        if is_cluster {
+            config.print_unapplied(output);
+        }
         if self.rules != PostgresRules::Off {
             self.reconcile(&mut config);
         }
@@ -76,13 +132,19 @@ impl<'a> MigrationProject<'a> {
             versions.push(current.version);
         }
         let mut before = ConfigChanges::new(&config, client, self.rules);
-        before.restrict_auth().await?;
+        if is_cluster {
+            before.restrict_auth().await?;
+        }
         before.restrict_api().await?;
         before.apply(is_dry_run, output).await?;
         versions.extend(apply_pending(session, &self.files, include_all, is_dry_run).await?);
         let mut after = ConfigChanges::new(&config, client, self.rules);
-        after.restrict_buckets(Vec::new()).await?;
-        after.add_sql_hooks().await?;
+        if is_cluster {
+            let creates_buckets = self.scope == ConfigScope::Deployment;
+            let created = if creates_buckets { after.create_buckets().await? } else { Vec::new() };
+            after.restrict_buckets(created).await?;
+            after.add_sql_hooks().await?;
+        }
         after.open_api().await?;
         after.apply(is_dry_run, output).await?;
         Ok(versions)
@@ -111,4 +173,17 @@ impl<'a> MigrationProject<'a> {
         let last = words.windows(2).rfind(|pair| pair[1].eq_ignore_ascii_case(setting));
         last.is_some_and(|pair| pair[0].eq_ignore_ascii_case("set"))
     }
+}
+
+async fn read_directory(
+    session: &MigrationSession<'_>,
+    path: &Path,
+    is_supabase: bool,
+) -> anyhow::Result<MigrationDirectory> {
+    let status = session.read().await?;
+    let directory = MigrationDirectory::read(path, &status.list_records(), is_supabase)?;
+    for SkippedFile { file, reason } in &directory.skipped {
+        session.output.note(format!("skipping {file}: {reason}"));
+    }
+    Ok(directory)
 }

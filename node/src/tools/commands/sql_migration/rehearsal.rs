@@ -31,7 +31,7 @@ struct TableChange {
 
 /// `source` is only read.
 pub(super) async fn rehearse(
-    project: MigrationProject<'_>,
+    project: MigrationProject,
     source: &MigrationSession<'_>,
     include_all: bool,
 ) -> anyhow::Result<()> {

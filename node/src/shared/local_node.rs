@@ -1,0 +1,90 @@
+//! What `aerodb start` shares with the node that it runs, and with the commands that find it.
+
+use std::fs::{self, File, TryLockError};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use crate::shared::local_keys::LocalKeys;
+use crate::shared::node_config::LogFormat;
+
+/// The hidden subcommand that runs the node.
+pub(crate) const LOCAL_NODE_COMMAND: &str = "local-node";
+/// The variable with the node's [`LocalNodeSpec`]. Arguments would be visible to other users.
+pub(crate) const SPEC_VARIABLE: &str = "AERODB_LOCAL_NODE";
+/// Marks a data directory. Only a local node opens one that has it, and it opens no other.
+pub(crate) const LOCAL_MARKER: &str = "local-development-only";
+/// The project directory of the Supabase CLI.
+pub(crate) const SUPABASE_DIRECTORY: &str = "supabase";
+
+/// The settings of a local node.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct LocalNodeSpec {
+    pub(crate) data_dir: PathBuf,
+    pub(crate) http_port: u16,
+    pub(crate) peer_port: u16,
+    /// The port at which the project's triggers expect the node.
+    pub(crate) configured_port: u16,
+    pub(crate) service_key: String,
+    /// The well-known keys, if the node accepts them.
+    pub(crate) keys: Option<LocalKeys>,
+    pub(crate) origins: Vec<String>,
+    pub(crate) private_networks: Vec<String>,
+    pub(crate) log: Option<String>,
+    pub(crate) log_format: Option<LogFormat>,
+}
+
+/// How to reach a running `aerodb start`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RunningProject {
+    pub(crate) url: String,
+    pub(crate) service_key: String,
+    pub(crate) keys: LocalKeys,
+}
+
+/// The files that AeroDB keeps for a project, in a directory that Git ignores.
+#[derive(Clone)]
+pub(crate) struct StateDirectory(PathBuf);
+
+impl StateDirectory {
+    pub(crate) fn of(project: &Path) -> Self {
+        Self(project.join(".temp/aerodb"))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// The directory that `aerodb start` locks while it runs.
+    pub(crate) fn run_dir(&self) -> PathBuf {
+        self.0.join("run")
+    }
+
+    /// The file with the [`RunningProject`].
+    pub(crate) fn running_file(&self) -> PathBuf {
+        self.run_dir().join("running.json")
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        let is_locked = |it: File| matches!(it.try_lock_shared(), Err(TryLockError::WouldBlock));
+        File::open(self.run_dir()).is_ok_and(is_locked)
+    }
+
+    /// The lock decides, because the file outlives a process that was killed.
+    pub(crate) fn read_running(&self) -> Option<RunningProject> {
+        let text = fs::read(self.running_file()).ok().filter(|_| self.is_running())?;
+        serde_json::from_slice(&text).ok()
+    }
+}
+
+/// The `supabase` directory in the working directory or in the nearest parent that has one.
+pub(crate) fn find_supabase_directory() -> Option<PathBuf> {
+    let current = std::env::current_dir().ok()?;
+    // Source trees often have a module of that name, such as `src/lib/supabase`.
+    let is_project = |it: &PathBuf| {
+        ["config.toml", "migrations", "functions"].iter().any(|name| it.join(name).exists())
+    };
+    let mut candidates = current.ancestors().map(|it| it.join(SUPABASE_DIRECTORY));
+    let found = candidates.find(is_project)?;
+    Some(found.strip_prefix(&current).unwrap_or(&found).to_owned())
+}

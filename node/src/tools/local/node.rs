@@ -1,0 +1,122 @@
+//! The node of a session, as a child process.
+
+use std::io;
+use std::net::{Ipv4Addr, TcpListener};
+use std::process::{Child, Stdio};
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::io::{AsyncBufReadExt, BufReader, Lines};
+use tokio::process::{ChildStdout, Command};
+
+use crate::shared::client::{ApiRequest, ClusterClient, Options};
+use crate::shared::dev_project::build_dev_auth_settings;
+use crate::shared::exit::{Exit, UserError};
+use crate::shared::local_node::{LOCAL_NODE_COMMAND, LocalNodeSpec, SPEC_VARIABLE};
+use crate::shared::os;
+use crate::shared::secret::Secret;
+use crate::tools::commands::project::{ProjectApplier, TIME};
+use crate::tools::supabase_config::AUTH_SETTINGS;
+
+/// Another process can take a free port before the node listens on it.
+const START_ATTEMPTS_MAX: usize = 3;
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Killed when dropped, which loses no acknowledged write.
+struct NodeProcess {
+    child: Child,
+    /// Has a line when the node is ready, and ends when it exits.
+    lines: Lines<BufReader<ChildStdout>>,
+}
+
+impl NodeProcess {
+    fn spawn(spec: &LocalNodeSpec) -> io::Result<Self> {
+        let mut command = Command::new(os::find_installed_binary());
+        command.arg(LOCAL_NODE_COMMAND).env(SPEC_VARIABLE, serde_json::to_string(spec)?);
+        // In its own process group, Ctrl-C reaches only the session, which then stops the node.
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).process_group(0);
+        os::die_with_parent(&mut command);
+        // A blocking handle, so that `drop` can wait until the ports and files are released.
+        let mut child = command.as_std_mut().spawn()?;
+        let pipe = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        Ok(Self { child, lines: BufReader::new(ChildStdout::from_std(pipe)?).lines() })
+    }
+}
+
+impl Drop for NodeProcess {
+    fn drop(&mut self) {
+        // Both fail only if it has already exited.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// A node that serves requests.
+pub(super) struct RunningNode {
+    process: NodeProcess,
+    pub(super) url: String,
+    pub(super) client: ClusterClient,
+}
+
+impl RunningNode {
+    /// Starts a node on `port`, or on a free one. The ports of `spec` are ignored.
+    pub(super) async fn start(spec: &LocalNodeSpec, port: Option<u16>) -> anyhow::Result<Self> {
+        for _ in 0..START_ATTEMPTS_MAX {
+            let [free, peer_port] = find_free_ports()?;
+            let http_port = port.unwrap_or(free);
+            let mut process =
+                NodeProcess::spawn(&LocalNodeSpec { http_port, peer_port, ..spec.clone() })?;
+            if process.lines.next_line().await?.is_none() {
+                if process.child.wait()?.code() == Some(Exit::Usage as i32) {
+                    return Err(UserError::usage("the node did not start").into());
+                }
+                continue;
+            }
+            let (url, key) =
+                (format!("http://127.0.0.1:{http_port}"), Secret::new(&spec.service_key));
+            let client = ClusterClient::new(Options::plain(vec![url.clone()], Some(key), TIME))?;
+            ProjectApplier::wait_for_feature_level(&client).await?;
+            // Email links and the issuer of tokens depend on the port.
+            client
+                .send(&ApiRequest::patch(AUTH_SETTINGS).json(&json!({ "public_url": url }))?)
+                .await?;
+            return Ok(Self { process, url, client });
+        }
+        Err(UserError::failed("the node did not start")
+            .remedy("fix the error above, or delete the local data with `aerodb db reset`")
+            .into())
+    }
+
+    /// Makes a new node capture emails.
+    pub(super) async fn set_dev_auth_settings(&self) -> anyhow::Result<()> {
+        let request = ApiRequest::patch(AUTH_SETTINGS).json(&build_dev_auth_settings())?;
+        Ok(self.client.send(&request).await.map(drop)?)
+    }
+
+    pub(super) async fn wait_for_exit(&mut self) {
+        while let Ok(Some(_)) = self.process.lines.next_line().await {}
+    }
+
+    /// Lets the node write its state to disk, so that the next start need not replay its log.
+    pub(super) async fn stop(mut self) {
+        os::terminate(self.process.child.id());
+        // After the timeout, dropping kills it.
+        let _ = tokio::time::timeout(STOP_TIMEOUT, self.wait_for_exit()).await;
+    }
+}
+
+fn find_free_ports() -> io::Result<[u16; 2]> {
+    let listen = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
+    let (first, second) = (listen()?, listen()?);
+    Ok([first.local_addr()?.port(), second.local_addr()?.port()])
+}
+
+/// Fails early if another process has the port.
+pub(super) fn check_port(port: u16) -> Result<(), UserError> {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map(drop).map_err(|error| {
+        UserError::failed(format!("cannot listen on 127.0.0.1:{port}")).why(error.to_string()).remedy(
+            "stop the project that is using the port, as with `supabase stop` or `aerodb stop`, \
+             or choose another port with --http-port",
+        )
+    })
+}

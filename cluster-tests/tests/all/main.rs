@@ -36,6 +36,7 @@ mod https_domain;
 mod indexes;
 mod input;
 mod local_node;
+mod local_projects;
 mod machines;
 mod mcp;
 mod members;

@@ -1,0 +1,326 @@
+//! `aerodb start`, `db reset`, `dev --ephemeral` and `deploy` on a `supabase` directory, and the
+//! guards that keep its public keys, origins and seed data on this machine.
+
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use cluster_tests::process::{self, build_node_command};
+use cluster_tests::{ChildGuard, PortLease, TestClient, binary, spawn, wait_until};
+use reqwest::Method;
+use serde_json::{Value, json};
+
+const PUBLISHABLE_KEY: &str = "sb_publishable_ACJWlzQHlZjBrEguHvfOxg_3BJgxAaH";
+const SECRET_KEY: &str = "sb_secret_N7UND0UgjKTVK-Uodkm0Hg_xSvEMPvz";
+const CLUSTER_KEY: &str = "0123456789abcdef0123456789abcdef";
+const DATA_DIR: &str = "supabase/.temp/aerodb/data";
+const DEADLINE: Duration = Duration::from_secs(120);
+
+const CONFIG: &str = r#"
+[auth]
+site_url = "env(APP_URL)"
+additional_redirect_urls = ["https://localhost:5173/callback"]
+[auth.email.template.recovery]
+subject = "Forgot it?"
+content_path = "./supabase/templates/recovery.html"
+[auth.captcha]
+enabled = true
+[db.seed]
+sql_paths = ["./seed.sql", "./seeds/*.sql"]
+[storage.buckets.avatars]
+public = true
+objects_path = "./avatars"
+[functions.hook]
+verify_jwt = false
+"#;
+const NOTES: &str = "create table notes (id int primary key);
+    alter table notes enable row level security;
+    create policy first on notes for select using (id = 1);";
+const HOOK: &str = r#"Deno.serve(async (request) => {
+  if (request.method === "POST") {
+    await fetch(`${Deno.env.get("SUPABASE_URL")}/rest/v1/notes`, {
+      method: "POST",
+      headers: { apikey: Deno.env.get("SUPABASE_SERVICE_ROLE_KEY"), "content-type": "application/json" },
+      body: await request.text(),
+    });
+  }
+  return Response.json(Deno.env.get("GREETING") ?? "unset");
+});"#;
+
+/// A repository with a `supabase` directory.
+struct SupabaseRepository {
+    root: tempfile::TempDir,
+    port: PortLease,
+}
+
+impl SupabaseRepository {
+    fn create() -> Self {
+        let app = Self { root: tempfile::tempdir().unwrap(), port: PortLease::take().unwrap() };
+        for (file, content) in [
+            ("config.toml", &*format!("[api]\nport = {}\n{CONFIG}", app.port.port())),
+            (".env", "APP_URL=http://localhost:5173"),
+            ("migrations/1_notes.sql", NOTES),
+            ("seed.sql", "insert into notes values (1);"),
+            ("seeds/more.sql", "insert into notes select max(id) + 1 from notes;"),
+            ("templates/recovery.html", "<a href=\"{{ .SiteURL }}/reset\">Reset</a>"),
+            ("avatars/team/ada.json", "\"Ada\""),
+            ("schemas/unrelated.sql", "not SQL"),
+        ] {
+            app.write(file, content);
+        }
+        app
+    }
+
+    fn add_function(&self) {
+        self.write("functions/hook/index.js", HOOK);
+        self.write("functions/.env", "GREETING=local");
+    }
+
+    fn locate(&self, file: &str) -> PathBuf {
+        self.root.path().join(file)
+    }
+
+    fn write(&self, file: &str, content: &str) {
+        let path = self.locate("supabase").join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+
+    /// Runs a command that must exit with `code`, and returns its standard output and error.
+    fn run(&self, args: &[&str], code: i32) -> String {
+        let mut command = Command::new(binary().unwrap());
+        command.args(args).current_dir(self.root.path()).env_clear();
+        let output = process::run(command).unwrap();
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert_eq!(output.status.code(), Some(code), "{args:?}: {text}");
+        text
+    }
+
+    /// Starts a command, and returns its output once that contains `expected`.
+    async fn spawn(&self, args: &[&str], expected: &str) -> (ChildGuard, String) {
+        let log = tempfile::NamedTempFile::new_in(self.root.path()).unwrap().keep().unwrap().1;
+        let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
+        let env = [("AERODB_SERVICE_KEY".to_owned(), CLUSTER_KEY.to_owned())];
+        let file = File::create(&log).unwrap();
+        let mut command = build_node_command(&binary().unwrap(), &args, &env, file).unwrap();
+        command.current_dir(self.root.path());
+        let child = ChildGuard(spawn(command).unwrap());
+        let read = || async {
+            let output = fs::read_to_string(&log)?;
+            ensure!(output.contains(expected) && output.ends_with('\n'), "{output}");
+            Ok(output)
+        };
+        (child, wait_until(DEADLINE, expected, read).await.unwrap())
+    }
+
+    async fn start(&self) -> (ChildGuard, String) {
+        let (child, output) = self.spawn(&["start"], "Watching for changes.").await;
+        assert!(output.contains("The project is applied."), "{output}");
+        (child, output)
+    }
+
+    /// Returns the process, its client and its messages.
+    async fn start_ephemeral(&self) -> (ChildGuard, TestClient, String) {
+        let (child, output) = self.spawn(&["dev", "--ephemeral"], "\"service_key\"").await;
+        let line = output.lines().find(|line| line.starts_with('{')).unwrap();
+        let settings: Value = serde_json::from_str(line).unwrap();
+        let (url, key) = (settings["url"].as_str().unwrap(), settings["service_key"].as_str());
+        (child, TestClient::new(url, key).unwrap(), output)
+    }
+
+    fn connect(&self, key: &str) -> TestClient {
+        TestClient::new(format!("http://{}", self.port.addr()), Some(key)).unwrap()
+    }
+}
+
+async fn list_notes(client: &TestClient) -> Vec<u64> {
+    let rows = client.get("/rest/v1/notes?order=id").await.unwrap().ok().unwrap().body;
+    rows.as_array().unwrap().iter().map(|row| row["id"].as_u64().unwrap()).collect()
+}
+
+async fn wait_for_body(client: &TestClient, path: &str, expected: Value) {
+    let look = || async {
+        let body = client.get(path).await?.body;
+        ensure!(body == expected, "{body}");
+        Ok(())
+    };
+    wait_until(DEADLINE, path, look).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn start_applies_a_supabase_directory_and_reset_keeps_the_keys() {
+    let app = SupabaseRepository::create();
+    app.add_function();
+    let (_session, output) = app.start().await;
+    assert!(output.contains("auth.captcha.enabled") && !output.contains("site_url"), "{output}");
+    let (visitor, service) = (app.connect(PUBLISHABLE_KEY), app.connect(SECRET_KEY));
+    assert_eq!((list_notes(&visitor).await, list_notes(&service).await), (vec![1], vec![1, 2]));
+    visitor.get("/admin/project").await.unwrap().expect_status(401).unwrap();
+    let variables = app.run(&["status", "-o", "env", "--override-name=auth.anon_key=KEY"], 0);
+    let legacy_key = variables.lines().find_map(|line| line.strip_prefix("KEY=")).unwrap();
+    assert_eq!(list_notes(&app.connect(legacy_key.trim_matches('"'))).await, [1]);
+    let anyone = visitor.with_token(None);
+    wait_for_body(&anyone, "/storage/v1/object/public/avatars/team/ada.json", json!("Ada")).await;
+
+    let user = json!({ "email": "ada@example.com", "password": "123456" });
+    visitor.post("/auth/v1/signup", &user).await.unwrap().ok().unwrap();
+    visitor.post("/auth/v1/recover", &user).await.unwrap().ok().unwrap();
+    let read_email = || async {
+        let emails = service.get("/admin/mails").await?.body.to_string();
+        ensure!(emails.contains("Forgot it?") && emails.contains("http://localhost:5173/reset"));
+        Ok(())
+    };
+    wait_until(DEADLINE, "the recovery email", read_email).await.unwrap();
+
+    wait_for_body(&anyone, "/functions/v1/hook", json!("local")).await;
+    app.write("functions/.env", "GREETING=saved");
+    wait_for_body(&anyone, "/functions/v1/hook", json!("saved")).await;
+
+    // Other commands find the node, and a failed reset keeps the data.
+    app.run(&["sql", "insert into notes values (7)"], 0);
+    app.write("seeds/more.sql", "insert into missing values (1);");
+    assert!(app.run(&["db", "reset"], 1).contains("seeds/more.sql"));
+    assert_eq!(list_notes(&service).await, [1, 2, 7]);
+    app.write("seeds/more.sql", "insert into notes values (3);");
+    app.run(&["db", "reset"], 0);
+    assert_eq!(list_notes(&service).await, [1, 3]);
+    wait_for_body(&anyone, "/functions/v1/hook", json!("saved")).await;
+
+    assert!(app.run(&["start"], 1).contains("already running"));
+    app.run(&["stop"], 0);
+    app.run(&["status"], 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn local_node_admits_only_local_pages_and_calls_only_its_functions() {
+    let app = SupabaseRepository::create();
+    app.add_function();
+    let _session = app.start().await;
+    let service = app.connect(SECRET_KEY);
+    for path in ["/rest/v1/notes", "/admin/project", "/functions/v1/hook", "/realtime/v1/websocket"]
+    {
+        for (name, value) in [
+            ("origin", "https://app.example"),
+            ("origin", "http://localhost.example"),
+            ("origin", "null"),
+            ("host", "rebound.example"),
+        ] {
+            let response = service.request(Method::GET, path).header(name, value).send().await;
+            let response = response.unwrap().expect_status(403).unwrap();
+            assert_eq!(response.header("access-control-allow-origin"), None, "{path} {value}");
+        }
+    }
+    let origin = "http://localhost:5173";
+    let local = service.request(Method::GET, "/admin/project").header("origin", origin);
+    let response = local.send().await.unwrap().ok().unwrap();
+    assert_eq!(response.header("access-control-allow-origin"), Some(origin));
+
+    let neighbor = TcpListener::bind("127.0.0.1:0").unwrap();
+    neighbor.set_nonblocking(true).unwrap();
+    for url in [
+        format!("http://host.docker.internal:{}/functions/v1/hook", app.port.port()),
+        format!("http://{}/rest/v1/notes", app.port.addr()),
+        format!("http://{}/functions/v1/hook", neighbor.local_addr().unwrap()),
+    ] {
+        let call = format!(r#"do $$ begin perform net.http_post('{url}', '{{"id":9}}'); end $$"#);
+        app.run(&["sql", &call], 0);
+    }
+    wait_for_body(&service, "/rest/v1/notes?id=eq.9", json!([{ "id": 9 }])).await;
+    let count_refusals = || async {
+        let failures = service.get("/admin/sql/failures").await?.body.to_string();
+        ensure!(failures.matches("is not a public IP address").count() == 2, "{failures}");
+        Ok(())
+    };
+    wait_until(DEADLINE, "two refused requests", count_refusals).await.unwrap();
+    assert_eq!(neighbor.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn local_keys_and_seeds_never_reach_a_cluster() {
+    let app = SupabaseRepository::create();
+    app.add_function();
+    let _session = app.start().await;
+    app.run(&["backup", "create", "local.backup"], 0);
+    let refusal = app.run(&["backup", "restore", "local.backup", "--data-dir=restored"], 2);
+    assert!(refusal.contains("local development node"), "{refusal}");
+    assert!(app.run(&["deploy", "--yes"], 2).contains("no cluster is specified"));
+    let variables: Value = serde_json::from_str(&app.run(&["status", "-o", "json"], 0)).unwrap();
+    app.run(&["stop"], 0);
+
+    let peer = PortLease::take().unwrap();
+    let (http, peer_addr) =
+        (format!("--http-addr={}", app.port.addr()), format!("--peer-addr={}", peer.addr()));
+    let peers = format!("--peers=1={}", peer.addr());
+    let server = ["server", "--insecure", "--node-id=1", &http, &peer_addr, &peers, "--data-dir"];
+    let reused = [&server[..], &[DATA_DIR]].concat();
+    assert!(app.run(&reused, 2).contains("belongs to `aerodb start`"));
+    fs::write(app.locate("key"), SECRET_KEY).unwrap();
+    let with_local_key = [&server[..], &["cluster", "--service-key-file=key"]].concat();
+    assert!(app.run(&with_local_key, 2).contains("that key is public"));
+
+    let cluster = app.spawn(&[&server[..], &["cluster"]].concat(), "ready to serve requests").await;
+    let service = app.connect(CLUSTER_KEY);
+    let url = format!("--url=http://{}", app.port.addr());
+    let deploy = ["deploy", &url, "--token", CLUSTER_KEY];
+    let preview = app.run(&deploy, 2);
+    for change in ["1_notes.sql", "functions/hook", "creating a public bucket", "not confirmed"] {
+        assert!(preview.contains(change), "{change}: {preview}");
+    }
+    service.get("/rest/v1/notes").await.unwrap().expect_status(404).unwrap();
+    let deploy = [&deploy[..], &["--yes"]].concat();
+    app.run(&deploy, 0);
+    assert!(list_notes(&service).await.is_empty());
+    wait_for_body(&service.with_token(None), "/functions/v1/hook", json!("unset")).await;
+    let project = service.get("/admin/project").await.unwrap().body;
+    assert_eq!(project["files"]["buckets/avatars"]["public"], true);
+    assert!(!project.to_string().contains("5173"), "{project}");
+    let object = service.get("/storage/v1/object/avatars/team/ada.json").await.unwrap();
+    assert!(object.ok().is_err());
+    for key in ["PUBLISHABLE_KEY", "SECRET_KEY", "ANON_KEY", "SERVICE_ROLE_KEY"] {
+        let client = app.connect(variables[key].as_str().unwrap());
+        client.get("/rest/v1/notes").await.unwrap().expect_status(401).unwrap();
+    }
+
+    // A function keeps the variables that it has in the cluster.
+    let env = json!({ "env": { "GREETING": "live" } });
+    service.patch("/admin/functions/hook", &env).await.unwrap().ok().unwrap();
+    app.write("functions/hook/index.js", &HOOK.replace("Response.json(", "Response.json('2' + "));
+    app.run(&deploy, 0);
+    wait_for_body(&service, "/functions/v1/hook", json!("2live")).await;
+
+    // Nor do the well-known keys open a cluster's data.
+    drop(cluster);
+    fs::remove_dir_all(app.locate(DATA_DIR)).unwrap();
+    fs::rename(app.locate("cluster"), app.locate(DATA_DIR)).unwrap();
+    assert!(app.run(&["start"], 2).contains("was not created by `aerodb start`"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ephemeral_nodes_share_a_cached_state_and_leave_nothing() {
+    let app = SupabaseRepository::create();
+    let (first, second) = tokio::join!(app.start_ephemeral(), app.start_ephemeral());
+    let builds = format!("{}{}", first.2, second.2).matches("applying 1_notes.sql").count();
+    assert_eq!(builds, 1);
+    first.1.post("/rest/v1/notes", &json!({ "id": 3 })).await.unwrap().ok().unwrap();
+    assert_eq!(list_notes(&second.1).await, [1, 2]);
+    let with_local_key = second.1.with_token(Some(SECRET_KEY));
+    with_local_key.get("/rest/v1/notes").await.unwrap().expect_status(401).unwrap();
+
+    // These are killed, so the next node deletes their directories.
+    drop((first, second));
+    app.write("seed.sql", "insert into notes values (5);");
+    let (mut third, client, _) = app.start_ephemeral().await;
+    assert_eq!(list_notes(&client).await, [5, 6]);
+    let pid = rustix::process::Pid::from_child(&third.0);
+    rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
+    assert!(third.0.wait().unwrap().success());
+
+    app.write("migrations/2_broken.sql", "alter table missing add column a int;");
+    assert!(app.run(&["dev", "--ephemeral"], 1).contains("2_broken.sql"));
+    let scratch = fs::read_dir(app.locate("supabase/.temp/aerodb/scratch"));
+    assert_eq!(scratch.context("scratch directory").unwrap().count(), 0);
+}

@@ -23,19 +23,19 @@ pub(super) struct EffectWriter<'a> {
     cached: &'a DocumentCache,
     pub(super) meta: StateMeta,
     pub(super) batch: WriteBatch,
-    /// Writes of this run to `meta` so far (`None`: deleted). Later effects read them.
+    /// This run's writes to `meta` so far (`None`: deleted). Later effects read them.
     pending: HashMap<Vec<u8>, Option<Bytes>>,
     /// Last version of each document that this run writes (`None`: deleted), by its key in `doc`.
     documents: HashMap<Vec<u8>, Option<Bytes>>,
-    /// Of each document of the entry that is said to be new, in their order: whether the store has
-    /// none before this run.
+    /// For each document that the entry declares as new, in order: whether it was absent from the
+    /// store before this run.
     absent: std::vec::IntoIter<bool>,
     history: Vec<(Vec<u8>, Vec<u8>)>,
     indexes: IndexWrites,
-    /// By collection: its figures, as this run leaves them.
+    /// The counts of each collection, including this run's changes.
     counts: HashMap<u32, CollectionCounts>,
-    /// Whether events state the bytes of history written: the node that wrote the entry must
-    /// support that, too.
+    /// Whether events record the bytes written to history. The node that wrote the entry must also
+    /// support this.
     counts_history: bool,
     pub(super) outcomes: SessionOutcomes,
 }
@@ -70,10 +70,10 @@ impl<'a> EffectWriter<'a> {
         self.counts.keys().copied().collect()
     }
 
-    /// The writes.
+    /// Returns the write batch.
     ///
-    /// A document that was written several times is written once, and what lies all over the tables
-    /// goes in the order of its keys: each finds its place near the one before.
+    /// A document that changed several times is written once. Scattered keys are written in sorted
+    /// order, so that each insertion lands near the previous one.
     ///
     /// # Errors
     /// When the storage fails.
@@ -115,7 +115,7 @@ impl<'a> EffectWriter<'a> {
         self.meta.seq += 1;
         self.meta.time_ms = batch.time_ms;
         self.meta.clock_ms = batch.clock_ms;
-        // Absent as long as nodes of the first release apply the same log.
+        // The field stays unset while nodes of the first release apply the same log.
         if batch.feature_level > self.meta.level_in_force() {
             self.meta.feature_level = batch.feature_level;
         }
@@ -127,8 +127,8 @@ impl<'a> EffectWriter<'a> {
             self.effects(effects)?;
         }
         self.remember_outcomes();
-        // Behind the effects: a number may be given up while it is decided, and its outcome must go
-        // too.
+        // Acknowledgements follow the effects: a command can be abandoned while it is being
+        // decided, and its outcome must be removed too.
         for ack in &batch.acks {
             self.acknowledge(ack)?;
         }
@@ -146,8 +146,8 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
-    /// Looks for the documents that are said to be new: together, for one by one each would wait
-    /// for the filters of all tables.
+    /// Checks in one batch that the documents declared as new are absent. Individual lookups would
+    /// each wait for the Bloom filters of all SST files.
     fn look_for_new(&self, batch: &proto::Batch) -> Result<Vec<bool>, Error> {
         let mut keys = PackedKeys::default();
         for effect in batch.effects.iter().flat_map(|effects| &effects.effects) {
@@ -291,8 +291,8 @@ impl<'a> EffectWriter<'a> {
         self.event(collection, position, event, None, retired)
     }
 
-    /// Writes down an event, and what it does to the figures of its collection: a body of so many
-    /// bytes `came`, and a version went to history.
+    /// Records a change event and updates the collection's counts. `came` is the size of the new
+    /// body, and `went` the size of the version that moved to history.
     fn event(
         &mut self,
         collection: u32,
@@ -327,8 +327,8 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
-    /// Copies the version that is about to be replaced to history. The decision named it (0: there
-    /// is none); it must be what is here, and of an earlier command: one command leaves one net
+    /// Copies the version that is about to be replaced to history. Its revision must be `previous`
+    /// (0: no version), and it must come from an earlier command, because a command has one net
     /// effect per document.
     fn retire(
         &mut self,
@@ -400,8 +400,8 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
-    /// Notes which indexes of a collection the last change has found to lack entries: they are made
-    /// again, and serve nobody until then.
+    /// Marks the indexes in which the last change found entries missing. They are not used until
+    /// they have been rebuilt.
     fn note_lacking(&mut self, collection: u32) -> Result<(), Error> {
         let lacking = self.indexes.take_lacking();
         if lacking.is_empty() {
@@ -431,8 +431,8 @@ impl<'a> EffectWriter<'a> {
                 added: document.added,
                 building: true,
             };
-            // A step passes over what has changed since the index began, and the build over what it
-            // has been through.
+            // A step skips the documents that changed since the index was created, and a build
+            // never revisits a document, so these entries are new.
             self.indexes.change(
                 self.store,
                 self.meta.revision,
@@ -449,8 +449,8 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
-    /// Versions below a watermark may be collected at once, so it never falls and never passes the
-    /// current revision.
+    /// Advances a watermark. Versions below it can be garbage-collected immediately, so it never
+    /// decreases and never exceeds the current revision.
     fn watermark(&mut self, mark: proto::Watermark) -> Result<(), Error> {
         let key = keys::watermark(mark.collection_id);
         let former =
@@ -494,7 +494,7 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
-    /// The document at `key` as this run and those before it left it.
+    /// The document at `key`, including this run's writes.
     fn document(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         if let Some(document) = self.documents.get(key) {
             return Ok(document.clone());
@@ -524,8 +524,8 @@ impl<'a> EffectWriter<'a> {
     }
 }
 
-/// Writes figures. Such as say nothing have no record: what comes and goes leaves the same state in
-/// one run and in two.
+/// Writes counters, or deletes their record if all are zero. Adding and then removing something
+/// thus leaves the same state in one run as in two.
 pub(super) fn put_figures<M: Message + Default + PartialEq>(
     batch: &mut WriteBatch,
     key: Vec<u8>,
@@ -537,7 +537,7 @@ pub(super) fn put_figures<M: Message + Default + PartialEq>(
     }
 }
 
-/// True for what readers see at a revision.
+/// Whether the effect is visible to readers, and therefore needs a revision.
 fn takes_revision(kind: &Kind) -> bool {
     match kind {
         Kind::PutDoc(_)

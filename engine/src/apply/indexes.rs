@@ -1,5 +1,5 @@
-//! Index entries: they come and go as the leader worked out. An entry that goes leaves the interval
-//! in which it held.
+//! Adds and removes index entries as the leader computed them. A removed entry moves to history
+//! with the revision interval in which it was valid.
 
 use std::collections::{BTreeMap, btree_map};
 
@@ -15,28 +15,28 @@ use aerodb_proto::{Effect, IndexChange, IndexCounts};
 
 /// A command that removes fewer entries reads them one by one.
 const PREFETCHED_ENTRIES_MIN: usize = 64;
-/// The entries that are read together. Each pins a block of the store meanwhile.
+/// The number of entries read in one batch. Each pins a storage block during the read.
 const PREFETCH_BATCH_ENTRIES: usize = 256;
 
 /// Changes to indexes by a run of log entries.
 #[derive(Default)]
 pub(super) struct IndexWrites {
-    /// By key in [`INDEX`]: what is there now (`None`: nothing).
+    /// The current entry for each key in [`INDEX`] (`None`: removed).
     entries: BTreeMap<Vec<u8>, Option<IndexEntry>>,
-    /// What the store has for the entries that the current command removes.
+    /// The stored values of the entries that the current command removes.
     prefetched: HashMap<Vec<u8>, IndexEntry>,
-    /// Entries of documents that had none before, apart until an older document changes: most of
-    /// all entries, and sorted once.
+    /// Entries of documents that had none before. These are the majority, so they are kept
+    /// separately and sorted once, unless an existing document changes.
     fresh: Vec<(Vec<u8>, IndexEntry)>,
-    /// By key in [`INDEX_HISTORY`].
+    /// Historical entries, by key in [`INDEX_HISTORY`].
     former: BTreeMap<Vec<u8>, IndexEntry>,
     /// By collection and index.
     counts: BTreeMap<(u32, u32), IndexDelta>,
-    /// The entry of the log that is being applied counts roles.
+    /// Whether the current log entry's feature level counts entries by role.
     pub(super) counts_roles: bool,
-    /// Indexes whose entries are not those of their documents may be made again.
+    /// Whether an index that disagrees with its documents can be rebuilt.
     pub(super) repairs: bool,
-    /// Such indexes, of the last change.
+    /// The indexes that the last change found to be inconsistent.
     lacking: Vec<u32>,
 }
 
@@ -44,7 +44,7 @@ pub(super) struct IndexWrites {
 #[derive(Clone, Copy, Default, PartialEq)]
 struct IndexDelta {
     entries: i64,
-    /// Of what was written below the feature level that counts roles.
+    /// Set by writes below the feature level that counts roles.
     has_members: bool,
     has_unsortable: bool,
     members: RoleDelta,
@@ -101,8 +101,8 @@ impl IndexDelta {
         ] {
             if of_role != RoleDelta::default() {
                 let counted = counted.get_or_insert_default();
-                // Never cut off at 0, though those from below the feature level were not counted:
-                // the sum is the same in one run and in two.
+                // Entries from below the feature level were not counted, so this can become
+                // negative. Clamping it at 0 would give different sums in one run and in two.
                 counted.entries += of_role.entries;
                 counted.gone_revision = counted.gone_revision.max(of_role.gone_revision);
             }
@@ -155,8 +155,8 @@ impl IndexWrites {
         Ok(())
     }
 
-    /// A document's new version changes its entries. `fresh`: it had none in these indexes, and
-    /// nothing is looked for. Returns the keys of those that are former ones now.
+    /// Updates the entries of a document. `fresh` means that it had no entries in these indexes,
+    /// which skips the lookups. Returns the keys of the entries that moved to history.
     pub(super) fn change(
         &mut self,
         store: &dyn KvStore,
@@ -218,12 +218,13 @@ impl IndexWrites {
         Ok(former)
     }
 
-    /// The indexes in which the last change has not found what it should.
+    /// Takes the IDs of the indexes that the last change found to be inconsistent.
     pub(super) fn take_lacking(&mut self) -> Vec<u32> {
         std::mem::take(&mut self.lacking)
     }
 
-    /// Adds an entry; `stored`: what the store has there, if this run has not touched it.
+    /// Adds an entry. `stored` is the store's value for the key, and applies only if this run has
+    /// not changed it.
     fn add(
         &mut self,
         key: Vec<u8>,
@@ -243,14 +244,14 @@ impl IndexWrites {
         Ok(())
     }
 
-    /// Whatever is asked for from now on is among the entries.
+    /// Merges `fresh` into `entries`, so that later lookups find them.
     fn settle(&mut self) -> Result<(), Error> {
         std::mem::take(&mut self.fresh)
             .into_iter()
             .try_for_each(|(key, entry)| self.add(key, entry, None))
     }
 
-    /// An index goes, and whatever this run did to it.
+    /// Discards this run's changes to a dropped index.
     pub(super) fn forget(&mut self, collection: u32, index: u32) {
         let prefix = keys::index_prefix(collection, index);
         self.fresh.retain(|(key, _)| !key.starts_with(&prefix));
@@ -259,12 +260,12 @@ impl IndexWrites {
         self.counts.remove(&(collection, index));
     }
 
-    /// A collection goes. Its entries are left to the collector.
+    /// Discards the counts of a dropped collection. Garbage collection removes its entries.
     pub(super) fn forget_collection(&mut self, collection: u32) {
         self.counts.retain(|(id, _), _| *id != collection);
     }
 
-    /// Writes it all down.
+    /// Adds all changes to `batch`.
     pub(super) fn finish(
         &mut self,
         store: &dyn KvStore,
@@ -322,7 +323,7 @@ fn twice(key: &[u8]) -> Error {
     ))
 }
 
-/// An entry as the log carries it: its role and its values.
+/// Splits an entry in its log format into role and values.
 fn split(entry: &[u8]) -> Result<(EntryRole, &[u8]), Error> {
     let parts =
         entry.split_first().and_then(|(role, values)| Some((EntryRole::from_byte(*role)?, values)));

@@ -1,6 +1,6 @@
-//! Apply: writes down what the leader decided. Dumb on purpose (A1): no document is parsed, no rule
-//! evaluated, no clock read, and nothing is called that could change its mind between versions.
-//! Every replica runs exactly this.
+//! Apply writes the effects that the leader decided. It is deliberately simple, so that it is
+//! deterministic on every replica (A1): it parses no documents, evaluates no rules, reads no clock,
+//! and calls nothing whose result could change between versions.
 
 mod effects;
 mod indexes;
@@ -23,7 +23,7 @@ use effects::EffectWriter;
 /// A committed entry of the Raft log.
 #[derive(Clone, Debug)]
 pub struct ApplyEntry {
-    /// Its place in the log.
+    /// Its term and index.
     pub log_id: proto::LogId,
     /// The entry's payload.
     pub payload: ApplyPayload,
@@ -32,9 +32,9 @@ pub struct ApplyEntry {
 /// Payload of a committed entry.
 #[derive(Clone, Debug)]
 pub enum ApplyPayload {
-    /// Nothing: the first entry of a term.
+    /// The empty entry that starts a term.
     Blank,
-    /// A membership.
+    /// A membership change.
     Membership(proto::Membership),
     /// A serialized [`proto::Batch`].
     Batch(Bytes),
@@ -43,11 +43,11 @@ pub enum ApplyPayload {
 /// Result of applying an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ApplyResult {
-    /// No application entry.
+    /// The entry is blank or a membership change.
     Internal,
     /// It took effect.
     Effective,
-    /// It did not build on what it found and changed nothing, on any node (rule 2).
+    /// The entry was decided against a different state, so every node ignores it (rule 2).
     Void,
 }
 
@@ -60,8 +60,8 @@ pub(crate) struct ApplyBatch {
     pub(crate) changed: Vec<u32>,
 }
 
-/// Works out what `entries` do to the state whose counters are `meta`. Later entries see earlier
-/// ones.
+/// Computes the writes of `entries` for the state whose counters are `meta`. Later entries see the
+/// effects of earlier ones.
 pub(crate) fn plan(
     store: &dyn KvStore,
     cached: &DocumentCache,

@@ -1,4 +1,4 @@
-//! Sessions (rule 5): what they remember of their commands, until it is acknowledged.
+//! Sessions keep the outcome of each command until it is acknowledged (rule 5).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +13,9 @@ use crate::state::{META, keys, record};
 /// Outcomes in a run of entries that is not written yet.
 #[derive(Default)]
 pub(super) struct SessionOutcomes {
-    /// Of the entry at hand, by session: they become one record each, not one for each command.
+    /// The outcomes of the current entry, by session. Each session gets one record for all of them.
     entry: BTreeMap<u64, Vec<proto::NumberedOutcome>>,
-    /// The records of this run: by session, the largest of their numbers.
+    /// The records written in this run, as a session and the record's largest sequence number.
     records: BTreeSet<(u64, u64)>,
 }
 
@@ -27,7 +27,7 @@ impl SessionOutcomes {
 }
 
 impl EffectWriter<'_> {
-    /// Writes the outcomes of the entry at hand, whose effects are written.
+    /// Writes the outcomes of the current entry, after its effects.
     pub(super) fn remember_outcomes(&mut self) {
         for (session, outcomes) in std::mem::take(&mut self.outcomes.entry) {
             let largest = outcomes.iter().map(|one| one.number).max().unwrap_or(0);
@@ -40,8 +40,8 @@ impl EffectWriter<'_> {
         }
     }
 
-    /// The session's id is the `seq` of this entry; the node's former session ends with all that it
-    /// remembers.
+    /// Opens a session whose ID is this entry's `seq`, and deletes the node's previous session and
+    /// its outcomes.
     pub(super) fn new_session(&mut self, node_id: u64) -> Result<(), Error> {
         let pointer = keys::node_session(node_id);
         if let Some(former) = self.get_meta(&pointer)? {
@@ -60,7 +60,7 @@ impl EffectWriter<'_> {
 
     pub(super) fn acknowledge(&mut self, ack: &proto::SessionAck) -> Result<(), Error> {
         let key = keys::session(ack.session);
-        // A session that ended meanwhile has nothing left to forget.
+        // The session may have ended in the meantime.
         let Some(bytes) = self.get_meta(&key)? else { return Ok(()) };
         let mut session =
             proto::Session::decode(&*bytes).map_err(|e| Error::malformed("a session", e))?;
@@ -75,9 +75,9 @@ impl EffectWriter<'_> {
         Ok(())
     }
 
-    /// Forgets the records all of whose numbers are acknowledged, now that those up to `until` are,
-    /// and no longer only those up to `before`. A command that hangs holds back what came after it,
-    /// for no longer than a request may take.
+    /// Deletes the records that are fully acknowledged now that the acknowledged prefix has grown
+    /// from `before` to `until`. A stalled command delays the deletion of later records, but only
+    /// until its request times out.
     fn forget_outcomes(&mut self, session: u64, before: u64, until: u64) -> Result<(), Error> {
         if until <= before {
             return Ok(());

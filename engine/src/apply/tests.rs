@@ -1,5 +1,4 @@
-//! A1: apply is dumb, so that all replicas come to the same state, however the log is cut into
-//! batches and whatever crashes in between.
+//! Tests of A1: all replicas reach the same state, regardless of batch boundaries and crashes.
 
 use proto::{Batch, Effect, Effects, LogId, effect::Kind};
 

@@ -1,4 +1,4 @@
-//! Entries that apply refuses: a log that contradicts the state ends the node.
+//! Entries that apply rejects. A log that contradicts the state stops the node.
 
 use super::*;
 use crate::state::{DOC, keys};
@@ -54,7 +54,7 @@ fn delete_doc(id: &'static str, previous_revision: u64) -> Kind {
     })
 }
 
-/// Applies `entries` on a fresh [`node`]; the error's kind, and nothing may have changed.
+/// Applies `entries` to a fresh [`node`], and checks the kind of error and that nothing changed.
 #[track_caller]
 fn check(entries: &[ApplyEntry], expected: &str) {
     let node = node();
@@ -91,7 +91,7 @@ fn unknown_operations_of_newer_versions_stop_the_node() {
 
     let newer = Batch { feature_level: proto::FEATURE_LEVEL + 1, ..batch(vec![put_doc("a", 0)]) };
     check(&[entry(4, newer.clone())], "unknown");
-    // Also behind sound entries of the same run, and when it would be void.
+    // This also holds after valid entries in the same run, and for an entry that would be void.
     check(&[entry(4, batch(vec![put_doc("a", 0)])), entry(5, newer)], "unknown");
 
     // Bytes of an effect with a field number that no version uses.
@@ -124,13 +124,12 @@ fn revisions_rise_by_one_and_time_never_falls() {
     check(&[entry(4, revision(2, 2))], "inconsistent");
     check(&[entry(4, revision(3, 4))], "inconsistent");
     check(&[entry(4, revision(3, 1))], "inconsistent");
-    // A document is written at a revision of its own.
+    // A document write needs a new revision.
     check(&[entry(4, revision(0, 2))], "inconsistent");
     check(&[entry(4, Batch { time_ms: 1, ..batch(vec![put_doc("a", 0)]) })], "inconsistent");
 }
 
-/// The decision named the version that it replaces; apply finds exactly that one (asserted in
-/// pairs).
+/// An effect names the version that it replaces, and apply checks that this is the stored one.
 #[test]
 fn writes_must_replace_the_version_that_was_decided_on() {
     let twice = |kinds: Vec<Kind>| {
@@ -147,9 +146,9 @@ fn writes_must_replace_the_version_that_was_decided_on() {
     {
         check(&twice(vec![kind]), "inconsistent");
     }
-    // Nothing was there, says the decision, and something is.
+    // The effect declares the document as new, but it exists.
     check(&twice(vec![put_doc("a", 0)]), "inconsistent");
-    // The inconsistent write beside others, in one run and in two.
+    // The inconsistent write together with others, in one run and in two.
     let [first, second] = twice(vec![put_doc("b", 0), put_doc("a", 0)]);
     check(&[first.clone(), second.clone()], "inconsistent");
     let node = self::node();
@@ -160,8 +159,8 @@ fn writes_must_replace_the_version_that_was_decided_on() {
     check(&[entry(4, batch(vec![put_doc("a", 0), put_doc("a", 3)]))], "inconsistent");
 }
 
-/// Watermarks and the ids of collections only rise; a watermark that was not reached would hide
-/// what is there.
+/// Watermarks and collection IDs only increase. A watermark beyond the current revision would hide
+/// existing data.
 #[test]
 fn watermarks_and_collection_ids_only_rise() {
     let mark = |revision| Kind::Watermark(proto::Watermark { collection_id: 2, revision });
@@ -188,7 +187,7 @@ fn void_entries_change_only_the_applied_index() {
         Batch { decided_term: 2, ..batch(vec![put_doc("a", 0)]) },
         Batch { base_seq: 1, ..batch(vec![put_doc("a", 0)]) },
         Batch { base_seq: 3, ..batch(vec![put_doc("a", 0)]) },
-        // Void before it is looked at: what it holds need not fit.
+        // The contents of a void entry are never examined, so they need not be valid.
         Batch { base_seq: 1, revision: 0, time_ms: 0, ..batch(vec![put_doc("b", 9)]) },
         Batch { base_seq: 1, acks: vec![proto::SessionAck::default()], ..batch(Vec::new()) },
     ] {

@@ -7,14 +7,14 @@ use crate::decide::CommandNumber;
 use crate::prepare::{SystemCollection, SystemWrite};
 use crate::testing::{at_least, random_catalog_changes, seeds, together};
 
-/// How far the clock is wrong at times.
+/// The size of an occasional clock jump.
 const JUMP_MS: u64 = 600_000;
 
-/// A log with everything that a log can hold: writes, refused entries and the void ones behind
-/// them, new terms, memberships, sessions, acknowledgements, idempotency keys, watermarks.
+/// A log with every kind of content: writes, rejected entries and the void ones after them, new
+/// terms, memberships, sessions, acknowledgements, idempotency keys and watermarks.
 fn random_leader(seed: u64) -> TestLeader {
     let mut dice = SeededRandom::new(seed);
-    // Half of the clusters are upgraded on the way.
+    // Half of the clusters are upgraded during the run.
     let mut leader =
         if seed.is_multiple_of(2) { TestLeader::new() } else { TestLeader::at_first_level() };
     let mut session = None;
@@ -97,8 +97,8 @@ fn random_leader(seed: u64) -> TestLeader {
     leader
 }
 
-/// A write of a service, to its own collection and perhaps to a user's; with an index that came
-/// later, at times.
+/// A service's write to its own collection and possibly a user collection. It sometimes declares an
+/// additional index.
 fn system_write(dice: &mut SeededRandom) -> proto::Command {
     const INDEXES: [&str; 2] =
         [r#"{"name":"n","fields":["n"],"unique":true}"#, r#"{"name":"m","fields":["m"]}"#];
@@ -114,13 +114,12 @@ fn system_write(dice: &mut SeededRandom) -> proto::Command {
 
 fn membership(dice: &mut SeededRandom) -> proto::Membership {
     let ids: Vec<u64> = (1..2 + dice.below(3)).collect();
-    // One node only: protobuf promises no order for the entries of a map.
+    // Only one node, because protobuf does not guarantee the order of map entries.
     let nodes = [(1, proto::NodeInfo { http_addr: "h".into(), peer_addr: "p".into() })].into();
     proto::Membership { configs: vec![proto::VoterSet { ids }], nodes }
 }
 
-/// Kept by `put_figures`: what comes and goes in one run leaves nothing that two runs leave, and
-/// the other way round.
+/// Adding and removing an entry leaves the same state in one run as in two; see `put_figures`.
 #[test]
 fn index_counts_do_not_depend_on_batch_boundaries() {
     let mut leader = TestLeader::new();
@@ -186,8 +185,7 @@ fn replicas_of_one_log_have_equal_digests() {
     assert!(void > at_least(20), "the logs hold void entries: {void}");
 }
 
-/// The digest sees every part of the state: one that missed something would make the test above
-/// worthless.
+/// The digest covers every part of the state. Otherwise, comparing digests would prove nothing.
 #[test]
 fn digest_differs_for_different_states() {
     let base = |last: &dyn Fn(&mut TestLeader)| {

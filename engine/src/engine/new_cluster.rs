@@ -20,23 +20,22 @@ use crate::state::{META, SPEC, keys};
 use crate::state_dir::StateDir;
 use crate::view::StateView;
 
-/// How far the revision is raised: no client of the former cluster can have seen a revision that
-/// the new one gives.
+/// The increase of the revision, so that the new cluster never issues a revision that a client of
+/// the former cluster has seen.
 const REVISIONS_SKIPPED: u64 = 1 << 32;
-/// Revisions are numbers in JSON, which carries integers exactly up to here.
+/// Revisions are JSON numbers, which represent integers exactly up to this value.
 const REVISION_MAX: u64 = 1 << 53;
-/// Collections that say nothing of a new cluster: the members of the former one and their
-/// settings, the sessions of users, and backups that are another cluster's.
+/// Collections that do not apply to a new cluster: the former members and their settings, user
+/// sessions, and backup records.
 const FORMER: &[&str] = &["_nodes", "_node_settings", "_sessions", "_backups"];
 /// Cache for reading a checkpoint, which reads each document once.
 const COPY_CACHE_BYTES: usize = 1 << 20;
 
 impl Engine {
-    /// Makes the folder `dir` one of a state, and gives the folder in it where the state's files
-    /// belong.
+    /// Creates a state directory at `dir`, and returns the subdirectory for the state's files.
     ///
     /// # Errors
-    /// When it cannot be made, or holds a state already.
+    /// If `dir` already exists or cannot be created.
     pub fn folder_for_files(dir: &Path) -> Result<PathBuf, Error> {
         if dir.exists() {
             return Err(Error::Inconsistent(format!("{} already exists", dir.display())));
@@ -44,7 +43,7 @@ impl Engine {
         StateDir::open(dir)?.current()
     }
 
-    /// The folder that holds the files of the state in `dir`.
+    /// The directory that holds the files of the state in `dir`.
     ///
     /// # Errors
     /// When there is none.
@@ -64,11 +63,11 @@ impl Engine {
         StateView::new(&current, limits)?.collections_digest_with_pauses(pause)
     }
 
-    /// Makes the state that of a new cluster, which has no members yet: the next node that opens it
-    /// becomes the only one ([`Engine::set_first_membership`]). Documents, settings and API keys
-    /// stay. The revision is raised, so that no ETag and no position of the former cluster can mean
-    /// something else here; what acts on the outside world is held until it is released. Durable on
-    /// return.
+    /// Converts the state into that of a new cluster without members. The next node that opens it
+    /// becomes the only member ([`Engine::set_first_membership`]). Documents, settings and API keys
+    /// are kept. The revision is raised, so that ETags and change feed positions of the former
+    /// cluster cannot be mistaken for new ones. External side effects are suspended until they are
+    /// released. Durable on return.
     ///
     /// # Errors
     /// When nothing was ever written to the state, or the storage fails.
@@ -84,8 +83,8 @@ impl Engine {
                     .to_owned(),
             )
         })?;
-        // Behind every entry that the former cluster had here: its log and its snapshots are of no
-        // use any more.
+        // Skip past the last applied entry, which makes the former cluster's log and snapshots
+        // obsolete.
         meta.applied = Some(LogId { index: applied.index + 1, ..applied });
         meta.revision += REVISIONS_SKIPPED;
         if meta.revision >= REVISION_MAX {
@@ -101,7 +100,7 @@ impl Engine {
         batch.put(META, keys::STATE, meta.encode_to_vec());
         batch.put(META, keys::IDENTITY, identity.encode_to_vec());
         batch.delete(META, keys::MEMBERSHIP);
-        // That was another cluster's.
+        // The backup record belongs to the former cluster.
         batch.delete(META, keys::BACKUP);
         for (from, to) in keys::all_sessions() {
             batch.delete_range(META, from, to);
@@ -112,7 +111,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Drops them as an entry of the log would.
+    /// Drops these collections by applying a synthetic log entry.
     fn drop_collections_of_the_former_cluster(&self) -> Result<(), Error> {
         let (meta, catalog) = (self.meta(), self.catalog());
         let dropped = FORMER.iter().filter_map(|name| catalog.get(name)).map(|collection| {
@@ -149,7 +148,8 @@ impl Engine {
         Ok(self.meta().applied.is_some() && self.membership()?.membership.is_none())
     }
 
-    /// Gives a state that [lacks members](Engine::lacks_members) its first ones. Durable on return.
+    /// Sets the first membership of a state that [has none](Engine::lacks_members). Durable on
+    /// return.
     ///
     /// # Errors
     /// When the storage fails.

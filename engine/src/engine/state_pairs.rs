@@ -1,5 +1,5 @@
-//! The whole state as pairs of keys and values: how a backup takes it apart, and a restore puts it
-//! together. Unlike the files of a checkpoint, pairs are alike on every node.
+//! Exports and imports the whole state as key-value pairs, for backup and restore. Unlike the files
+//! of a checkpoint, the pairs are identical on every node.
 
 use std::io;
 use std::path::Path;
@@ -10,15 +10,15 @@ use crate::error::Error;
 use crate::kv::{Cf, KvScan, KvStore, StoreEnv};
 use crate::state::SPEC;
 
-/// Greater than every key: the number of a collection has four bytes, and no id begins so.
+/// Greater than every key: a collection number has four bytes, and no ID starts with 0xff.
 const KEYS_END: [u8; 5] = [u8::MAX; 5];
 
-/// Takes the pairs of a state: the family, the key and the value.
+/// Receives the column family, key and value of each pair.
 pub type PairVisitor<'v> = dyn FnMut(u8, &[u8], &[u8]) -> io::Result<()> + 'v;
 
 impl Engine {
-    /// Hands all pairs of a checkpoint's copy in `dir` to `take`, family by family and in the order
-    /// of their keys.
+    /// Passes all pairs of the checkpoint copy in `dir` to `take`, ordered by column family and
+    /// key.
     ///
     /// # Errors
     /// When the copy is damaged, and the first error of `take`.
@@ -39,7 +39,7 @@ impl Engine {
 pub struct StateLoader(Arc<dyn KvStore>);
 
 impl StateLoader {
-    /// Begins a state in the folder `dir`, which must not exist.
+    /// Creates a state in the directory `dir`, which must not exist.
     ///
     /// # Errors
     /// When it exists or cannot be written.
@@ -47,8 +47,8 @@ impl StateLoader {
         Ok(Self(env.open(&Engine::folder_for_files(dir)?, &SPEC)?))
     }
 
-    /// Adds `pairs` of a family, in the order of their keys. Several threads may add different
-    /// stretches of keys at once.
+    /// Adds `pairs`, sorted by key, to a column family. Several threads can load disjoint key
+    /// ranges concurrently.
     ///
     /// # Errors
     /// When this version does not know the family, `pairs` cannot be read, or the disk fails.
@@ -61,7 +61,7 @@ impl StateLoader {
         Ok(self.0.load(Cf(family), pairs)?)
     }
 
-    /// Makes all of it durable. [`Engine::open`] opens the state then.
+    /// Flushes the state, after which [`Engine::open`] can open it.
     ///
     /// # Errors
     /// When the disk fails.
@@ -81,7 +81,7 @@ mod tests {
 
     type Pair = (Vec<u8>, Vec<u8>);
 
-    /// Pairs in memory, and the one that was given last.
+    /// Pairs in memory, and the one that was returned last.
     struct PairList(std::vec::IntoIter<Pair>, Pair);
 
     impl KvScan for PairList {
@@ -110,7 +110,7 @@ mod tests {
 
         let loader = StateLoader::create(&*env(), &state).unwrap();
         for (family, mut pairs) in (0..).zip(families) {
-            // In two stretches, the later one first.
+            // Load two key ranges, the later one first.
             let later = pairs.split_off(pairs.len() / 2);
             for part in [later, pairs] {
                 loader.load(family, &mut PairList(part.into_iter(), Pair::default())).unwrap();

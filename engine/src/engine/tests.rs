@@ -1,4 +1,4 @@
-//! Checkpoints, installs, and what a crash leaves of either.
+//! Tests of checkpoints and snapshot installation, including crashes.
 
 use std::fs;
 
@@ -27,7 +27,8 @@ fn leader(seed: u64) -> TestLeader {
     leader
 }
 
-/// The first release opens states of any feature level, but none whose name it does not know.
+/// The first release ignores a state's feature level, but refuses a state whose directory name it
+/// does not recognize.
 #[test]
 fn pointer_advises_older_programs_from_level_7_on() {
     let dir = TempDir::new().unwrap();
@@ -79,7 +80,7 @@ fn checkpoint_contains_the_whole_state() {
     assert_eq!(target.digest(), source.node.digest(), "an install is durable");
 }
 
-/// The installed state goes on where the snapshot ended, and can be replaced again.
+/// The installed state continues from the end of the snapshot, and can be replaced again.
 #[test]
 fn snapshot_install_continues_the_log() {
     let mut source = leader(2);
@@ -98,7 +99,7 @@ fn snapshot_install_continues_the_log() {
     assert_eq!(generations(&target), ["g-4"]);
 }
 
-/// A reader that began before an install ends on the state that it began with.
+/// A reader that started before an install keeps its original state.
 #[test]
 fn snapshot_install_keeps_earlier_readers() {
     let target = leader(3).node;
@@ -109,7 +110,7 @@ fn snapshot_install_keeps_earlier_readers() {
     let snapshot = dir.path().join("snapshot");
     source.node.engine().checkpoint(&snapshot).unwrap();
     target.engine().install(&snapshot).unwrap();
-    // The files that no reader has opened yet must still have their names.
+    // Files that no reader has opened yet must not be deleted.
     assert_eq!(generations(&target), ["g-1", "g-2"]);
     assert_eq!(view.digest().unwrap(), digest);
     drop(view);
@@ -168,7 +169,7 @@ fn snapshot_install_is_atomic() {
         crash(home.path());
         let open = || Engine::open(env(), home.path(), Limits::default()).unwrap();
         assert_eq!(open().view().unwrap().digest().unwrap(), *expected, "{name}");
-        // And the install can be done again.
+        // The install can be repeated.
         let engine = open();
         engine.install(&snapshot).unwrap();
         assert_eq!(engine.view().unwrap().digest().unwrap(), after, "{name}, installed again");
@@ -205,8 +206,8 @@ fn snapshot_install_refuses_damaged_files() {
     assert_eq!(target.digest(), before);
 }
 
-/// A node that cannot be sure which state is its own says so (A7): it neither begins an empty one
-/// nor removes anything.
+/// A node that cannot identify its state reports an error (A7). It neither creates an empty state
+/// nor deletes anything.
 #[test]
 fn missing_state_is_an_error_and_not_empty() {
     let old = leader(9);
@@ -231,7 +232,7 @@ fn missing_state_is_an_error_and_not_empty() {
     }
 }
 
-/// A second process is turned away, and does no harm before.
+/// A second process is rejected before it changes anything.
 #[test]
 fn state_folder_in_use_is_not_opened_twice() {
     let node = leader(10).node;
@@ -272,8 +273,7 @@ fn durable_index_survives_a_kill() {
     }
 }
 
-/// Wherever a byte of a file of documents is flipped: an error or the right answer, never a wrong
-/// one.
+/// Flipping any byte of a document file gives an error or the correct result, never a wrong one.
 #[test]
 fn corruption_of_any_byte_is_detected() {
     let mut leader = TestLeader::new();
@@ -323,8 +323,8 @@ fn ssts(dir: &Path) -> Vec<PathBuf> {
     paths.filter(|path| path.extension().is_some_and(|extension| extension == "sst")).collect()
 }
 
-/// Data of the former cluster is removed, documents stay, and the log continues behind any index
-/// that a former member can have.
+/// The former cluster's own data is removed, documents are kept, and the log continues after any
+/// index that a former member can have.
 #[test]
 fn new_cluster_starts_from_an_existing_state() {
     let mut source = leader(7);

@@ -1,5 +1,6 @@
-//! Index bounds: the conditions on a field as intervals of encoded values. The intervals may hold
-//! more than what matches, never less: documents are checked against the filter anyway.
+//! Index bounds: the conditions on a field as intervals of encoded values. The intervals can
+//! include values that do not match, because documents are also checked against the filter, but
+//! they never omit a match.
 
 use crate::filter::{FieldTest, Filter, FilterCondition};
 use crate::index::encode;
@@ -7,7 +8,7 @@ use crate::json::{FieldPath, JsonType, Value};
 use crate::kv::prefix_end;
 use crate::state::keys;
 
-/// A position among encoded values: before or behind all that begin with `bytes`.
+/// A position before or after all encoded values that start with `bytes`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeyBound {
     bytes: Vec<u8>,
@@ -23,14 +24,14 @@ impl KeyBound {
         Self { bytes, behind: true }
     }
 
-    /// The least key at or behind this position, among keys that begin with `prefix`.
+    /// The smallest key at or after this position, among the keys that start with `prefix`.
     pub(crate) fn key(&self, prefix: &[u8]) -> Vec<u8> {
         let key = [prefix, &self.bytes].concat();
-        // An encoded value never consists of the greatest byte alone: there is a key behind it.
+        // An encoded value never consists only of 0xff, so a greater key exists.
         if self.behind { prefix_end(&key).unwrap_or(key) } else { key }
     }
 
-    /// This position among ids, which are plain strings.
+    /// The equivalent position among IDs, which are not encoded.
     fn among_ids(&self) -> Vec<u8> {
         let ended = self.bytes.len() > 1 && self.bytes.ends_with(encode::STRING_END);
         let text = self.bytes.get(1..).unwrap_or_default();
@@ -46,7 +47,7 @@ impl KeyBound {
         }
     }
 
-    /// This position where every byte is inverted, and with it the order.
+    /// The equivalent position in a descending field, where every byte is inverted.
     fn inverted(&self) -> Self {
         Self { bytes: self.bytes.iter().map(|byte| !byte).collect(), behind: !self.behind }
     }
@@ -83,14 +84,12 @@ impl KeyInterval {
         Self { from: self.to.inverted(), to: self.from.inverted() }
     }
 
-    /// The keys in it, among those that begin with `prefix`: from the first one up to, not
-    /// including, the other.
+    /// Its half-open key range, among the keys that start with `prefix`.
     pub(crate) fn keys(&self, prefix: &[u8]) -> (Vec<u8>, Vec<u8>) {
         (self.from.key(prefix), self.to.key(prefix))
     }
 
-    /// The ids in it, from the first one up to, not including, the other; `None` when it holds
-    /// none.
+    /// Its half-open range of IDs, or `None` if that is empty.
     pub(crate) fn ids(&self) -> Option<(Vec<u8>, Vec<u8>)> {
         let texts = beginning_with("").and(self)?;
         let (from, to) = (texts.from.among_ids(), texts.to.among_ids());
@@ -109,7 +108,7 @@ impl KeyInterval {
     }
 }
 
-/// Intervals in ascending order that do not touch.
+/// Disjoint intervals in ascending order.
 pub(crate) type IntervalSet = Vec<KeyInterval>;
 
 /// The tests that every matching document passes for exactly this path.
@@ -129,27 +128,26 @@ pub(crate) fn tests_of<'f>(filter: &'f Filter, path: &FieldPath) -> Vec<&'f Fiel
     found
 }
 
-/// Whether a test asks for what entries hold. Where texts are compared as moments, those are not
-/// the texts themselves.
+/// Whether index entries can serve a test. A date-time field's entries hold normalized timestamps,
+/// so they cannot serve string matching.
 fn asks_of_entries(test: &FieldTest, path: &FieldPath) -> bool {
     !path.is_date_time() || !matches!(test, FieldTest::StartsWith(_) | FieldTest::Regex(_))
 }
 
-/// The values that documents have which pass all these tests; `None` when the tests say nothing
-/// that an index can use. `single`: no document has several values, so one value must pass all
-/// tests.
+/// The intervals of the values that can pass all `tests`, or `None` if an index can use none of the
+/// tests. `single` means that no document has several values, so one value must pass all tests.
 pub(crate) fn intervals(tests: &[&FieldTest], single: bool) -> Option<IntervalSet> {
     combine(tests.iter().filter_map(|test| of_test(test)), single)
 }
 
-/// As [`intervals`], given those of each test.
+/// Like [`intervals`], given the intervals of each test.
 pub(super) fn combine(
     known: impl Iterator<Item = IntervalSet>,
     single: bool,
 ) -> Option<IntervalSet> {
     match single {
         true => known.reduce(|a, b| intersection(&a, &b)),
-        // Different values may pass different tests: the narrowest one counts alone.
+        // Different values can pass different tests, so only the narrowest test is used.
         false => known.min_by_key(width),
     }
 }
@@ -174,7 +172,7 @@ pub(super) fn select<'f>(
     }
 }
 
-/// A rank of how much intervals exclude, judged without looking at data: less is better.
+/// Estimates how much the intervals include, without statistics. Lower is more selective.
 fn width(intervals: &IntervalSet) -> (bool, usize) {
     (!intervals.iter().all(|one| one.as_point(false).is_some()), intervals.len())
 }
@@ -260,7 +258,7 @@ pub(super) fn strings_until(last: &str) -> KeyInterval {
     KeyInterval { from: KeyBound::before(vec![first]), to: KeyBound::behind(encoded(&last)) }
 }
 
-/// The values of the same type as `value` between two edges.
+/// The values of the same type as `value` between two bounds.
 fn of_kind(value: &Value, from: Option<KeyBound>, to: Option<KeyBound>) -> IntervalSet {
     let (first, last) = encode::tags(value);
     let whole =
@@ -272,8 +270,7 @@ fn of_kind(value: &Value, from: Option<KeyBound>, to: Option<KeyBound>) -> Inter
     whole.and(&wanted).into_iter().collect()
 }
 
-/// Both lists are in order and none of their intervals touch: one pass over both finds all that
-/// they share.
+/// Intersects two sorted lists of disjoint intervals in one pass.
 fn intersection(a: &[KeyInterval], b: &[KeyInterval]) -> IntervalSet {
     let (mut i, mut j, mut both) = (0, 0, Vec::new());
     while let (Some(x), Some(y)) = (a.get(i), b.get(j)) {
@@ -352,8 +349,7 @@ mod tests {
                 }
             }
         }
-        // An element may be within an array within the array, and long values have no entry of
-        // their own.
+        // An element can be in a nested array, and long values have no entry of their own.
         for filter in
             [r#"{"a":{"$elemMatch":{"$gt":1}}}"#, r#"{"a":[1]}"#, r#"{"a":{"$in":[1,{}]}}"#]
         {
@@ -381,7 +377,7 @@ mod tests {
 
     #[test]
     fn intervals_of_arrays_are_not_intersected() {
-        // [1, 9] passes both, and neither of its values does.
+        // [1, 9] passes both tests, although neither element does.
         let intervals = of(r#"{"a":{"$gt":5,"$lt":3}}"#, false).unwrap();
         assert!(holds(&intervals, &value("1"), false) || holds(&intervals, &value("9"), false));
     }

@@ -6,12 +6,12 @@ use crate::filter::Filter;
 use crate::json::FieldPath;
 
 impl IndexScan {
-    /// Whether its bounds or the condition of a partial index exclude documents.
+    /// Whether the scan's bounds or the condition of a partial index exclude any documents.
     pub(crate) fn is_narrowed(&self) -> bool {
         self.bounded > 0 || self.index.filter.is_some()
     }
 
-    /// Whether a condition on `path` can be among those that narrow it.
+    /// Whether a condition on `path` can narrow the scan.
     pub(crate) fn is_narrowed_by(&self, path: &FieldPath) -> bool {
         let mut bounded = self.index.fields.iter().take(self.bounded);
         let mut is_used = self.search.is_some() || bounded.any(|it| it.path.has_place_of(path));
@@ -45,7 +45,7 @@ impl IndexScan {
             && (self.index_only || !other.index_only)
     }
 
-    /// The conditions of its `filter` that a document in its ranges can still fail.
+    /// The residual filter: the conditions that a document in the scanned ranges can still fail.
     pub(crate) fn find_residual(&self, filter: &Filter) -> Filter {
         if self.covers_filter {
             return Filter::default();

@@ -3,12 +3,11 @@
 use super::{CompiledIndex, EntryRole, encode};
 use crate::json::{FieldPath, Value};
 
-/// Decodes one entry after the other, into the same memory.
+/// Decodes successive entries, reusing memory.
 pub(crate) struct EntryDecoder<'a> {
     index: &'a CompiledIndex,
     document: Value,
-    /// The position of each field in `document`: that of a member, within that of another one, and
-    /// so on.
+    /// For each field, the member positions that lead to it in `document`, outermost first.
     places: Vec<Vec<usize>>,
 }
 
@@ -41,7 +40,7 @@ impl<'a> EntryDecoder<'a> {
     }
 }
 
-/// The position of `path` in `value`. Objects on the way are created.
+/// The member positions that lead to `path` in `value`. Creates missing objects.
 fn place(mut value: &mut Value, path: &FieldPath) -> Vec<usize> {
     let mut place = Vec::new();
     for segment in path.segments() {

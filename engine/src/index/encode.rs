@@ -1,4 +1,4 @@
-//! Values as bytes whose order is the order of the values: what an index is sorted by.
+//! The order-preserving encoding of values in index keys.
 //!
 //! Two values have the same bytes exactly if [`Value::equals`] says that they are equal, and
 //! otherwise the bytes compare as [`Value::compare`] does. No encoding is a prefix of another, so
@@ -27,11 +27,11 @@ const NUMBER: u8 = 0x30;
 const STRING: u8 = 0x40;
 const ARRAY: u8 = 0x50;
 const OBJECT: u8 = 0x60;
-/// The `rest` of a number that the sort key of a decimal follows.
+/// The value of `rest` that marks a decimal, whose sort key follows.
 const DECIMAL_REST: u16 = u16::MAX;
 /// The bytes of a number up to the end of its float.
 pub(crate) const FLOAT_END: usize = 9;
-/// How the encoding of a string ends.
+/// The terminator of an encoded string.
 pub(crate) const STRING_END: &[u8] = &[0, END];
 /// How the encoding of a multidimensional array starts.
 pub(super) const NESTED_ARRAY_START: &[u8] = &[ARRAY, ARRAY];
@@ -77,26 +77,26 @@ pub(crate) fn shares_float(value: &Value) -> bool {
     value.to_float().is_some_and(|float| magnitudes.contains(&float.abs()))
 }
 
-/// Whether `value` is a decimal between such integers. Their encodings are consecutive, so it
-/// follows all those that have its float.
+/// Whether `value` is a decimal between integers that share a float. Their encodings are
+/// consecutive, so it sorts after all integers with the same float.
 pub(crate) fn is_misplaced(value: &Value) -> bool {
     matches!(value, Value::Decimal(it) if shares_float(value) && it.to_primitive().is_none())
 }
 
 fn integer(int: i128, out: &mut Vec<u8>) {
-    // Every integer value is below 2^64: far within what converts exactly back.
+    // Every integer value is below 2^64, so its float converts back to `i128` exactly.
     let nearest = int as f64;
     let below = if nearest as i128 > int { nearest.next_down() } else { nearest };
-    // Between two floats below 2^64 lie at most 2^11 integers.
+    // There are at most 2^11 integers between two adjacent floats below 2^64.
     number(below, (int - below as i128) as u16, out);
 }
 
 fn number(float: f64, rest: u16, out: &mut Vec<u8>) {
     debug_assert!(float.is_finite(), "a float value is finite");
-    // Zero has a sign and is nevertheless one number.
+    // 0.0 and -0.0 are the same number.
     let bits = if float == 0.0 { 0 } else { float.to_bits() };
-    // The sign bit set for what is not negative, all bits inverted for what is: then the bits
-    // compare as the numbers do.
+    // Set the sign bit of a non-negative number and invert all bits of a negative one, so that the
+    // bits sort as the numbers do.
     let ordered = if bits >> 63 == 0 { bits | (1 << 63) } else { !bits };
     out.push(NUMBER);
     out.extend_from_slice(&ordered.to_be_bytes());
@@ -155,8 +155,8 @@ pub(crate) fn decode(
 /// The inverse of [`number`].
 fn number_of(ordered: u64, rest: u16, whole_float: bool) -> Value {
     let float = f64::from_bits(if ordered >> 63 == 1 { ordered ^ (1 << 63) } else { !ordered });
-    // The fast path for nearly all integers, without 128 bits. The greatest one stands for all that
-    // are too great.
+    // The fast path for nearly all integers avoids 128-bit arithmetic. The cast saturates, so
+    // `i64::MAX` is excluded.
     let int = float as i64;
     if !whole_float && rest == 0 && int < i64::MAX && int as f64 == float {
         return Value::Int(int);
@@ -172,8 +172,8 @@ fn number_of(ordered: u64, rest: u16, whole_float: bool) -> Value {
     }
 }
 
-/// As [`decode`], reusing the memory of the string in `value`. Neighbours in an index often have
-/// the same one: then it stays.
+/// Like [`decode`], but reuses the string in `value`. Adjacent entries often have the same string,
+/// which then needs no copy.
 fn decode_string(bytes: &[u8], flip: u8, value: &mut Value) -> Option<usize> {
     let rest = bytes.get(1..)?;
     let zero = memchr::memchr(flip, rest)?;
@@ -209,7 +209,7 @@ pub(crate) fn is_string(bytes: &[u8]) -> bool {
     bytes.first() == Some(&STRING)
 }
 
-/// The lower bound of strings that begin with `text`: an encoding without its end.
+/// The lower bound of the strings that start with `text`: its encoding without the terminator.
 pub(crate) fn string_start(text: &str, out: &mut Vec<u8>) {
     out.push(STRING);
     for &byte in text.as_bytes() {
@@ -232,12 +232,12 @@ pub(crate) fn tags(value: &Value) -> (u8, u8) {
     }
 }
 
-/// The length of the first value in `bytes`; `None` if it is none. `inverted`: the field is
-/// descending.
+/// The length of the first value in `bytes`, or `None` if it is malformed. `inverted` means that
+/// the field is descending.
 pub(crate) fn length(bytes: &[u8], inverted: bool) -> Option<usize> {
     let flip = if inverted { 0xff } else { 0 };
     let mut at = 0;
-    // Arrays and objects that are open; what stands in them is told apart by the tags alone.
+    // The nesting depth. Tags alone delimit the contents of arrays and objects.
     let mut open = 0_usize;
     loop {
         let tag = bytes.get(at)? ^ flip;

@@ -1,32 +1,31 @@
-//! Documents with an end: in an index with `ttl_seconds`, its field holds the time from which these
-//! seconds count.
+//! TTL indexes. A document expires `ttl_seconds` after the timestamp in the indexed field.
 //!
-//! Expired documents are one key range at the beginning of the index, because times are found there
-//! in the form that documents show their own times in: RFC 3339 in UTC, ending in `Z`, with
-//! fractions or without. Of such strings the order of the index is that of the times, but for what
-//! lies within one second. A document that has its time in another form has one more entry, with
-//! the time in that form. A document whose field holds anything else never expires.
+//! Expired documents form one key range at the start of the index, because timestamps are indexed
+//! in the canonical form that documents use for their own times: RFC 3339 in UTC, ending in `Z`,
+//! with an optional fraction. Such strings sort chronologically, except within one second. A
+//! timestamp in another form gets an extra entry in the canonical form. A document whose field
+//! holds no timestamp never expires.
 //!
-//! Indexes from before feature level 6, and unique ones, have no such entries: there, a time in
-//! another form is none. Those of a `date-time` field need none: all of their entries have times in
-//! that form, some with digits behind it.
+//! Unique indexes and those from before feature level 6 have no extra entries, so they ignore
+//! timestamps in other forms. An index on a `date-time` field needs none: all of its timestamps are
+//! indexed in the canonical form, some followed by more digits.
 
 use super::{CompiledIndex, bounds, encode};
 use crate::json::Value;
 use crate::time::{ParsedTime, RFC3339_BYTES, rfc3339, unix_ms};
 
-/// Where a text in that form has its seconds' end.
+/// The length of a canonical timestamp up to the end of its seconds.
 const UP_TO_SECONDS: usize = "2026-01-02T03:04:05".len();
 
 impl CompiledIndex {
-    /// Whether documents of this index expire, and it is ready to find them.
+    /// Whether this is a TTL index that is ready for use.
     pub(crate) fn expires(&self) -> bool {
         self.definition.ttl_seconds.is_some()
             && self.definition.state() == aerodb_proto::IndexState::Ready
     }
 
-    /// When `document` expires, in milliseconds since the epoch: the earliest of its times counts.
-    /// `None`: never.
+    /// When `document` expires, in milliseconds since the epoch, or `None` for never. Its earliest
+    /// timestamp applies.
     pub(crate) fn expires_ms(&self, document: &Value) -> Option<u64> {
         let ttl_seconds = self.definition.ttl_seconds?;
         if self.filter.as_ref().is_some_and(|filter| !filter.matches(document)) {
@@ -39,8 +38,7 @@ impl CompiledIndex {
         Some(self.earliest(document, read)?.saturating_add(ttl_seconds.saturating_mul(1_000)))
     }
 
-    /// The values of an extra entry that finds an expiring `document` whose own values do not have
-    /// the canonical form of times.
+    /// The values of the extra entry of a `document` whose timestamp is not in the canonical form.
     #[inline]
     pub(super) fn entry_of_end(&self, document: &Value) -> Option<Vec<u8>> {
         match self.reads_any_time() && !self.is_of_date_time() {
@@ -59,7 +57,7 @@ impl CompiledIndex {
         Some(values)
     }
 
-    /// Whether an entry may be that extra one.
+    /// Whether `key` can be such an extra entry.
     pub(crate) fn may_lead_to_end(&self, key: &[u8]) -> bool {
         let mut value = Value::Null;
         let is_descending = self.fields.first().is_some_and(|field| field.is_descending());
@@ -72,8 +70,8 @@ impl CompiledIndex {
                 && value.as_str().is_some_and(is_time))
     }
 
-    /// Whether times may have any form. In a unique index an entry claims its values, and one more
-    /// would claim too much.
+    /// Whether timestamps can have any form. In a unique index, an extra entry would reserve a
+    /// value that the document does not have.
     fn reads_any_time(&self) -> bool {
         self.definition.reads_times
             && self.definition.ttl_seconds.is_some()
@@ -84,7 +82,7 @@ impl CompiledIndex {
         self.fields.first().is_some_and(|field| field.path.is_date_time())
     }
 
-    /// The least time that `read` finds in the strings of the field.
+    /// The earliest timestamp that `read` finds in the field's strings.
     fn earliest(&self, document: &Value, read: impl Fn(&str) -> Option<u64>) -> Option<u64> {
         let mut earliest: Option<u64> = None;
         self.fields.first()?.path.any(document, &mut |value| {
@@ -114,7 +112,7 @@ mod tests {
     use crate::index::{EntryRole, IndexEntries};
     use crate::json::tests::value;
 
-    /// Of the released format, or of that of today.
+    /// A TTL index in the earlier format, or with `reads_times` in the current one.
     fn index_of(reads_times: bool, descending: bool, ttl_seconds: u64) -> CompiledIndex {
         let field = aerodb_proto::IndexField { path: "at".into(), descending };
         let definition = aerodb_proto::Index {
@@ -159,7 +157,7 @@ mod tests {
         }
     }
 
-    /// A leader removes the entries that it works out: those of an index never change.
+    /// The leader recomputes the entries to remove, so an index's format must never change.
     #[test]
     fn ttl_index_keeps_the_entries_of_its_format() {
         for (at, more) in [

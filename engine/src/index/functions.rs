@@ -6,7 +6,7 @@ use aerodb_proto::{FEATURE_LEVEL_8, FEATURE_LEVEL_9, Index};
 use super::IndexedField;
 use crate::json::Value;
 
-/// The functions of one field.
+/// The maximum number of functions on one field.
 const KEY_FUNCTIONS_MAX: usize = 5;
 /// The prefix that [`KeyFunction::Shorten`] keeps.
 const SHORTENED_BYTES_MAX: usize = 256;
@@ -70,7 +70,7 @@ pub(crate) fn find_function_level(index: &Index) -> Option<u32> {
     index.fields.iter().any(|field| has_key_function(&field.path)).then_some(level)
 }
 
-/// Why `index` cannot have its functions, if it cannot.
+/// Why the functions of `index` are invalid, or `None` if they are valid.
 pub(crate) fn find_function_problem(index: &Index) -> Option<&'static str> {
     index.fields.iter().find_map(|field| {
         let functions = split_key_functions(&field.path).1;
@@ -91,7 +91,7 @@ pub(crate) fn find_function_problem(index: &Index) -> Option<&'static str> {
     })
 }
 
-/// The path of a field without its functions, and these in the order in which they apply.
+/// Splits a field's path from its functions, which are returned in order of application.
 pub(crate) fn split_key_functions(mut path: &str) -> (&str, Vec<KeyFunction>) {
     let mut functions = Vec::new();
     while functions.len() < KEY_FUNCTIONS_MAX
@@ -130,8 +130,8 @@ pub(super) fn apply_key_functions(functions: &[KeyFunction], value: &Value) -> O
 }
 
 impl IndexedField {
-    /// Whether different strings can have the same key, which then neither decides a condition nor
-    /// gives an order.
+    /// Whether different strings can have the same key. Such keys can neither decide a condition
+    /// nor provide an order.
     pub(crate) fn is_transformed(&self) -> bool {
         self.functions.iter().any(KeyFunction::is_lossy)
     }

@@ -7,7 +7,8 @@ use super::{CompiledIndex, EntryRoles, IndexedField, encode};
 use crate::filter::{FieldTest, Filter, FilterCondition, HintKind};
 use crate::json::{JsonType, Value};
 
-/// The characters of a string whose other lowercase form gets an interval of its own.
+/// The maximum number of characters in a string whose alternative lowercase form gets its own
+/// interval.
 const SPELLINGS_MAX: usize = 8;
 /// The elements of an array, besides the first, whose scans the planner compares.
 const OTHER_ELEMENTS_MAX: usize = 3;
@@ -31,7 +32,8 @@ impl CompiledIndex {
 }
 
 impl IndexedField {
-    /// The values that the documents matching `filter` have here, unless that can be any.
+    /// The intervals of this field's values in documents that match `filter`, or `None` if any
+    /// value is possible.
     pub(crate) fn find_intervals(&self, filter: &Filter, roles: EntryRoles) -> Option<IntervalSet> {
         let tests = self.list_tests(filter).into_iter();
         bounds::combine(tests.filter_map(|test| self.translate(test, roles)), !roles.members)

@@ -1,10 +1,10 @@
-//! Secondary indexes: the entries that a document has. `apply` stores them, the planner
+//! Secondary indexes: computes the entries of a document. `apply` stores them, and the planner
 //! (`view/plan/mod.rs`) uses them.
 //!
 //! A document has an entry for each value that a field's path reaches, and for each element of an
-//! array: a condition on a field then means the same with an index and without. An index over
-//! several fields has an entry for each combination of their values. An array or object that is too
-//! long for an entry is stored as null; no query looks up arrays or objects.
+//! array, so that a condition means the same with and without an index. A compound index has an
+//! entry for each combination of its fields' values. An array or object that is too long for an
+//! entry is stored as null; no query looks up arrays or objects.
 
 pub(crate) mod bounds;
 mod coverage;
@@ -53,25 +53,25 @@ use crate::filter::Filter;
 use crate::json::{self, FieldPath, JsonType, MemberNames, PathMatch, Value};
 use crate::order::{SortDirection, StringOrder};
 
-/// Fields of an index at most.
+/// The maximum number of fields in an index.
 pub const INDEX_FIELDS_MAX: usize = 8;
 // These two limits are part of the format: they decide which entries a document has, and a leader
 // computes the entries to remove.
-/// Entries that one document may have in an index.
+/// The maximum number of entries of one document in an index.
 pub const INDEX_ENTRIES_MAX: usize = 1_000;
-/// Bytes of an entry's values at most.
+/// The maximum size of an entry's values.
 pub const INDEX_ENTRY_BYTES_MAX: usize = 1_024;
-/// The same for scalars in an index with functions that is not unique. A sort key can be many times
-/// as long as its string.
+/// The same limit for scalars in a non-unique index with functions. A sort key can be many times as
+/// long as its string.
 const FUNCTION_ENTRY_BYTES_MAX: usize = 32 << 10;
 
-/// Different words that one document may have in a text index.
+/// The maximum number of distinct words of one document in a text index.
 pub const TEXT_WORDS_MAX: usize = 40_000;
 
-/// The entries of a document in one index: encoded values, each once.
+/// The entries of a document in one index, by encoded values.
 pub(crate) type IndexEntries = BTreeMap<Vec<u8>, EntryRole>;
 
-/// Room for the values of an entry: enough for two short strings.
+/// The initial capacity for an entry's values, which fits two short strings.
 const TYPICAL_VALUES_BYTES: usize = 64;
 
 /// A compiled index.
@@ -82,7 +82,7 @@ pub struct CompiledIndex {
     pub(crate) fields: Vec<IndexedField>,
     /// A partial index: only matching documents have entries.
     pub(crate) filter: Option<Filter>,
-    /// An index for searches: it has no `fields`, and entries of its own kind.
+    /// Set for a search index, which has no `fields` and its own entry format.
     pub(crate) search: Option<SearchIndex>,
     /// The members of a document that its entries depend on.
     pub(crate) members: MemberNames,
@@ -129,10 +129,10 @@ pub(crate) enum IndexingError {
 }
 
 impl CompiledIndex {
-    /// Reads what the catalog says.
+    /// Compiles a definition from the catalog.
     ///
     /// # Errors
-    /// When it is damaged: it was checked when it came.
+    /// If the definition is corrupted. It was validated before it was stored.
     pub(crate) fn compile(definition: proto::Index) -> Result<Self, Error> {
         let damaged = |error: &dyn std::fmt::Display| Error::malformed("an index", error);
         let field = |field: &proto::IndexField| {
@@ -170,7 +170,7 @@ impl CompiledIndex {
         fields.iter().for_each(|field| members.add(&field.path));
         search.iter().for_each(|search| search.each_path(&mut |path| members.add(path)));
         filter.iter().for_each(|filter: &Filter| filter.each_path(&mut |path| members.add(path)));
-        // Two fields, one within the other, cannot be decoded into one document.
+        // Two fields cannot be decoded into one document if one contains the other.
         let apart = |at: usize| {
             fields
                 .iter()
@@ -225,7 +225,7 @@ impl CompiledIndex {
         }
     }
 
-    /// The entries that a new document has, as the log carries them. `entry` is scratch memory.
+    /// The entries of a new document, in their log format. `entry` is a scratch buffer.
     pub(crate) fn new_entries(
         &self,
         document: &Value,
@@ -371,7 +371,7 @@ impl CompiledIndex {
         self.leading_length(key, self.fields.len())
     }
 
-    /// The length of the first `fields` values.
+    /// The length of the first `fields` values in `key`.
     pub(crate) fn leading_length(&self, key: &[u8], fields: usize) -> Option<usize> {
         if let Some(search) = &self.search {
             return search.values_length(key);
@@ -406,7 +406,7 @@ impl IndexedField {
     /// The role of an entry after adding `value` at the position `at`.
     fn role(&self, role: EntryRole, at: usize, value: &Value) -> EntryRole {
         match self.path.is_date_time() && matches!(comparable(value), Cow::Owned(_)) {
-            // The entry holds another text than the document.
+            // The entry holds a normalized string that differs from the document's.
             true => role.inexact(),
             false => role.with(at, value),
         }
@@ -551,7 +551,7 @@ mod tests {
                 let index = index(fields, "");
                 let Ok(entries) = index.entries(&document) else { continue };
                 let mut decoder = EntryDecoder::new(&index);
-                // Once more into memory that has been used.
+                // Decode twice, to test the reuse of buffers.
                 for (values, role) in entries.iter().chain(&entries) {
                     let key = [&values[..], b"id"].concat();
                     let decoded = decoder.read(&key, *role);
@@ -627,7 +627,7 @@ mod tests {
                 "{document}"
             );
         }
-        // Index-only scans need fields apart from each other, and an index of today's format.
+        // Index-only scans need fields that do not overlap, and an index in the current format.
         assert!(!index(&[("a", false), ("a.b", false)], "").holds_values);
         assert!(!index(&[("a.b", false), ("a", false)], "").holds_values);
         let older = proto::Index { tells_values: false, ..ab.definition.clone() };
@@ -653,7 +653,7 @@ mod tests {
         assert_eq!(a.entries(&value(&document)), Err(IndexingError::TooMany("i".into())));
         let long = format!(r#"{{"a":"{}"}}"#, "x".repeat(INDEX_ENTRY_BYTES_MAX));
         assert_eq!(a.entries(&value(&long)), Err(IndexingError::TooLarge("i".into())));
-        // A long array has entries for its elements; what it would be sorted by is too long.
+        // A long array has entries for its elements, but its sort key is too long.
         let one = index(&[("a", false)], "");
         let long = format!(r#"{{"a":[{}{}]}}"#, many.join(","), r#","x""#.repeat(400));
         let entries = one.entries(&value(&long)).unwrap();

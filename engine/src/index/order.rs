@@ -9,15 +9,15 @@ use crate::kv::prefix_end;
 use crate::order::{SortDirection, SortKey, SortOrder, StringOrder};
 use crate::state::keys;
 
-/// The most labels of an enum whose order an index provides. Each costs two seeks.
+/// The maximum number of labels of an enum whose order an index provides. Each costs two seeks.
 const ENUM_LABELS_MAX: usize = 256;
 
 /// The sequence in which a scan reads its entries.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EntrySequence {
-    /// The leading sort keys that entries have when their keys are read in the scan's direction.
+    /// The number of leading sort keys that the scan's order satisfies.
     pub(crate) sorted_keys: usize,
-    /// The index fields, after those with an equality condition, that provide these keys.
+    /// The number of index fields, after those with an equality condition, that provide these keys.
     sorted_fields: usize,
     /// In a backward scan, entries with equal values come in descending order of IDs.
     pub(crate) reverses_ties: bool,
@@ -32,8 +32,9 @@ impl IndexScan {
             self.ordered = !self.repeats && order.is_by_id();
             return;
         }
-        // A document that cannot be sorted must be found, since the query then fails. A document
-        // with several values is found by any value within the bounds, and sorted by none of them.
+        // The scan must find a document that cannot be sorted, because the query then fails. A
+        // document with several values is found by any value within the bounds, but none of them is
+        // its sort key.
         let is_by_id = order.by_id().is_some() && self.equal_fields == self.index.fields.len();
         if !is_by_id && (self.roles.unsortable || (self.roles.members && self.bounded > 0)) {
             return;
@@ -116,8 +117,9 @@ impl IndexScan {
         ranges
     }
 
-    /// This scan, from after the document with these sort values and this ID. If it provides only
-    /// a prefix of the order, it resumes at the first document that ties with that one.
+    /// Resumes this scan after the document with these sort values and this ID. If the scan
+    /// provides only a prefix of the order, it resumes at the first document that ties with that
+    /// one.
     pub(crate) fn behind(mut self, order: &SortOrder, values: &[Value], id: &str) -> Self {
         let mut key = self.prefix.clone();
         for field in &self.index.fields[self.equal_fields..][..self.sequence.sorted_fields] {

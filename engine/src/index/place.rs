@@ -1,4 +1,5 @@
-//! Place indexes: an entry for each place of a document, by the cell in which it lies.
+//! Geospatial indexes: one entry for each geo point of a document, keyed by the cell that contains
+//! it.
 
 use aerodb_proto as proto;
 use aerodb_search::places::{Place, PlaceArea, PlaceCell};
@@ -7,14 +8,14 @@ use super::{EntryRange, EntryRole, IndexEntries, IndexingError};
 use crate::error::Error;
 use crate::json::{FieldPath, Value};
 
-/// The field whose places an index has.
+/// The indexed field of a geospatial index.
 #[derive(Clone, Debug)]
 pub(crate) struct PlaceField {
     pub(crate) path: FieldPath,
 }
 
 impl PlaceField {
-    /// Bytes of the cell in a key.
+    /// The size of the cell ID in a key.
     pub(super) const ENTRY_BYTES: usize = size_of::<u64>();
 
     pub(super) fn compile(definition: &proto::PlaceIndex) -> Result<Self, Error> {
@@ -53,8 +54,8 @@ impl PlaceField {
     }
 }
 
-/// The place that a value stands for: `[longitude, latitude]`, a Point of GeoJSON, or an object
-/// with both by their usual names.
+/// Parses a geo point: `[longitude, latitude]`, a GeoJSON Point, or an object with members such as
+/// `lng` and `lat`.
 pub(crate) fn read_place(value: &Value) -> Option<Place> {
     let (longitude, latitude) = read_coordinates(value)?;
     Place::new(longitude, latitude).ok()
@@ -64,7 +65,7 @@ pub(crate) fn read_place(value: &Value) -> Option<Place> {
 pub(crate) fn read_coordinates(value: &Value) -> Option<(f64, f64)> {
     let pair = |longitude: &Value, latitude: &Value| number(longitude).zip(number(latitude));
     match value {
-        // A third number is a height.
+        // A third number is the altitude.
         Value::Array(items) => match &items[..] {
             [longitude, latitude] => pair(longitude, latitude),
             [longitude, latitude, height] => number(height).and(pair(longitude, latitude)),
@@ -91,11 +92,11 @@ pub(crate) fn number(value: &Value) -> Option<f64> {
     }
 }
 
-/// The key ranges of an area, in order and apart from each other.
+/// The sorted, disjoint key ranges that cover an area.
 pub(crate) fn entries_of_area(area: &PlaceArea) -> Vec<EntryRange> {
     let range = |(first, last): (u64, u64)| {
         let end = last.checked_add(1).map(|end| end.to_be_bytes().to_vec());
-        // No id begins with this byte.
+        // No ID starts with this byte.
         let end = end.unwrap_or_else(|| vec![u8::MAX; PlaceField::ENTRY_BYTES + 1]);
         (first.to_be_bytes().to_vec(), end)
     };

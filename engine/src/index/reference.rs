@@ -1,8 +1,8 @@
-//! References: an index whose only field holds ids of documents. Finds the ids in a document and
-//! removes some of them.
+//! References (foreign keys), which are indexes whose only field holds document IDs. This module
+//! reads and removes those IDs.
 //!
-//! The field holds an id, an array of ids, or null; if its path leads through an array of objects,
-//! each of them does.
+//! The field holds an ID, an array of IDs, or null. If its path passes through an array of objects,
+//! this applies to each object.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::state::keys;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ReferencedIds {
     pub(crate) ids: BTreeSet<String>,
-    /// A value of this kind, which is no reference.
+    /// The type of a value that is not a valid reference, if there is one.
     pub(crate) invalid_type: Option<JsonType>,
 }
 
@@ -26,7 +26,7 @@ impl CompiledIndex {
         self.definition.reference.as_ref().filter(|_| self.is_kept())
     }
 
-    /// The path of its first field, as its owner wrote it.
+    /// The path of the first field, as written in the definition.
     pub(crate) fn path(&self) -> &str {
         self.definition.fields.first().map_or("", |field| &field.path)
     }
@@ -71,7 +71,7 @@ impl ReferencedIds {
     }
 }
 
-/// Walks as [`FieldPath`](crate::json::FieldPath) does.
+/// Traverses the path as [`FieldPath`](crate::json::FieldPath) does.
 fn remove_ids(segments: &[PathSegment], value: &mut Value, ids: &BTreeSet<String>) {
     let goes = |value: &Value| value.as_str().is_some_and(|id| ids.contains(id));
     let Some((first, rest)) = segments.split_first() else {
@@ -127,7 +127,7 @@ mod tests {
             invalid_type: stranger,
         };
         assert_eq!(index.ids(&document), expected);
-        // Whatever it refers to is found by its entries.
+        // Each referenced ID has an entry.
         let entries = index.entries(&document).unwrap();
         for id in ids {
             let key = index.referrers_key(3, id);

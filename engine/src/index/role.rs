@@ -1,5 +1,5 @@
-//! Roles of index entries. Encoded values lose details, since equal values (1 and 1.0) have equal
-//! bytes; the role says which.
+//! Roles of index entries. The encoding loses detail, because equal values (1 and 1.0) have equal
+//! bytes. The role records what was lost.
 
 use aerodb_proto::{EntriesOfRole, IndexCounts};
 use aerodb_search::text::WordWeight;
@@ -12,8 +12,8 @@ use crate::json::Value;
 pub(crate) enum EntryRole {
     /// One of several values of the document.
     Member,
-    /// The document's sort key. In an index that holds exact values these are the document's, with
-    /// floats as marked.
+    /// The document's sort key. If the index holds exact values, they are the document's, and the
+    /// marked fields are floats.
     Whole(FloatFields),
     /// As `Whole`, but the document cannot be sorted by these fields: a path leads through an array
     /// of objects, or a decimal is [misplaced](super::encode::is_misplaced).
@@ -21,7 +21,7 @@ pub(crate) enum EntryRole {
     /// As `Whole`, but a value is not exact: -0.0 is stored as 0, and an object with its members in
     /// another order.
     Inexact,
-    /// A word of a text, and how much it says about it.
+    /// A word in a text index, with its weight for ranking.
     Word(WordWeight),
 }
 
@@ -29,11 +29,11 @@ pub(crate) enum EntryRole {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FloatFields(u8);
 
-/// Marks the byte of a `Whole` with floats. The lower bits are the floats.
+/// Marks the byte of a `Whole` entry with floats. The lower bits identify their fields.
 const WITH_FLOATS: u8 = 0x80;
-/// The byte of the least weight of a word.
+/// The byte of a word with the lowest weight.
 const WORDS: u8 = 4;
-/// Fields that have a bit.
+/// The number of fields that have a bit.
 const FLOAT_FIELDS: usize = 7;
 
 impl FloatFields {
@@ -51,7 +51,7 @@ impl FloatFields {
 }
 
 impl EntryRole {
-    /// The role before any value was looked at, and without exact values.
+    /// The initial role, which is also final in an index without exact values.
     pub(crate) const WHOLE: Self = EntryRole::Whole(FloatFields(0));
 
     /// The role after adding `value` in this field.
@@ -100,7 +100,7 @@ impl EntryRole {
         }
     }
 
-    /// An entry as the log carries it.
+    /// Encodes an entry in its log format.
     pub(crate) fn entry(self, values: &[u8]) -> Bytes {
         [&[self.byte()], values].concat().into()
     }

@@ -17,11 +17,10 @@ use crate::json::FieldPath;
 use crate::kv::prefix_end;
 use crate::order::SortOrder;
 
-/// Key ranges of one plan, at most; beyond it, further fields do not narrow the scan.
+/// The maximum number of key ranges in a plan. Fields that would exceed it do not narrow the scan.
 const RANGES_MAX: usize = 1_000;
 
-/// A key range: from the first key up to, not including, the second, without the prefix of the
-/// index.
+/// A half-open key range, without the index's prefix.
 pub(crate) type EntryRange = (Vec<u8>, Vec<u8>);
 
 /// A scan of one index.
@@ -41,7 +40,7 @@ pub(crate) struct IndexScan {
     pub(crate) roles: EntryRoles,
     /// Only sort keys are read: each document once.
     pub(crate) sort_keys_only: bool,
-    /// Leading fields that the filter bounds.
+    /// The number of leading fields that the filter bounds.
     pub(crate) bounded: usize,
     /// The encoded values that the leading fields are equal to: the common prefix of all keys.
     pub(crate) prefix: Vec<u8>,
@@ -51,23 +50,24 @@ pub(crate) struct IndexScan {
     pub(crate) covers_filter: bool,
     /// Index-only scan: the entries hold all requested fields, and no document is read.
     pub(crate) index_only: bool,
-    /// Of an index-only scan: documents that agree in so many leading fields count once.
+    /// In an index-only scan, documents that are equal in this many leading fields are returned
+    /// once.
     pub(crate) distinct: Option<usize>,
-    /// What is looked up in an index for searches.
+    /// The lookup, if this is a search index.
     pub(crate) search: Option<Box<SearchBound>>,
 }
 
-/// What a search looks up in its index.
+/// A lookup in a search index.
 #[derive(Clone, Debug)]
 pub(crate) struct SearchBound {
-    /// In words, for the plan.
+    /// A description for the query plan.
     pub(crate) text: String,
     filter: Filter,
 }
 
 impl IndexScan {
-    /// The scan of `index` that finds what `filter` matches at `revision`, or why there is none.
-    /// `roles`: those of its entries at that revision.
+    /// The scan of `index` that finds the matches of `filter` at `revision`, or the reason why
+    /// there is none. `roles` are those of the index's entries at that revision.
     pub(crate) fn find(
         index: &Arc<CompiledIndex>,
         filter: Option<&Filter>,
@@ -107,8 +107,8 @@ impl IndexScan {
         Ok(())
     }
 
-    /// Scans of an index for searches, each of which finds all that `filter` matches. Or why there
-    /// is none.
+    /// Scans of a search index, each of which finds all matches of `filter`, or the reason why
+    /// there are none.
     pub(crate) fn of_search(
         index: &Arc<CompiledIndex>,
         filter: Option<&Filter>,
@@ -150,7 +150,7 @@ impl IndexScan {
         Ok(scans)
     }
 
-    /// A scan for each area in which the places of all documents must lie.
+    /// A scan for each area that all matching documents must have a point in.
     fn of_areas(
         index: &Arc<CompiledIndex>,
         place: &PlaceField,
@@ -159,7 +159,7 @@ impl IndexScan {
         let tests = bounds::tests_of(filter, &place.path);
         let area = |test: &&FieldTest| match test {
             FieldTest::Within(area) => Some(area.clone()),
-            // All the earth excludes nothing.
+            // A circle that covers the whole earth excludes nothing.
             FieldTest::Near(NearTest::Place(center, distance)) if *distance < DISTANCE_MAX => {
                 Some(PlaceArea::Circle(*center, *distance))
             }
@@ -183,7 +183,7 @@ impl IndexScan {
         }
     }
 
-    /// A scan of some ranges in an index for searches.
+    /// A scan of `ranges` in a search index.
     fn searching(index: &Arc<CompiledIndex>, ranges: Vec<EntryRange>, bound: SearchBound) -> Self {
         Self {
             index: index.clone(),
@@ -224,7 +224,7 @@ impl IndexScan {
                     filter: Filter::of_words(&words),
                 };
                 scans.push(Self {
-                    // Of one word each document has one entry.
+                    // A document has only one entry for a given word.
                     repeats: !group.is_exact,
                     prefix,
                     covers_filter: group.is_exact && is_whole && filter.conditions.len() == 1,
@@ -276,7 +276,7 @@ impl IndexScan {
             }
         }
         let whole = |prefix: Vec<u8>| {
-            // Values are followed by values or ids: none of them begins with the greatest byte.
+            // A value is followed by another value or an ID, neither of which starts with 0xff.
             let end = prefix_end(&prefix).unwrap_or_else(|| vec![u8::MAX]);
             (prefix, end)
         };
@@ -355,8 +355,8 @@ impl IndexScan {
         self.index.fields[..self.bounded].iter().flat_map(of_field).collect()
     }
 
-    /// A scan of the whole index in this order, for a filter whose key ranges are not in it because
-    /// documents have several values.
+    /// A scan of the whole index in `order`, for when documents have several values and the
+    /// filter's key ranges therefore cannot provide that order.
     pub(crate) fn all_in_order(&self, order: &SortOrder) -> Option<Self> {
         if self.ordered || self.bounded == 0 || !self.roles.members || self.search.is_some() {
             return None;

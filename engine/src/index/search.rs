@@ -1,5 +1,5 @@
-//! Indexes for searches: words of texts, places, and vectors. Each document's entries follow from
-//! the definition alone, and are written, built and kept as those of any other index.
+//! Search indexes: full-text, geospatial and vector. A document's entries depend only on the
+//! definition, and are written, built and maintained like those of any other index.
 
 use aerodb_proto as proto;
 
@@ -10,7 +10,7 @@ use super::{
 use crate::error::Error;
 use crate::json::{FieldPath, Value};
 
-/// What an index has in the place of values.
+/// The kind of a search index, which determines its entries.
 #[derive(Clone, Debug)]
 pub(crate) enum SearchIndex {
     Text(TextFields),
@@ -20,7 +20,7 @@ pub(crate) enum SearchIndex {
 }
 
 impl SearchIndex {
-    /// Reads what the catalog says; `None` for an index of values.
+    /// Compiles a definition from the catalog. Returns `None` for an ordinary index.
     pub(super) fn compile(definition: &proto::Index) -> Result<Option<Self>, Error> {
         Ok(match (&definition.text, &definition.place, &definition.vector) {
             (Some(text), _, _) => Some(Self::Text(TextFields::compile(text)?)),

@@ -22,7 +22,8 @@ const INDEXED_CHARS_MAX: usize = 300;
 const UNINDEXED: [u8; ENTRY_BYTES] = [0; ENTRY_BYTES];
 /// The shortest substring that an index looks up.
 const LOOKUP_CHARS_MIN: usize = 3;
-/// The substrings that are kept of one pattern, and the lookups that the planner compares.
+/// The maximum number of substrings kept from one pattern, and of lookups that the planner
+/// compares.
 pub(super) const LOOKUPS_MAX: usize = 4;
 /// The steps of filter evaluation for folding and searching one byte.
 const SEARCHED_BYTE_STEPS: usize = 4;

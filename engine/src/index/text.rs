@@ -1,4 +1,4 @@
-//! Text indexes: an entry for each word of a document, with how much it says about it.
+//! Full-text indexes: one entry for each word of a document, with its weight for ranking.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,16 +14,16 @@ use crate::filter::{FieldTest, FilterCondition, TextCondition};
 use crate::json::{FieldPath, Value};
 use crate::kv::prefix_end;
 
-/// The texts that an index reads, and its rules for them.
+/// The fields of a text index and its text analysis.
 #[derive(Clone, Debug)]
 pub(crate) struct TextFields {
     pub(crate) analysis: Arc<TextAnalysis>,
-    /// Each with its weight.
+    /// The path and weight of each field.
     fields: Vec<(FieldPath, u32)>,
 }
 
 impl TextFields {
-    /// Reads what the catalog says.
+    /// Compiles a definition from the catalog.
     pub(crate) fn compile(definition: &proto::TextIndex) -> Result<Self, Error> {
         let analysis = Arc::new(analysis(definition)?);
         let field = |field: &proto::TextField| {
@@ -40,8 +40,8 @@ impl TextFields {
         self.fields.iter().map(|(path, _)| path)
     }
 
-    /// The searches that each document must pass which meets all of `conditions`, and that this
-    /// index serves. True: it has just the texts that are searched.
+    /// The text searches that `conditions` require and that this index can serve. The flag is true
+    /// if the index has exactly the searched fields.
     pub(crate) fn searches<'f>(
         &self,
         conditions: &'f [FilterCondition],
@@ -51,7 +51,7 @@ impl TextFields {
         for condition in conditions {
             match condition {
                 FilterCondition::And(filters) => {
-                    // Each of them is one condition among others.
+                    // A nested search is only one of several conditions.
                     let searches =
                         filters.iter().flat_map(|filter| self.searches(&filter.conditions));
                     found.extend(searches.map(|(search, _)| (search, false)));
@@ -81,7 +81,7 @@ impl TextFields {
         for (path, weight) in &self.fields {
             for text in texts_at(path, document) {
                 self.analysis.each_word(text, &mut |word| {
-                    // The rest of a text that has too many takes no memory.
+                    // Stop collecting words beyond the limit, to bound memory.
                     if found.len() > TEXT_WORDS_MAX {
                         return;
                     }
@@ -103,7 +103,7 @@ impl TextFields {
     }
 }
 
-/// The rules for texts that a definition names.
+/// The text analysis that a definition specifies.
 pub(crate) fn analysis(definition: &proto::TextIndex) -> Result<TextAnalysis, Error> {
     let version = TokenizerVersion::from_number(definition.analysis_version).ok_or_else(|| {
         Error::UnknownOperation(format!("text index version {}", definition.analysis_version))
@@ -121,7 +121,7 @@ pub fn name_analysis(definition: &proto::TextIndex) -> String {
     [version.map_or("", TokenizerVersion::name_prefix), &definition.language].concat()
 }
 
-/// The texts that `path` reaches, also as elements of arrays.
+/// The strings that `path` reaches, including array elements.
 pub(crate) fn texts_at<'v>(path: &FieldPath, document: &'v Value) -> Vec<&'v str> {
     let mut texts = Vec::new();
     path.any(document, &mut |value| {
@@ -132,7 +132,7 @@ pub(crate) fn texts_at<'v>(path: &FieldPath, document: &'v Value) -> Vec<&'v str
     texts
 }
 
-/// The key ranges of terms, in order and apart from each other.
+/// The sorted, disjoint key ranges of `terms`.
 pub(crate) fn entries_of_terms(terms: &[TermRange]) -> Vec<EntryRange> {
     let range = |term: &TermRange| {
         let from = match term {

@@ -1,4 +1,5 @@
-//! Vector indexes: an entry for the vector of each document, behind the number of its group.
+//! Vector indexes: one entry for each document's vector, prefixed by the number of its IVF list
+//! (called a group in the code).
 
 use aerodb_proto as proto;
 use aerodb_search::vectors::{PackedVector, VectorCenters, VectorDistance, is_measurable};
@@ -8,10 +9,10 @@ use super::{EntryRange, EntryRole, IndexEntries, IndexingError};
 use crate::error::Error;
 use crate::json::{FieldPath, Value};
 
-/// Bytes of a group's number in a key.
+/// The size of the IVF list number in a key.
 const GROUP_BYTES: usize = size_of::<u16>();
 
-/// The field whose vectors an index has.
+/// The indexed field of a vector index.
 #[derive(Clone, Debug)]
 pub(crate) struct VectorField {
     pub(crate) path: FieldPath,
@@ -33,7 +34,7 @@ impl VectorField {
         Ok(Self { path, dimensions, distance, centers })
     }
 
-    /// Bytes of an entry before the id.
+    /// The size of an entry without the document ID.
     pub(super) fn entry_bytes(&self) -> usize {
         GROUP_BYTES + PackedVector::bytes_of(self.dimensions)
     }
@@ -81,7 +82,7 @@ impl VectorField {
     }
 }
 
-/// The vector that a value stands for: an array of numbers, or its text, as apps for pgvector write
+/// Parses a vector: an array of numbers, or a string that contains one, as pgvector clients write
 /// it.
 pub(crate) fn read_vector(value: &Value) -> Option<Vec<f32>> {
     let single = |number: f64| Some(number as f32).filter(|number| number.is_finite());
@@ -98,7 +99,7 @@ pub(crate) fn read_vector(value: &Value) -> Option<Vec<f32>> {
     vector.filter(|vector| is_measurable(vector))
 }
 
-/// Why a value stands for no vector.
+/// Explains why a value is not a valid vector.
 pub(crate) fn vector_mistake(value: &Value) -> String {
     let Value::Array(items) = value else { return format!("it is {}", value.kind().name()) };
     match items.iter().enumerate().find(|(_, item)| number(item).is_none()) {
@@ -108,7 +109,7 @@ pub(crate) fn vector_mistake(value: &Value) -> String {
     }
 }
 
-/// The key range of a group.
+/// The key range of an IVF list.
 pub(crate) fn entries_of_group(group: u16) -> EntryRange {
     let end = group
         .checked_add(1)

@@ -52,7 +52,7 @@ pub fn count_values(text: &[u8]) -> usize {
     values
 }
 
-/// The position behind the string whose content begins at `at`.
+/// The position after the string whose content starts at `at`.
 fn skip_string(text: &[u8], mut at: usize) -> usize {
     while let Some(found) = text.get(at..).and_then(|rest| memchr::memchr2(b'"', b'\\', rest)) {
         at += found + 1;

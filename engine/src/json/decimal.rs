@@ -1,8 +1,8 @@
 //! Numbers whose digits no 64-bit integer or float preserves, as SQL columns store them.
 //!
-//! A document holds one as an ordinary JSON number, spelled as no integer or float ever is: with
-//! too many digits, with a trailing zero, or else with the exponent `e0`. So reading a stored
-//! document needs neither its table nor a trial conversion of each float.
+//! A document stores one as an ordinary JSON number, in a spelling that no integer or float has:
+//! with too many digits, with a trailing zero, or else with the exponent `e0`. Reading a stored
+//! document therefore needs neither its table nor a test conversion of each float.
 
 use std::cmp::Ordering;
 
@@ -15,7 +15,7 @@ use super::parse::number;
 const FLOAT_DIGITS_MAX: usize = 17;
 /// Floats from this magnitude on are written with an exponent.
 const EXPONENT_FLOAT_MIN: f64 = 1e16;
-/// The digits of a fraction, which is the limit of `numeric`.
+/// The maximum number of fractional digits, as for `numeric`.
 const SCALE_MAX: usize = 1_000;
 /// Follows a decimal that would otherwise read as a float.
 const MARKER: &str = "e0";

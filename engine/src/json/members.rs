@@ -1,20 +1,20 @@
-//! Reading some members of a document, and passing over the others.
+//! Parses selected members of a document and skips the others.
 
 use super::parse::{Error, JsonParser, STORED};
 use super::stored::{self, FastPathMiss, MemberScanner, RawMemberName};
 use super::{FieldPath, Value};
 
-/// Up to so many names a scan is faster than a search.
+/// Up to this many names, a linear scan is faster than a binary search.
 const SCANNED_NAMES_MAX: usize = 8;
-/// So many of a document's first members are expected in the next one.
+/// The maximum number of leading members that are predicted for the next document.
 const EXPECTED_MAX: usize = 64;
-/// Bytes of a name that is expected: longer ones gain nothing.
+/// The maximum length of a predicted name. Predicting longer ones gains nothing.
 const EXPECTED_BYTES_MAX: usize = 64;
 
-/// Names of members of a document, at its top.
+/// A set of top-level member names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberNames {
-    /// Ascending, each once.
+    /// Sorted and deduplicated.
     names: Vec<String>,
 }
 
@@ -38,17 +38,17 @@ impl MemberNames {
         }
     }
 
-    /// Their names, ascending.
+    /// The names in ascending order.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.names.iter().map(String::as_str)
     }
 
-    /// The place of `name`, or that where it would be.
+    /// The position of `name`, or where it would be inserted.
     fn find(&self, name: &str) -> Result<usize, usize> {
         self.names.binary_search_by(|other| other.as_str().cmp(name))
     }
 
-    /// The place of `name`, if it is one of them: asked for every member of every document.
+    /// The position of `name`, if present. This runs for every member of every document.
     fn place(&self, name: &[u8]) -> Option<usize> {
         match self.names.len() <= SCANNED_NAMES_MAX {
             true => self.names.iter().position(|other| other.as_bytes() == name),
@@ -57,23 +57,21 @@ impl MemberNames {
     }
 }
 
-/// Reads of a document, as it is stored, only the `wanted` members: the others are passed over, and
-/// nothing is read behind the last one. These members have the same values as in the whole
-/// document.
+/// Parses only the `wanted` members of a stored document. It skips the others and stops after the
+/// last wanted one. The values are the same as those from a full parse.
 ///
-/// With `begin` nothing is read before it: there a member ends, and none of those wanted lies
-/// before it.
+/// Parsing starts at `begin`, which is 0 or the end of a member that precedes all wanted ones.
 ///
 /// # Errors
-/// As [`parse`](super::parse), as far as it is read; places are counted from `begin`.
+/// As [`parse`](super::parse), for the part that is read. Positions are relative to `begin`.
 pub fn parse_members(bytes: &[u8], begin: usize, wanted: &MemberNames) -> Result<Value, Error> {
     let mut found = Vec::with_capacity(wanted.names.len());
     read(bytes, begin, wanted, None, &mut found)?;
     Ok(Value::Object(found))
 }
 
-/// Reads the same members of one document after the other, as [`parse_members`] does, into the same
-/// memory: documents of the same shape whose members are numbers and strings take no new one.
+/// Reads the same members of successive documents, as [`parse_members`] does, but reuses memory.
+/// Documents of the same shape need no allocation if these members are numbers or strings.
 #[derive(Debug)]
 pub struct MembersReader {
     wanted: MemberNames,
@@ -81,9 +79,9 @@ pub struct MembersReader {
     shape: MemberShape,
 }
 
-/// The members of a document read before, in their order: most documents of a collection have the
-/// same, and to see that a name is the expected one takes less than to find its end and look for
-/// it. Where others are met more often, the next document is taken instead.
+/// The member names of an earlier document, in order. Most documents of a collection have the same
+/// members, and confirming a predicted name is faster than finding its end and looking it up. If
+/// mispredictions prevail, the shape is relearned from the next document.
 #[derive(Debug, Default)]
 struct MemberShape {
     expected: Vec<ExpectedMember>,
@@ -92,13 +90,13 @@ struct MemberShape {
 #[derive(Debug)]
 struct ExpectedMember {
     name: RawMemberName,
-    /// Its place among those that are wanted.
+    /// Its position among the wanted members.
     place: Option<usize>,
 }
 
 impl MemberShape {
-    /// Passes over the next member's name if it is the one expected in the place `nth`, or the one
-    /// behind that, where a document lacks a member. Gives its place among those that are wanted.
+    /// Skips the next member's name if it is the one predicted at position `nth`, or the following
+    /// one in case the document lacks a member. Returns its position among the wanted members.
     fn pass(&self, walk: &mut MemberScanner<'_>, nth: &mut usize) -> Option<Option<usize>> {
         for (ahead, expected) in self.expected.iter().skip(*nth).take(2).enumerate() {
             if walk.passes_name(&expected.name) {
@@ -109,7 +107,8 @@ impl MemberShape {
         None
     }
 
-    /// Expects a member behind all others; false where others were expected, or enough.
+    /// Appends a predicted member. Returns false if this position already has one or a limit is
+    /// reached.
     fn learn(&mut self, nth: &mut usize, name: &[u8], place: Option<usize>) -> bool {
         let learns =
             *nth == self.expected.len() && *nth < EXPECTED_MAX && name.len() <= EXPECTED_BYTES_MAX;
@@ -127,7 +126,7 @@ impl MembersReader {
         Self { wanted, found: Value::empty_object(), shape: MemberShape::default() }
     }
 
-    /// The members of a document. They are there until the next one is read.
+    /// Reads the wanted members of a document. The result is valid until the next call.
     ///
     /// # Errors
     /// As [`parse_members`].
@@ -142,7 +141,7 @@ impl MembersReader {
     }
 }
 
-/// Replaces what `members` holds by the wanted ones of a document, in its order.
+/// Replaces the contents of `members` with the wanted members, in document order.
 fn read(
     bytes: &[u8],
     begin: usize,
@@ -156,7 +155,7 @@ fn read(
     }
 }
 
-/// The fast path of [`read`], for documents that are stored as usual.
+/// The fast path of [`read`], for documents in the usual stored form.
 fn pick(
     bytes: &[u8],
     begin: usize,
@@ -170,8 +169,7 @@ fn pick(
         let place = match shape.as_deref().and_then(|shape| shape.pass(&mut walk, &mut nth)) {
             Some(place) => place,
             None => {
-                // Behind the bracket that opens an object stands no comma, and thus no expected
-                // name.
+                // Predicted names include the preceding comma, which the first member lacks.
                 let is_first = walk.is_at_begin();
                 let Some(name) = walk.name()? else { break };
                 let place = wanted.place(name);
@@ -194,7 +192,7 @@ fn pick(
     Ok(())
 }
 
-/// Puts a value at `place`, as the member `name`.
+/// Stores the member `name` at position `place`.
 fn put(
     name: &str,
     value: &[u8],
@@ -215,7 +213,7 @@ fn put(
     Ok(())
 }
 
-/// The slow path of [`read`], for whatever JSON there is.
+/// The slow path of [`read`], for any JSON.
 fn parse(
     bytes: &[u8],
     begin: usize,

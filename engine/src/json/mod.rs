@@ -1,9 +1,9 @@
-//! JSON as AeroDB understands it: documents, filters and patches are values of this module.
+//! The JSON values that documents, filters and patches are made of.
 //!
-//! Strict where other readers are generous, because a database that repairs its input in silence
-//! stores something else than it was given: no duplicate keys, no number that does not fit, no half
-//! of a surrogate pair. Numbers keep their kind (`1` and `1.0` are written back as they came) and
-//! are nevertheless compared by what they are worth.
+//! The parser is stricter than most, because silently repairing input would store something other
+//! than what the client sent. It rejects duplicate keys, out-of-range numbers and unpaired
+//! surrogates. Numbers keep their type (`1` and `1.0` are returned as written), but are compared by
+//! value.
 
 mod count;
 mod decimal;

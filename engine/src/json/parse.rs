@@ -1,7 +1,7 @@
 //! Reading JSON, strictly and without recursion.
 //!
-//! Tokens come from `jiter`; which of them make a value is decided here: duplicate keys, depth, and
-//! the range of numbers, which are taken as raw text so that none is rounded before it is judged.
+//! `jiter` provides the tokens. This module checks duplicate keys, depth and the range of numbers.
+//! Numbers are read as raw text, so that none is rounded before it is checked.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +9,8 @@ use jiter::{Jiter, JiterError, JiterErrorType, JsonErrorType, Peek};
 
 use super::{NumberMode, Value};
 
-/// No limit on depth goes beyond this: much of the engine recurses over values and must never run
-/// out of stack.
+/// The upper bound of any depth limit. Much of the engine recurses over values and must never
+/// overflow the stack.
 pub const DEPTH_CEILING: usize = 256;
 
 /// Objects with more keys than this look for duplicates in a set; in smaller ones a scan is faster.
@@ -19,14 +19,14 @@ const SCANNED_KEYS_MAX: usize = 16;
 /// Limits of parsing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// How deep arrays and objects may lie within each other; `[]` is 1. At most [`DEPTH_CEILING`]
-    /// counts.
+    /// The maximum nesting depth, where `[]` has depth 1. Capped at [`DEPTH_CEILING`].
     pub depth_max: usize,
-    /// What becomes of numbers that exceed 64 bits.
+    /// How to read numbers that exceed 64 bits.
     pub numbers: NumberMode,
 }
 
-/// Stored documents were checked when written, perhaps by another limit, and are always read.
+/// For stored documents, which must always be readable. They were checked when written, possibly
+/// with a different limit.
 pub const STORED: Limits = Limits { depth_max: DEPTH_CEILING, numbers: NumberMode::Stored };
 /// For JSON that SQL has rendered.
 pub const EXACT: Limits = Limits { numbers: NumberMode::Exact, ..STORED };
@@ -37,7 +37,7 @@ impl Default for Limits {
     }
 }
 
-/// Kind of fault in a text.
+/// The kind of a parse error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JsonErrorKind {
     /// Not JSON.
@@ -46,15 +46,14 @@ pub enum JsonErrorKind {
     DuplicateKey,
     /// Deeper than [`Limits::depth_max`].
     NestingTooDeep,
-    /// An integer beyond 64 bits, or a float beyond what a 64-bit float can tell from infinity or
-    /// from zero.
+    /// An integer that exceeds 64 bits, or a float that overflows or underflows a 64-bit float.
     NumberOutOfRange,
     /// Not UTF-8.
     InvalidUtf8,
 }
 
 impl JsonErrorKind {
-    /// The stable word for this error.
+    /// The stable error code.
     pub const fn code(self) -> &'static str {
         match self {
             JsonErrorKind::InvalidJson => "invalid_json",
@@ -66,19 +65,19 @@ impl JsonErrorKind {
     }
 }
 
-/// Why a text is not a value, and where.
+/// A parse error and its position.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message} at line {line}, column {column}")]
 pub struct Error {
     /// Kind of the error.
     pub kind: JsonErrorKind,
-    /// How many bytes in it lies.
+    /// The offset in bytes.
     pub offset: usize,
     /// The line, from 1.
     pub line: usize,
     /// The column in bytes, from 1.
     pub column: usize,
-    /// Message for people.
+    /// A human-readable message.
     pub message: String,
 }
 
@@ -90,7 +89,7 @@ impl Error {
         Self { kind, offset, line, column, message: message.into() }
     }
 
-    /// The stable word for this error.
+    /// The stable error code.
     pub const fn code(&self) -> &'static str {
         self.kind.code()
     }
@@ -98,10 +97,10 @@ impl Error {
 
 /// Reads exactly one JSON value (RFC 8259) from `bytes`.
 ///
-/// Beyond the grammar, these are errors: a key that comes twice in one object, at any level; an
-/// integer outside of `i64::MIN..=u64::MAX`; a float that would become infinite, or zero although
-/// it is not; half of a surrogate pair. `-0` becomes the float `-0.0`: it is equal to zero
-/// everywhere and yet keeps its sign. [`Limits::numbers`] can widen the range of numbers.
+/// Besides syntax errors, it rejects duplicate keys at any level, integers outside
+/// `i64::MIN..=u64::MAX`, floats that overflow or underflow to zero, and unpaired surrogates. `-0`
+/// becomes the float `-0.0`, which equals zero but keeps its sign. [`Limits::numbers`] can widen
+/// the range of numbers.
 ///
 /// # Errors
 /// See [`JsonErrorKind`].
@@ -119,7 +118,7 @@ enum OpenContainer {
 enum ParserState {
     /// Another value begins.
     Value(Peek),
-    /// The innermost open array or object ended with it.
+    /// A complete value, such as an array or object that has just closed.
     Closed(Value),
 }
 
@@ -149,7 +148,7 @@ impl<'j> JsonParser<'j> {
         Ok(value)
     }
 
-    /// The whole value that `peek` announces.
+    /// Parses the whole value that starts with `peek`.
     pub(super) fn value(&mut self, mut peek: Peek) -> Result<Value, Error> {
         loop {
             let mut value = match self.begin(peek)? {
@@ -172,7 +171,7 @@ impl<'j> JsonParser<'j> {
         }
     }
 
-    /// Takes the value that `peek` announces, or opens it.
+    /// Parses the scalar that starts with `peek`, or opens the array or object.
     fn begin(&mut self, peek: Peek) -> Result<ParserState, Error> {
         let scalar = match peek {
             Peek::Array => return self.begin_array(),
@@ -212,7 +211,7 @@ impl<'j> JsonParser<'j> {
         }
     }
 
-    /// Adds a complete value to what it lies in.
+    /// Adds a complete value to its container.
     fn add(&mut self, open: OpenContainer, value: Value) -> Result<ParserState, Error> {
         match open {
             OpenContainer::Array(mut items) => {
@@ -285,7 +284,7 @@ impl<'j> JsonParser<'j> {
         })
     }
 
-    /// The key that begins after `from`: nothing but blanks and a comma lie before it.
+    /// The error for a duplicate key. Only whitespace and a comma lie between `from` and the key.
     fn duplicate(&self, from: usize, key: &str) -> Error {
         let blanks = self.bytes[from..].iter().take_while(|byte| **byte != b'"').count();
         let shown: String = key.chars().take(64).collect();
@@ -298,8 +297,8 @@ impl<'j> JsonParser<'j> {
     }
 
     pub(super) fn error(&self, error: JiterError) -> Error {
-        // Outside of strings the tokenizer sees an unexpected byte where the truth is that the text
-        // is not UTF-8; inside of them it does not count escapes when it says where.
+        // Outside strings, the tokenizer reports invalid UTF-8 as an unexpected byte. Inside
+        // strings, its position ignores escapes.
         let is_text =
             error.error_type == JiterErrorType::JsonError(JsonErrorType::InvalidUnicodeCodePoint);
         if let Err(utf8) = std::str::from_utf8(self.bytes)
@@ -337,7 +336,7 @@ fn is_duplicate(entries: &[(String, Value)], seen: &mut BTreeSet<String>, key: &
     !seen.insert(key.to_owned())
 }
 
-/// The number that `text`, which follows the grammar of JSON, stands for; none if it does not fit.
+/// Parses a syntactically valid JSON number. Returns `None` if it is out of range.
 pub(super) fn number(text: &str) -> Option<Value> {
     if text == "-0" {
         return Some(Value::Float(-0.0));

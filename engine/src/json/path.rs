@@ -1,8 +1,8 @@
 //! Dotted paths into documents: `address.city`, `tags.0`.
 //!
-//! How a path walks is the same for filters, sorting and index keys: through objects by key;
-//! through an array by position if the segment is a number, else into each of its elements that is
-//! an object. Arrays directly within arrays are entered by position only.
+//! Filters, sorting and index keys traverse a path in the same way. An object is entered by key. An
+//! array is entered by position if the segment is a number, and otherwise through each element that
+//! is an object. An array directly inside an array is entered only by position.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -15,18 +15,18 @@ use crate::work::{Metering, Unmetered};
 /// Steps that a path costs for each member or element that it passes.
 const PASSED_VALUE_STEPS: usize = 2;
 
-/// The most segments of a path.
+/// The maximum number of segments in a path.
 pub const PATH_SEGMENTS_MAX: usize = 32;
 
-/// The longest path, bytes.
+/// The maximum length of a path.
 pub const PATH_BYTES_MAX: usize = 1024;
 
-/// A path that passed all checks.
+/// A validated path.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FieldPath {
     segments: Vec<PathSegment>,
-    /// It leads to a field whose texts are compared as moments: another field than one of the same
-    /// name whose texts are not.
+    /// Whether the field's strings are compared as timestamps. Paths that differ in this are not
+    /// equal.
     is_date_time: bool,
     /// How its strings sort, if not by code point.
     string_order: Option<Arc<StringOrder>>,
@@ -39,13 +39,13 @@ pub struct PathSegment {
     index: Option<usize>,
 }
 
-/// Why a text is not a path. The code is always `invalid_path`.
+/// Why a string is not a valid path. The code is always `invalid_path`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
-    /// Nothing between two dots, or nothing at all.
+    /// The path or one of its segments is empty.
     #[error("a path must not have empty segments")]
     EmptySegment,
-    /// No field can be called so.
+    /// A segment starts with `$`, which no field name can.
     #[error("a path segment must not start with `$`")]
     Dollar,
     /// More than [`PATH_SEGMENTS_MAX`].
@@ -57,7 +57,7 @@ pub enum PathError {
 }
 
 impl PathError {
-    /// The stable word for this error.
+    /// The stable error code.
     pub const fn code(self) -> &'static str {
         "invalid_path"
     }
@@ -66,11 +66,11 @@ impl PathError {
 /// Result of a path that must lead to one value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum PathMatch<'v> {
-    /// Nothing.
+    /// The path reaches no value.
     Missing,
-    /// This value.
+    /// The path reaches exactly this value.
     One(&'v Value),
-    /// It enters the objects of an array, so there is not one value.
+    /// The path enters the objects of an array, so it has no single value.
     Many,
 }
 
@@ -121,18 +121,18 @@ impl FieldPath {
         Self { segments, is_date_time: false, string_order: None }
     }
 
-    /// Its steps, at least one.
+    /// The segments, of which there is at least one.
     pub fn segments(&self) -> &[PathSegment] {
         &self.segments
     }
 
-    /// This path to a field whose texts are compared as moments.
+    /// Marks the field's strings to be compared as timestamps.
     pub(crate) fn into_date_time(mut self) -> Self {
         self.is_date_time = true;
         self
     }
 
-    /// Whether the texts that it leads to are compared as moments (`date_time.rs`).
+    /// Whether the field's strings are compared as timestamps (`date_time.rs`).
     pub fn is_date_time(&self) -> bool {
         self.is_date_time
     }
@@ -150,7 +150,7 @@ impl FieldPath {
         Self { string_order: None, ..self.clone() }
     }
 
-    /// Whether it leads to the ID, which then does not sort as documents are stored.
+    /// Whether this is the ID with a custom string order, which differs from the storage order.
     pub(crate) fn is_linguistic_id(&self) -> bool {
         self.string_order.is_some() && matches!(self.segments(), [only] if only.name() == "id")
     }
@@ -164,18 +164,18 @@ impl FieldPath {
         }
     }
 
-    /// Whether both lead to the same place, however its texts are compared.
+    /// Whether both paths name the same field, regardless of how its strings are compared.
     pub(crate) fn has_place_of(&self, other: &Self) -> bool {
         self.segments == other.segments
     }
 
-    /// Whether it begins with all of `other`.
+    /// Whether `other` is a prefix of this path.
     pub(crate) fn leads_through(&self, other: &Self) -> bool {
         self.segments.starts_with(&other.segments)
     }
 
-    /// Whether `test` holds for any value that the path reaches in `document`. Arrays at the end of
-    /// the path are handed over whole.
+    /// Whether `test` holds for any value that the path reaches in `document`. An array at the end
+    /// of the path is passed as a whole.
     pub fn any<'v>(&self, document: &'v Value, test: &mut dyn FnMut(&'v Value) -> bool) -> bool {
         walk(&self.segments, document, Unmetered, test)
     }
@@ -243,7 +243,8 @@ fn walk<'v>(
     }
 }
 
-/// Cursors are sealed with it: that of a path to other fields never changes.
+/// Cursors are bound to this output, so it must never change for paths without the optional
+/// attributes.
 impl fmt::Debug for FieldPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut path = f.debug_struct("FieldPath");

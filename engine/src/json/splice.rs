@@ -1,19 +1,19 @@
-//! A merge patch of plain values, on an object as it is stored: members that it does not name are
-//! copied as they stand.
+//! Applies a merge patch without nested objects directly to a stored object. Members that the patch
+//! does not name are copied without parsing.
 
 use super::Value;
 use super::stored::{FastPathMiss, MemberScanner, RawMember};
 use super::write::write_string;
 
-/// Changes that are looked for by going through all of them.
+/// The maximum number of changes, because they are searched linearly.
 const CHANGES_MAX: usize = 16;
 
 /// Result of a patch on an object.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum SpliceResult {
-    /// Nothing else than it was.
+    /// The patch changes nothing.
     Same,
-    /// Its members from where it began, as an object.
+    /// The members from `begin` on, as an object.
     Changed(Vec<u8>),
 }
 
@@ -53,7 +53,7 @@ fn merged(
         };
         met[place] = true;
         if change.is_null() {
-            // It takes away what is null, too.
+            // A null in the patch removes the member, even if its value is null.
             changed = true;
             continue;
         }
@@ -78,7 +78,7 @@ fn merged(
     Ok(if changed { SpliceResult::Changed(out) } else { SpliceResult::Same })
 }
 
-/// Adds a member behind the others.
+/// Appends a member.
 fn add(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     if out.len() > 1 {
         out.push(b',');
@@ -145,7 +145,7 @@ mod tests {
         }
     }
 
-    /// An object of a few members whose names meet.
+    /// A small object with few possible names, so that names often coincide.
     fn members() -> impl Strategy<Value = Value> {
         let names = proptest::sample::subsequence(vec!["a", "b", "c", "d", "ä", "a\""], 0..6)
             .prop_shuffle();

@@ -1,26 +1,26 @@
-//! A quick way through documents as they are stored: without blanks, and known to be valid, for
-//! this program wrote them ([`Value::write`](super::Value)). To read two members of ten it skips
-//! the others by their quotes and brackets, a few bytes at a time, without validation.
+//! A fast scanner for stored documents, which are known to be valid and compact because
+//! [`Value::write`](super::Value) produced them. It skips unwanted members by their quotes and
+//! brackets, several bytes at a time and without validation.
 //!
-//! Text in another form is no error: [`FastPathMiss`] sends the caller to the parser.
+//! Input in another form is not an error: [`FastPathMiss`] makes the caller use the parser.
 
 use memchr::{memchr, memchr2, memchr3};
 
 use super::Value;
 use super::parse::{STORED, parse};
 
-/// Not of this form, or of it and not simple: an escape where there is none usually.
+/// The input is not in the stored form, or has an escape where the scanner does not support one.
 #[derive(Debug)]
 pub(super) struct FastPathMiss;
 
-/// A member of an object, as it is written there.
+/// The unparsed bytes of an object member.
 #[derive(Clone, Copy, Debug)]
 pub struct RawMember<'b> {
     /// Its name, which has no escapes.
     pub name: &'b [u8],
     /// Its value as JSON.
     pub value: &'b [u8],
-    /// Both, and what lies between.
+    /// The whole member, from its name to its value.
     pub text: &'b [u8],
 }
 
@@ -35,8 +35,8 @@ impl RawMember<'_> {
     }
 }
 
-/// The members of a document as it is stored, each with its name and its value as JSON. `None`
-/// where a name has an escape, or the text is not of the stored form: then [`parse`] reads it.
+/// The name and JSON value of each member of a stored document. Returns `None` if a name has an
+/// escape or the input is not in the stored form; use [`parse`] then.
 pub fn members_as_text(document: &[u8]) -> Option<Vec<(&str, &[u8])>> {
     let mut walk = MemberScanner::new(document, 0).ok()?;
     let mut members = Vec::with_capacity(16);
@@ -46,8 +46,8 @@ pub fn members_as_text(document: &[u8]) -> Option<Vec<(&str, &[u8])>> {
     Some(members)
 }
 
-/// Calls `visit` with the members of a document, one after the other, until it returns false. With
-/// `begin` none before it is read: there a member ends. `None` as [`members_as_text`].
+/// Calls `visit` with each member after `begin` (0 or the end of a member) until it returns false.
+/// Returns `None` in the same cases as [`members_as_text`].
 pub fn each_member<'b>(
     document: &'b [u8],
     begin: usize,
@@ -62,8 +62,8 @@ pub fn each_member<'b>(
     Some(())
 }
 
-/// The value of the member `name` as JSON, if the document has it behind `begin`, where a member
-/// ends; `None` as [`members_as_text`].
+/// The JSON value of the member `name`, if it occurs after `begin` (0 or the end of a member).
+/// Returns `None` in the same cases as [`members_as_text`].
 pub fn member_as_text<'b>(
     document: &'b [u8],
     begin: usize,
@@ -79,26 +79,25 @@ pub fn member_as_text<'b>(
     Some(None)
 }
 
-/// The members of an object, one after the other: of each its name, then its value, or both at
-/// once.
+/// Iterates over the members of an object, reading each name and value separately or together.
 pub(super) struct MemberScanner<'b> {
     bytes: &'b [u8],
     at: usize,
 }
 
 impl<'b> MemberScanner<'b> {
-    /// The members behind `begin`: 0, or where one of them ends.
+    /// Scans the members after `begin`, which is 0 or the end of a member.
     pub(super) fn new(bytes: &'b [u8], begin: usize) -> Result<Self, FastPathMiss> {
         match (begin, bytes) {
             (0, [b'{', b'}']) => Ok(Self { bytes, at: 1 }),
-            // A first member follows what opens the object as others follow a comma.
+            // The opening brace precedes the first member as a comma precedes the others.
             (0, [b'{', ..]) => Ok(Self { bytes, at: 0 }),
             (0, _) => Err(FastPathMiss),
             (begin, _) => Ok(Self { bytes, at: begin }),
         }
     }
 
-    /// Whether nothing was passed over yet, not even the bracket that opens the object.
+    /// Whether nothing has been consumed yet, not even the opening brace.
     pub(super) fn is_at_begin(&self) -> bool {
         self.at == 0
     }
@@ -129,7 +128,7 @@ impl<'b> MemberScanner<'b> {
         Ok(Some(RawMember { name, value, text: &self.bytes[begin..self.at] }))
     }
 
-    /// Passes over the next member's name if it is this one.
+    /// Skips the next member's name if it equals `name`.
     pub(super) fn passes_name(&mut self, name: &RawMemberName) -> bool {
         let is_it = name.begins(&self.bytes[self.at..]);
         if is_it {
@@ -138,7 +137,7 @@ impl<'b> MemberScanner<'b> {
         is_it
     }
 
-    /// The value behind a name.
+    /// The value after a name.
     pub(super) fn value(&mut self) -> Result<&'b [u8], FastPathMiss> {
         let begin = self.at;
         self.at = value_end(self.bytes, begin)?;
@@ -146,18 +145,18 @@ impl<'b> MemberScanner<'b> {
     }
 }
 
-/// The name of a member as it stands in an object behind another one, with its comma and its colon;
-/// quick to compare, where it is short.
+/// A member name with its quotes, preceding comma and following colon. Short names are fast to
+/// compare.
 #[derive(Debug)]
 pub(super) struct RawMemberName {
     text: Vec<u8>,
-    /// Its first bytes, and those bits of as many that they are.
+    /// The first 16 bytes at most. `bits` masks those that are used.
     first: u128,
     bits: u128,
 }
 
 impl RawMemberName {
-    /// The name that [`MemberScanner::name`] gave.
+    /// Takes a name as [`MemberScanner::name`] returns it.
     pub(super) fn new(plain: &[u8]) -> Self {
         let text = [b",\"", plain, b"\":"].concat();
         let mut first = [0; 16];
@@ -167,7 +166,7 @@ impl RawMemberName {
         Self { text, first: u128::from_le_bytes(first), bits }
     }
 
-    /// Whether this is what `bytes` begin with.
+    /// Whether `bytes` starts with this name.
     fn begins(&self, bytes: &[u8]) -> bool {
         match bytes.first_chunk() {
             Some(first) if u128::from_le_bytes(*first) & self.bits != self.first => false,
@@ -177,7 +176,7 @@ impl RawMemberName {
     }
 }
 
-/// Where the value ends that begins at `at`.
+/// The end of the value that starts at `at`.
 fn value_end(bytes: &[u8], at: usize) -> Result<usize, FastPathMiss> {
     match bytes.get(at) {
         Some(b'"') => string_end(bytes, at + 1),
@@ -194,19 +193,19 @@ fn value_end(bytes: &[u8], at: usize) -> Result<usize, FastPathMiss> {
     }
 }
 
-/// Behind the quote that ends the string whose first byte is at `at`.
+/// The position after the closing quote of the string whose content starts at `at`.
 fn string_end(bytes: &[u8], mut at: usize) -> Result<usize, FastPathMiss> {
     loop {
         at += memchr2(b'"', b'\\', bytes.get(at..).ok_or(FastPathMiss)?).ok_or(FastPathMiss)?;
         match bytes[at] {
             b'"' => return Ok(at + 1),
-            // Whatever is escaped is no end.
+            // An escaped character cannot end the string.
             _ => at += 2,
         }
     }
 }
 
-/// Behind the bracket that ends the array or object that begins at `at`.
+/// The position after the closing bracket of the array or object that starts at `at`.
 fn nested_end(bytes: &[u8], mut at: usize) -> Result<usize, FastPathMiss> {
     // An array that starts with a number is usually flat, and as a vector it has kilobytes.
     if let Some([b'[', b'-' | b'0'..=b'9', rest @ ..]) = bytes.get(at..)
@@ -277,7 +276,7 @@ mod tests {
         for written in &names {
             for value in ["1", r#""a longer value, which ends behind what is compared at once""#] {
                 let text = format!(r#","{written}":{value}}}"#);
-                // As another document's text, behind what was read before.
+                // The same text at an offset, as if a part had already been read.
                 let text = format!("1{text}");
                 for asked in &names {
                     let mut walk = MemberScanner::new(text.as_bytes(), 1).unwrap();

@@ -8,13 +8,13 @@ use proptest::sample::Index;
 
 use super::*;
 
-/// The value that `text` stands for.
+/// Parses `text`.
 #[track_caller]
 pub(crate) fn value(text: &str) -> Value {
     parse(text.as_bytes(), &Limits::default()).unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
-/// Any number, those at the edges of their ranges more often than chance would have it.
+/// Any number, biased towards the limits of each type.
 fn number() -> impl Strategy<Value = Value> {
     let float = prop_oneof![
         any::<f64>().prop_filter("finite", |float| float.is_finite()),
@@ -32,7 +32,7 @@ fn number() -> impl Strategy<Value = Value> {
     ]
 }
 
-/// Any value, at most `depth` deep, with few different keys and scalars so that equal ones meet.
+/// Any value, at most `depth` deep, with few distinct keys and scalars so that equal ones occur.
 pub(crate) fn value_of(depth: u32) -> impl Strategy<Value = Value> {
     let scalar = prop_oneof![
         Just(Value::Null),
@@ -484,8 +484,8 @@ proptest! {
     #[test]
     fn numbers_compare_exactly_next_to_each_other(a in integer(), steps in -2i32..3) {
         let near = (0..steps.abs()).fold(a as f64, |float, _| if steps < 0 { float.next_down() } else { float.next_up() });
-        // The float is a whole number of 2^-20ths at this size, or so small that the sign of the
-        // difference is plain.
+        // At this magnitude, the float is a multiple of 2^-20, or so small that the sign of the
+        // difference is obvious.
         let scaled = near * 1_048_576.0;
         prop_assume!(scaled.fract() == 0.0);
         prop_assert_eq!(integer_value(a).compare(&Value::Float(near)), (a << 20).cmp(&(scaled as i128)));
@@ -535,8 +535,7 @@ proptest! {
         }
     }
 
-    /// Members of text with blanks, escaped names, or an end that is missing: the fast path leaves
-    /// it to the parser.
+    /// The fast path leaves whitespace, escaped names and truncated input to the parser.
     #[test]
     fn members_of_other_text_are_read_as_in_the_whole(document in value_of(4), blank in "[ \n\t]", cut in any::<Index>(), names in vec("[a-d]", 1..4)) {
         let mut members = MemberNames::default();

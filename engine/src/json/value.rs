@@ -1,4 +1,4 @@
-//! The value itself and the one total order of all values.
+//! The JSON value type and its total order.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -12,15 +12,15 @@ use super::DecimalNumber;
 /// nesting is bounded ([`DEPTH_CEILING`](super::DEPTH_CEILING)), so that functions may recurse over
 /// a value.
 ///
-/// `==` is structural: it tells `1` from `1.0`, though not `0.0` from `-0.0`, and minds the order
-/// of keys. Equality in filters is [`Value::equals`].
+/// `==` is structural: it distinguishes `1` from `1.0` (but not `0.0` from `-0.0`) and depends on
+/// the order of keys. Filters use [`Value::equals`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     /// `null`.
     Null,
     /// `true` or `false`.
     Bool(bool),
-    /// An integer that fits 64 bits with a sign.
+    /// An integer that fits an `i64`.
     Int(i64),
     /// An integer above [`i64::MAX`].
     UInt(u64),
@@ -36,7 +36,7 @@ pub enum Value {
     Object(Vec<(String, Value)>),
 }
 
-/// The type of a value as JSON knows types: all numbers are one. Declared in sorting order.
+/// The JSON type of a value, in which all numbers have one type. Declared in sort order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum JsonType {
     /// `null`.
@@ -83,7 +83,7 @@ impl JsonType {
 }
 
 impl Value {
-    /// Makes this the string `text`, in the memory of the string that it was.
+    /// Sets this value to the string `text`, reusing its allocation if it is a string.
     pub(crate) fn set_string(&mut self, text: &str) {
         match self {
             Value::String(own) => text.clone_into(own),
@@ -115,7 +115,7 @@ impl Value {
         matches!(self, Value::Null)
     }
 
-    /// The integer, if it is one from 0.
+    /// The value, if it is a non-negative integer.
     pub fn as_u64(&self) -> Option<u64> {
         match self {
             Value::Int(int) => u64::try_from(*int).ok(),
@@ -153,7 +153,7 @@ impl Value {
         self.as_object()?.iter().find(|(name, _)| name == key).map(|(_, value)| value)
     }
 
-    /// How deep arrays and objects lie within each other; 0 for a scalar, 1 for `[]`.
+    /// The nesting depth: 0 for a scalar, 1 for `[]`.
     pub fn depth(&self) -> usize {
         match self {
             Value::Array(items) => 1 + items.iter().map(Value::depth).max().unwrap_or(0),
@@ -183,11 +183,11 @@ impl Value {
         }
     }
 
-    /// Whether two values are the same to a filter: numbers by what they are worth, objects
-    /// whatever the order of their keys.
+    /// Equality as filters define it: numbers are compared by value, and the order of keys is
+    /// ignored.
     pub fn equals(&self, other: &Value) -> bool {
         match (self, other) {
-            // Their keys would have to be sorted.
+            // Avoid sorting the keys.
             (Value::Object(a), Value::Object(b)) if a.len() != b.len() => false,
             _ => self.compare(other) == Ordering::Equal,
         }
@@ -199,7 +199,7 @@ impl Value {
     pub fn compare(&self, other: &Value) -> Ordering {
         match (self, other) {
             (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
-            // UTF-8 was made so that the order of bytes is the order of code points.
+            // In UTF-8, byte order is code point order.
             (Value::String(a), Value::String(b)) => a.as_bytes().cmp(b.as_bytes()),
             (Value::Array(a), Value::Array(b)) => compare_arrays(a, b),
             (Value::Object(a), Value::Object(b)) => compare_objects(a, b),
@@ -222,7 +222,7 @@ impl Value {
     }
 }
 
-/// A number while it is compared; every integer fits.
+/// A number in a form for comparison, which holds any integer exactly.
 #[derive(Clone, Copy)]
 enum ComparableNumber {
     Int(i128),
@@ -274,8 +274,7 @@ fn compare_objects(a: &[(String, Value)], b: &[(String, Value)]) -> Ordering {
     unequal.unwrap_or_else(|| a.len().cmp(&b.len()))
 }
 
-/// The pairs in the order of their keys, worked out as far as they are asked for: two objects
-/// usually differ soon.
+/// The pairs in key order. They are sorted lazily, because two objects usually differ early.
 fn by_key(entries: &[(String, Value)]) -> impl Iterator<Item = (&str, &Value)> {
     let keys = entries.iter().enumerate().map(|(at, (key, _))| Reverse((key.as_str(), at)));
     let mut rest: BinaryHeap<_> = keys.collect();

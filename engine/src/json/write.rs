@@ -7,9 +7,8 @@ use std::io::Write;
 use super::Value;
 
 impl Value {
-    /// Appends this value to `out` as compact JSON: keys in their order, only what must be escaped
-    /// is, floats as the shortest text that reads back as the same float and always with a fraction
-    /// or an exponent.
+    /// Appends this value to `out` as compact JSON. Keys keep their order, and escaping is minimal.
+    /// A float gets the shortest form that round-trips, always with a fraction or an exponent.
     pub fn write(&self, out: &mut Vec<u8>) {
         match self {
             Value::Null => out.extend_from_slice(b"null"),
@@ -76,13 +75,13 @@ fn write_object(entries: &[(String, Value)], out: &mut Vec<u8>) {
     out.push(b'}');
 }
 
-/// Appends `text` as a string of JSON: escapes the quote, the backslash and control characters, and
-/// nothing else; copies runs between them at once.
+/// Appends `text` as a JSON string. Only quotes, backslashes and control characters are escaped,
+/// and the runs between them are copied in bulk.
 pub(crate) fn write_string(text: &str, out: &mut Vec<u8>) {
     let bytes = text.as_bytes();
     let is_escaped = |byte: u8| byte < 0x20 || byte == b'"' || byte == b'\\';
     out.push(b'"');
-    // All of it and no early end: many bytes at a time, and nearly all texts are such.
+    // Nearly all strings need no escapes. Without an early exit, this check is vectorized.
     if !bytes.iter().fold(false, |any, byte| any | is_escaped(*byte)) {
         out.extend_from_slice(bytes);
         out.push(b'"');

@@ -23,7 +23,7 @@ fn build_object(key: &str, value: Value) -> Value {
     Value::Object(vec![(key.to_owned(), value)])
 }
 
-/// `template` with a predicate in the place of each test of a field against a lookup.
+/// `template` with each test of a field against a lookup replaced by a predicate.
 pub(super) fn defer_lookups(template: &Value) -> Value {
     let Some(members) = template.as_object() else { return template.clone() };
     let has_lookup = |tests: &Value| {

@@ -34,7 +34,7 @@ pub(crate) struct PredicateInputs {
 fn mentions(source: &str, name: &str) -> bool {
     let name = name.to_lowercase();
     let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
-    // Quotes are doubled where such a name is written.
+    // The source escapes quotes by doubling them, so such a name may not occur literally.
     name.contains(['"', '\''])
         || source.match_indices(&name).any(|(at, _)| {
             !source[..at].ends_with(is_word) && !source[at + name.len()..].starts_with(is_word)

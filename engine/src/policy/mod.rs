@@ -1,14 +1,14 @@
-//! Row-level security: which documents of a collection users and anonymous callers may see and
-//! change. Operators and scoped keys are not bound by it.
+//! Row-level security (RLS): which documents of a collection users and anonymous callers can read
+//! and change. It does not apply to operators or scoped keys.
 //!
-//! Policies are stored with their collection. [`CollectionPolicies`] are those of one collection,
-//! read; [`EffectivePolicies`] are those that count for one caller and one operation, with the
-//! variables replaced; [`DocumentAccess`] is what follows from them, as a filter.
+//! Policies are stored with their collection. [`CollectionPolicies`] are the parsed policies of one
+//! collection. [`EffectivePolicies`] are those that apply to one caller and one operation, with
+//! their variables substituted. [`DocumentAccess`] is the resulting filter.
 //!
-//! Permissive policies are combined with OR, restrictive ones with AND, as in PostgreSQL. Without
-//! a permissive policy an operation is closed. A policy does not hold if one of its variables has
-//! no value, whatever it says: so `{"$not": {"team": "$auth.claims.app_metadata.team"}}` opens
-//! nothing to users without a team.
+//! Permissive policies are combined with OR and restrictive ones with AND, as in PostgreSQL. An
+//! operation without a permissive policy is denied. A policy matches nothing if one of its
+//! variables has no value, so `{"$not": {"team": "$auth.claims.app_metadata.team"}}` grants nothing
+//! to users without a team.
 //!
 //! A filter can contain SQL predicates, which [`predicates`] evaluates.
 
@@ -57,30 +57,30 @@ pub(crate) use variables::{
 
 /// The role of anonymous callers.
 pub const ANON: &str = "anon";
-/// The role of all users, beside the one that each may have.
+/// The role that all users have, in addition to any custom role.
 pub const AUTHENTICATED: &str = "authenticated";
 /// The role of the users without a custom role.
 pub const AUTHENTICATED_ONLY: &str = "authenticated-only";
-/// The roles that policies can name although no user was given them.
+/// The roles that policies can name without assigning them to a user.
 pub const BUILT_IN_ROLES: [&str; 3] = [ANON, AUTHENTICATED, AUTHENTICATED_ONLY];
-/// Policies of a collection at most.
+/// The maximum number of policies on a collection.
 pub const POLICIES_MAX: usize = 64;
-/// What [`has_nested_lists`] finds, as a refusal of it begins.
+/// Names the feature that [`has_nested_lists`] detects, at the start of an error message.
 pub const NESTED_LISTS: &str = "A nested `$from` lookup";
-/// What [`has_predicates`] finds, as a refusal of it begins.
+/// Names the feature that [`has_predicates`] detects, at the start of an error message.
 pub const SQL_PREDICATES: &str = "A policy with a `$sql` predicate";
 
 /// The restrictive policy that closes a table outside `public` to everything but SQL.
 pub const UNEXPOSED_POLICY: &str = "schema is not exposed";
 
-/// The system collections whose policies an operator may set, for the services that ask them.
+/// The system collections on which an operator can set policies, which their services evaluate.
 pub const SYSTEM_COLLECTIONS: [&str; 2] = ["_objects", "_messages"];
 
 /// The policies of a collection.
 #[derive(Clone, Debug, Default)]
 pub struct CollectionPolicies {
     all: Vec<Arc<ParsedPolicy>>,
-    /// Fields of the collection that are compared as moments.
+    /// The collection's fields that are compared as timestamps.
     date_time_fields: Vec<String>,
     /// The columns of a SQL table, whose types decide how strings compare.
     sql_columns: Arc<[proto::SqlColumn]>,
@@ -110,19 +110,19 @@ impl InCollection for CollectionPolicies {
 struct ParsedPolicy {
     definition: proto::Policy,
     using: Value,
-    /// `None`: as `using`.
+    /// `None` means the same as `using`.
     check: Option<Value>,
-    /// The collections that it lists values of, within other lists, too.
+    /// The collections that its `$from` lookups read, including nested lookups.
     listed: Vec<String>,
     has_predicates: bool,
 }
 
-/// Which version of a document a policy is asked about.
+/// The version of a document that a policy is evaluated on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PolicySide {
-    /// The document as it is found: `using`.
+    /// The existing document, which `using` applies to.
     Before,
-    /// The document as it is written: `check`.
+    /// The document being written, which `check` applies to.
     After,
 }
 
@@ -145,16 +145,16 @@ impl AccessPath {
 /// Access of a caller to the documents of a collection.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DocumentAccess {
-    /// Nothing: no policy opens the operation to the caller's role.
+    /// No policy allows the operation for the caller's role.
     Closed,
-    /// The operation is open for the documents that match.
+    /// The operation is allowed on matching documents.
     Where(Filter),
-    /// The operation is open for all documents.
+    /// The operation is allowed on all documents.
     Open,
 }
 
 impl DocumentAccess {
-    /// Whether it is open for a document, which is given as it is stored.
+    /// Whether the operation is allowed on the stored document `body`.
     ///
     /// # Errors
     /// When the document is damaged, or a predicate fails.
@@ -195,7 +195,7 @@ impl DocumentAccess {
         }
     }
 
-    /// For the documents that both are open for.
+    /// Access to the documents that both allow.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         match (self, other) {
@@ -207,19 +207,19 @@ impl DocumentAccess {
         }
     }
 
-    /// Where no policy opens the operation: for no document, instead of not at all.
+    /// Replaces a denied operation with an allowed one that matches no document.
     #[must_use]
     pub fn or_match_nothing(self) -> Self {
         if self.is_closed() { Self::Where(nothing()) } else { self }
     }
 
-    /// Whether no policy opens the operation.
+    /// Whether no policy allows the operation.
     pub fn is_closed(&self) -> bool {
         matches!(self, Self::Closed)
     }
 }
 
-/// The policies that count for a caller and an operation.
+/// The policies that apply to a caller and an operation.
 #[derive(Clone, Debug)]
 pub struct EffectivePolicies<'p> {
     permissive: Vec<EffectivePolicy<'p>>,
@@ -232,12 +232,12 @@ struct EffectivePolicy<'p> {
     filter: Result<Filter, PolicyFailure>,
 }
 
-/// Why a policy holds for no document at all.
+/// Why a policy matches no document at all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PolicyFailure {
     /// This variable has no value for the caller.
     Variable(String),
-    /// With the values of its variables it is no filter: the reason.
+    /// Substituting the variables gives an invalid filter, for this reason.
     Unusable(String),
     /// A SQL predicate that it requires is not true for the caller.
     Predicate,
@@ -260,24 +260,24 @@ impl fmt::Display for PolicyFailure {
 pub struct PolicyResult {
     /// The policy's name.
     pub policy: String,
-    /// It must hold beside all others.
+    /// Whether the policy is restrictive, and so must pass regardless of the others.
     pub restrictive: bool,
-    /// Whether it holds.
+    /// Whether the document passes it.
     pub holds: bool,
-    /// The first condition that does not, as a filter with the caller's values.
+    /// The first condition that fails, as a filter with the caller's values.
     pub clause: Option<Filter>,
-    /// Why it holds for no document at all.
+    /// Why it matches no document at all.
     pub unmet: Option<PolicyFailure>,
 }
 
-/// Looks up the values of a membership: those of a field in all documents that match. More than
-/// [`crate::filter::FILTER_LIST_LEN_MAX`] are an error.
+/// Runs a `$from` lookup, which returns the values of a field in all matching documents. More than
+/// [`crate::filter::FILTER_LIST_LEN_MAX`] values are an error.
 pub(crate) trait MembershipLookup {
-    /// Why it could not.
+    /// The error of a failed lookup.
     type Error;
 
-    /// `None` if there is no such collection, so that a policy holds for nothing: without members,
-    /// `$nin` would hold for everything.
+    /// Returns `None` if the collection does not exist, which makes the policy match nothing. With
+    /// an empty list, `$nin` would match everything.
     fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, Self::Error>;
 
     /// Whether `error` says that a lookup has too many values or documents.
@@ -298,7 +298,7 @@ pub(crate) trait MembershipLookup {
 }
 
 impl CollectionPolicies {
-    /// Reads the policies of a collection.
+    /// Parses the policies of a collection.
     ///
     /// # Errors
     /// When one of them is damaged.
@@ -306,8 +306,8 @@ impl CollectionPolicies {
         Self::default().changed_to(policies)
     }
 
-    /// The same for what the policies of a collection have become. Those that stay are not read
-    /// again: one command may change many, one by one.
+    /// Parses the new `policies` of the collection. Unchanged ones are reused, because one command
+    /// can change many policies one at a time.
     pub(crate) fn changed_to(&self, policies: &[proto::Policy]) -> Result<Self, Error> {
         let parse = |bytes: &[u8]| {
             json::parse(bytes, &json::STORED).map_err(|e| Error::malformed("a policy", e))
@@ -342,9 +342,9 @@ impl CollectionPolicies {
         self.all.iter().any(|it| !it.definition.restrictive && it.is_for(operation, who))
     }
 
-    /// Whether the predicates of `policy` need not run, because another policy opens everything or
-    /// none opens anything. PostgreSQL then calls no function either, but in the first case still
-    /// reports a recursive subquery.
+    /// Whether the predicates of `policy` can be skipped, because another policy allows everything
+    /// or none allows anything. PostgreSQL then calls no function either, but in the first case
+    /// still reports a recursive subquery.
     fn is_redundant(
         &self,
         policy: &ParsedPolicy,
@@ -371,12 +371,12 @@ impl CollectionPolicies {
         reading.flat_map(|policy| list_predicates(&policy.using)).collect()
     }
 
-    /// Names of the collections that they list values of.
+    /// The names of the collections that their `$from` lookups read.
     pub(crate) fn listed(&self) -> impl Iterator<Item = &str> {
         self.all.iter().flat_map(|policy| &policy.listed).map(String::as_str)
     }
 
-    /// The policies that count for `who` and `operation`, at the time `now_ms`.
+    /// The policies that apply to `who` and `operation` at the time `now_ms`.
     pub(crate) fn rules<L: MembershipLookup>(
         &self,
         who: &Principal,
@@ -473,7 +473,8 @@ impl ParsedPolicy {
             Ok(PolicyOperation::Insert) => operation == AccessOperation::Insert,
             Ok(PolicyOperation::Update) => operation == AccessOperation::Update,
             Ok(PolicyOperation::Delete) => operation == AccessOperation::Delete,
-            // Of a newer version: it opens nothing, and binds everything.
+            // An unknown operation comes from a newer version. Fail closed: the policy allows
+            // nothing and restricts everything.
             Ok(PolicyOperation::Unknown) | Err(_) => definition.restrictive,
         };
         !definition.disabled
@@ -492,13 +493,13 @@ pub(crate) fn has_role(who: &Principal, role: &str) -> bool {
     }
 }
 
-/// An admin to whom policies apply has yet to pass MFA, and counts as an ordinary user.
+/// Policies apply to an admin only until MFA is passed. Such an admin counts as an ordinary user.
 pub(crate) fn find_custom_role(user: &SessionUser) -> Option<&str> {
     Some(user.role.as_str()).filter(|role| !["", AUTHENTICATED, ADMIN].contains(role))
 }
 
 impl EffectivePolicies<'_> {
-    /// The resulting access. Conditions of policies are flat, so that indexes serve them.
+    /// The resulting access. Its conditions are flattened, so that indexes can serve them.
     pub fn access(&self) -> DocumentAccess {
         if self.permissive.is_empty() {
             return DocumentAccess::Closed;
@@ -552,8 +553,7 @@ impl EffectivePolicies<'_> {
     }
 }
 
-/// Whether a policy lists by the lists of other collections, which programs below feature level 7
-/// cannot read.
+/// Whether a policy has nested `$from` lookups, which binaries below feature level 7 cannot read.
 ///
 /// # Errors
 /// When it is damaged.
@@ -591,7 +591,7 @@ pub(crate) fn list_predicates(template: &Value) -> Vec<&str> {
     sources
 }
 
-/// Membership lists of a policy, those within others first.
+/// The `$from` lookups of a policy, innermost first.
 ///
 /// # Errors
 /// When it is damaged.
@@ -602,13 +602,13 @@ pub(crate) fn memberships(policy: &proto::Policy) -> Result<Vec<MembershipQuery>
     {
         let template =
             json::parse(template, &json::STORED).map_err(|e| Error::malformed("a policy", e))?;
-        // One that a newer version has written may be no filter here: it holds for nothing.
+        // A policy from a newer version may not parse here. It then matches nothing.
         let _ = Filter::parse_in(&template, &checked);
     }
     Ok(checked.memberships.into_inner())
 }
 
-/// Adds the values that `field` has in `document`, those of an array one by one.
+/// Adds the values of `field` in `document`, flattening arrays.
 pub(crate) fn add_values(field: &FieldPath, document: &Value, values: &mut Vec<Value>) {
     field.any(document, &mut |value| {
         match value {
@@ -619,7 +619,7 @@ pub(crate) fn add_values(field: &FieldPath, document: &Value, values: &mut Vec<V
     });
 }
 
-/// Refuses more values than a filter may list: a part of them would be another policy.
+/// Rejects more values than a filter can list. Truncating them would change the policy's meaning.
 pub(crate) fn check_values(of: &MembershipQuery, count: usize) -> Result<(), String> {
     if count <= FILTER_LIST_LEN_MAX {
         return Ok(());
@@ -631,17 +631,17 @@ pub(crate) fn check_values(of: &MembershipQuery, count: usize) -> Result<(), Str
     ))
 }
 
-/// The filter of no document.
+/// A filter that matches no document.
 pub(crate) fn nothing() -> Filter {
     let tests = vec![FieldTest::In(ValueSet::new(Vec::new()))];
     Filter { conditions: vec![FilterCondition::Field { path: FieldPath::id(), tests }] }
 }
 
-/// The variables of a caller, and other collections.
+/// Resolves a caller's variables and `$from` lookups.
 struct PolicyScope<'a, L: MembershipLookup> {
     variables: PolicyVariables<'a>,
     lookup: &'a L,
-    /// Why a membership could not be looked up.
+    /// The error of a failed lookup.
     failure: RefCell<Option<L::Error>>,
 }
 

@@ -39,7 +39,7 @@ pub(super) struct LookupHost<'a> {
     scope: &'a PredicateScope,
     is_definer: bool,
     is_volatile: bool,
-    /// What fails the evaluation, whatever SQL does afterwards.
+    /// A failure that ends the evaluation even if SQL catches the error.
     failure: OnceCell<QueryError>,
 }
 

@@ -27,9 +27,10 @@ use crate::sql::{self, MappedTable, ScanSource, SqlSchema};
 use crate::view::QueryError;
 use crate::work::WorkMeter;
 
-/// Policies that are evaluated inside the lookups of other policies.
+/// The maximum depth of policies that are evaluated inside the lookups of other policies.
 const POLICY_DEPTH_MAX: usize = 32;
-/// Results that one prepared predicate remembers, and the size of the fields that identify one.
+/// The maximum number of results that a prepared predicate caches, and the maximum size of a cache
+/// key.
 const RESULTS_MAX: usize = 4_096;
 const RESULT_KEY_BYTES_MAX: usize = 256;
 /// The bytes of a document's fields that are copied in one SQL step.
@@ -74,7 +75,7 @@ struct PreparedPredicate {
     condition: RowCondition,
     /// The top-level fields that it reads.
     paths: Vec<FieldPath>,
-    /// By the JSON of those fields.
+    /// Cached results, by the JSON of those fields.
     results: Mutex<BTreeMap<Vec<u8>, bool>>,
 }
 

@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 
 use aerodb_sql::{ErrorKind, SqlError, SqlResult};
 
-/// The names that are remembered of each kind. A full set is taken to contain every name.
+/// The maximum number of names recorded of each kind. A full set is assumed to contain every name.
 const NAMES_MAX: usize = 256;
-/// The leading characters by which names are compared.
+/// The number of leading characters by which names are compared.
 const NAME_CHARS_MAX: usize = 128;
 
 #[derive(Default)]

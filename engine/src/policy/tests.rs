@@ -1,4 +1,4 @@
-//! Results of policies, as tables.
+//! Table-driven tests of policy results.
 
 use std::collections::HashMap;
 
@@ -40,7 +40,7 @@ fn user(id: &str, role: &str) -> Principal {
     })
 }
 
-/// `select` for all callers, unless `rest` says something else.
+/// Policies for `select` and all callers, unless `rest` overrides that.
 fn policies(all: &[(&str, &str)]) -> CollectionPolicies {
     let policy = |(at, (using, rest)): (usize, &(&str, &str))| {
         let comma = if rest.is_empty() { "" } else { "," };
@@ -92,7 +92,7 @@ fn policy_variables_stand_for_the_caller() {
             true,
         ),
         (r#"{"price":"$$5"}"#, r#"{"price":"$5"}"#, true),
-        // A value is no operator, whatever it looks like.
+        // A variable's value is never interpreted as an operator.
         (r#"{"t":"$auth.claims.app_metadata.evil"}"#, r#"{"t":7}"#, false),
         (r#"{"t":"$auth.claims.app_metadata.evil"}"#, r#"{"t":{"$ne":1}}"#, true),
     ] {

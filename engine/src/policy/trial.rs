@@ -1,5 +1,6 @@
-//! Trials of policies: what would become of an operation on a document, and which clause decides.
-//! A trial runs the checks of real writes, and also records the result of each policy.
+//! Dry runs of policies, which report the outcome of an operation on a document and the deciding
+//! clause. A dry run uses the same checks as real writes, and also records the result of each
+//! policy.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,9 +26,9 @@ pub struct PolicyTrial<'a> {
     pub who: &'a Principal,
     /// The operation to test.
     pub operation: AccessOperation,
-    /// The document as it is; null before an insert.
+    /// The existing document, or null for an insert.
     pub before: &'a Value,
-    /// The document as it is to be, of an insert and of an update.
+    /// The new document of an insert or update.
     pub after: &'a Value,
     /// The time, for `$now`.
     pub now_ms: u64,
@@ -36,13 +37,13 @@ pub struct PolicyTrial<'a> {
 /// The outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TrialOutcome {
-    /// It is done.
+    /// The operation is allowed.
     Allowed,
-    /// No policy opens the operation to the caller's role: 403, or 401 to anonymous callers.
+    /// No policy allows the operation for the caller's role: 403, or 401 for anonymous callers.
     Closed,
-    /// The caller cannot read the document: it is absent from lists, and 404 by itself.
+    /// The caller cannot read the document: lists omit it, and a direct read returns 404.
     Hidden,
-    /// The caller can read the document, and not change it, or not like this: 403.
+    /// The caller can read the document, but cannot make this change: 403.
     Refused,
 }
 
@@ -51,22 +52,22 @@ pub enum TrialOutcome {
 pub struct TrialVerdict {
     /// The outcome.
     pub outcome: TrialOutcome,
-    /// Which version of the document the deciding question was about: `using` or `check`.
+    /// Whether `using` or `check` decided the outcome.
     pub side: PolicySide,
     /// The results of the policies that were evaluated.
     pub findings: Vec<PolicyResult>,
 }
 
-/// Documents that stand for those of other collections, by collection.
+/// Test documents for `$from` lookups, by collection.
 pub type TrialDocuments = BTreeMap<String, Vec<Value>>;
 
 impl TrialVerdict {
-    /// Whether the operation is done.
+    /// Whether the operation is allowed.
     pub fn is_allowed(&self) -> bool {
         self.outcome == TrialOutcome::Allowed
     }
 
-    /// The findings that decide: the policy that allows it, or all that stand against it.
+    /// The deciding results: the policy that allows the operation, or all that deny it.
     pub fn deciding(&self) -> Vec<&PolicyResult> {
         let is_open = self.findings.iter().any(|finding| !finding.restrictive && finding.holds);
         match self.is_allowed() {
@@ -124,7 +125,7 @@ impl CollectionPolicies {
     /// Evaluates `trial` with only the documents `given`.
     ///
     /// # Errors
-    /// When a policy lists more than it may.
+    /// If a `$from` lookup returns too many values.
     pub fn verdict(
         &self,
         trial: &PolicyTrial<'_>,
@@ -167,7 +168,7 @@ impl CollectionPolicies {
     }
 }
 
-/// The values of a membership in given documents; `None` if the collection is not among them.
+/// Runs a `$from` lookup on the `given` documents. Returns `None` if they lack the collection.
 pub(crate) fn values_given(
     of: &MembershipQuery,
     given: &TrialDocuments,
@@ -202,12 +203,12 @@ impl MembershipLookup for TrialLookup<'_> {
     }
 }
 
-/// The caller that an access token with these claims would stand for:
-/// `{"sub":"ann","role":"editor","app_metadata":{"team":"red"}}`. `null` and `"anon"` stand for an
+/// The caller that an access token with these claims would identify, for example
+/// `{"sub":"ann","role":"editor","app_metadata":{"team":"red"}}`. `null` and `"anon"` mean an
 /// anonymous caller.
 ///
 /// # Errors
-/// When they are no claims: a message for their author.
+/// A message for the user if the claims are invalid.
 pub fn principal_from_claims(claims: &Value) -> Result<Principal, String> {
     let claims = match claims {
         Value::Null => return Ok(Principal::Anonymous),
@@ -229,7 +230,7 @@ pub fn principal_from_claims(claims: &Value) -> Result<Principal, String> {
         user: Bytes::new(),
         session: Bytes::new(),
     };
-    // As those documents are stored.
+    // Build the user and session documents in their stored form.
     let confirmed = ["email_confirmed_ms", "phone_confirmed_ms"];
     let mut account = Vec::from(confirmed.map(|name| (name.to_owned(), Value::from(1_u64))));
     let mut custom = Vec::new();

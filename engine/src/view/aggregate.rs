@@ -2,7 +2,8 @@
 //! `{"group_by": ["city"], "aggregates": {"n": {"count": "*"}, "total": {"sum": "amount"}}}`.
 //!
 //! One pass over all matches keeps a row for each group, in bounded memory. Rows are sorted by the
-//! query's order, ties by the group's values: pages of groups are as exact as pages of documents.
+//! query's order, with the group's values breaking ties, so groups paginate as exactly as documents
+//! do.
 
 use std::cmp::Ordering;
 
@@ -24,9 +25,9 @@ use crate::json::{FieldPath, PathMatch, Value};
 use crate::maps::IndexMap;
 use crate::order::{SortKey, SortOrder};
 
-/// Paths of a grouping at most.
+/// The maximum number of paths in a grouping.
 pub const GROUP_PATHS_MAX: usize = 8;
-/// Aggregates of a grouping at most.
+/// The maximum number of aggregates in a grouping.
 pub const AGGREGATES_MAX: usize = 32;
 
 /// A `group_by` with its aggregates.
@@ -35,24 +36,24 @@ pub struct Grouping {
     /// Documents with equal values in these fields form a group. Without fields all documents are
     /// one group.
     pub group_by: Vec<FieldPath>,
-    /// Aggregates, by their names in the answer.
+    /// The aggregates, with their names in the response.
     pub aggregates: Vec<(String, Aggregate)>,
 }
 
 /// An aggregate of a group. Documents without the field, or with null, do not count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Aggregate {
-    /// The number of documents; of all documents without a path.
+    /// The number of documents that have the field, or of all documents if there is no path.
     Count(Option<FieldPath>),
-    /// The number of documents that have a number there.
+    /// The number of documents in which the field is a number.
     Numbers(FieldPath),
-    /// The sum of all numbers: an integer while all of them are and it fits 64 bits.
+    /// The sum of all numbers. It is an integer if all of them are and it fits 64 bits.
     Sum(FieldPath),
-    /// The mean of all numbers; null without any.
+    /// The mean of all numbers, or null if there are none.
     Avg(FieldPath),
-    /// The least value, in the order of all values; null without any.
+    /// The smallest value in the total order of values, or null if there is none.
     Min(FieldPath),
-    /// The greatest value; null without any.
+    /// The greatest value, or null if there is none.
     Max(FieldPath),
 }
 
@@ -213,15 +214,16 @@ impl Aggregate {
     }
 }
 
-/// Equal values such as 1 and 1.0 are shown as the same one, whichever comes first.
+/// Whether `value` should represent both of two equal values, such as 1 and 1.0. The choice does
+/// not depend on which comes first.
 fn is_shown_before(value: &Value, other: &Value) -> bool {
     !are_same(value, other) && value.equals(other) && value.to_bytes() < other.to_bytes()
 }
 
-/// Whether both have the same text. False negatives are possible.
+/// Whether both serialize identically. False negatives are possible.
 fn are_same(value: &Value, other: &Value) -> bool {
     match (value, other) {
-        // Zero has a sign, and `==` does not see it; nor within arrays and objects.
+        // `==` ignores the sign of zero, also inside arrays and objects.
         (Value::Float(a), Value::Float(b)) => a.to_bits() == b.to_bits(),
         (Value::Array(_) | Value::Object(_), _) => false,
         _ => value == other,
@@ -246,8 +248,8 @@ fn single<'v>(path: &FieldPath, document: &'v Value) -> Result<&'v Value, QueryE
 }
 
 impl Grouping {
-    /// Has values of these fields, given by their paths, compared as moments; also in `order`,
-    /// which refers to the fields of the answer.
+    /// Marks `fields` to be compared as timestamps, also in `order`, which refers to the fields of
+    /// the response.
     pub(super) fn compare_date_times(&mut self, fields: &[String], order: &mut SortOrder) {
         let extremes = self.aggregates.iter_mut().filter_map(|(name, aggregate)| match aggregate {
             Aggregate::Min(path) | Aggregate::Max(path) => Some((name.clone(), path)),
@@ -308,7 +310,7 @@ impl Grouping {
 }
 
 impl StateView {
-    /// The page of groups. `query.order` refers to the fields of the answer.
+    /// Returns a page of groups. `query.order` refers to the fields of the response.
     pub(super) fn group(
         &self,
         collection: &Collection,
@@ -323,7 +325,7 @@ impl StateView {
         let run = QueryRun::new(self, collection, &documents, revision, expired, &actual);
         let groups = self.collect_groups(&run, &plan.access, grouping)?;
         let count = (query.count != CountMode::None).then_some(groups.rows.len() as u64);
-        // Each page computes all rows again; at one revision they are the same.
+        // Each page recomputes all rows, which are the same at a fixed revision.
         let (skipped, last) = match place {
             None => (query.offset, None),
             Some(CursorPosition::Key(key, id)) => (0, Some((key, id))),
@@ -332,7 +334,7 @@ impl StateView {
             }
             Some(CursorPosition::Document(_)) => return Err(cursor::invalid()),
         };
-        // One more than the page tells whether there is a next one.
+        // One extra row shows whether there is a next page.
         let wanted = skipped.saturating_add(query.limit).saturating_add(1);
         let mut first = FirstGroupRows::new(&query.order, wanted, self.limits.query_bytes_max);
         let mut passed = skipped;
@@ -396,7 +398,7 @@ struct GroupTable<'a> {
     rows: IndexMap<Vec<u8>, GroupState>,
     /// The position of the last document's group.
     last: usize,
-    /// Approximate memory, bytes.
+    /// Approximate memory use in bytes.
     bytes: isize,
     /// Scratch memory.
     key: Vec<u8>,
@@ -412,7 +414,7 @@ impl<'a> GroupTable<'a> {
         groups
     }
 
-    /// The one group of a grouping that only counts, with so many documents.
+    /// The single group of a grouping that only counts.
     fn of_count(grouping: &'a Grouping, documents: u64) -> Self {
         let mut groups = Self::new(grouping);
         groups.rows[0].tallies.fill_with(|| AggregateState::Count(documents));
@@ -448,8 +450,8 @@ impl<'a> GroupTable<'a> {
         Ok(())
     }
 
-    /// Whether a document belongs to the group of the previous one. Neighbours often do, above all
-    /// in an index, and comparing is cheaper than a look-up.
+    /// Whether a document belongs to the same group as the previous one. This is common, especially
+    /// in an index scan, and comparing is cheaper than a lookup.
     fn is_of_last(&self, document: &Value) -> Result<bool, QueryError> {
         let Some((_, group)) = self.rows.get_index(self.last) else { return Ok(false) };
         for (path, shown) in self.grouping.group_by.iter().zip(&group.values) {
@@ -526,7 +528,7 @@ fn may_differ(value: &Value) -> bool {
     !matches!(value, Value::Null | Value::Bool(_) | Value::String(_))
 }
 
-/// Replaces an equal value of a group by `value`, if that is the one to show.
+/// Replaces a group's value with the equal `value`, if that is the preferred representation.
 fn show(path: &FieldPath, shown: &mut Value, value: &Value) {
     let is_before = match path.is_date_time() {
         true => value.to_bytes() < shown.to_bytes(),
@@ -537,20 +539,20 @@ fn show(path: &FieldPath, shown: &mut Value, value: &Value) {
     }
 }
 
-/// Memory of a group without its values, bytes, about.
+/// The approximate memory of a group without its values.
 const GROUP_BYTES: usize = 160;
-/// Memory of an aggregate, bytes, about.
+/// The approximate memory of an aggregate.
 const TALLY_BYTES: usize = 48;
 
-/// A group in the answer.
+/// A group in the response.
 pub(super) struct GroupRow {
-    /// The sort key, and the group's values as text to break ties.
+    /// The sort key, and the group's values as a string to break ties.
     pub(super) place: (Vec<Value>, String),
     value: Value,
 }
 
 impl GroupRow {
-    /// Approximate memory, bytes.
+    /// Approximate memory use in bytes.
     pub(super) fn bytes(&self) -> usize {
         let (key, tie) = &self.place;
         let key_bytes: usize = key.iter().map(Value::memory_bytes).sum();
@@ -568,7 +570,7 @@ impl GroupRow {
         let tallies =
             tallies.map(|((name, aggregate), tally)| (name.clone(), aggregate.end(tally)));
         let members: Vec<(String, Value)> = values.chain(tallies).collect();
-        // The answer has a path such as `a.b` as one name, and the order refers to that.
+        // In the response, a path such as `a.b` is a single member name, which the order refers to.
         let shown = |path: &FieldPath| {
             let name = path.to_string();
             members

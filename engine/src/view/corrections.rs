@@ -21,14 +21,15 @@ use crate::filter::{Filter, FilterCondition, TextCondition, TextTest};
 use crate::index::{CompiledIndex, EntryRange, SearchIndex, TextFields, entries_of_terms};
 use crate::json::{FieldPath, Value};
 
-/// Entries up to which words are compared by how frequent they are.
+/// The maximum number of entries counted to compare the frequencies of words.
 const COUNTED_MAX: usize = 1_000;
-/// The same under policies, which are asked of documents.
+/// The same limit under policies, which require reading documents.
 const READABLE_MAX: usize = 100;
-/// Documents with a word that the caller may not read, after which no others are looked for.
+/// The search stops after this many documents that contain the word but that the caller cannot
+/// read.
 const HIDDEN_MAX: u64 = 1_000;
 
-/// Counts the texts that have a word.
+/// Counts the documents that contain a word.
 struct WordCounter<'a> {
     view: &'a StateView,
     collection: &'a Collection,
@@ -42,8 +43,8 @@ struct WordCounter<'a> {
 }
 
 impl StateView {
-    /// The query with other words, where a search may have them. Searches without an index stay as
-    /// they are.
+    /// The query with corrected words in its fuzzy searches. Searches without an index are
+    /// unchanged.
     pub(super) fn corrected(
         &self,
         collection: &Collection,
@@ -53,7 +54,7 @@ impl StateView {
         let Some(filter) = query.filter.as_ref().filter(|filter| filter.forgives()) else {
             return Ok(None);
         };
-        // All pages have the words of the first one.
+        // All pages use the same corrections as the first.
         let revision = match &query.cursor {
             Some(cursor) => cursor::revision_of(cursor)?,
             None => query.as_of.unwrap_or(self.revision()),
@@ -229,7 +230,8 @@ impl WordCounter<'_> {
         let query = &ListQuery {
             filter: Some(Filter { conditions }),
             policy_conditions,
-            // Not the way that soon finds a few: it would pass by many documents.
+            // Avoid a plan that is optimized for the first few matches, which could scan many
+            // documents.
             ..ListQuery::of(plan::ALL)
         };
         let plan = view.plan_to_take(collection, query, revision)?;

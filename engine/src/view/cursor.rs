@@ -1,6 +1,6 @@
-//! Cursors: the end of a page, authenticated together with the query and the caller. The next page
-//! begins there, at the same revision. A cursor of another query, another caller or another epoch
-//! of the cluster is refused.
+//! Pagination cursors. A cursor holds the end of a page, and is authenticated together with the
+//! query and the caller. The next page starts there, at the same revision. A cursor from another
+//! query, caller or cluster epoch is rejected.
 
 use aerodb_proto as proto;
 use base64::Engine as _;
@@ -15,7 +15,7 @@ use crate::json::{self, Value};
 use crate::state::keys;
 
 const SEAL_BYTES: usize = 16;
-/// The longest cursor, so that it fits into a URL and a header, bytes.
+/// The maximum length of a cursor, so that it fits in a URL or header.
 pub(super) const CURSOR_BYTES_MAX: usize = 1_024;
 
 /// The end of a page.
@@ -32,11 +32,11 @@ pub(super) struct PagePosition {
 /// The position in a cursor. A long sort key is left out and read again from the document or group.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum CursorPosition {
-    /// Behind the item with this sort key and id.
+    /// After the item with this sort key and ID.
     Key(Vec<Value>, String),
-    /// Behind the document with this id.
+    /// After the document with this ID.
     Document(String),
-    /// Behind this number of groups.
+    /// After this number of groups.
     Groups(u64),
 }
 
@@ -71,7 +71,7 @@ impl StateView {
     ) -> Result<(u64, CursorPosition), QueryError> {
         let bytes = URL_SAFE_NO_PAD.decode(cursor).map_err(|_| invalid())?;
         let (seal, bytes) = bytes.split_at_checked(SEAL_BYTES).ok_or_else(invalid)?;
-        // In constant time, so that a seal cannot be guessed byte by byte.
+        // Compare in constant time, so that the MAC cannot be guessed byte by byte.
         self.sealer(bytes, fingerprint)?.verify_truncated_left(seal).map_err(|_| invalid())?;
         let cursor = proto::Cursor::decode(bytes).map_err(|_| invalid())?;
         if cursor.epoch != self.epoch() {
@@ -101,8 +101,8 @@ impl StateView {
     }
 }
 
-/// The revision that `cursor` names. Whether it belongs to the query is for
-/// [`StateView::open_cursor`] to say.
+/// The revision in `cursor`, unverified. [`StateView::open_cursor`] checks that the cursor belongs
+/// to the query.
 pub(super) fn revision_of(cursor: &str) -> Result<u64, QueryError> {
     let bytes = URL_SAFE_NO_PAD.decode(cursor).map_err(|_| invalid())?;
     let (_, bytes) = bytes.split_at_checked(SEAL_BYTES).ok_or_else(invalid)?;

@@ -1,4 +1,4 @@
-//! Excerpts: what a search found in the texts of each document.
+//! Excerpts: the passages of each document that match a text search.
 
 use aerodb_proto::Collection;
 use aerodb_search::text::TextSearch;
@@ -41,7 +41,7 @@ impl StateView {
 }
 
 impl ListQuery {
-    /// The excerpts of a document, by field. A field in which nothing is found has none.
+    /// The excerpts of a document, by field. Fields without a match are omitted.
     fn excerpts_of(&self, document: &Value) -> Value {
         let one = |path: &FieldPath| {
             let mut searches = Vec::new();
@@ -56,7 +56,7 @@ impl ListQuery {
     }
 }
 
-/// The searches in the texts of `path` that some conditions ask for.
+/// Collects the text searches on `path` in `conditions`.
 fn add_searches<'f>(
     conditions: &'f [FilterCondition],
     path: &FieldPath,

@@ -20,16 +20,16 @@ use crate::planted;
 use crate::policy;
 use crate::projection::{ALWAYS_SHOWN, Projection};
 
-/// Whether a list also counts all that match.
+/// Whether a list also counts all matches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CountMode {
-    /// No.
+    /// No count.
     #[default]
     None,
     /// Estimated without reading more than the page: exact without a filter and if the page has all
     /// matches; otherwise from the most selective index or the number of documents.
     Estimated,
-    /// Exactly.
+    /// An exact count.
     Exact,
 }
 
@@ -38,16 +38,16 @@ pub enum CountMode {
 pub struct ListQuery {
     /// The filter; without one, all documents match.
     pub filter: Option<Filter>,
-    /// How many conditions at the beginning of the filter are those of policies. Cursors are not
-    /// sealed to them: each page applies the policies of its time.
+    /// The number of leading conditions in the filter that come from policies. Cursors are not
+    /// bound to them, so each page applies the policies that are current.
     pub policy_conditions: usize,
     /// The fields to return; all without a selection.
     pub select: Option<Projection>,
-    /// Fields of which each document shows what the filter's `$text` found there.
+    /// The fields for which each document gets an excerpt of its `$text` match.
     pub excerpts: Vec<FieldPath>,
-    /// The order; by id without keys.
+    /// The sort order. Without keys, documents are sorted by ID.
     pub order: SortOrder,
-    /// Items of the page, at least one.
+    /// The page size, at least one.
     pub limit: usize,
     /// The page ends early once its documents exceed this size or `page_bytes_max`. Pages of groups
     /// and of hybrid searches ignore it.
@@ -56,9 +56,9 @@ pub struct ListQuery {
     pub offset: usize,
     /// The cursor of the previous page.
     pub cursor: Option<String>,
-    /// Whether to count all that match.
+    /// Whether to count all matches.
     pub count: CountMode,
-    /// The revision to read at; the view's own without one.
+    /// The revision to read at, by default the view's.
     pub as_of: Option<u64>,
     /// Returns groups instead of documents; `order` then refers to their fields.
     pub grouping: Option<Grouping>,
@@ -88,7 +88,7 @@ impl ListQuery {
 }
 
 impl ListQuery {
-    /// Refuses a search in the fields of a text index that is not there.
+    /// Rejects a search that needs a text index if there is none.
     pub(super) fn check_text_index(&self, collection: &Collection) -> Result<(), QueryError> {
         match self.filter.as_ref().is_some_and(Filter::lacks_text_index) {
             true => Err(QueryError::TextIndexMissing { collection: collection.name.clone() }),
@@ -96,8 +96,8 @@ impl ListQuery {
         }
     }
 
-    /// Refuses an order by `relevance` or `distance` beside a search that has such an order. It is
-    /// meant, unless a schema or an index names a field like that.
+    /// Rejects an order by `relevance` or `distance` in a search that has such a ranking, unless a
+    /// schema or an index defines that field. The caller probably meant the ranking.
     fn check_rank_names(&self, collection: &Collection) -> Result<(), QueryError> {
         for key in self.order.keys() {
             let name = key.path.to_string();
@@ -116,8 +116,8 @@ impl ListQuery {
         Ok(())
     }
 
-    /// This query for the documents of `collection`: its `date-time` fields are compared as
-    /// moments, and its texts are read as its text indexes do.
+    /// This query adapted to `collection`: `date-time` fields are compared as timestamps, and
+    /// searches use the analysis of its text indexes.
     pub(super) fn of_collection(&self, collection: &Collection) -> Cow<'_, Self> {
         let fields = collection.date_time_fields();
         let columns = crate::order::list_sql_columns(collection);
@@ -137,8 +137,8 @@ impl ListQuery {
         Cow::Owned(query)
     }
 
-    /// This query for documents that `access` admits. Its conditions come first and are flat, so
-    /// that indexes serve them. Without access nothing matches.
+    /// Restricts this query to the documents that `access` admits, or to none if access is denied.
+    /// The added conditions come first and are flattened, so that indexes can serve them.
     #[must_use]
     pub fn within(self, access: &policy::DocumentAccess) -> Self {
         let own = match access {
@@ -153,14 +153,14 @@ impl ListQuery {
         Self { filter, policy_conditions, ..self }
     }
 
-    /// The conditions that the caller asks for: only these say how a search ranks documents.
+    /// The caller's own conditions, without those of policies. Only these affect ranking.
     pub(super) fn own_conditions(&self) -> &[FilterCondition] {
         let own = self.filter.as_ref();
         own.and_then(|filter| filter.conditions.get(self.policy_conditions..)).unwrap_or_default()
     }
 
-    /// The policies, if they also have to admit each document as it is now: this reads versions at
-    /// `revision`, and some of them may be former ones.
+    /// The policies, if they must also admit each document's latest version. That is the case if a
+    /// read at `revision` can return former versions.
     pub(super) fn policies_now(
         &self,
         view: &StateView,
@@ -184,7 +184,7 @@ impl ListQuery {
         filter.iter().for_each(|filter| filter.each_path(&mut add));
         match &self.grouping {
             Some(grouping) => grouping.each_path(&mut add),
-            // The order of groups refers to the fields of the answer.
+            // The order of groups refers to the fields of the response.
             None => self.order.keys().iter().for_each(|key| add(&key.path)),
         }
         if let Some(select) = &self.select {
@@ -203,7 +203,7 @@ impl ListQuery {
     }
 }
 
-/// Whether some conditions have a search that gives documents this rank.
+/// Whether `conditions` include a search that provides the ranking `rank`.
 pub(super) fn asks(conditions: &[FilterCondition], rank: &str) -> bool {
     let is_search = |test: &FieldTest| match test {
         FieldTest::Text(_) => rank == RELEVANCE,
@@ -252,7 +252,7 @@ pub struct QueryPlan {
     pub ordered: bool,
     /// An index-only scan: no document is read.
     pub index_only: bool,
-    /// Ids are gathered first, and documents fetched in the order of ids.
+    /// Whether IDs are collected first, and documents then fetched in ID order.
     pub gathered: bool,
     /// The conditions that bound the index scan, each as a filter of its own.
     pub bounds: Vec<Filter>,
@@ -265,7 +265,7 @@ pub struct QueryPlan {
 /// The cost of a query that was run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QueryCost {
-    /// Documents read, or index entries in their place.
+    /// The number of documents read, or of index entries read instead of them.
     pub examined: u64,
     /// Documents that matched.
     pub matched: u64,
@@ -289,11 +289,10 @@ impl QueryCost {
 }
 
 impl StateView {
-    /// The page of `query`. `expired` is checked now and then; the query ends once it returns true.
+    /// The page of `query`. The query checks `expired` periodically and stops once it returns true.
     ///
     /// # Errors
-    /// When the revision, the cursor or the order is not good, the query takes too long, or the
-    /// storage fails.
+    /// If the revision, cursor or order is invalid, the query times out, or the storage fails.
     pub fn list(
         &self,
         collection: &Collection,
@@ -303,8 +302,8 @@ impl StateView {
         Ok(self.run(collection, query, expired)?.0)
     }
 
-    /// The ids of all matches with their revisions (0 if no document had to be read): at most one
-    /// more than a command may change. True: the search stopped there, and more may match.
+    /// The IDs of the matches with their revisions (0 if no document had to be read), up to one
+    /// more than a command can change. The flag is true if the search stopped at that limit.
     ///
     /// # Errors
     /// When it takes too long, or the storage fails.
@@ -340,7 +339,7 @@ impl StateView {
         let run = QueryRun::new(self, collection, query, revision, expired, &actual);
         let run = QueryRun { alternative: plan.alternative.as_ref(), ..run };
         if let Some(entries) = plan.access.covering() {
-            // An index that covers the filter gives the answer, in any order: no document is read.
+            // The index covers the filter and the order does not matter, so no document is read.
             gather::each_id(&run, entries, &mut |id| {
                 let id = String::from_utf8(id.to_vec())
                     .map_err(|e| crate::Error::malformed("an id", e))?;
@@ -375,7 +374,7 @@ impl StateView {
         };
         let plan = match &query.grouping {
             Some(grouping) => self.plan(collection, &grouping.documents(query), revision)?,
-            // The search leads to the documents.
+            // The search determines the access path.
             None if query.order.is_ranked() => {
                 let any_order = ListQuery { order: SortOrder::default(), ..query.clone() };
                 self.plan(collection, &any_order.without_estimate(), revision)?
@@ -467,8 +466,8 @@ impl StateView {
         self.take(collection, query, begun, &plan, expired)
     }
 
-    /// The page of `query`, if one scan yields current documents in the right order: nothing behind
-    /// the page is read.
+    /// The page of `query`, if one scan yields current documents in the requested order, so that
+    /// nothing beyond the page is read.
     pub(super) fn list_in_order(
         &self,
         collection: &Collection,
@@ -534,7 +533,7 @@ pub(super) fn fingerprint(collection: &Collection, query: &ListQuery) -> Vec<u8>
         (None, _) => None,
         (Some(filter), of_policies) => {
             let own = filter.conditions.get(of_policies..).unwrap_or_default().to_vec();
-            // One without conditions is none.
+            // An empty filter has the same fingerprint as no filter.
             Some(Filter { conditions: own })
                 .filter(|own| !own.conditions.is_empty())
                 .map(|own| own.to_string())

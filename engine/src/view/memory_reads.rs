@@ -1,7 +1,7 @@
 //! Reads that never wait for the disk: documents and short pages that are in memory.
 //!
-//! Waking another thread takes longer than such a read. Everything else is left to a thread that
-//! may block, from the start.
+//! Waking another thread takes longer than such a read. Any other read restarts on a thread that
+//! can block.
 
 use std::sync::Arc;
 
@@ -15,12 +15,13 @@ use crate::json::{FieldPath, JsonType, Value};
 use crate::kv::StoreErrorKind;
 use crate::policy::DocumentAccess;
 
-/// Documents of a page and skipped before it, at most. [`StateView::list`] bounds how many are read
-/// by asking for the time.
+/// The maximum page size and the maximum offset. The number of documents read is bounded by the
+/// deadline checks, as in [`StateView::list`].
 const DOCUMENTS_MAX: usize = 128;
-/// Indexes of the collection, at most: the planner counts up to a thousand entries in each.
+/// The maximum number of indexes on the collection, because the planner counts up to a thousand
+/// entries in each.
 const INDEXES_MAX: usize = 4;
-/// Tests of the filter, and listed values, at most.
+/// The maximum number of tests and listed values in the filter.
 const TESTS_MAX: usize = 16;
 
 impl StateView {
@@ -54,7 +55,7 @@ impl StateView {
     /// disk, by [`StateView::get_at`] or [`StateView::get`].
     ///
     /// # Errors
-    /// As those.
+    /// The same as for those functions.
     pub fn get_from_memory(
         &self,
         collection: &Collection,
@@ -82,7 +83,7 @@ impl StateView {
         at_once(self.in_memory().get_many_at(collection, ids, revision))
     }
 
-    /// What [`StateView::admits_latest`] says; `None` if that needs the disk or runs SQL.
+    /// The result of [`StateView::admits_latest`], or `None` if that needs the disk or runs SQL.
     ///
     /// # Errors
     /// As [`StateView::admits_latest`].
@@ -98,8 +99,8 @@ impl StateView {
         at_once(self.in_memory().admits_latest(access, collection, id))
     }
 
-    /// The page of `query`; `None` if that takes long or needs the disk, and is a job for
-    /// [`StateView::list`].
+    /// The page of `query`, or `None` if it takes long or needs the disk. Use [`StateView::list`]
+    /// then.
     ///
     /// # Errors
     /// As [`StateView::list`].
@@ -124,8 +125,8 @@ impl StateView {
     }
 }
 
-/// Whether the filter names the ids of all that it matches: these are few, however long the page
-/// may be.
+/// Whether the filter lists the IDs of all its matches. There are then only a few, regardless of
+/// the page size.
 fn names_ids(filter: &Filter) -> bool {
     let id = FieldPath::id();
     let names = |test: &FieldTest| matches!(test, FieldTest::Eq(_) | FieldTest::In(_));
@@ -135,8 +136,8 @@ fn names_ids(filter: &Filter) -> bool {
     })
 }
 
-/// Whether planning is quick, and testing a document too: a filter is evaluated a few times at
-/// most.
+/// Whether both planning and testing a document are fast, given that the filter is evaluated at
+/// most a few times.
 fn is_plain(filter: &Filter) -> bool {
     let is_scalar = |value: &Value| !matches!(value.kind(), JsonType::Array | JsonType::Object);
     let is_quick = |test: &FieldTest| match test {

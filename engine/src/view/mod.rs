@@ -1,5 +1,4 @@
-//! Reading: one consistent snapshot, with the revision, the catalog and the data that belong
-//! together.
+//! Reads. A view is a consistent snapshot of the revision, the catalog and the data.
 
 mod aggregate;
 mod corrections;
@@ -83,7 +82,7 @@ pub struct StateView {
     statistics: Arc<StatisticsCache>,
     retained: Arc<RetainedVersions>,
     snapshot_index: Arc<SnapshotIndex>,
-    /// The revisions of snapshots, once they were asked for.
+    /// The revisions that named snapshots pin, loaded on first use.
     pins: Arc<OnceLock<SnapshotPins>>,
     /// This view, restricted to data in memory.
     in_memory: OnceLock<Arc<Self>>,
@@ -144,7 +143,7 @@ pub enum QueryError {
     /// The deadline has passed.
     #[error("{}", scan::deadline::timeout_message(*.page_items))]
     OutOfTime {
-        /// A page size that would be in time; 0 if a smaller page takes as long.
+        /// A page size that would meet the deadline, or 0 if a smaller page takes as long.
         page_items: usize,
     },
     /// The query needs a full scan, which the collection forbids.
@@ -156,7 +155,7 @@ pub enum QueryError {
         /// The collection's name.
         collection: String,
     },
-    /// The filter has a `$text` for the fields of a text index, and there is none.
+    /// The filter has a `$text` search that needs a text index, and there is none.
     #[error(
         "collection {collection:?} has no text index for this search: create one on the fields to \
          search, or search a single field, as in `{{\"title\":{{\"$text\":\"raft\"}}}}`"
@@ -165,12 +164,12 @@ pub enum QueryError {
         /// The collection's name.
         collection: String,
     },
-    /// A vector of the filter has another length than those of the field.
+    /// A vector in the filter has a different length than the indexed vectors.
     #[error("the vector for `{path}` has {found} dimensions, but index {index:?} has {dimensions}")]
     VectorLength {
         /// The field.
         path: String,
-        /// The index that has its vectors.
+        /// The vector index.
         index: String,
         /// The length of its vectors.
         dimensions: usize,
@@ -180,7 +179,7 @@ pub enum QueryError {
     /// A SQL predicate of a policy failed.
     #[error("{}", .0.detail)]
     Policy(Box<proto::Refusal>),
-    /// The storage failed: the node cannot vouch for its data.
+    /// The storage failed, so the node cannot trust its data.
     #[error(transparent)]
     Storage(#[from] Error),
 }
@@ -287,8 +286,8 @@ impl StateView {
         self.catalog.iter().filter(|collection| !is_system(&collection.name)).cloned().collect()
     }
 
-    /// A collection of the system, by its whole name; `None` until the first write to it. Only for
-    /// the system's services: what is read there goes to no caller as it is.
+    /// A system collection by its full name, or `None` until the first write to it. Only for
+    /// internal services, which must not return its documents to callers unfiltered.
     pub fn system_collection(&self, name: &str) -> Option<Arc<Collection>> {
         self.catalog.get(name).filter(|collection| is_system(&collection.name)).cloned()
     }
@@ -309,13 +308,13 @@ impl StateView {
         Ok(self.document(collection.id, id.as_bytes())?.map(StoredDocument::from))
     }
 
-    /// The revision at which readers see a collection now: this view's, or the one before a restore
-    /// that is under way.
+    /// The revision at which readers currently see a collection: this view's, or the one before a
+    /// running restore.
     pub fn settled_revision(&self, collection: &Collection) -> u64 {
         self.catalog.settled_revision(collection.id, self.revision())
     }
 
-    /// Whether there is an API key with this id, that is, [`api_key_id`] of it.
+    /// Whether an API key exists whose [`api_key_id`] is `key_id`.
     ///
     /// # Errors
     /// When the storage fails.
@@ -397,11 +396,11 @@ impl StateView {
         Ok(document)
     }
 
-    /// The revision at which the documents of a collection are read when `revision` is asked for:
-    /// of a restore that is under way, or was then, nobody sees a part.
+    /// The revision at which a read of `revision` actually runs. A restore that was in progress at
+    /// that revision is hidden, so that no reader sees a part of it.
     ///
     /// # Errors
-    /// When the revision lies ahead, or below the watermark and no snapshot stands for it.
+    /// If the revision is in the future, or is below the watermark and not pinned by a snapshot.
     fn readable_revision(&self, collection: &Collection, revision: u64) -> Result<u64, QueryError> {
         if revision > self.meta.revision {
             return Err(QueryError::RevisionAhead { current: self.meta.revision });
@@ -417,7 +416,7 @@ impl StateView {
         }
     }
 
-    /// Refuses a revision behind which not all events of a collection are kept.
+    /// Rejects a revision unless all of the collection's later events are retained.
     fn check_kept(&self, collection: &Collection, revision: u64) -> Result<(), QueryError> {
         if revision > self.meta.revision {
             return Err(QueryError::RevisionAhead { current: self.meta.revision });
@@ -452,9 +451,8 @@ impl From<DocumentRecord> for StoredDocument {
 
 const HEX: [u8; 16] = *b"0123456789abcdef";
 
-/// The id of an API key's document: a digest, so that the key itself is stored nowhere. Keys are
-/// random and long (or the operator's own choice), so a fast digest is enough; passwords are
-/// another matter.
+/// The document ID of an API key. It is a hash, so that the key itself is never stored. Unlike
+/// passwords, keys are long and random (or chosen by the operator), so a fast hash is enough.
 pub fn api_key_id(secret: &str) -> String {
     let mut hash = Sha256::new();
     hash.update(b"aerodb api key v1\0");

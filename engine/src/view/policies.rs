@@ -21,13 +21,13 @@ use crate::policy::{
 use crate::projection::Projection;
 
 impl StateView {
-    /// Access of `who` to the documents of `collection`: operators everything, scoped keys what
-    /// they name, all others what policies say. `now_ms` is the node's clock.
+    /// The access of `who` to the documents of `collection`. Operators have full access, scoped
+    /// keys have their scope, and policies decide for all others. `now_ms` is the node's clock.
     ///
     /// This reads no document unless [`StateView::policies_look_elsewhere`]; it may then block.
     ///
     /// # Errors
-    /// When a policy lists more than it may, or the storage fails.
+    /// If a `$from` lookup returns too many values, or the storage fails.
     pub fn access(
         &self,
         collection: &Collection,
@@ -48,8 +48,8 @@ impl StateView {
         now_ms: u64,
     ) -> Result<DocumentAccess, QueryError> {
         if !who.is_bound_by_policies() {
-            // All users' own collections are open to a scoped key that names none, and to
-            // operators. Those of the system have what signs in: only owners may read them.
+            // Operators, and scoped keys that name no collections, can access all user collections.
+            // System collections contain credentials, so only owners can read them.
             let is_theirs = who.is_owner() || !is_system(&collection.name);
             return Ok(if is_theirs && who.may(operation, &collection.name) {
                 DocumentAccess::Open
@@ -134,12 +134,13 @@ impl StateView {
         }
     }
 
-    /// Whether reads of `collection` at `revision` may meet versions that are no longer the latest.
+    /// Whether reads of `collection` at `revision` can return versions that are no longer the
+    /// latest.
     pub fn has_former_versions(&self, collection: &Collection, revision: u64) -> bool {
         revision < self.revision() && self.may_have_changed(collection, revision)
     }
 
-    /// Whether to ask for [`StateView::access`] may mean to read documents of other collections.
+    /// Whether [`StateView::access`] may read documents of other collections.
     pub fn policies_look_elsewhere(&self, collection: &Collection) -> bool {
         self.catalog.policies(collection.id).is_some_and(|policies| policies.look_elsewhere())
     }

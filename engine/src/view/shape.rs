@@ -15,7 +15,7 @@ use crate::view::QueryError;
 
 /// Stands for a value.
 const VALUE: &str = "?";
-/// Fields of an index that is advised, at most.
+/// The maximum number of fields in a suggested index.
 const ADVISED_FIELDS_MAX: usize = 4;
 
 /// The shape of a query.
@@ -23,9 +23,9 @@ const ADVISED_FIELDS_MAX: usize = 4;
 pub struct QueryShape {
     /// The filter with `?` for each value.
     pub filter: String,
-    /// The order, as a request names it; empty: by id.
+    /// The order in request syntax. Empty means by ID.
     pub order: String,
-    /// The fields whose values make groups; none: documents are returned.
+    /// The fields to group by. Empty if the query returns documents.
     pub group_by: Vec<String>,
 }
 
@@ -41,7 +41,7 @@ impl ListQuery {
         }
     }
 
-    /// The same for all queries of one shape, and quicker to have.
+    /// A hash of the query's shape, which is faster to compute than the shape.
     pub fn shape_hash(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.filter.iter().for_each(|filter| hash_filter(filter, &mut hasher));
@@ -50,8 +50,8 @@ impl ListQuery {
         hasher.finish()
     }
 
-    /// The fields of an index that would serve this query: those that equal a value, then its
-    /// order, or a field that is compared. None if no index would.
+    /// The fields of an index that would serve this query: those with an equality condition,
+    /// followed by its order or a field with a range condition. Empty if no index would help.
     pub fn advised_index(&self) -> Vec<String> {
         // The order of a search comes from its own index.
         if self.order.is_ranked() {
@@ -90,7 +90,7 @@ impl ListQuery {
 }
 
 impl StateView {
-    /// [`StateView::list`], with what it has cost.
+    /// Like [`StateView::list`], but also returns the cost.
     ///
     /// # Errors
     /// As [`StateView::list`].
@@ -103,7 +103,7 @@ impl StateView {
         self.run(collection, query, expired)
     }
 
-    /// Whether an index of `collection` begins with `fields`, or is being built so.
+    /// Whether a ready or building index of `collection` starts with `fields`.
     pub fn has_index_on(&self, collection: &Collection, fields: &[String]) -> bool {
         self.catalog.indexes(collection.id).iter().any(|index| {
             let own = &index.definition.fields;
@@ -124,7 +124,7 @@ impl StateView {
     }
 }
 
-/// `name.asc` is `name`.
+/// Formats an order, omitting the default `.asc`.
 fn order_text(order: &SortOrder) -> Vec<String> {
     let text = |key: &crate::order::SortKey| match key.direction {
         SortDirection::Ascending => key.path.to_string(),

@@ -1,5 +1,5 @@
-//! Statistics that every query needs: numbers of documents and entries, the watermark of history,
-//! and estimates of index scans. A view finds each once, however many queries it answers.
+//! Statistics that every query needs: document and entry counts, the history watermark, and
+//! estimates of index scans. A view computes each only once for all its queries.
 
 use std::collections::HashMap;
 
@@ -12,14 +12,15 @@ use crate::index::{CompiledIndex, EntryRange};
 use crate::kv;
 use crate::state::{self, META, keys, record};
 
-/// Statistics that a view caches, at most: a few dozen bytes each.
+/// The maximum number of statistics that a view caches, at a few dozen bytes each.
 const STATISTICS_MAX: usize = 1_024;
-/// Estimates that a view caches, at most, and the key ranges of each. A range is as long as the
-/// values of its index.
+/// The maximum number of estimates that a view caches, and of key ranges in each. A range is as
+/// long as the values of its index.
 const ESTIMATES_MAX: usize = 256;
 const CACHED_RANGES_MAX: usize = 4;
 
-/// What a view has found out. It goes with the view: the next one has other documents.
+/// The statistics cached by one view. They are dropped with it, because the next view has different
+/// data.
 #[derive(Default)]
 pub(super) struct StatisticsCache {
     /// Records of `meta`, by key.
@@ -50,7 +51,7 @@ impl StateView {
         Ok(found)
     }
 
-    /// The entries of `scan`: what `estimate` says, or has said before in this view.
+    /// The estimate for `scan`, from this view's cache or else from `estimate`.
     pub(super) fn estimate_once(
         &self,
         scan: ScanToEstimate,
@@ -64,7 +65,8 @@ impl StateView {
         }
         let found = estimate()?;
         let mut known = self.statistics.estimates.lock();
-        // Without writes a view lives long, and its first queries are not the frequent ones.
+        // Evict old estimates, because a view lives long without writes, and its first queries may
+        // not be the frequent ones.
         if known.len() >= ESTIMATES_MAX {
             known.clear();
         }

@@ -1,4 +1,4 @@
-//! Reads compared with a naive model that keeps every state that there ever was.
+//! Compares reads with a naive model that keeps every past state.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ mod times;
 mod tokenizers;
 mod vectors;
 
-/// A list of `limit` items of everything, by id.
+/// A query for the first `limit` documents by ID.
 pub(super) fn query(limit: usize) -> ListQuery {
     ListQuery { caller: "me".into(), ..ListQuery::of(limit) }
 }
@@ -40,7 +40,7 @@ pub(super) fn filter(text: &str) -> Option<Filter> {
     Some(Filter::parse(&json::tests::value(text)).unwrap())
 }
 
-/// Inserts so many documents into `c`: `d00000` and so on, with these members.
+/// Inserts `count` documents with these members into `c`, with IDs from `d00000` on.
 pub(super) fn fill(leader: &mut TestLeader, count: usize, members: impl Fn(usize) -> String) {
     for from in (0..count).step_by(500) {
         let document = |n: usize| format!(r#"{{"id":"d{n:05}",{}}}"#, members(n));
@@ -63,7 +63,7 @@ pub(super) fn list(
     page
 }
 
-/// The answer or the error as a word.
+/// A short description of the result or error.
 pub(super) fn word<T: std::fmt::Debug>(result: Result<T, QueryError>) -> String {
     match result {
         Ok(_) => "fine".into(),
@@ -83,7 +83,7 @@ pub(super) fn word<T: std::fmt::Debug>(result: Result<T, QueryError>) -> String 
     }
 }
 
-/// The ids of those of these documents that `query` matches, in its order.
+/// The IDs of the `documents` that `query` matches, in its order.
 pub(super) fn ids_in_order(documents: &[Value], query: &ListQuery) -> Vec<String> {
     let matches =
         |document: &&Value| query.filter.as_ref().is_none_or(|filter| filter.matches(document));
@@ -119,7 +119,7 @@ pub(super) fn ids_by_page(
     }
 }
 
-/// Whether lists may look at every document.
+/// Allows or forbids full scans of `c`.
 pub(super) fn allow_full_scans(leader: &mut TestLeader, allowed: bool) {
     leader.submit(&command(Op::ChangeSettings(proto::ChangeSettings {
         collection: "c".into(),
@@ -129,7 +129,7 @@ pub(super) fn allow_full_scans(leader: &mut TestLeader, allowed: bool) {
     leader.apply();
 }
 
-/// Lets go of the history of a collection up to `revision`.
+/// Advances a collection's watermark to `revision`.
 pub(super) fn advance_watermark(leader: &mut TestLeader, name: &str, revision: u64) {
     let collection_id = leader.node.view().collection(name).unwrap().id;
     let watermarks = vec![proto::Watermark { collection_id, revision }];

@@ -1,4 +1,4 @@
-//! Trials of policies against the documents of a view.
+//! Dry runs of policies against the documents of a view.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ impl StateView {
     /// those of their collections. It may read documents.
     ///
     /// # Errors
-    /// When a policy lists more than it may, or the storage fails.
+    /// If a `$from` lookup returns too many values, or the storage fails.
     pub fn verdict(
         &self,
         policies: &CollectionPolicies,
@@ -48,11 +48,11 @@ impl StateView {
     }
 }
 
-/// Given documents, and beside them those of a view.
+/// Looks up the given documents, and those of a view for all other collections.
 struct TrialViewLookup<'a> {
     view: &'a StateView,
     given: &'a TrialDocuments,
-    /// The predicates that were prepared, whose failures fail the trial.
+    /// The prepared predicates. A failure of any of them fails the dry run.
     predicates: RefCell<Vec<RowPredicate>>,
 }
 

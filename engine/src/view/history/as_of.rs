@@ -15,14 +15,15 @@ use crate::view::scan::entries::RangeSample;
 use crate::view::scan::lookahead::LookaheadScan;
 use crate::view::{QueryError, StateView, StoredDocument};
 
-/// Versions of one document that are skipped one by one: a seek costs as much as some of these.
+/// The maximum number of a document's versions that are skipped one by one. Beyond that, a seek is
+/// cheaper.
 const VERSIONS_PASSED_MAX: usize = if cfg!(test) { 2 } else { 32 };
 
 impl StateView {
     /// The document as it was at `revision`.
     ///
     /// # Errors
-    /// When that revision is not reached or no longer kept, or the storage fails.
+    /// If the revision is in the future or has been compacted, or the storage fails.
     pub fn get_at(
         &self,
         collection: &Collection,
@@ -98,7 +99,7 @@ impl StateView {
         Ok(self.catalog.upgrade_record(collection, former.transpose()?)?)
     }
 
-    /// The latest version of a document; of a deleted one the last that it had.
+    /// The latest version of a document, or its last version if it is deleted.
     pub(in crate::view) fn last_version(
         &self,
         collection: u32,
@@ -173,7 +174,8 @@ impl StateView {
         (from, to): &EntryRange,
         reverse: bool,
     ) -> DocumentsAt<'a> {
-        // The keys of former versions lie between an id and the next one: the same bounds apply.
+        // The history keys of a document sort between its ID and the next, so the same bounds
+        // apply.
         let (from, to) = (keys::doc(collection, from), keys::doc(collection, to));
         let latest = LookaheadScan::new(self.snapshot.scan(DOC, &from, &to, reverse));
         // At the view's own revision every document is its latest version: history is not needed.
@@ -218,7 +220,7 @@ pub(in crate::view) struct DocumentsAt<'a> {
     reverse: bool,
     latest: LookaheadScan<'a>,
     former: Option<FormerVersions<'a>>,
-    /// The source of the current document.
+    /// Whether the current document comes from history.
     from_former: bool,
     changes: &'a [ColumnChange],
     /// The body of the current document, if `changes` alter it.
@@ -234,13 +236,13 @@ struct FormerVersions<'a> {
     to: Vec<u8>,
     reverse: bool,
     scan: LookaheadScan<'a>,
-    /// The last id that was read, and its version at the revision, if there was one.
+    /// The last ID that was read, and its version at the revision, if it had one.
     id: Vec<u8>,
     held: Vec<u8>,
 }
 
 impl<'a> DocumentsAt<'a> {
-    /// This scan, with an error once the time is over.
+    /// Makes the scan fail once the deadline has passed.
     pub(in crate::view) fn until(mut self, expired: DeadlineCheck<'a>) -> Self {
         self.latest.until(expired);
         if let Some(former) = &mut self.former {
@@ -350,7 +352,7 @@ impl<'a> FormerVersions<'a> {
         Ok(holds)
     }
 
-    /// Passes an id with many versions: seeks the right one and then the next id.
+    /// Handles an ID with many versions by seeking to the wanted version and then to the next ID.
     fn pass_many(&mut self, revision: u64) -> Result<bool, QueryError> {
         let held = self.view.former_at(self.collection, &self.id, revision)?;
         let (begin, end) = (

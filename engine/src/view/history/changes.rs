@@ -1,5 +1,5 @@
-//! The change feed of a collection: what happened, in the order of (revision, position), the same
-//! on every node.
+//! The change feed of a collection. Events are ordered by revision and position, identically on
+//! every node.
 
 use aerodb_proto::Collection;
 
@@ -9,8 +9,8 @@ use crate::state::record;
 use crate::state::{CHANGE, HISTORY, keys};
 use crate::view::{ChangeKind, QueryError, StateView};
 
-/// Marks of collections to which a restore writes begin here: no collection has written so many
-/// bytes of history.
+/// The lowest mark of a collection that is being restored. Ordinary marks count bytes of history
+/// and never reach it.
 const RESTORING_MARK: u64 = 1 << 54;
 
 /// An event of the feed.
@@ -18,51 +18,51 @@ const RESTORING_MARK: u64 = 1 << 54;
 pub struct FeedEvent {
     /// The revision of the command.
     pub revision: u64,
-    /// The event's place within the command.
+    /// The event's position within the command.
     pub position: u32,
     /// Kind of change.
     pub kind: ChangeKind,
     /// The document's id.
     pub id: String,
-    /// The document after it; `None` when it was deleted.
+    /// The document after the change, or `None` if it was deleted.
     pub after: Option<bytes::Bytes>,
-    /// The document before it; `None` when it did not exist.
+    /// The document before the change, or `None` if it did not exist.
     pub before: Option<bytes::Bytes>,
 }
 
 impl FeedEvent {
-    /// Approximate memory, bytes.
+    /// Approximate memory use in bytes.
     fn bytes(&self) -> usize {
         let image = |body: &Option<bytes::Bytes>| body.as_ref().map_or(0, bytes::Bytes::len);
         self.id.len() + image(&self.after) + image(&self.before)
     }
 }
 
-/// The images of documents that come with events. Others are not read.
+/// Which document versions to include in events. The others are not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EventImages {
     /// The document before and after.
     Both,
     /// The document after.
     After,
-    /// None: what happened to which document.
+    /// Neither: only the kind of change and the document ID.
     None,
 }
 
 /// Where a page of the feed begins and ends.
 #[derive(Clone, Copy, Debug)]
 pub struct FeedRange {
-    /// It begins in the revision after this one.
+    /// The page starts in the revision after this one.
     pub since: u64,
     /// The position of its first event in that revision.
     pub position: u32,
-    /// It ends with the revision in which it reaches this many events.
+    /// The page ends with the revision in which it reaches this many events.
     pub limit: usize,
-    /// It ends with the revision in which it reaches this many bytes of images.
+    /// The page ends with the revision in which it reaches this many bytes of images.
     pub bytes_max: usize,
-    /// It ends even within a revision once it exceeds this many bytes.
+    /// The page ends even within a revision once it exceeds this many bytes.
     pub split_bytes: usize,
-    /// It ends even within a revision once it has this many events.
+    /// The page ends even within a revision once it has this many events.
     pub split_events: usize,
 }
 
@@ -93,7 +93,7 @@ impl FeedCursor {
 pub struct FeedPage {
     /// The events, in order.
     pub items: Vec<FeedEvent>,
-    /// Whether there are more behind them.
+    /// Whether more events follow.
     pub more: bool,
 }
 
@@ -103,7 +103,7 @@ impl StateView {
     /// server must use [`StateView::read_feed_part`] instead.
     ///
     /// # Errors
-    /// When `since` is not reached or no longer kept, or the storage fails.
+    /// If `since` is in the future or has been compacted, or the storage fails.
     pub fn changes(
         &self,
         collection: &Collection,
@@ -114,8 +114,7 @@ impl StateView {
         self.changes_with(EventImages::Both, collection, since, limit, bytes_max)
     }
 
-    /// The events after revision `since`, in pages as of [`StateView::changes`], with these images
-    /// only.
+    /// Like [`StateView::changes`], but includes only `images`.
     ///
     /// # Errors
     /// As [`StateView::changes`].
@@ -179,7 +178,7 @@ impl StateView {
         let FeedRange { since, position, limit, bytes_max, split_bytes, split_events } = range;
         self.check_kept(collection, since)?;
         let mut page = FeedPage::default();
-        // What a restore writes is told once it has come to its end.
+        // A restore's writes become visible only when it has finished.
         let reached = self.settled_revision(collection);
         if since >= reached {
             return Ok((page, None));
@@ -212,8 +211,8 @@ impl StateView {
         Ok((page, None))
     }
 
-    /// Whether a collection may have had events after `revision`. It reads nothing: ask this first
-    /// where there are many collections.
+    /// Whether a collection may have events after `revision`. This reads no storage, so call it
+    /// first when checking many collections.
     pub fn may_have_changed(&self, collection: &Collection, revision: u64) -> bool {
         self.event_revisions.has_events_after(collection.id, revision)
     }
@@ -225,14 +224,16 @@ impl StateView {
     /// When the storage fails.
     pub fn events_mark(&self, collection: &Collection) -> Result<u64, QueryError> {
         if self.catalog.is_restoring(collection.id) {
-            // Neither the mark before nor the one after: what is seen changes at both ends.
+            // This differs from the marks before and after the restore, because the visible events
+            // change at its start and at its end.
             return Ok(RESTORING_MARK + self.settled_revision(collection));
         }
         Ok(self.counts(collection)?.history_bytes_written)
     }
 
-    /// A counter that every event of API keys changes: feeds of callers with a key check whether it
-    /// is still valid. Users are left out, or each sign-in would wake every feed.
+    /// A counter that changes with every event on API keys, so that subscribers with a key can
+    /// recheck its validity. Users are excluded, because each sign-in would otherwise wake every
+    /// subscriber.
     ///
     /// # Errors
     /// When the storage fails.

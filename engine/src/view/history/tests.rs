@@ -1,4 +1,4 @@
-//! Versions and events.
+//! Tests of document versions and change events.
 
 use crate::view::tests::*;
 

@@ -10,7 +10,7 @@ use crate::state::{HISTORY, keys};
 use crate::view::cursor::{CursorPosition, PagePosition};
 use crate::view::{QueryError, StateView};
 
-/// A version of a document and the revisions in which it held.
+/// A version of a document and the revisions in which it was current.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DocumentVersion {
     /// The revision that wrote it.
@@ -26,9 +26,9 @@ pub struct DocumentVersion {
 pub struct VersionsQuery {
     /// The document's id.
     pub id: String,
-    /// Versions of the page.
+    /// The maximum number of versions in the page.
     pub limit: usize,
-    /// The latest version comes first; else the oldest does.
+    /// Whether the latest version comes first, instead of the oldest.
     pub newest_first: bool,
     /// The cursor of the previous page.
     pub cursor: Option<String>,
@@ -51,12 +51,12 @@ pub struct VersionsPage {
 const STEPS_PER_CHECK: u64 = 256;
 
 impl StateView {
-    /// A page of the versions of a document that are kept. `expired` is checked now and then; the
-    /// query ends once it returns true.
+    /// A page of a document's retained versions. The query checks `expired` periodically and stops
+    /// once it returns true.
     ///
     /// # Errors
-    /// When the cursor is not good, what it has yet to show is no longer kept, the query takes too
-    /// long, or the storage fails.
+    /// If the cursor is invalid, its remaining versions have been compacted, the query times out,
+    /// or the storage fails.
     pub fn history(
         &self,
         collection: &Collection,
@@ -66,8 +66,8 @@ impl StateView {
         self.history_within(&DocumentAccess::Open, collection, query, expired)
     }
 
-    /// A page of those versions that `access` admits: there are no others then, not in a cursor
-    /// either. There are none unless it admits the document as it is now.
+    /// A page of the versions that `access` admits. Others appear neither in the page nor in its
+    /// cursor. The page is empty unless `access` admits the document's latest version.
     ///
     /// # Errors
     /// As [`StateView::history`].
@@ -119,9 +119,10 @@ impl StateView {
     ) -> Result<(), QueryError> {
         let (collection, id) = (collection.id, query.id.as_bytes());
         let oldest = self.watermark(collection)?;
-        // Whatever held up to the watermark may be gone by now. Behind a version that held that
-        // long there is nothing of that kind; behind any other the page would have a hole. With the
-        // newest first, what is gone would have come last, and the pages only end earlier.
+        // Versions that ended at or before the watermark may have been deleted. If the cursor's
+        // version lasted until the watermark, all later ones still exist; otherwise the page could
+        // have a gap. With the newest first, deleted versions would have come last, so the pages
+        // just end earlier.
         if !query.newest_first && start.is_some_and(|start| start.to < oldest) {
             return Err(QueryError::Compacted { oldest });
         }
@@ -164,7 +165,8 @@ impl StateView {
             };
             let to = HistoryRecord::decode_to(value)?;
             if to <= oldest || from > revision {
-                // What is gone lies at one end of the history, what is too new at the other.
+                // Compacted versions are at one end of the history, and too recent ones at the
+                // other.
                 if (to <= oldest) == query.newest_first {
                     return Ok(());
                 }
@@ -197,7 +199,7 @@ struct VersionsBuffer {
 }
 
 impl VersionsBuffer {
-    /// Whether there is no room for one more, which there is; the page then says so.
+    /// Whether the page is full. Called when another version exists, so it also sets `more`.
     fn is_full(&mut self) -> bool {
         self.more = self.items.len() >= self.limit || self.bytes > self.bytes_max;
         self.more
@@ -209,7 +211,7 @@ impl VersionsBuffer {
     }
 }
 
-/// The position of a cursor: behind the version that was valid between these revisions.
+/// The position of a cursor: after the version that was current between these revisions.
 #[derive(Clone, Copy)]
 struct VersionsPosition {
     revision: u64,
@@ -222,7 +224,7 @@ impl VersionsPosition {
         if let CursorPosition::Key(key, _) = place
             && let [Value::Int(from), Value::Int(to)] = key[..]
         {
-            // Revisions lie below 2^53 (A4), and the seal says that these are ours.
+            // Revisions are below 2^53 (A4), and the MAC proves that this cluster wrote these.
             return Ok(Self { revision, from: from.unsigned_abs(), to: to.unsigned_abs() });
         }
         Err(crate::Error::malformed("a cursor", "its position is not a valid version").into())

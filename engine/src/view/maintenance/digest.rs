@@ -1,5 +1,5 @@
-//! A digest of the whole state: equal on two nodes exactly if they hold the same state at the same
-//! entry of the log.
+//! A digest of the whole state. Two nodes have equal digests exactly if they have the same state at
+//! the same log entry.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::state::record::{HistoryRecord, IndexEntry};
 use crate::state::{self, CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
 use crate::view::{QueryError, StateView};
 
-/// A digest and the place in the log that it stands for.
+/// A digest and the log position that it describes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineDigest {
     /// The index of the last entry applied.
@@ -32,7 +32,7 @@ struct DigestHasher<'p> {
     hash: Xxh3,
     /// Bytes since the last pause.
     bytes: usize,
-    /// Called after every [`PAUSE_BYTES`]: the thread may sleep there.
+    /// Called after every [`PAUSE_BYTES`], so that the thread can sleep.
     pause: &'p mut dyn FnMut(),
 }
 
@@ -60,8 +60,8 @@ impl<'p> DigestHasher<'p> {
 }
 
 impl StateView {
-    /// Reads everything and digests it. Data below the watermarks, which each node trims by itself,
-    /// is left out.
+    /// Reads and hashes the whole state, except data below the watermarks, which each node removes
+    /// independently.
     ///
     /// # Errors
     /// When the storage fails.
@@ -86,9 +86,8 @@ impl StateView {
         })
     }
 
-    /// A digest of the collections of users: their settings, documents, history, events and
-    /// indexes. A cluster that was restored from a backup has an equal one, whatever its members
-    /// and its revision.
+    /// A digest of the user collections: their settings, documents, history, events and indexes. A
+    /// cluster restored from a backup has the same digest, regardless of its members and revision.
     ///
     /// # Errors
     /// When the storage fails.
@@ -96,8 +95,8 @@ impl StateView {
         self.collections_digest_with_pauses(&mut || {})
     }
 
-    /// The digest of the collections of users, for a thread that leaves time to others: `pause` is
-    /// called after every MiB.
+    /// The digest of the user collections, for a background thread. `pause` is called after every
+    /// MiB.
     pub(crate) fn collections_digest_with_pauses(
         &self,
         pause: &mut dyn FnMut(),

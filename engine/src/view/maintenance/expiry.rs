@@ -1,4 +1,4 @@
-//! Expired documents.
+//! Finds expired documents.
 
 use std::collections::HashSet;
 
@@ -24,13 +24,13 @@ impl StateView {
             let indexes = self.catalog.indexes(collection).iter().filter(|index| index.expires());
             indexes.map(move |index| (collection, index.definition.id))
         };
-        // What was dropped comes back as it was.
+        // Documents of a dropped collection do not expire, so that it can be restored unchanged.
         let there = self.catalog.iter().filter(|collection| collection.dropped().is_none());
         there.flat_map(|collection| of(collection.id)).collect()
     }
 
-    /// Reads up to `limit` entries of an index, from `from` on, and finds documents that have
-    /// expired by `now_ms`. Finds nothing if the index is none of [`StateView::expiring`].
+    /// Reads up to `limit` entries of an index, starting at `from`, and finds documents that have
+    /// expired by `now_ms`. Finds nothing if the index is not among [`StateView::expiring`].
     ///
     /// # Errors
     /// When the storage fails.
@@ -61,14 +61,14 @@ impl StateView {
             if !walk.advance()? {
                 return Ok(expired);
             }
-            // The least key behind this one.
+            // The smallest key after this one.
             expired.next = Some([walk.key()?, &[0]].concat());
             if !index.may_lead_to_end(walk.key()?) {
                 continue;
             }
             let id =
                 String::from_utf8(walk.id()?.to_vec()).map_err(|e| Error::malformed("an id", e))?;
-            // A document with several times has an entry for each.
+            // A document with several timestamps has an entry for each.
             if !seen.insert(id.clone()) {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! Index builds: the steps that the leader proposes, and how far a build has come.
+//! Index builds: the steps that the leader proposes, and their progress.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use crate::error::Error;
 use crate::state::{META, keys};
 use crate::view::{QueryError, StateView};
 
-/// Bytes of entries in one step of a build, about.
+/// The approximate size of the entries in one build step.
 const STEP_BYTES_MAX: usize = 1 << 20;
 
 impl StateView {
-    /// The next step of a build that is under way: up to `limit` documents, and about a MiB of
-    /// entries; `None` when nothing is being built.
+    /// The next step of a running build, with up to `limit` documents and about 1 MiB of entries.
+    /// Returns `None` if no index is being built.
     ///
     /// # Errors
     /// When the storage fails.
@@ -31,8 +31,8 @@ impl StateView {
         )
     }
 
-    /// A step at a place that the build has yet to come to: fills `step`, which names the index and
-    /// where it begins. `None` when the index is gone.
+    /// Fills `step`, which names an index and a start position that the build may not have reached
+    /// yet. Returns `None` if the index has been dropped.
     ///
     /// # Errors
     /// When the storage fails.
@@ -79,14 +79,14 @@ impl StateView {
         Ok(Some(step))
     }
 
-    /// What begins the replacement of indexes where that is due: because this node has found that
-    /// they lack entries, or because an older version compared `date-time` fields as texts. `None`
-    /// when nothing is.
+    /// The command that starts replacing indexes, or `None` if none needs it. An index is replaced
+    /// if this node has found entries missing, or if an older version indexed `date-time` fields as
+    /// plain strings.
     ///
     /// # Errors
     /// When the catalog is damaged.
     pub fn due_replacement(&self) -> Result<Option<ChangeSettings>, QueryError> {
-        // Those that were dropped, or are being restored, have their turn when they are back.
+        // Collections that are dropped or being restored are handled once they are available again.
         let there =
             |found: &&Arc<Collection>| found.dropped().is_none() && found.restore().is_none();
         for collection in self.catalog.iter().filter(there) {
@@ -104,7 +104,7 @@ impl StateView {
         Ok(None)
     }
 
-    /// How far the build of an index has come.
+    /// The progress of an index build.
     pub(super) fn walk_progress(
         &self,
         collection: u32,

@@ -12,7 +12,7 @@ pub struct IndexInfo {
     pub definition: Index,
     /// The number of entries.
     pub entries: u64,
-    /// The size of its entries on disk and in memory, bytes, about.
+    /// The approximate size of its entries on disk and in memory.
     pub bytes: u64,
     /// Queries of this node that used it since the state was opened.
     pub uses: u64,
@@ -24,7 +24,7 @@ pub struct IndexInfo {
     pub replacement: Option<Box<IndexInfo>>,
 }
 
-/// A running index build, also of a reference.
+/// A running build of an index or reference.
 #[derive(Clone, Debug, PartialEq)]
 pub struct IndexBuildProgress {
     /// The collection's name.
@@ -91,7 +91,7 @@ impl StateView {
         Ok(builds)
     }
 
-    /// Those of one collection.
+    /// The running index builds of one collection.
     ///
     /// # Errors
     /// When the storage fails.
@@ -115,8 +115,8 @@ impl StateView {
     fn built(&self, collection: &Collection, index: u32) -> Result<(u64, f64), QueryError> {
         let documents = self.walk_progress(collection.id, index)?.documents;
         let all = self.counts(collection)?.documents.max(1);
-        // Documents written since it began are not part of the build: it may have processed more
-        // than exist.
+        // Documents can change during the build, so it may have processed more than currently
+        // exist.
         Ok((documents, (documents as f64 / all as f64).min(1.0)))
     }
 }

@@ -8,9 +8,10 @@ use crate::state::{CHANGE, META, keys, record};
 use crate::view::{QueryError, StateView};
 
 impl StateView {
-    /// For each collection the last revision that its retention has passed and that has something
-    /// to let go. Without writes the watermark stays: readers that continue from before miss
-    /// nothing and must not be refused. What triggers have not had stays longer.
+    /// For each collection, the last revision that is past its retention and has history to remove.
+    /// Without writes the watermark does not advance, because readers that resume from an earlier
+    /// revision miss nothing and must not be rejected. Changes that triggers have not received are
+    /// kept longer.
     ///
     /// # Errors
     /// When the storage fails.
@@ -43,8 +44,8 @@ impl StateView {
         Ok(due)
     }
 
-    /// About how many bytes of history, events and former entries of indexes a collection keeps,
-    /// before they are compressed.
+    /// The approximate uncompressed size of a collection's retained versions, events and former
+    /// index entries.
     pub(in crate::view) fn history_bytes(
         &self,
         collection: &Collection,
@@ -60,8 +61,8 @@ impl StateView {
         }))
     }
 
-    /// The last revision which has to go, so that no more than `bytes_max` of history are kept and
-    /// what is left of one revision more; 0 when none has to.
+    /// The last revision to remove so that at most `bytes_max` of history remain, plus part of one
+    /// revision. Returns 0 if nothing needs removing.
     pub(super) fn revision_beyond_bytes(
         &self,
         collection: &Collection,
@@ -72,8 +73,8 @@ impl StateView {
         if too_old == 0 {
             return Ok(0);
         }
-        // Events from before there was a count say 0: they are the oldest, and go first.
-        // The last event says how much was written up to the end of a revision.
+        // A revision's last event records the total bytes written up to its end. Events from before
+        // this counter existed have 0, and as the oldest are removed first.
         let last_event = |revision: u64| self.last_event(collection, watermark, revision);
         let (mut goes, mut stays) = (watermark, self.revision());
         while stays - goes > 1 {
@@ -84,8 +85,7 @@ impl StateView {
         Ok(last_event(goes)?.map_or(0, |(revision, _)| revision))
     }
 
-    /// The last event of a collection behind the revision `after` and up to another, and its
-    /// revision.
+    /// The last event of a collection in the revisions `(after, up_to]`, and its revision.
     fn last_event(
         &self,
         collection: &Collection,
@@ -118,14 +118,14 @@ impl StateView {
     /// # Errors
     /// When the store fails.
     pub fn revision_at(&self, time_ms: u64) -> Result<u64, QueryError> {
-        // A second's entry is its last revision, so only seconds that are over count.
+        // Each second's record holds its last revision, so only completed seconds count.
         let Some(second) = (time_ms / 1_000).checked_sub(1) else { return Ok(0) };
         let (from, to) = keys::revision_times_until(second);
         let mut scan = self.snapshot.scan(META, &from, &to, true);
         Ok(scan.next()?.map(|(_, value)| record::number(value)).transpose()?.unwrap_or(0))
     }
 
-    /// Up to `limit` idempotency keys that were remembered before `time_ms`.
+    /// Up to `limit` idempotency keys that were stored before `time_ms`.
     ///
     /// # Errors
     /// When the storage fails.
@@ -137,8 +137,8 @@ impl StateView {
         self.idempotency_between(keys::idempotency_before(time_ms), limit)
     }
 
-    /// Up to `limit` idempotency keys whose time is later than `now_ms` by more than clocks differ:
-    /// one was wrong.
+    /// Up to `limit` idempotency keys whose time is ahead of `now_ms` by more than normal clock
+    /// skew, which means that a clock was wrong.
     ///
     /// # Errors
     /// When the storage fails.

@@ -1,4 +1,4 @@
-//! The check of a schema: which of the documents that are there do not fit.
+//! Schema checks, which find the existing documents that violate a schema.
 
 use aerodb_proto::{CheckSchema, Collection, SeenDocument, WalkProgress};
 
@@ -6,11 +6,11 @@ use crate::error::Error;
 use crate::state::keys::{self, SCHEMA_WALK};
 use crate::view::{QueryError, StateView};
 
-/// Documents that do not fit and are proposed in one step, to be looked at again.
+/// The maximum number of violating documents that one step proposes for rechecking.
 const OFFENDERS_PER_STEP: usize = 500;
 
 impl StateView {
-    /// How far the check of a collection's schema has come.
+    /// The progress of a collection's schema check.
     ///
     /// # Errors
     /// When the storage fails.
@@ -59,7 +59,7 @@ impl StateView {
             bytes += document.body.len();
             step.documents += 1;
             step.up_to.clone_from(&id);
-            // Whatever was written later had to fit, if the schema is strict.
+            // A strict schema has already validated later writes.
             let had_to_fit =
                 schema.is_strict() && document.revision >= schema.definition.created_revision;
             if !had_to_fit && !matches!(schema.first_violation_of(document.body), Ok(None)) {

@@ -1,5 +1,5 @@
-//! History that triggers still need. A trigger whose receiver fails falls behind the change feed;
-//! what it has not had yet is kept longer than the collection's own history, within
+//! History that triggers still need. A trigger whose receiver fails falls behind the change feed.
+//! Its undelivered changes are kept beyond the collection's own retention, within
 //! `trigger_history_seconds` and `trigger_history_bytes_max`.
 
 use std::collections::HashMap;
@@ -12,33 +12,33 @@ use crate::prepare::SystemCollection;
 use crate::state::{CHANGE, keys, record};
 use crate::view::{ListQuery, QueryError, StateView};
 
-/// The positions of triggers: documents with the name of a `collection`, and the `revision` up to
-/// which its changes have arrived. Others have none of both.
+/// The positions of triggers. A position document has a `collection` name and the `revision` up to
+/// which changes have been delivered. Other documents have neither field.
 pub const TRIGGER_POSITIONS: SystemCollection =
     SystemCollection { name: "_function_triggers", indexes: &[], history_seconds: 0 };
 
-/// Positions that are read together; there are no more.
+/// The page size for reading positions, which is normally enough for all of them.
 const PAGE_ITEMS_MAX: usize = 1_000;
 
-/// What a position's document says of history.
+/// The fields of a position document that affect retention.
 #[derive(Default, Deserialize)]
 struct StoredPosition {
     collection: Option<String>,
     revision: Option<u64>,
 }
 
-/// Changes that a trigger has not had.
+/// Changes that a trigger has not received yet.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct UnreadChanges {
     /// When the first of them was made: milliseconds since the epoch, to the second.
     pub since_ms: u64,
-    /// The part of the room for them that is used. At 1 the oldest are let go.
+    /// The fraction of their retention limit that is used. At 1, the oldest are removed.
     pub room_used: f64,
 }
 
 impl StateView {
-    /// The revision up to which all triggers of a collection have had its changes, by the ids of
-    /// collections that triggers follow.
+    /// For each collection with triggers, by ID, the revision up to which all of them have received
+    /// its changes.
     pub(super) fn trigger_positions(&self) -> Result<HashMap<u32, u64>, QueryError> {
         let mut positions = HashMap::new();
         let Some(stored) = self.system_collection(TRIGGER_POSITIONS.name) else {
@@ -48,7 +48,7 @@ impl StateView {
         loop {
             let page = self.list(&stored, &query, &|| false)?;
             for document in &page.items {
-                // One that cannot be read must not keep the history of all collections.
+                // An unreadable position must not block retention for all collections.
                 let position = serde_json::from_slice(document).unwrap_or_default();
                 let StoredPosition { collection: Some(name), revision: Some(revision) } = position
                 else {
@@ -66,7 +66,8 @@ impl StateView {
         }
     }
 
-    /// The revision up to which a collection's history may go at `now_ms`, whatever triggers need.
+    /// The revision up to which a collection's history can be removed at `now_ms`, even if triggers
+    /// still need it.
     pub(super) fn beyond_trigger_history(
         &self,
         collection: &Collection,
@@ -87,7 +88,7 @@ impl StateView {
         self.watermark(collection.id)
     }
 
-    /// The changes of a collection behind the revision `position`; `None` if there are none.
+    /// The changes of a collection after the revision `position`, or `None` if there are none.
     ///
     /// # Errors
     /// When the storage fails.
@@ -127,7 +128,7 @@ impl StateView {
         let (mut before, mut after) = (0, now_ms / 1_000 + 1);
         while after - before > 1 {
             let middle = before + (after - before) / 2;
-            // Of the second before this one.
+            // This is the last revision of the preceding second.
             match self.revision_at(middle * 1_000)? < revision {
                 true => before = middle,
                 false => after = middle,

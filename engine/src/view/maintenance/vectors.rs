@@ -1,5 +1,5 @@
-//! Centres for indexes of vectors: found in a sample, once there are many vectors and each time
-//! that their number has doubled.
+//! Trains the IVF centroids of vector indexes on a sample, once an index is large enough and again
+//! whenever its size has doubled.
 
 use std::sync::Arc;
 
@@ -11,14 +11,14 @@ use crate::view::scan::deadline::DeadlineCheck;
 use crate::view::scan::entries::IndexWalk;
 use crate::view::{QueryError, StateView};
 
-/// Vectors of an index from which on it has groups: fewer are looked through at once.
+/// The number of vectors from which an index has IVF lists. Fewer are searched exhaustively.
 const VECTORS_MIN: u64 = if cfg!(test) { 500 } else { 20_000 };
-/// Vectors of the sample for each group.
+/// The number of sampled vectors per IVF list.
 const SAMPLE_PER_GROUP: usize = 12;
 
 impl StateView {
-    /// New centres for an index that needs some; `None` when none does. Takes seconds of a
-    /// processor's time.
+    /// New centroids for an index that needs them, or `None` if none does. Takes seconds of CPU
+    /// time.
     ///
     /// # Errors
     /// When the storage fails.

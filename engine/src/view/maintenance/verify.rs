@@ -1,5 +1,5 @@
-//! Whether indexes hold exactly what follows from the documents: for tests and simulations, which
-//! look at every node. It reads everything.
+//! Verifies that indexes match their documents exactly. It reads everything, and is meant for tests
+//! and simulations, which run it on every node.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ use crate::view::{QueryError, StateView};
 type VerifiedEntries = BTreeMap<Vec<u8>, EntryRole>;
 
 impl StateView {
-    /// In what the entries of the collection's indexes differ from those that its documents have
-    /// there, in words.
+    /// Describes each difference between the collection's index entries and those that its
+    /// documents should have.
     ///
     /// # Errors
     /// When the storage fails.
@@ -81,7 +81,7 @@ impl StateView {
                 found.len()
             ));
         }
-        // Queries rest on what is not there.
+        // Queries rely on the absence of roles that the statistics do not count.
         let roles = EntryRoles::at(&counted, self.revision());
         if let Some(role) = found.values().find(|role| !roles.may_contain(**role)) {
             problems.push(format!(
@@ -123,8 +123,8 @@ impl StateView {
         Ok(all)
     }
 
-    /// The entries that the documents have. While an index is built these are those of the
-    /// documents that the build has been through and of those that were written since it began.
+    /// The entries that the documents should have. During a build, only documents that the build
+    /// has processed or that were written since it started have entries.
     fn expected_entries(
         &self,
         collection: &Collection,

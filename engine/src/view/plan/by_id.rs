@@ -11,7 +11,7 @@ use crate::state::keys;
 /// A scan by id.
 #[derive(Clone, Debug)]
 pub(crate) struct IdRangeScan {
-    /// Ranges of ids: from the first up to, not including, the second; in order.
+    /// Half-open ID ranges, in order.
     pub(crate) ranges: Vec<EntryRange>,
     /// Scans backwards.
     pub(crate) reverse: bool,
@@ -49,7 +49,7 @@ impl IdRangeScan {
         self.ranges.iter().all(is_point).then(|| self.ranges.iter().map(|(from, _)| &from[..]))
     }
 
-    /// This scan, from behind the document with this id.
+    /// Resumes this scan after the document with this ID.
     pub(super) fn behind(mut self, id: &str) -> Self {
         match self.reverse {
             false => {

@@ -127,7 +127,7 @@ impl QueryPlanner<'_> {
             scans.iter_mut().flatten().for_each(|scan| self.fit_scan(scan, filter));
             return Ok(scans);
         }
-        // A reference may be one of IDs.
+        // A reference can be defined on `id`.
         if index.path() == "id" {
             return Ok(Err("lookups and sorting by `id` need no index"));
         }

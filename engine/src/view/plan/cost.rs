@@ -1,4 +1,4 @@
-//! The cost model: the cost of an access path for a query, in documents read by a scan.
+//! The cost model. The unit of cost is one document read by a sequential scan.
 
 use super::{EstimatedAccess, IdRangeScan, MergeKind, MergedAccess, PlanCandidate, PlannedAccess};
 use crate::index::IndexScan;
@@ -18,7 +18,7 @@ const INDEX_ONLY_COST: f64 = 0.4;
 const GATHER_COST: f64 = 0.5;
 /// The cost of sorting a document.
 const SORT_COST: f64 = 0.5;
-/// Ids gathered in one pass, about. A larger intersection is not worth it.
+/// The approximate number of IDs gathered in one pass. A larger intersection is not worthwhile.
 const GATHERED_MAX: f64 = 200_000.0;
 /// A page size that stands for all documents.
 pub(crate) const ALL: usize = usize::MAX / 2;
@@ -65,8 +65,8 @@ fn merge_factor() -> f64 {
     1.0
 }
 
-/// The number of entries that are read however many there are: the first ones, if only this index
-/// has the requested order.
+/// The number of entries that the page reads regardless of the scan's size, if only this index
+/// provides the requested order.
 pub(super) fn met_anyway(scan: &IndexScan, query: &ListQuery) -> Option<u64> {
     count_page_entries(query).filter(|_| scan.ordered && query.order.by_id().is_none())
 }
@@ -77,8 +77,8 @@ pub(super) fn count_page_entries(query: &ListQuery) -> Option<u64> {
     (query.count == CountMode::None && entries <= PAGE_ENTRIES_MAX).then_some(entries)
 }
 
-/// Whether this index scan is the best path next to the scan by id, however many entries it has:
-/// the first ones are enough, and cost less than all documents.
+/// Whether this index scan beats the scan by ID regardless of its size, because its first entries
+/// fill the page and cost less than reading all documents.
 pub(super) fn is_surely_best(scan: &IndexScan, documents: f64, query: &ListQuery) -> bool {
     let most = met_anyway(scan, query).map(|enough| enough as f64 * fetch_cost());
     scan.bounded > 0 && most.is_some_and(|most| most < documents)
@@ -104,8 +104,8 @@ impl<'a> AccessRequirements<'a> {
         Self { query, documents, share: 1.0, forbids_scan: false, counter: None }
     }
 
-    /// The number of documents to read until enough match, if they come in order; all of them, if
-    /// each is counted.
+    /// The number of documents that an ordered path reads to fill the page. It is infinite if the
+    /// path must also count every match.
     fn until_enough(&self, share: f64) -> f64 {
         match self.query.count == CountMode::Exact
             && self.query.filter.is_some()
@@ -245,8 +245,8 @@ impl<'a> AccessRequirements<'a> {
         candidate(PlannedAccess::Merged(access), rows, cost, reason)
     }
 
-    /// The access paths whose intersection fetches fewer documents than the best of them alone, as
-    /// far as that pays; otherwise the two best, whose cost explains why not.
+    /// The intersection of the access paths that each make it cheaper than the best path alone. If
+    /// there is none, returns the two best paths, whose cost explains why.
     pub(super) fn intersection(
         &self,
         by_id: &EstimatedAccess<IdRangeScan>,
@@ -298,7 +298,7 @@ impl<'a> AccessRequirements<'a> {
     }
 }
 
-/// The bounds of an index scan, in words.
+/// Describes the bounds of an index scan.
 fn bounds_of(scan: &IndexScan) -> String {
     if let Some(search) = &scan.search {
         return search.text.clone();

@@ -1,5 +1,5 @@
-//! Index cardinality: the number of distinct values in the first field, from which the planner's
-//! users see how selective it is.
+//! Index cardinality: the number of distinct values in the first field, which shows users how
+//! selective an index is.
 
 use aerodb_proto::Collection;
 
@@ -12,7 +12,7 @@ use crate::view::{QueryError, StateView};
 
 /// Distinct values that are counted exactly; a larger number is estimated.
 const COUNTED_MAX: u64 = if cfg!(test) { 8 } else { 256 };
-/// Samples for the estimate: places in the index, and entries at each.
+/// The number of sampled positions in the index, and of entries read at each.
 const PLACES: usize = 8;
 const PLACE_ENTRIES: u64 = 512;
 
@@ -68,7 +68,7 @@ impl StateView {
     }
 }
 
-/// Entries read at a place, of [`PLACE_ENTRIES`], and how often the value changed.
+/// Reads up to [`PLACE_ENTRIES`] entries. Returns their number and how often the value changed.
 fn look(mut walk: IndexWalk<'_>) -> Result<(u64, u64), QueryError> {
     let (mut met, mut different, mut value) = (0, 0, Vec::new());
     while met < PLACE_ENTRIES && walk.advance()? {

@@ -15,8 +15,8 @@ impl StateView {
         query: &ListQuery,
         revision: u64,
     ) -> Result<u64, QueryError> {
-        // All matches in any order: for an ordered page the plan says how many documents the page
-        // takes.
+        // Plan for all matches in any order. The plan of an ordered page would estimate only the
+        // documents that the page reads.
         let all = ListQuery { filter: query.filter.clone(), ..ListQuery::of(ALL) };
         let documents = self.counts(collection)?.documents as f64;
         let paths = self.plan(collection, &all, revision)?.candidates;

@@ -1,6 +1,6 @@
-//! Unions and intersections of access paths, for `$or` and for several selective conditions. Ids
-//! are gathered first, and documents fetched in the order of ids; also for a single index in
-//! another order.
+//! Unions and intersections of access paths, for `$or` and for several selective conditions. IDs
+//! are gathered first, and documents are then fetched in ID order. This is also used for a single
+//! index that has a different order.
 
 use std::cmp::Ordering;
 
@@ -14,9 +14,10 @@ use crate::order::{SortDirection, SortOrder};
 use crate::view::QueryError;
 use crate::view::list::ListQuery;
 
-/// Filters of all `$or`s that are planned; an `$or` with more is not.
+/// The maximum total number of `$or` branches that are planned. An `$or` that would exceed it gets
+/// no union.
 const UNION_WAYS_MAX: usize = 32;
-/// Key ranges sampled to estimate each of them.
+/// The number of key ranges sampled to estimate each branch.
 const ESTIMATE_RANGES_MAX: usize = 32;
 
 /// A merge of access paths, or a single one whose ids are gathered.
@@ -25,13 +26,13 @@ pub(crate) struct MergedAccess {
     pub(crate) kind: MergeKind,
     /// The parts: scans by id or of an index. An intersection begins with the smallest.
     pub(crate) parts: Vec<PlannedAccess>,
-    /// Entries of all parts, about.
+    /// The approximate number of entries in all parts.
     pub(super) entries: f64,
     /// In descending order of ids.
     reverse: bool,
     /// Documents come in the requested order.
     pub(crate) ordered: bool,
-    /// Begins behind this id.
+    /// The scan starts after this ID.
     pub(crate) after_id: Option<String>,
 }
 
@@ -75,7 +76,7 @@ impl MergedAccess {
         self.parts.iter().any(|part| matches!(part, PlannedAccess::Ids(_)))
     }
 
-    /// This merge, from behind the document with this id.
+    /// Resumes this merge after the document with this ID.
     pub(super) fn behind(self, id: &str) -> Self {
         Self { after_id: Some(id.to_owned()), ..self }
     }

@@ -43,7 +43,7 @@ pub(crate) struct AccessPlan {
     /// The index that counts all matches, if a count is requested and the access path does not read
     /// all of them.
     pub(crate) counter: Option<IndexScan>,
-    /// The alternative of an adaptive scan, if its early end is a guess.
+    /// The fallback path of an adaptive scan, if the chosen path is only assumed to end early.
     pub(in crate::view) alternative: Option<AlternativePath>,
 }
 
@@ -69,7 +69,7 @@ pub(crate) enum PlannedAccess {
 pub struct PlanCandidate {
     /// The access path.
     pub path: AccessPath,
-    /// Entries or documents that it would read, about.
+    /// The approximate number of entries or documents that it would read.
     pub rows: f64,
     /// Its cost, in documents read by a scan.
     pub cost: f64,
@@ -165,7 +165,7 @@ impl PlannedAccess {
         }
     }
 
-    /// This access path, from behind the document with these sort values and this id.
+    /// Resumes this access path after the document with these sort values and this ID.
     pub(crate) fn behind(self, order: &SortOrder, values: &[crate::json::Value], id: &str) -> Self {
         match self {
             PlannedAccess::Ids(by_id) => PlannedAccess::Ids(by_id.behind(id)),

@@ -1,4 +1,4 @@
-//! Access paths, and what the planner knows of them.
+//! Tests of access paths and of the planner's statistics.
 
 use crate::view::tests::*;
 

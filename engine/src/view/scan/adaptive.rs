@@ -1,15 +1,15 @@
 //! Adaptive scans: a list in the order of ids that alternates between a scan by id and another
 //! access path.
 //!
-//! A scan by id finds a page early only if matches are spread evenly over the ids. Often they are
-//! not: ids follow from the time of creation, and so do filters such as "open orders". This is the
-//! ski rental problem. Once the scan has read as many documents without a match as the alternative
-//! is expected to cost, the alternative goes on behind the last id. Both yield all matches in the
-//! order of ids, so none is lost or repeated.
+//! A scan by ID fills a page early only if matches are spread evenly over the IDs. Often they are
+//! not, because IDs correlate with creation time, and so do filters such as "open orders". This is
+//! the ski rental problem. Once the scan has read as many non-matching documents as the alternative
+//! is expected to cost, the alternative resumes after the last ID. Both yield all matches in ID
+//! order, so none is lost or repeated.
 //!
-//! An alternative that covers the filter reads nothing in vain: the page costs at most about twice
-//! the better path. Otherwise the slots alternate, each twice as long as the one before, and the
-//! total stays within a few times the better path.
+//! An alternative that covers the filter wastes no reads, so the page costs at most about twice as
+//! much as the better path. Otherwise the paths take turns, each twice as long as the previous one,
+//! and the total stays within a small multiple of the better path.
 
 use super::run::{MemberReads, QueryRun};
 use super::source::SourceDocument;
@@ -55,7 +55,7 @@ impl AlternativePath {
         )
     }
 
-    /// The access path of slot `turn`, from 0, and how many documents without a match it may read.
+    /// The access path for `turn`, counted from 0, and how many non-matching documents it can read.
     fn turn<'a>(&'a self, scan: &'a PlannedAccess, turn: i32) -> (&'a PlannedAccess, u64) {
         let access = if turn % 2 == 0 { scan } else { &self.access };
         (access, (self.cost * 2_f64.powi(turn) / cost_of_each(access)).round() as u64)
@@ -63,8 +63,8 @@ impl AlternativePath {
 }
 
 impl QueryRun<'_> {
-    /// Calls `visit` with each matching document and the members read of it (null if none were),
-    /// until it returns false. `start`: begins behind this position.
+    /// Calls `visit` with each matching document after `start` and its parsed members (null if none
+    /// were parsed), until it returns false.
     pub(in crate::view) fn each(
         &self,
         access: &PlannedAccess,
@@ -82,7 +82,8 @@ impl QueryRun<'_> {
             if last.is_none() {
                 break;
             }
-            // A page that must be answered at once gives up here: it takes longer than estimated.
+            // A read on the request's thread gives up here, because the page is slower than
+            // estimated.
             self.check_time()?;
             if turn == 0 {
                 self.view.record_index_use(self.collection, &alternative.access);

@@ -25,11 +25,11 @@ use crate::state::keys;
 use crate::view::list::{CountMode, DocumentPage, ListQuery, QueryCost};
 use crate::view::{QueryError, StateView};
 
-/// Makes the first places count about the same.
+/// Dampens the score differences between the top ranks.
 const PLACE_OFFSET: u64 = 60;
 /// The depth of the first round, in documents of each ranking.
 const COMPARED_MIN: usize = 256;
-/// What one part is divided into.
+/// The fixed-point representation of 1.
 const WHOLE: u64 = 1 << 40;
 
 impl StateView {
@@ -166,8 +166,8 @@ fn fuse_in_rounds(
     }
 }
 
-/// The filter for one of two searches. Where either of them is enough, the other one is left out.
-/// Conditions of policies stay.
+/// The filter for one of the two rankings. If the searches are branches of an `$or`, the other
+/// search is removed. The conditions of policies are kept.
 fn searching_one(mut filter: Filter, policy_conditions: usize, order: &str) -> Filter {
     let has = |filter: &Filter| match order {
         RELEVANCE => has_text(filter),

@@ -1,4 +1,4 @@
-//! Deadlines of queries: long loops check them now and then.
+//! Query deadlines, which long loops check periodically.
 
 use crate::filter::Filter;
 use crate::json::Value;
@@ -29,7 +29,7 @@ pub(super) fn matches_in_time(
     filter.matches_within(document, meter).map_err(explain)
 }
 
-/// The error message; a page of `page_items` would have been in time.
+/// The timeout error message. A page of `page_items` would have met the deadline.
 pub(in crate::view) fn timeout_message(page_items: usize) -> String {
     let instead = match page_items {
         0 => "raise `timeout_ms` (up to the node's limit)".to_owned(),

@@ -33,18 +33,18 @@ use crate::view::list::ListQuery;
 use crate::view::{QueryError, StateView};
 use crate::work::WorkMeter;
 
-/// Steps of a distance, by which documents are sorted: millimetres, and millionths of a vector's.
-/// Rounded, they are the same on every machine.
+/// The units of distance ranks: millimeters for geo points, and millionths for vectors. Rounding to
+/// them makes ranks the same on every machine.
 const PLACE_STEPS: f64 = 1e3;
 const VECTOR_STEPS: f64 = 1e6;
-/// The radius of the first circle, metres, and how many times larger each further one is.
+/// The radius of the first circle in meters, and the growth factor of each further one.
 const FIRST_RADIUS: f64 = 1_000.0;
 const RADIUS_FACTOR: f64 = 4.0;
-/// How many times more entries are compared by their documents than are wanted.
+/// The number of candidates that are re-ranked for each wanted result.
 const COMPARED_FACTOR: usize = 2;
-/// Preselected documents up to which no group of vectors is left out.
+/// With up to this many preselected documents, a search reads all IVF lists.
 const EXACT_DOCUMENTS_MAX: usize = if cfg!(test) { 200 } else { 1_000 };
-/// Entries that are looked through in the time that the distance of one document takes.
+/// The number of entries that can be scanned in the time that one document's distance takes.
 const ENTRIES_PER_DOCUMENT: u64 = 50;
 /// Entries or documents between two checks of the deadline.
 const STEPS_PER_CHECK: usize = 4_096;
@@ -63,8 +63,8 @@ pub(super) fn near_of(conditions: &[FilterCondition]) -> Option<(&FieldPath, &Ne
     })
 }
 
-/// Whether a filter asks for nothing but a vector, at any distance. All documents that an index has
-/// match it.
+/// Whether a filter is only a vector `$near` without a distance limit, so that all indexed
+/// documents match it.
 fn has_only_vector(filter: &Filter) -> bool {
     match &filter.conditions[..] {
         [FilterCondition::And(filters)] => {
@@ -78,7 +78,7 @@ fn has_only_vector(filter: &Filter) -> bool {
     }
 }
 
-/// The rank of a document: that of its nearest value.
+/// The rank of a document's nearest value.
 fn rank_of(path: &FieldPath, near: &NearTest, document: &Value) -> Option<i64> {
     let of = |value: &Value| match near {
         NearTest::Place(center, _) => read_place(value).map(|place| place_rank(*center, place)),
@@ -111,7 +111,7 @@ fn rank_stored(
     Ok(rank_of(path, near, document))
 }
 
-/// Metres, or the distance of a vector.
+/// The `_distance` member for a rank: meters for geo points, or the vector distance.
 fn shown(near: &NearTest, rank: i64) -> (&'static str, Value) {
     let steps = match near {
         NearTest::Place(..) => PLACE_STEPS,
@@ -124,14 +124,14 @@ fn vector_rank(distance: f64) -> i64 {
     (distance * VECTOR_STEPS).round() as i64
 }
 
-/// By the cell of a place, which is what an index has.
+/// Ranks a geo point by its cell, which is all that an index stores.
 fn place_rank(center: Place, place: Place) -> i64 {
     (center.distance(PlaceCell::from(place).place()) * PLACE_STEPS).round() as i64
 }
 
 impl StateView {
-    /// Refuses a vector that no document can be compared with: an index has its field, with vectors
-    /// of another length.
+    /// Rejects a query vector whose length differs from that of the field's index, because no
+    /// document could be compared with it.
     pub(in crate::view) fn check_vectors(
         &self,
         collection: &Collection,
@@ -203,7 +203,7 @@ impl<'a> RankedRun<'a> {
     }
 }
 
-/// Places, by their index.
+/// A search in a geospatial index.
 struct NearPlaces<'a> {
     run: RankedRun<'a>,
     index: &'a Arc<CompiledIndex>,
@@ -219,7 +219,7 @@ impl RankedSource for NearPlaces<'_> {
         let mut radius = (passed * 2.0).max(FIRST_RADIUS);
         loop {
             let is_last = radius >= self.distance_max;
-            // What lies on the edge may be rounded outwards.
+            // Add a margin, because a point on the edge can be rounded outwards.
             let around = PlaceArea::Circle(self.center, radius.min(self.distance_max) + 1.0);
             let complete = (radius * PLACE_STEPS) as i64;
             let mut first = FirstOnes::new(wanted);
@@ -269,7 +269,7 @@ struct NearVectors<'a> {
 impl RankedSource for NearVectors<'_> {
     fn best(&self, behind: Option<&RankedId>, wanted: usize) -> Result<Vec<RankedId>, QueryError> {
         let entries_max = COMPARED_FACTOR * candidates_max(self.run.view).max(wanted);
-        // Short pages choose among as many entries as longer ones, and have the same order.
+        // Short pages use as many candidates as longer ones, so that they have the same order.
         let mut entries = wanted.max(CANDIDATES_MIN) * COMPARED_FACTOR;
         loop {
             let (mut found, others) = self.find_nearest(behind, wanted, entries)?;
@@ -304,7 +304,7 @@ impl RankedSource for NearVectors<'_> {
 }
 
 impl NearVectors<'_> {
-    /// Whether each document has one vector: a path of several names may lead through an array.
+    /// Whether each document has at most one vector. A nested path can pass through an array.
     fn has_one_vector(&self) -> bool {
         self.field.path.segments().len() == 1
     }
@@ -343,7 +343,7 @@ fn estimated((rank, id): &RankedId) -> EstimatedId<'_> {
     (Some(*rank), id)
 }
 
-/// All documents that may match, where they are few or no index has the field.
+/// Ranks every candidate document directly, when there are few or the field has no index.
 struct NearDocuments<'a> {
     run: RankedRun<'a>,
     path: &'a FieldPath,
@@ -382,7 +382,7 @@ impl RankedSource for NearDocuments<'_> {
 }
 
 impl<'a> RankedRun<'a> {
-    /// The preselected ids, if they are so few that their order is exact.
+    /// The preselected IDs, if there are few enough to rank them exactly.
     fn few_preselected(&self) -> Option<&'a [Vec<u8>]> {
         self.preselected
             .map(PreselectedIds::as_slice)
@@ -394,8 +394,8 @@ impl<'a> RankedRun<'a> {
         IndexWalk::new(view, collection.id, index, revision, ranges, false).in_one().until(expired)
     }
 
-    /// Some documents, by their own ranks. Those that the other conditions sort out keep their
-    /// estimates: they only tell the page how far the search has come.
+    /// Computes the exact ranks of documents. Those that the other conditions exclude keep their
+    /// estimates, which only tell the page how far the search has progressed.
     fn ranked<'f>(
         &self,
         ids: impl Iterator<Item = EstimatedId<'f>>,

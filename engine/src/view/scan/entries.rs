@@ -88,7 +88,7 @@ impl StateView {
         self.merged(revision, false, |cf| self.snapshot.scan_ranges(cf, ranges.clone()))
     }
 
-    /// Current and former entries, each from a `scan` of their family.
+    /// Merges current and former entries, each from a `scan` of their column family.
     fn merged<'a>(
         &'a self,
         revision: u64,
@@ -109,7 +109,7 @@ impl StateView {
         }
     }
 
-    /// The number of entries in these ranges at `revision`. `expired` is checked now and then.
+    /// The number of entries in these ranges at `revision`. Checks `expired` periodically.
     pub(super) fn count_all_entries(
         &self,
         collection: u32,
@@ -164,8 +164,9 @@ impl StateView {
         self.pairs_in(INDEX, all as f64, (&prefix, &end), ranges)
     }
 
-    /// An estimate of the pairs in these ranges, out of `all` between `prefix` and `end`. Pairs on
-    /// disk are estimated from their size; while that is tiny, half of them are assumed.
+    /// Estimates how many of the `all` pairs between `prefix` and `end` are in `ranges`. Pairs on
+    /// disk are estimated by their size. If that is too small to be reliable, half of them are
+    /// assumed.
     pub(in crate::view) fn pairs_in(
         &self,
         cf: Cf,
@@ -173,8 +174,8 @@ impl StateView {
         (prefix, end): (&[u8], &[u8]),
         ranges: RangeSample<'_>,
     ) -> Result<f64, QueryError> {
-        // By size on disk, and by number in memory: compressed and uncompressed bytes cannot be
-        // compared.
+        // Use sizes on disk but counts in memory, because compressed and uncompressed bytes are not
+        // comparable.
         let between = |from: &[u8], to: &[u8]| -> Result<(u64, u64), QueryError> {
             let unflushed = self.snapshot.unflushed_between(cf, from, to)?;
             Ok((
@@ -192,7 +193,7 @@ impl StateView {
             true => 0.5,
             false => (bytes as f64 * ranges.factor() / all_bytes as f64).min(1.0),
         };
-        // Memory may report more than exist, since it counts replaced and removed pairs.
+        // The in-memory count can be too high, because it includes replaced and deleted pairs.
         let flushed = (all - all_unflushed as f64).max(0.0);
         Ok((unflushed as f64 * ranges.factor() + flushed * part).min(all))
     }
@@ -281,8 +282,8 @@ pub(in crate::view) struct IndexWalk<'a> {
     /// The end of the current range of a forward scan.
     end: Vec<u8>,
     backwards: Option<ReverseRange<'a>>,
-    /// Of a backward scan: keys of entries with equal values, to be returned in reverse. The
-    /// current one is first.
+    /// In a backward scan, the buffered keys of entries with equal values, starting with the
+    /// current one.
     group: VecDeque<Vec<u8>>,
 }
 
@@ -290,11 +291,12 @@ pub(in crate::view) struct IndexWalk<'a> {
 struct ReverseRange<'a> {
     entries: RangeEntries<'a>,
     range: EntryRange,
-    /// The key of the entry behind the previous group.
+    /// The key of the entry that follows the previous group.
     ahead: Option<Vec<u8>>,
 }
 
-/// Entries with equal values that are reversed in memory; larger groups are read again, forwards.
+/// The maximum number of entries with equal values that are reversed in memory. Larger groups are
+/// read again with a forward scan.
 const GROUP_MAX: usize = if cfg!(test) { 2 } else { 64 };
 
 impl<'a> IndexWalk<'a> {
@@ -330,7 +332,7 @@ impl<'a> IndexWalk<'a> {
         }
     }
 
-    /// Reads all ranges by one scan, which is cheaper; then [`IndexWalk::pass_to`] is not possible.
+    /// Reads all ranges with one scan, which is cheaper but rules out [`IndexWalk::pass_to`].
     pub(super) fn in_one(self) -> Self {
         Self { in_one: !self.reverse && self.ranges.iter().rev().is_sorted(), ..self }
     }
@@ -376,7 +378,7 @@ impl<'a> IndexWalk<'a> {
         }
     }
 
-    /// The role of the current entry; only of forward scans.
+    /// The role of the current entry. Valid only in forward scans.
     pub(in crate::view) fn role(&self) -> EntryRole {
         self.running.as_ref().map_or(EntryRole::WHOLE, |running| running.role)
     }
@@ -386,7 +388,7 @@ impl<'a> IndexWalk<'a> {
         Ok(self.index.leading_length(self.key()?, fields).ok_or_else(damaged)?)
     }
 
-    /// Skips all entries before `key`; only of forward scans.
+    /// Skips all entries before `key`. Valid only in forward scans.
     pub(in crate::view) fn pass_to(&mut self, key: Vec<u8>) {
         let range = (key, std::mem::take(&mut self.end));
         self.running = None;
@@ -459,7 +461,7 @@ impl<'a> IndexWalk<'a> {
         }
     }
 
-    /// A group that is too large to reverse in memory.
+    /// Scans a group forwards because it is too large to reverse in memory.
     fn walk_forwards(&mut self, values: &[u8]) {
         self.group.clear();
         let Some(ReverseRange { range: (from, to), .. }) = self.backwards.take() else { return };

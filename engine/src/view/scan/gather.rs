@@ -1,8 +1,8 @@
-//! Gathered ids: the ids that access paths yield, each once and in the order of ids. Used by unions
-//! and intersections, and for pages by id from an index in another order.
+//! Gathers the IDs that access paths yield, sorted and deduplicated. This serves unions,
+//! intersections, and pages in ID order from an index that has a different order.
 //!
-//! Each pass reads all entries and keeps as many of the next ids as fit in memory; their documents
-//! are fetched before the next pass. So memory is bounded.
+//! To bound memory, each pass reads all entries but keeps only as many of the next IDs as fit.
+//! Their documents are fetched before the next pass.
 
 use super::entries::IndexWalk;
 use super::run::QueryRun;
@@ -14,14 +14,14 @@ use crate::view::plan::{MergeKind, MergedAccess, PlannedAccess};
 
 /// Ids read between two checks of the deadline.
 const IDS_PER_CHECK: usize = 1_024;
-/// Memory of an id without its text, bytes, about.
+/// The approximate memory overhead of an ID.
 const ID_BYTES: usize = 48;
 
 /// The ids of a merge.
 pub(super) struct GatheredIds<'a> {
     run: &'a QueryRun<'a>,
     merged: &'a MergedAccess,
-    /// The memory of one pass, at most, bytes.
+    /// The memory limit of one pass.
     bytes_max: usize,
     /// The memory that the largest pass took.
     pub(super) bytes: usize,
@@ -37,8 +37,8 @@ impl<'a> GatheredIds<'a> {
     pub(super) fn new(run: &'a QueryRun<'a>, merged: &'a MergedAccess) -> Self {
         // The other half is for sorting and grouping.
         let room = run.view.limits.query_bytes_max / 2;
-        // If every id is a document of the page, a pass needs no more than these; half of the
-        // memory limit may be discarded.
+        // If every ID becomes a row of the page, a pass needs only that many. The size is doubled
+        // because a pass can discard half of its IDs.
         let is_page = merged.ordered
             && !run.counts_matches()
             && merged.only().is_some_and(PlannedAccess::covers);
@@ -49,7 +49,7 @@ impl<'a> GatheredIds<'a> {
         Self { run, merged, bytes_max, bytes: 0, ids: Vec::new().into_iter(), behind, more: true }
     }
 
-    /// The next ids, `max` at most; none at the end.
+    /// Up to `max` next IDs, or none at the end.
     pub(super) fn next(&mut self, max: usize) -> Result<impl Iterator<Item = Vec<u8>>, QueryError> {
         // The rest of a pass is returned first, however short: a new pass begins only when nothing
         // is left.
@@ -100,14 +100,14 @@ impl<'a> GatheredIds<'a> {
             let mut met = met.into_iter();
             ids.retain(|_| met.next().unwrap_or(false));
         }
-        // If some were dropped, memory was full.
+        // If any IDs were dropped, the pass reached its memory limit.
         self.bytes = self.bytes.max(if last.is_some() { bytes_max } else { bytes });
         (self.more, self.behind, self.ids) = (last.is_some(), last, ids.into_iter());
         Ok(())
     }
 }
 
-/// The first ids behind a given one, as many as fit in memory.
+/// The first IDs after a given one, as many as fit in memory.
 struct IdBatch<'a> {
     /// Compares ids in the requested direction.
     merged: &'a MergedAccess,
@@ -116,7 +116,7 @@ struct IdBatch<'a> {
     ids: Vec<Vec<u8>>,
     /// Approximate size.
     bytes: usize,
-    /// Once ids were dropped: the last one kept. All ids up to it are complete.
+    /// The last ID kept, if any were dropped. No ID before it is missing.
     last: Option<Vec<u8>>,
 }
 
@@ -135,7 +135,7 @@ impl IdBatch<'_> {
 
     fn make_room(&mut self) {
         self.sort();
-        // Otherwise most were duplicates.
+        // Drop IDs only if removing duplicates did not free enough memory.
         if self.bytes > self.bytes_max / 2 {
             self.ids.truncate(self.ids.len().div_ceil(2));
             self.bytes = bytes_of(&self.ids);
@@ -152,13 +152,13 @@ impl IdBatch<'_> {
     }
 }
 
-/// Approximate memory of ids, bytes.
+/// The approximate memory of `ids`.
 fn bytes_of(ids: &[Vec<u8>]) -> usize {
     ids.iter().map(|id| id.len() + ID_BYTES).sum()
 }
 
-/// Calls `visit` with every id of an access path, some more than once, until it returns false.
-/// Checks the deadline now and then.
+/// Calls `visit` with every ID of an access path, possibly with duplicates, until it returns false.
+/// Checks the deadline periodically.
 pub(in crate::view) fn each_id(
     run: &QueryRun<'_>,
     access: &PlannedAccess,

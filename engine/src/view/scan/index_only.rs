@@ -9,15 +9,16 @@ use crate::json::Value;
 use crate::kv::prefix_end;
 use crate::view::{QueryError, StateView};
 
-/// Entries with equal leading values that are skipped one by one: a seek costs as much as some of
-/// these.
+/// The maximum number of entries with equal leading values that are skipped one by one. Beyond
+/// that, a seek is cheaper.
 const PASSED_MAX: usize = if cfg!(test) { 2 } else { 32 };
 
 /// An index-only scan.
 pub(super) struct IndexOnlyScan<'a> {
     walk: IndexWalk<'a>,
     decoder: EntryDecoder<'a>,
-    /// Loose index scan: documents that agree in so many leading fields are returned once.
+    /// For a loose index scan: documents that are equal in this many leading fields are returned
+    /// once.
     distinct: Option<usize>,
     /// The leading values of the last entry returned, and how many entries were skipped since, or
     /// since the last seek.

@@ -1,4 +1,4 @@
-//! What a filter and the policies ask beside the search that gives the order.
+//! The conditions of a filter and its policies, other than the search that determines the order.
 
 use super::deadline;
 use crate::body::BodyReader;
@@ -10,7 +10,7 @@ use crate::view::QueryError;
 use crate::view::list::{ListQuery, asks};
 use crate::work::WorkMeter;
 
-/// The other conditions of `query`, if it has any. Every document that matches meets them.
+/// The other conditions of `query`, if it has any. Every match satisfies them.
 pub(super) fn other_conditions(query: &ListQuery) -> Option<Filter> {
     let rank = if query.order.is_by_relevance() { RELEVANCE } else { DISTANCE };
     let mut conditions = Vec::new();
@@ -30,7 +30,7 @@ fn add_without_search(conditions: &[FilterCondition], rank: &str, to: &mut Vec<F
     }
 }
 
-/// Sorts documents out by the other conditions, before their long vectors or texts are parsed.
+/// Filters documents by the other conditions before their large vectors or strings are parsed.
 pub(super) struct EarlyCheck<'a>(Option<(&'a Filter, BodyReader)>);
 
 impl<'a> EarlyCheck<'a> {

@@ -21,19 +21,19 @@ use crate::view::{QueryError, StateView};
 const DOCUMENTS_MIN: u64 = if cfg!(test) { 1_000 } else { 50_000 };
 /// Ranges with fewer bytes are scanned by one thread.
 const BYTES_MIN: f64 = if cfg!(test) { 1.0 } else { 1_048_576.0 };
-/// Threads of one query at most.
+/// The maximum number of threads for one query.
 const THREADS_MAX: usize = 8;
-/// Bytes behind the common prefix that distinguish parts.
+/// The number of bytes after the common prefix that distinguish parts.
 const PLACE_BYTES: usize = 16;
 /// The tolerated difference in size between parts, as a fraction.
 const NEAR: f64 = 0.02;
 
 /// The memory limit of a query, shared by its threads.
 pub(in crate::view) struct MemoryBudget<B> {
-    /// The memory of a state, bytes.
+    /// Measures the memory of a thread's state.
     pub(in crate::view) bytes: B,
     pub(in crate::view) bytes_max: usize,
-    /// The error if it takes more.
+    /// The error message if the limit is exceeded.
     pub(in crate::view) problem: &'static str,
 }
 
@@ -45,7 +45,8 @@ fn cover_memory(lease: &MemoryLease, bytes: usize) -> Result<(), QueryError> {
 /// Reasons why a part ended early.
 enum PartError {
     Error(QueryError),
-    /// Its state exceeds its share: one thread alone may use the whole limit.
+    /// The part exceeded its share of memory. The scan is retried on one thread, which can use the
+    /// whole limit.
     Crowded,
 }
 
@@ -76,7 +77,7 @@ impl QueryRun<'_> {
         };
         let (parts, _helping) = self.view.parts(self.collection, access)?;
         let Some((first, others)) = parts.split_first() else { return alone() };
-        // The first failure stops the other parts, whose early end then means nothing.
+        // The first failure cancels the other parts, and their resulting errors are ignored.
         let (failure, failed) = (Mutex::new(None), AtomicBool::new(false));
         let fail = |found: PartError| {
             failure.lock().get_or_insert(found);
@@ -92,7 +93,7 @@ impl QueryRun<'_> {
             let done = run.each(part, None, MemberReads::Always, |met, value| {
                 let continues = visit(&mut state, met, value)?;
                 crowded = bytes(&state) > bytes_max / parts.len();
-                // Only the query's own thread has a pool, so its part stands for all of them.
+                // Only the query's own thread has a memory pool, so it is charged for all parts.
                 cover_memory(&lease, bytes(&state) * parts.len())?;
                 Ok(continues && !crowded)
             });
@@ -134,18 +135,18 @@ impl QueryRun<'_> {
     }
 }
 
-/// The keys to divide: those with `prefix`, followed by a key within the range.
+/// The keys to divide: `prefix` followed by a key within `range`.
 pub(in crate::view) struct DividedRange<'a> {
     pub(in crate::view) cf: Cf,
     pub(in crate::view) prefix: Vec<u8>,
     pub(in crate::view) range: &'a EntryRange,
-    /// The least byte that follows the prefix.
+    /// The smallest byte that can follow the prefix.
     pub(in crate::view) byte_min: u8,
 }
 
 impl StateView {
-    /// Parts of about equal size, and the threads that help with all but the first; none if that is
-    /// not worth it.
+    /// Splits a scan into parts of about equal size, and reserves threads for all but the first.
+    /// Returns no parts if that is not worthwhile.
     fn parts(
         &self,
         collection: &Collection,
@@ -234,8 +235,8 @@ impl<'a> DividedRange<'a> {
         match access {
             PlannedAccess::Ids(IdRangeScan { bounded: false, ranges, .. }) => {
                 let prefix = keys::collection_prefix(collection);
-                // No id has a smaller byte: a boundary would separate an id from its former
-                // versions.
+                // No ID contains a smaller byte. A boundary with one could separate an ID from its
+                // former versions.
                 Some(Self { cf: DOC, prefix, range: ranges.first()?, byte_min: b' ' })
             }
             PlannedAccess::Index(IndexScan {

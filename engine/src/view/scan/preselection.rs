@@ -1,8 +1,9 @@
-//! Preselection: the few documents that the other conditions of a search leave.
+//! Preselection (pre-filtering): finds the few documents that pass the other conditions of a
+//! search.
 //!
-//! A search meets documents in its own order, and the filter then sorts them out. Where a user owns
-//! a hundred of a million, nearly all would be read in vain. If an index serves such a condition,
-//! its ids are gathered first, and the search passes over all others.
+//! A search yields documents in rank order, and the filter then rejects some. If a user owns a
+//! hundred of a million documents, nearly all reads would be wasted. When an index serves such a
+//! condition, its IDs are gathered first, and the search skips all others.
 
 use parking_lot::Mutex;
 
@@ -13,10 +14,10 @@ use crate::view::QueryError;
 use crate::view::list::ListQuery;
 use crate::view::plan::{ALL, AccessPath};
 
-/// Ids that are gathered in the time that a document takes which is read in vain.
+/// The number of IDs that can be gathered in the time of one wasted document read.
 const IDS_PER_DOCUMENT: f64 = 8.0;
 
-/// Ids in their order. Every document that matches the filter is among them.
+/// Sorted IDs that include every match of the filter.
 pub(super) struct PreselectedIds(Vec<Vec<u8>>);
 
 impl PreselectedIds {
@@ -30,7 +31,7 @@ impl PreselectedIds {
 }
 
 impl RankedRun<'_> {
-    /// The ids that the other conditions leave; `None` where gathering them does not pay.
+    /// The IDs that the other conditions allow, or `None` if gathering them is not worthwhile.
     pub(super) fn preselect(&self) -> Result<Option<PreselectedIds>, QueryError> {
         let Self { view, collection, revision, expired, .. } = *self;
         let Some(others) = self.others else { return Ok(None) };
@@ -60,8 +61,8 @@ impl RankedRun<'_> {
         Ok(Some(PreselectedIds(ids)))
     }
 
-    /// The number of ids up to which gathering them costs less than the documents that a page reads
-    /// in vain without them: of `n` ids, that is `documents / n` for each item.
+    /// The number of IDs up to which gathering costs less than the reads that it saves. With `n`
+    /// IDs, each item of the page would otherwise take `documents / n` reads.
     fn preselected_max(&self) -> Result<usize, QueryError> {
         let documents = self.view.counts(self.collection)?.documents as f64;
         let items = (self.query.offset + self.query.limit + 1).max(CANDIDATES_MIN) as f64;

@@ -1,9 +1,7 @@
-//! Lists whose order comes from a search: the most relevant texts, the nearest places, the most
-//! similar vectors.
+//! Lists that are ranked by a search: by text relevance, geospatial distance or vector similarity.
 //!
-//! A source finds the first documents of the order by its index alone. They are fetched and checked
-//! against the whole filter. If too few match, it is asked again for those behind them, and for
-//! more at once.
+//! A source finds the top-ranked documents from its index. They are fetched and checked against the
+//! whole filter. If too few match, the source is asked for a larger batch of the following ones.
 
 use std::collections::BTreeSet;
 
@@ -26,18 +24,18 @@ use crate::view::list::{CountMode, DocumentPage, ListQuery, QueryCost, fingerpri
 use crate::view::{QueryError, StateView};
 use crate::work::WorkMeter;
 
-/// Documents that are fetched at once.
+/// The maximum number of documents fetched in one batch.
 pub(super) const FETCHED_MAX: usize = 64;
-/// Candidates that a source is asked for first, at least, and how many times more each time after.
+/// The minimum size of the first batch of candidates, and the growth factor of later ones.
 pub(super) const CANDIDATES_MIN: usize = 64;
 const CANDIDATES_FACTOR: usize = 4;
-/// Memory of an id without its text, bytes, about.
+/// The approximate memory overhead of an ID.
 const ID_BYTES: usize = 64;
 
-/// A document's place in an order: the least number first, then by id.
+/// A document's rank and ID, which sort in result order. The lowest rank comes first.
 pub(super) type RankedId = (i64, Vec<u8>);
 
-/// Keeps the first of many.
+/// Keeps the `wanted` best-ranked documents.
 pub(super) struct FirstOnes {
     wanted: usize,
     pub(super) found: BTreeSet<RankedId>,
@@ -48,7 +46,7 @@ impl FirstOnes {
         Self { wanted, found: BTreeSet::new() }
     }
 
-    /// Keeps one if it is among the first so far, and tells whether it is.
+    /// Adds a document if it is among the best so far, and returns whether it is.
     pub(super) fn add(&mut self, rank: i64, id: &[u8]) -> bool {
         let comes_before = |last: &RankedId| (rank, id) < (last.0, &last.1[..]);
         let is_first =
@@ -63,17 +61,18 @@ impl FirstOnes {
     }
 }
 
-/// Finds documents in an order of its own.
+/// Yields documents in rank order.
 pub(super) trait RankedSource {
-    /// The first `wanted` documents behind a place in the order. Fewer: there are no others.
+    /// The first `wanted` documents after the position `behind`. Returns fewer only if there are no
+    /// more.
     fn best(&self, behind: Option<&RankedId>, wanted: usize) -> Result<Vec<RankedId>, QueryError>;
 
-    /// What the numbers of the order depend on, for the cursor.
+    /// The statistics that ranks depend on, to be stored in the cursor.
     fn basis(&self) -> Vec<u64> {
         Vec::new()
     }
 
-    /// What a document with this number shows of it.
+    /// The member that reports `rank` in a result.
     fn shown(&self, rank: i64) -> (&'static str, Value);
 
     /// Whether every document that it finds matches the whole filter.
@@ -81,8 +80,8 @@ pub(super) trait RankedSource {
         false
     }
 
-    /// Whether this is the place of a document that was found there: one with several values has
-    /// several entries, and counts by the best.
+    /// Whether `rank` is the document's best. A document with several values has several entries,
+    /// and only the best one counts.
     fn is_place_of(&self, _document: &Value, _rank: i64) -> bool {
         true
     }
@@ -96,13 +95,13 @@ pub(super) struct RankedRun<'a> {
     pub(super) query: &'a ListQuery,
     pub(super) revision: u64,
     pub(super) expired: DeadlineCheck<'a>,
-    /// The conditions beside the search.
+    /// The conditions other than the search.
     pub(super) others: Option<&'a Filter>,
     /// The only documents that may match, if they are few.
     pub(super) preselected: Option<&'a PreselectedIds>,
 }
 
-/// What a cursor has kept: the last place, and what the order depends on.
+/// The contents of a cursor: the last position, and the statistics that ranks depend on.
 pub(super) struct RankedStart {
     pub(super) basis: Vec<u64>,
     behind: RankedId,
@@ -117,7 +116,7 @@ impl RankedStart {
     }
 }
 
-/// Candidates for which a query has memory.
+/// The number of candidates that fit in a query's memory.
 pub(super) fn candidates_max(view: &StateView) -> usize {
     (view.limits.query_bytes_max / 2 / (ID_BYTES_MAX + ID_BYTES)).max(CANDIDATES_MIN)
 }
@@ -140,7 +139,7 @@ impl StateView {
         let now =
             RankedRun { view: self, collection, query, revision, expired, others, preselected };
         if query.order.is_by_relevance() && now.lacks_words() {
-            // Without a word to go by, all are alike.
+            // Without search terms, all documents have the same rank.
             let by_id = ListQuery { order: SortOrder::default(), ..query.clone() };
             return self.run(collection, &by_id, expired);
         }
@@ -176,7 +175,7 @@ impl StateView {
 }
 
 impl RankedRun<'_> {
-    /// Whether the other conditions leave this document, as far as that is known.
+    /// False if preselection has excluded this document.
     pub(super) fn may_match(&self, id: &[u8]) -> bool {
         self.preselected.is_none_or(|ids| ids.contains(id))
     }
@@ -190,7 +189,7 @@ impl RankedRun<'_> {
         let mut skip = if behind.is_some() { 0 } else { query.offset };
         let covers_filter = source.covers_filter();
         let mut page = RankedPage::new(self, covers_filter);
-        // Where all match, the first page needs no more than it shows.
+        // If every candidate matches, the first page needs no extra ones.
         let least = if covers_filter && behind.is_none() { 1 } else { CANDIDATES_MIN };
         // A deep page is reached in several steps.
         let mut wanted = (skip + query.limit + 1).clamp(least, candidates_max(view));
@@ -219,14 +218,14 @@ impl RankedRun<'_> {
     }
 }
 
-/// A document with one member more.
+/// Appends a member to a document.
 fn with_member(document: &[u8], (name, value): (&str, Value)) -> Bytes {
     let fields = document.strip_suffix(b"}").unwrap_or(document);
     let member = format!(",\"{name}\":{value}}}");
     [fields, member.as_bytes()].concat().into()
 }
 
-/// A page while it is filled.
+/// A page that is being filled.
 struct RankedPage<'a> {
     run: &'a RankedRun<'a>,
     /// What documents are checked against.
@@ -236,9 +235,9 @@ struct RankedPage<'a> {
     reader: BodyReader,
     items: Vec<Bytes>,
     bytes: usize,
-    /// The place of the last item.
+    /// The position of the last item.
     last: Option<(i64, String)>,
-    /// The same, once a further document matches.
+    /// The same position, set once a further document matches.
     next: Option<(i64, String)>,
     cost: QueryCost,
 }
@@ -260,7 +259,8 @@ impl<'a> RankedPage<'a> {
         }
     }
 
-    /// Adds those of some documents that match, after `skip` of them; false once the page is full.
+    /// Adds the matching `candidates`, after skipping `skip` matches. Returns false once the page
+    /// is full.
     fn add(
         &mut self,
         source: &dyn RankedSource,

@@ -26,22 +26,22 @@ use crate::order::RELEVANCE;
 use crate::view::cursor;
 use crate::view::{QueryError, StateView};
 
-/// Words by which documents are ranked, at most: the first ones.
+/// The maximum number of words that affect ranking. Later ones are ignored.
 const RANKED_WORDS_MAX: usize = 16;
-/// Entries that are passed one by one before the next id is looked up.
+/// The number of entries that are skipped one by one before seeking to the next ID.
 const STEPS_MAX: usize = 32;
 /// Documents between two checks of the deadline.
 const DOCUMENTS_PER_CHECK: usize = 4_096;
 
-/// What relevance goes by for callers under policies. The true numbers would tell them how many
-/// documents they cannot read, and which words these have.
+/// Fixed statistics for callers under policies. The true ones would reveal how many documents they
+/// cannot read, and which words those contain.
 const SCALE_UNDER_POLICIES: RelevanceScale = RelevanceScale { documents: 1_000, entries: 100_000 };
 const FOUND_UNDER_POLICIES: u64 = 10;
 
-/// A document, and what a word says about it.
+/// A document ID, and the weight of a word in that document.
 type WeightedId = (Vec<u8>, WordWeight);
 
-/// The words of a search, as an index has them.
+/// A ranked search in a text index.
 struct SearchRun<'a> {
     view: &'a StateView,
     collection: &'a Collection,
@@ -56,17 +56,17 @@ struct SearchRun<'a> {
     preselected: Option<&'a PreselectedIds>,
 }
 
-/// A word, in all forms that count.
+/// A search word, with the key ranges of all its terms.
 struct SearchWord {
     ranges: Vec<EntryRange>,
-    /// Every document has it that the search finds.
+    /// Whether every match must contain it.
     is_required: bool,
-    /// Entries that it has.
+    /// The number of its index entries.
     found: u64,
 }
 
 impl<'a> RankedRun<'a> {
-    /// Whether the search has no word that speaks for a document.
+    /// Whether the search has no word that contributes to a score.
     pub(super) fn lacks_words(&self) -> bool {
         self.ranked_words().is_some_and(|(_, words)| words.is_empty())
     }
@@ -178,13 +178,13 @@ impl SearchRun<'_> {
         Ok(())
     }
 
-    /// Takes all words for equally rare.
+    /// Treats all words as equally rare.
     fn assume(&mut self) {
         self.scale = SCALE_UNDER_POLICIES;
         self.words.iter_mut().for_each(|word| word.found = FOUND_UNDER_POLICIES);
     }
 
-    /// Takes up what a cursor kept.
+    /// Restores the statistics from a cursor.
     fn resume(&mut self, basis: &[u64]) -> Option<()> {
         let [documents, entries, found @ ..] = basis else { return None };
         self.scale = RelevanceScale { documents: *documents, entries: *entries };
@@ -237,7 +237,7 @@ impl SearchRun<'_> {
         let (mut met, mut id) = (0, Vec::new());
         let mut preselected = self.preselected.map(PreselectedIds::as_slice);
         loop {
-            // The next document that may have all words that it must have.
+            // The next document that may contain all required words.
             let required = || words.iter().filter(|walk| walk.word.is_required);
             let next = match has_required {
                 true if required().any(|walk| walk.is_done) => None,
@@ -283,16 +283,16 @@ struct WordWalk<'a> {
     run: &'a SearchRun<'a>,
     word: &'a SearchWord,
     entries: WordEntries<'a>,
-    /// The current document, and what the word says about it.
+    /// The current document, and the word's weight in it.
     id: Vec<u8>,
     weight: WordWeight,
     is_done: bool,
 }
 
 enum WordEntries<'a> {
-    /// Those of one term.
+    /// The entries of a single term.
     One(Box<IndexWalk<'a>>),
-    /// Those of several terms, sorted; as many as there is memory for.
+    /// The entries of several terms, sorted in batches that fit in memory.
     Sorted { ids: std::vec::IntoIter<WeightedId>, behind: Option<Vec<u8>>, more: bool },
 }
 
@@ -310,7 +310,7 @@ impl<'a> WordWalk<'a> {
         !self.is_done && *self.id == *id
     }
 
-    /// Goes on to the next document.
+    /// Advances to the next document.
     fn advance(&mut self) -> Result<(), QueryError> {
         match &mut self.entries {
             WordEntries::One(walk) => {
@@ -338,7 +338,7 @@ impl<'a> WordWalk<'a> {
         Ok(())
     }
 
-    /// Goes on to the first document that is not before `id`.
+    /// Advances to the first document at or after `id`.
     fn pass_to(&mut self, id: &[u8]) -> Result<(), QueryError> {
         for _ in 0..STEPS_MAX {
             if self.is_done || *self.id >= *id {
@@ -366,7 +366,8 @@ impl<'a> SearchRun<'a> {
         IndexWalk::new(view, collection.id, index, revision, ranges.to_vec(), false).until(expired)
     }
 
-    /// The first documents behind an id that have one of several terms, and whether there are more.
+    /// The first documents after the ID `behind` that have any of several terms, and whether there
+    /// are more.
     fn sorted(
         &'a self,
         ranges: &[EntryRange],

@@ -23,7 +23,7 @@ use crate::work::WorkMeter;
 /// Documents, and bytes of them, between two checks of the deadline.
 const STEPS_PER_CHECK: u64 = 256;
 const BYTES_PER_CHECK: usize = 1 << 20;
-/// Initial capacity of a page, items.
+/// The maximum initial capacity of a page, in items.
 const ITEMS_EXPECTED_MAX: usize = 128;
 
 /// A running query.
@@ -70,12 +70,12 @@ impl<'a> QueryRun<'a> {
     }
 }
 
-/// Whether members are read of documents that need no check against the filter.
+/// When to parse the members of a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::view) enum MemberReads {
-    /// Yes.
+    /// For every document.
     Always,
-    /// Only the filter needs them.
+    /// Only if the filter must be checked.
     ForTheFilter,
 }
 
@@ -133,8 +133,8 @@ impl QueryRun<'_> {
             Ok(true)
         });
         met.map_err(|error| match error {
-            // Half as many items fit, and the one behind them, which shows that there are more, was
-            // read too.
+            // Suggest half as many items, which leaves time for the extra one that shows whether
+            // more follow.
             QueryError::OutOfTime { .. } if !counting => {
                 QueryError::OutOfTime { page_items: items.len() / 2 }
             }
@@ -153,7 +153,7 @@ impl QueryRun<'_> {
         self.query.count == CountMode::Exact && !self.count_is_kept() && self.counter.is_none()
     }
 
-    /// The number of documents at the latest revision is a maintained statistic.
+    /// Whether the count is the collection's maintained document count.
     pub(in crate::view) fn count_is_kept(&self) -> bool {
         let matches_all = self.query.filter.as_ref().is_none_or(|all| all.conditions.is_empty());
         matches_all && self.revision == self.view.revision()
@@ -184,14 +184,14 @@ impl QueryRun<'_> {
         Ok(order.map_err(unsortable)?.is_gt())
     }
 
-    /// Other orders keep the best `offset + limit` rows behind the cursor in a heap: memory is
-    /// bounded by the page. If rows are skipped, only sort keys are kept, and the few documents of
-    /// the page are fetched again. If an index provides a prefix of the order, the scan ends after
-    /// the ties of the page's last row.
+    /// Pages of an unordered access path. A heap keeps the best `offset + limit` rows after the
+    /// cursor, so memory is bounded by the page. With an offset, only sort keys are kept, and the
+    /// page's documents are fetched again. If an index provides a prefix of the order, the scan
+    /// ends after the ties of the page's last row.
     pub(in crate::view) fn sorted(&self, access: &PlannedAccess) -> Result<ListResult, QueryError> {
         let (skip, order, limits) = (self.skip(), &self.query.order, &self.view.limits);
-        // If none are skipped, the page ends once its rows take this much: gathered ids take at
-        // most half of the query's memory, so there is always room.
+        // Without an offset, the page ends once its rows reach this size. Gathered IDs take at most
+        // half of the query's memory, so the rows always fit.
         let enough_bytes = if skip == 0 {
             self.page_bytes_max().min(limits.query_bytes_max / 4)
         } else {
@@ -227,8 +227,8 @@ impl QueryRun<'_> {
                 return Ok(is_tied);
             }
             let key = order.key(value).map_err(unsortable)?;
-            // A copy: documents that were fetched together share a buffer, and one of them would
-            // keep it alive.
+            // Copy the body, because documents fetched together share a buffer that it would keep
+            // alive.
             let body = (skip == 0).then(|| Bytes::copy_from_slice(&met.body));
             best.add(CandidateRow { key, id: met.id.to_owned(), body });
             Ok(true)
@@ -274,8 +274,8 @@ impl QueryRun<'_> {
         Ok(found.ok_or_else(lost)?.body)
     }
 
-    /// Visits documents as [`QueryRun::each`] does, by one access path. Also ends after `vain_max`
-    /// documents without a match, and then returns the position.
+    /// Visits documents as [`QueryRun::each`] does, through one access path. It also stops after
+    /// `vain_max` non-matching documents, and then returns the position.
     pub(in crate::view) fn each_by(
         &self,
         access: &PlannedAccess,
@@ -347,9 +347,8 @@ impl QueryRun<'_> {
         if self.start.is_some() { 0 } else { self.query.offset }
     }
 
-    /// The returned form of a document. Documents that were fetched together share a buffer;
-    /// `alone`: this one is copied, because others were filtered out and it would keep their memory
-    /// alive.
+    /// The document as it is returned. Documents fetched together share a buffer. `alone` copies
+    /// this one, so that it does not keep the memory of filtered-out documents alive.
     fn project(&self, met: &SourceDocument<'_>, value: &Value, alone: bool) -> Bytes {
         match &self.query.select {
             Some(select) => select.apply(value).to_bytes().into(),

@@ -33,18 +33,18 @@ pub(in crate::view) struct SourceDocument<'a> {
     /// 0 for index-only scans.
     pub(in crate::view) revision: u64,
     pub(super) body: DocumentBody<'a>,
-    /// Memory of gathered ids, bytes, about.
+    /// The approximate memory of the gathered IDs.
     pub(in crate::view) ids_bytes: usize,
 }
 
 /// The content of a document.
 #[derive(Clone, Copy)]
 pub(super) enum DocumentBody<'a> {
-    /// JSON in the memory of a scan.
+    /// JSON borrowed from a scan.
     Lent(&'a [u8]),
-    /// JSON in memory of its own.
+    /// JSON in a reference-counted buffer.
     Own(&'a Bytes),
-    /// Of an index-only scan: the indexed fields.
+    /// The indexed fields, in an index-only scan.
     Fields(&'a Value),
 }
 
@@ -154,7 +154,7 @@ impl<'a> DocumentScan<'a> {
         Self { view, collection, revision, expired, reverse: by_id.reverse, ranges, running: None }
     }
 
-    /// The next one.
+    /// The next document.
     pub(super) fn next(&mut self) -> Result<Option<BorrowedDocument<'_>>, QueryError> {
         loop {
             match &mut self.running {
@@ -190,7 +190,7 @@ pub(super) struct DocumentFetch<'a> {
     met: usize,
 }
 
-/// Documents of a batch, at most: a larger batch saves nothing more.
+/// The maximum number of documents in a batch. Larger batches are no faster.
 const FETCHED_MAX: usize = 64;
 /// Documents of the first batch, whose sizes are not known yet.
 const FIRST_FETCHED_MAX: usize = 8;
@@ -249,15 +249,15 @@ impl<'a> DocumentFetch<'a> {
 
 /// Sources of ids.
 enum IdSource<'a> {
-    /// An index scan, each entry of which has a document of its own.
+    /// An index scan with one entry per document.
     Walked(Box<IndexWalk<'a>>),
     Gathered(Box<GatheredIds<'a>>),
-    /// Ids in the filter: such documents may not exist.
+    /// IDs listed in the filter, whose documents may not exist.
     Named(std::vec::IntoIter<&'a [u8]>),
 }
 
 impl IdSource<'_> {
-    /// Memory of gathered ids, bytes, about.
+    /// The approximate memory of the gathered IDs.
     fn bytes(&self) -> usize {
         match self {
             IdSource::Gathered(gathered) => gathered.bytes,

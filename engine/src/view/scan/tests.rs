@@ -1,4 +1,4 @@
-//! All ways to scan find the same documents.
+//! Tests that all kinds of scans find the same documents.
 
 use crate::view::tests::*;
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::json::Value;
 use crate::order::SortOrder;
 
-/// Memory of a row without sort key, id and document, bytes, about.
+/// The approximate memory of a row without its sort key, ID and document.
 const ROW_BYTES: usize = 128;
 
 /// A candidate for the page.
@@ -16,7 +16,7 @@ pub(super) struct CandidateRow {
     /// The sort key.
     pub(super) key: Vec<Value>,
     pub(super) id: String,
-    /// `None`: fetched again if it is shown.
+    /// `None` if the document is fetched again when it is returned.
     pub(super) body: Option<Bytes>,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct TopK<'a> {
     order: &'a SortOrder,
     /// The number of rows to keep.
     rows_max: usize,
-    /// The memory after which fewer rows are enough.
+    /// Rows beyond this total size are not kept.
     enough_bytes: usize,
     heap: BinaryHeap<RankedRow<'a>>,
     /// Approximate size of all rows.
@@ -58,7 +58,7 @@ impl<'a> TopK<'a> {
         }
     }
 
-    /// The last row, once there are enough: later ones are not needed.
+    /// The last row, if the heap is full. Rows that sort after it are not needed.
     pub(super) fn last_of_enough(&self) -> Option<&CandidateRow> {
         let are_enough = self.heap.len() >= self.rows_max || self.bytes > self.enough_bytes;
         self.heap.peek().filter(|_| are_enough).map(|last| &last.row)

@@ -91,7 +91,8 @@ struct PostingSegment {
     list: PostingList,
     /// The encoded terms, in order.
     terms: Vec<Vec<u8>>,
-    /// The entries behind the postings, sorted by position. Empty if the range is a single term.
+    /// The index entries that make up the postings, sorted by position. Empty if the range is a
+    /// single term.
     entries: Vec<TermEntry>,
 }
 

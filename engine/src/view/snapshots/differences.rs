@@ -1,4 +1,4 @@
-//! In what the documents of a collection differ between two revisions.
+//! Compares the documents of a collection at two revisions.
 
 use std::cmp::Ordering;
 
@@ -11,26 +11,26 @@ use crate::view::history::as_of::{BorrowedDocument, DocumentsAt};
 use crate::view::scan::deadline::DeadlineCheck;
 use crate::view::{QueryError, StateView};
 
-/// Documents that are compared between two looks at the time.
+/// The number of documents compared between two checks of the deadline.
 const COMPARED_PER_CHECK: u64 = 1_024;
 
 /// A collection as it was at a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PastCollection {
-    /// The collection's id; 0: there was none, and it has no documents.
+    /// The collection's ID, or 0 if it did not exist and so has no documents.
     pub id: u32,
     /// A revision at which it can be read.
     pub revision: u64,
 }
 
-/// What became of a document.
+/// How a document changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DifferenceKind {
-    /// It was not there before.
+    /// It did not exist before.
     Added,
-    /// Its fields are others.
+    /// Its fields differ.
     Changed,
-    /// It is there no more.
+    /// It no longer exists.
     Deleted,
 }
 
@@ -39,24 +39,24 @@ pub enum DifferenceKind {
 pub struct DocumentDifference {
     /// The document's id.
     pub id: String,
-    /// What became of it.
+    /// How it changed.
     pub kind: DifferenceKind,
 }
 
 /// Some of the documents that differ, and how many there are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DifferencePage {
-    /// By id.
+    /// The differences, sorted by ID.
     pub items: Vec<DocumentDifference>,
-    /// Whether there are more behind them.
+    /// Whether more differences follow.
     pub more: bool,
-    /// All that were added, changed and deleted behind the id that was asked for.
+    /// The total numbers of added, changed and deleted documents after the requested ID.
     pub counts: [u64; 3],
 }
 
 impl StateView {
-    /// The documents behind `after` in which a collection differs between two revisions: up to
-    /// `limit` of them, and how many there are.
+    /// Up to `limit` documents after the ID `after` that differ between two revisions, and their
+    /// total number.
     ///
     /// # Errors
     /// When it takes too long, or the storage fails.
@@ -80,7 +80,7 @@ impl StateView {
     }
 }
 
-/// One of the two revisions, and the document that it has come to.
+/// One of the two revisions, and its current document.
 struct WalkSide<'v> {
     documents: DocumentsAt<'v>,
     is_there: bool,
@@ -112,7 +112,7 @@ impl<'v> WalkSide<'v> {
 pub(super) struct DifferenceWalk<'v> {
     before: WalkSide<'v>,
     now: WalkSide<'v>,
-    /// Both sides are versions of one collection: equal revisions are the same version.
+    /// Whether both sides are the same collection, in which equal revisions mean the same version.
     is_one: bool,
     has_begun: bool,
     compared: u64,
@@ -137,7 +137,7 @@ impl<'v> DifferenceWalk<'v> {
         }
     }
 
-    /// The next one.
+    /// The next difference.
     pub(super) fn next(&mut self) -> Result<Option<DocumentDifference>, QueryError> {
         if !std::mem::replace(&mut self.has_begun, true) {
             self.before.advance()?;
@@ -195,7 +195,7 @@ fn difference(
     Ok(DocumentDifference { id, kind })
 }
 
-/// Whether two versions have the same fields, whenever they were written.
+/// Whether two versions have the same fields, regardless of when they were written.
 fn has_same_fields(a: &[u8], b: &[u8]) -> Result<bool, QueryError> {
     if let (Some(head_a), Some(head_b)) = (BodyHeader::of(a), BodyHeader::of(b)) {
         return Ok(a[head_a.end..] == b[head_b.end..]);

@@ -1,5 +1,5 @@
-//! Reading snapshots: what they are and keep, in what they differ from what is there, and the steps
-//! of a restore.
+//! Reads named snapshots: their retained data, their differences from the current state, and the
+//! steps of a restore.
 
 mod differences;
 mod obstacles;
@@ -59,8 +59,8 @@ impl StateView {
         Ok(document.map(|document| NamedSnapshot::decode(&document.body)).transpose()?)
     }
 
-    /// Bytes that are kept for a snapshot and go once it and those before it are deleted, as far as
-    /// this node has looked.
+    /// The bytes retained for a snapshot, which are freed once it and all earlier ones are deleted.
+    /// Counts only what this node's garbage collection has seen so far.
     ///
     /// # Errors
     /// When the storage fails.
@@ -87,8 +87,8 @@ impl StateView {
         Ok(bytes)
     }
 
-    /// The revisions below the watermark at which a collection can be read, because snapshots stand
-    /// for them. Its documents were others there.
+    /// The revisions below the watermark at which a collection can still be read, because snapshots
+    /// pin them. Its documents have changed since.
     ///
     /// # Errors
     /// When the storage fails.
@@ -96,8 +96,8 @@ impl StateView {
         Ok(self.pins()?.of(collection.id))
     }
 
-    /// The collection that had this name at `revision`: the one that has it now, or a dropped one
-    /// of which a snapshot has this revision.
+    /// The collection that had this name at `revision`: the current one, or a dropped one that a
+    /// snapshot pins at this revision.
     pub fn collection_at(&self, name: &str, revision: u64) -> Option<Arc<Collection>> {
         let current = self.collection(name);
         if revision >= self.revision() {
@@ -171,8 +171,8 @@ impl StateView {
         Ok(None)
     }
 
-    /// The oldest snapshot that the cluster made by itself, if they keep more than they may, or
-    /// `has_no_room` says that the disk is about to be full.
+    /// The oldest automatic snapshot, if those retain more than their limit or `has_no_room`
+    /// reports that the disk is nearly full.
     ///
     /// # Errors
     /// When the storage fails.
@@ -190,7 +190,7 @@ impl StateView {
         Ok(removable.into_iter().next().map(|oldest| oldest.name))
     }
 
-    /// The restores that are under way, or ended within a day.
+    /// The restores that are running or ended within the last day.
     fn restore_jobs(&self) -> Result<Vec<RestoreJob>, QueryError> {
         let Some(collection) = self.system_collection(RESTORES.name) else { return Ok(Vec::new()) };
         let all = keys::ids_behind(None);
@@ -212,7 +212,7 @@ impl StateView {
         Ok(document.map(|document| RestoreJob::decode(&document.body)).transpose()?)
     }
 
-    /// The restore that is under way.
+    /// The running restore.
     ///
     /// # Errors
     /// When the storage fails.

@@ -1,5 +1,5 @@
-//! What stands against a restore. Documents that come back must fit the schema, the indexes and the
-//! references that are in force now, and no document may refer to one that goes.
+//! Finds the problems that prevent a restore. Restored documents must satisfy the current schema,
+//! indexes and references, and no document may refer to one that the restore deletes.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use crate::snapshots::{RestoreJob, obstacle_message};
 use crate::state::{INDEX, keys};
 use crate::view::{QueryError, StateView};
 
-/// Problems that are named; all are counted.
+/// The maximum number of problems that are described. All are counted.
 const NAMED_MAX: usize = 20;
-/// Values of a unique index that are compared: 16 bytes each.
+/// The maximum number of unique index values that are compared. Each takes 16 bytes.
 const UNIQUE_VALUES_MAX: usize = 4_000_000;
 
-/// Looks for what cannot come back; some of it, and how much there is.
+/// Returns the first problems that prevent `job`, and their total number.
 pub(super) fn find(
     view: &StateView,
     job: &RestoreJob,
@@ -54,7 +54,8 @@ impl ObstacleSearch<'_> {
         }
     }
 
-    /// What comes back into a collection; `None` if the restore drops it, or leaves it alone.
+    /// The source that a collection is restored from, or `None` if the restore drops it or does not
+    /// touch it.
     fn source_of(&self, collection: u32) -> Option<PastCollection> {
         let target = self.job.collections.iter().find(|target| target.id == collection)?;
         let restore = self.view.catalog.by_id(collection)?.restore().filter(|_| !target.goes)?;
@@ -65,7 +66,7 @@ impl ObstacleSearch<'_> {
         self.job.collections.iter().any(|target| target.id == collection && target.goes)
     }
 
-    /// A collection that the restore drops: no other may refer to it.
+    /// Checks that no other collection refers to one that the restore drops.
     fn dropped(&mut self, collection: &Collection) {
         let view = self.view;
         let referrers = view.catalog.referrers(collection.id).iter();
@@ -89,7 +90,7 @@ impl ObstacleSearch<'_> {
         source: PastCollection,
     ) -> Result<(), QueryError> {
         let view = self.view;
-        // Also where no document refers to one yet: later ones could not.
+        // Check this even if no document uses the reference yet, because later ones could not.
         for index in view.catalog.indexes(collection.id) {
             let Some(reference) = index.reference() else { continue };
             if self.place_at_end(reference.collection_id).is_none() {
@@ -103,12 +104,13 @@ impl ObstacleSearch<'_> {
         }
         let indexes = view.catalog.indexes(collection.id).iter();
         for index in indexes.filter(|index| index.is_kept() && index.definition.unique) {
-            // One that was whole then had no equal values.
+            // An index that was complete at that revision had no duplicates.
             if index.is_building() || index.definition.ready_revision > source.revision {
                 self.unique(index, name, source)?;
             }
         }
-        // What a dropped one refers to may have gone since, also where its documents are the same.
+        // The targets of a dropped collection's references may have been deleted since, so check
+        // unchanged documents too.
         let is_dropped = collection.dropped().is_some();
         if is_dropped
             && view.catalog.indexes(collection.id).iter().any(|of| of.reference().is_some())
@@ -139,7 +141,7 @@ impl ObstacleSearch<'_> {
         Ok(())
     }
 
-    /// Whether two documents that come back have the same values in a unique index.
+    /// Checks that no two restored documents have the same values in a unique index.
     fn unique(
         &mut self,
         index: &Arc<CompiledIndex>,
@@ -170,7 +172,7 @@ impl ObstacleSearch<'_> {
         Ok(())
     }
 
-    /// Whether a document that comes back fits the schema and the indexes.
+    /// Checks that a restored document satisfies the schema and the indexes.
     fn document(
         &mut self,
         collection: u32,
@@ -199,7 +201,7 @@ impl ObstacleSearch<'_> {
         Ok(())
     }
 
-    /// Whether what a document refers to that comes back is there at the end.
+    /// Checks that the targets of a restored document's references will exist after the restore.
     fn references(
         &mut self,
         collection: u32,
@@ -231,7 +233,7 @@ impl ObstacleSearch<'_> {
         Ok(())
     }
 
-    /// What a collection holds once the restore is done; `None` if it is not there then.
+    /// The contents of a collection after the restore, or `None` if it will not exist.
     fn place_at_end(&self, collection: u32) -> Option<PastCollection> {
         if let Some(source) = self.source_of(collection) {
             return Some(source);
@@ -241,13 +243,13 @@ impl ObstacleSearch<'_> {
         stays.then(|| PastCollection { id: collection, revision: self.view.revision() })
     }
 
-    /// Whether a document is there once the restore is done.
+    /// Whether a document will exist after the restore.
     fn will_exist(&self, collection: u32, id: &str) -> Result<bool, QueryError> {
         let Some(place) = self.place_at_end(collection) else { return Ok(false) };
         Ok(self.view.document_at(place.id, id.as_bytes(), place.revision)?.is_some())
     }
 
-    /// A document that goes: none that stays may refer to it.
+    /// Checks that no remaining document refers to one that the restore deletes.
     fn referrers(&mut self, collection: u32, name: &str, id: &str) -> Result<(), QueryError> {
         let view = self.view;
         for (referrer, index) in view.catalog.referrers(collection) {
@@ -255,11 +257,11 @@ impl ObstacleSearch<'_> {
                 continue;
             }
             let key = index.referrers_key(*referrer, id);
-            // Ids hold no such byte, and no values are the beginning of others.
+            // No ID contains 0xff, and no encoded value is a prefix of another.
             let mut scan = view.snapshot.scan(INDEX, &key, &[&*key, &[u8::MAX]].concat(), false);
             while let Some((entry, _)) = scan.next()? {
                 let by = entry.get(key.len()..).unwrap_or_default();
-                // One that comes back itself refers to what it referred to then.
+                // If the referring document is restored too, its restored version decides.
                 let refers = match self.source_of(*referrer) {
                     None => true,
                     Some(source) => match view.document_at(source.id, by, source.revision)? {
@@ -283,7 +285,7 @@ impl ObstacleSearch<'_> {
     }
 }
 
-/// What an index reads of a document.
+/// Parses the members of a document that `index` needs.
 fn read(index: &CompiledIndex, body: &[u8]) -> Result<Value, Error> {
     body::read(body, &index.members).map_err(|e| Error::malformed("a document", e))
 }

@@ -8,21 +8,21 @@ use super::obstacles;
 use crate::snapshots::{RestoreJob, RestoreState};
 use crate::view::{QueryError, StateView};
 
-/// Bytes of documents in one step, about.
+/// The approximate size of the documents in one step.
 const STEP_BYTES_MAX: usize = 1 << 20;
 
 /// What a restore has to do next.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RestoreWork {
-    /// To write what differs in a stretch of ids.
+    /// Write the differences in a range of IDs.
     Step(RestoreStep),
-    /// To end.
+    /// Finish the restore.
     End(EndRestore),
 }
 
 impl StateView {
-    /// What `job` has to do next; up to `documents_max` documents are written at a time. Before the
-    /// first step this looks for what cannot come back.
+    /// The next step of `job`, which writes up to `documents_max` documents. Before the first step,
+    /// this checks for problems that prevent the restore.
     ///
     /// # Errors
     /// When the storage fails.
@@ -31,7 +31,8 @@ impl StateView {
         job: &RestoreJob,
         documents_max: usize,
     ) -> Result<RestoreWork, QueryError> {
-        // Another collection has the snapshot's columns, whatever its source has become since.
+        // A restore into another collection uses the snapshot's columns, even if the source's have
+        // changed since.
         let mut view: Option<Self> = None;
         for target in &job.collections {
             let restore = self.catalog.by_id(target.id).and_then(|marked| marked.restore());
@@ -69,7 +70,7 @@ impl StateView {
             return Ok(RestoreWork::Step(step));
         };
         let source = PastCollection { id: restore.source_id, revision: restore.source_revision };
-        // What the steps so far have left, which no other reader sees.
+        // The state after the steps so far, which no other reader sees.
         let now = PastCollection { id: target.id, revision: self.revision() };
         let after = Some(&*job.after).filter(|after| !after.is_empty());
         let (mut walk, mut bytes) = (DifferenceWalk::new(self, now, source, after, &|| false), 0);

@@ -1,4 +1,4 @@
-//! What snapshots keep, whatever is collected around them.
+//! Tests that garbage collection preserves what snapshots need.
 
 use crate::kv::Cf;
 use crate::prepare::SystemWrite;
@@ -39,8 +39,8 @@ fn forget(leader: &mut TestLeader, name: &str) {
     leader.submit(&SystemWrite::new().delete(&SNAPSHOTS, name).unwrap().command(None));
 }
 
-/// Kept by `garbage_collection::trim`: each node collects when it likes, and all of them can read
-/// every snapshot; once the last is gone nothing is left of it.
+/// Every node can read every snapshot, whenever it collects garbage (`garbage_collection::trim`).
+/// Nothing remains once the last snapshot is deleted.
 #[test]
 fn snapshots_can_be_read_whatever_each_node_collects() {
     let mut compared = 0;
@@ -102,7 +102,7 @@ fn snapshots_can_be_read_whatever_each_node_collects() {
     assert!(compared > at_least(40), "{compared} snapshots");
 }
 
-/// Versions after a snapshot go as usual, and so does a revision that no snapshot stands for.
+/// Versions after a snapshot are collected as usual, as are revisions that no snapshot pins.
 #[test]
 fn snapshot_keeps_one_version_of_each_document() {
     let mut leader = TestLeader::new();
@@ -134,7 +134,7 @@ fn differences_are_counted_and_paged() {
     leader.submit(&put("c", "a", r#"{"n":2}"#));
     leader.submit(&delete("c", "b"));
     leader.submit(&put("c", "d", "{}"));
-    // Written again as it was.
+    // Change the document and change it back.
     leader.submit(&put("c", "c", r#"{"n":2}"#));
     leader.submit(&put("c", "c", r#"{"n":1}"#));
     let view = leader.node.view();
@@ -148,7 +148,7 @@ fn differences_are_counted_and_paged() {
     assert_eq!(page(Some("b"), 2), (vec!["Added d".into()], false, [1, 0, 0]));
 }
 
-/// A dropped collection is there for whoever asks for a revision at which it was.
+/// A dropped collection can be read at a revision at which it existed.
 #[test]
 fn dropped_collection_is_found_by_revision() {
     let mut leader = TestLeader::new();
@@ -169,7 +169,7 @@ fn dropped_collection_is_found_by_revision() {
     assert_eq!(records(&leader.node, crate::state::DOC), 0);
 }
 
-/// Each large write asks for them, and one can have a mebibyte of settings.
+/// Every large write reads the snapshots, and one can have 1 MiB of settings.
 #[test]
 fn snapshots_are_read_again_only_when_they_have_changed() {
     let summaries = |leader: &TestLeader| leader.node.view().snapshot_summaries().unwrap();
@@ -184,7 +184,7 @@ fn snapshots_are_read_again_only_when_they_have_changed() {
     assert_eq!(summaries(&leader)[0].name, "t");
 }
 
-/// A collection that has come back was gone for a time, in which another one had its name.
+/// While a restored collection was dropped, another one had its name.
 #[test]
 fn former_collection_is_found_where_another_one_has_come_back() {
     let mut leader = TestLeader::new();

@@ -1,4 +1,4 @@
-//! Caches never change an answer: a view shows its snapshot.
+//! Tests that caches never change what a view returns.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::limits::Limits;
 use crate::packed_keys::PackedKeys;
 
-/// Small enough that documents are driven out all the time, large enough for all, and none.
+/// Cache sizes: one that evicts constantly, one that holds everything, and no cache.
 const BOUNDS: [usize; 3] = [1_500, 1 << 20, 0];
 
 #[track_caller]

@@ -1,10 +1,10 @@
-//! Cursors belong to one query of one caller, and to one life of the cluster.
+//! Tests that a cursor is bound to one query, one caller and one cluster epoch.
 
 use super::*;
 use crate::kv::WriteBatch;
 use prost::Message;
 
-/// Five documents, and the cursor behind the first one.
+/// Five documents, and the cursor after the first.
 fn start(query: &ListQuery) -> (TestLeader, String) {
     let mut leader = TestLeader::new();
     leader.submit(&create("d"));
@@ -15,7 +15,7 @@ fn start(query: &ListQuery) -> (TestLeader, String) {
     (leader, cursor)
 }
 
-/// Kept by the fingerprint and the seal in `cursor.rs`.
+/// The fingerprint and the MAC in `cursor.rs` enforce this.
 #[test]
 fn a_cursor_serves_its_query_only() {
     for order in ["", "n.desc"] {
@@ -66,7 +66,7 @@ fn a_cursor_serves_its_query_only() {
     }
 }
 
-/// Recovery and restore raise the epoch: what an old cursor meant is no more.
+/// Recovery and restore raise the epoch, which invalidates old cursors.
 #[test]
 fn a_cursor_dies_with_its_epoch() {
     let (leader, cursor) = start(&query(1));
@@ -91,8 +91,7 @@ fn a_cursor_is_sealed_with_the_secret() {
     assert_eq!(word(list(&leader, "c", &next)), "invalid cursor");
 }
 
-/// A cursor that history no longer reaches says so; so does one from the future of a node that
-/// lags.
+/// A cursor fails if its revision has been compacted, or if a lagging node has not reached it.
 #[test]
 fn a_cursor_lives_as_long_as_its_history() {
     let (mut leader, cursor) = start(&query(1));
@@ -112,7 +111,7 @@ fn a_cursor_lives_as_long_as_its_history() {
     assert_eq!(word(page), format!("ahead {}", revision - 1));
 }
 
-/// The bytes of a page and the time of a query are bounded, and nothing is left out in silence.
+/// Page size and query time are bounded, and no result is silently omitted.
 #[test]
 fn page_bytes_and_query_time_are_bounded() {
     let filled = |query_bytes_max| {
@@ -141,7 +140,7 @@ fn page_bytes_and_query_time_are_bounded() {
         }
         assert_eq!(found, 300 - offset, "by {order}");
     }
-    // Where some are skipped, the end of the page is unknown until all were met.
+    // With an offset, the end of the page is unknown until all matches have been read.
     let skipping = ListQuery { order: SortOrder::parse("n").unwrap(), offset: 3, ..query(1_000) };
     assert_eq!(word(list(&leader, "c", &skipping)), "too expensive");
     let view = leader.node.view();
@@ -151,8 +150,8 @@ fn page_bytes_and_query_time_are_bounded() {
     assert_eq!(word(view.list(&collection, &none, &|| false)), "fine");
 }
 
-/// Kept by the byte behind the id in `IndexScan::behind`: the former entry of a page's last
-/// document is passed over too.
+/// The former entry of a page's last document is skipped too, because `IndexScan::behind` appends a
+/// byte to the ID.
 #[test]
 fn a_cursor_in_the_order_of_an_index_passes_over_what_has_changed_since() {
     CHEAP.set(TestCosts::Fetches);
@@ -184,8 +183,7 @@ fn a_cursor_in_the_order_of_an_index_passes_over_what_has_changed_since() {
     }
 }
 
-/// A long sort key is not in the cursor, and yet nothing is passed over or met twice, whatever has
-/// changed since.
+/// A cursor omits a long sort key, but no document is skipped or repeated despite later writes.
 #[test]
 fn cursors_are_short_whatever_the_order() {
     let mut leader = TestLeader::new();
@@ -220,13 +218,13 @@ fn cursors_are_short_whatever_the_order() {
             let Some(cursor) = page.next_cursor else { break };
             assert!(cursor.len() <= cursor::CURSOR_BYTES_MAX, "{} bytes by {order}", cursor.len());
             next.cursor = Some(cursor);
-            // The last one of the page goes, and comes again with another key.
+            // Delete the page's last document, and recreate it with another sort key.
             let last = found.last().unwrap();
             leader.submit(&delete("c", last));
             leader.submit(&put("c", last, r#"{"n":0,"t":"0"}"#));
         }
         assert_eq!(found, ids_in_order(&documents, &query), "by {order}");
-        // For the next order everything is as it was.
+        // Restore the documents for the next order.
         for document in &documents {
             let fields = crate::prepare::fields_of(document.clone()).to_string();
             leader.submit(&put("c", document.get("id").unwrap().as_str().unwrap(), &fields));
@@ -234,7 +232,7 @@ fn cursors_are_short_whatever_the_order() {
     }
 }
 
-/// Cursors of groups hold no long sort key either, be it a field or an aggregate.
+/// Cursors of groups omit long sort keys too, for both fields and aggregates.
 #[test]
 fn cursors_of_groups_are_short() {
     let mut leader = TestLeader::new();

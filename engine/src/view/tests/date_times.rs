@@ -1,5 +1,4 @@
-//! Filters and orders by a `date-time` field, whose texts have many forms, beside a comparison of
-//! numbers.
+//! Checks filters and orders on a `date-time` field, in many formats, against numeric comparison.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +17,10 @@ const INDEXES: [&str; 4] = [
     r#"{"name":"n","fields":["n"]}"#,
     r#"{"name":"some","fields":["n"],"filter":{"at":{"$gte":"2023-11-14T23:13:20+01:00"}}}"#,
 ];
-/// Distances of times, in nanoseconds.
+/// Time offsets in nanoseconds.
 const STEPS: [i128; 7] = [-1_000_000_000, -1_000_000, -1, 0, 1, 1_000, 1_000_000];
 
-/// A time near the one of the partial index.
+/// A timestamp near the bound of the partial index.
 fn near(dice: &mut SeededRandom) -> i128 {
     START_MS as i128 * 1_000_000 + dice.one_of(&STEPS) + dice.one_of(&STEPS)
 }
@@ -32,7 +31,7 @@ fn date_times_are_compared_as_moments_on_every_access_path() {
     for seed in seeds(24) {
         CHEAP.set(*[TestCosts::Nothing, TestCosts::Fetches].get(seed as usize % 2).unwrap());
         let (mut dice, mut leader) = (SeededRandom::new(seed), TestLeader::new());
-        // The schema comes before the indexes, or they have to be replaced.
+        // If the schema is set after the indexes are created, they must be replaced.
         let comes_first = dice.once_in(2);
         if comes_first {
             leader.submit(&set_schema("c", SCHEMA, Validation::Off));
@@ -89,7 +88,7 @@ fn date_times_are_compared_as_moments_on_every_access_path() {
             };
             indexed += u32::from(explained.candidates.iter().any(is_chosen));
             found += expected.len();
-            // A bulk write decides it once more, as the filter was written.
+            // A bulk write evaluates the original filter again in decide.
             let affected =
                 outcome(leader.decide(&leader.bulk("c", &text, Some(r#"{"m":0}"#)))).result;
             let Some(Answer::Affected(affected)) = affected else {
@@ -102,7 +101,7 @@ fn date_times_are_compared_as_moments_on_every_access_path() {
     assert!(indexed > 100 && found > 500, "{indexed} through indexes, {found} found");
 }
 
-/// Groups hold equal moments, and show the first of their texts.
+/// Equal timestamps form one group, which shows the first of their strings.
 #[test]
 fn groups_compare_date_times_as_moments() {
     let mut leader = TestLeader::new();

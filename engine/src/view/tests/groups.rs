@@ -94,7 +94,7 @@ fn aggregates_have_the_right_values() {
     assert_eq!(list(&leader, "c", &none).unwrap().items, Vec::<bytes::Bytes>::new());
 }
 
-/// Equal values may be written in several ways: one of them stands for all, whichever comes first.
+/// One representation stands for all equal values, regardless of which comes first.
 #[test]
 fn group_values_do_not_depend_on_document_order() {
     let mut leader = TestLeader::new();
@@ -177,7 +177,7 @@ fn rows_of_groups_count_against_the_memory_of_the_query() {
     assert_eq!(page(5).unwrap().items.len(), 5);
 }
 
-/// Counts of groups, beside counting what the model has; pages go on at the first one's revision.
+/// Compares group counts with the model. Later pages use the first page's revision.
 #[test]
 fn groups_of_a_revision_stay_while_writes_go_on() {
     for seed in seeds(12) {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::*;
 
-/// More than are read between two looks at the clock.
+/// More than are read between two checks of the deadline.
 const MANY: usize = 10_000;
 
 #[test]
@@ -107,12 +107,12 @@ fn query_timeout_suggests_a_page_size() {
     assert_eq!(page_items(r#"{"n":9999}"#, "", CountMode::None), 0);
 }
 
-/// Ids that are gathered and rows that are sorted have one bound together. Ids alone never take too
-/// much: there are more passes then. Nor do rows of which none is skipped: the page ends earlier.
+/// Gathered IDs and sorted rows share one memory limit. IDs alone never exceed it, because more
+/// passes are used. Neither do rows without an offset, because the page ends earlier.
 #[test]
 fn query_memory_limit_counts_ids_and_rows() {
-    // Of 500 documents the ids take 27 KB. A row takes 0.3 KB, and 0.2 without its document, where
-    // some are skipped.
+    // The IDs of 500 documents take 27 KB. A row takes 0.3 KB, or 0.2 KB with an offset, when its
+    // document is not kept.
     let check = |cheap: TestCosts,
                  query_bytes_max: usize,
                  text: &str,
@@ -150,7 +150,7 @@ fn query_memory_limit_counts_ids_and_rows() {
     let members = r#"{"k":{"$gte":0}}"#;
     check(TestCosts::Fetches, 4_000, members, (0, 50), "a part");
     check(TestCosts::Fetches, 60_000, members, (200, 50), "the sort exceeds");
-    // A refused query leaves no row.
+    // Documents that the filter rejects take no rows.
     check(TestCosts::Fetches, 20_000, r#"{"k":{"$gte":0},"x":1}"#, (200, 50), "0 items");
     check(TestCosts::Nothing, 60_000, "{}", (200, 50), "whole");
     check(TestCosts::Nothing, 60_000, "{}", (400, 50), "the sort exceeds");

@@ -1,20 +1,21 @@
-//! Immediate answers equal those of the ordinary path and never wait for the disk.
+//! Tests that reads from memory equal ordinary reads and never wait for the disk.
 
 use super::*;
 
 fn leader_on_disk() -> (TestLeader, Arc<Collection>) {
     let mut leader = TestLeader::new();
     leader.submit(&create_index("c", r#"{"name":"n","fields":["n"]}"#));
-    // So long that a page of them lies in several blocks.
+    // Long enough that a page spans several blocks.
     let long = "x".repeat(400);
     for n in 0..300 {
         leader.submit(&put("c", &format!("{n:03}"), &format!(r#"{{"n":{n},"long":"{long}"}}"#)));
     }
     leader.build(1_000);
     leader.node.engine().flush().unwrap();
-    // State from disk with empty caches.
+    // Restart, to read from disk with empty caches.
     leader.node.crash();
-    // RocksDB compacts the tables that it finds. That later would empty the caches once more.
+    // RocksDB compacts its files after opening. If that happened later, it would empty the caches
+    // again.
     leader.node.engine().current().store.wait_for_compactions();
     let collection = leader.node.view().collection("c").unwrap();
     (leader, collection)
@@ -39,7 +40,7 @@ fn memory_reads_leave_data_on_disk_to_blocking_reads() {
         ..query(50)
     };
     assert_eq!(view.list_from_memory(&collection, &query).unwrap(), None);
-    // The index alone, by another query.
+    // Load only the index into the cache, with another query.
     let counting = ListQuery { count: CountMode::Exact, limit: 1, ..query.clone() };
     assert_eq!(view.list(&collection, &counting, &|| false).unwrap().count, Some(280));
     assert_eq!(
@@ -50,7 +51,7 @@ fn memory_reads_leave_data_on_disk_to_blocking_reads() {
     let page = view.list(&collection, &query, &|| false).unwrap();
     assert_eq!(view.list_from_memory(&collection, &query).unwrap(), Some(page));
 
-    // Named documents are few, however long the page may be.
+    // A filter that lists IDs matches few documents, regardless of the page size.
     let named = r#"{"id":{"$in":["007","008"]},"m":{"$exists":false}}"#;
     let query = ListQuery { filter: filter(named), ..self::query(1_000) };
     let page = view.list(&collection, &query, &|| false).unwrap();
@@ -58,8 +59,8 @@ fn memory_reads_leave_data_on_disk_to_blocking_reads() {
     assert_eq!(view.list_from_memory(&collection, &query).unwrap(), Some(page));
 }
 
-/// Keys that are there, and keys that are not and lie between two blocks or two keys: none is found
-/// in memory, and none is taken for what it is not.
+/// Tests existing keys, and missing ones between two blocks or two keys. A read from memory may
+/// give up, but never returns a wrong result.
 #[test]
 fn memory_reads_of_many_keys_never_report_false_results() {
     const COUNT: usize = 20_000;
@@ -76,7 +77,7 @@ fn memory_reads_of_many_keys_never_report_false_results() {
     let store = open();
     store.wait_for_compactions();
     let (snapshot, in_memory) = (store.snapshot(), store.snapshot().in_memory());
-    // Index and filter of the table come into memory, and one block of it.
+    // Load the SST file's index, its filter and one block into memory.
     assert!(snapshot.get(DOC, &key(0)).unwrap().is_some());
     let (mut answered, mut left) = (0, 0);
     for first in (0..COUNT - 64).step_by(64) {

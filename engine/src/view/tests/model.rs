@@ -23,7 +23,7 @@ pub(super) struct ModelVersion {
 
 type ModelDocuments = BTreeMap<String, ModelVersion>;
 
-/// Expected answers, computed without the engine.
+/// Expected results, computed without the engine.
 #[derive(Default)]
 pub(super) struct HistoryModel {
     /// By revision: the documents of each collection that exists then, by its id.
@@ -31,7 +31,7 @@ pub(super) struct HistoryModel {
     /// The collections that exist now.
     pub(super) names: BTreeMap<String, u32>,
     next_id: u32,
-    /// By collection: what happened, in order.
+    /// The events of each collection, in order.
     events: BTreeMap<u32, Vec<FeedEvent>>,
     /// By collection and name; `false` once it has failed.
     indexes: BTreeMap<(u32, String), (CompiledIndex, bool)>,
@@ -65,7 +65,7 @@ impl HistoryModel {
         events.into_iter().filter(|event| event.revision > since).collect()
     }
 
-    /// All versions of a document that held at or above the watermark, oldest first.
+    /// All versions of a document that were current at or above the watermark, oldest first.
     pub(super) fn history(&self, collection: u32, id: &str) -> Vec<DocumentVersion> {
         let mut versions: Vec<DocumentVersion> = Vec::new();
         for revision in self.oldest.get(&collection).copied().unwrap_or(0)..=self.revision() {
@@ -134,7 +134,7 @@ impl HistoryModel {
         true
     }
 
-    /// The build of the index that was just made comes to its end.
+    /// Finishes the build of the index that was just created.
     pub(super) fn build(&mut self, command: &Command) {
         let Some(Op::CreateIndex(create)) = &command.op else { return };
         let id = self.names[&create.collection];
@@ -145,7 +145,7 @@ impl HistoryModel {
         self.states.push(state);
     }
 
-    /// Which documents get which fields; nothing when the command is refused or a no-op.
+    /// The document writes of a command. There are none if it is rejected or a no-op.
     fn written(
         &mut self,
         command: &Command,
@@ -170,8 +170,8 @@ impl HistoryModel {
                 if self.indexes.contains_key(&key) {
                     return None;
                 }
-                // Writes are held against it once its build has come to its end: here that is at
-                // once.
+                // Writes are checked against the index once its build has finished, which here is
+                // immediate.
                 self.indexes
                     .insert(key, (CompiledIndex::compile(create.index.clone()?).unwrap(), false));
                 Some(Vec::new())
@@ -241,12 +241,12 @@ fn has_twice(index: &CompiledIndex, docs: Option<&ModelDocuments>) -> bool {
         .any(|(values, _)| index.claims(&values) && !seen.insert(values))
 }
 
-/// A document that gets fields (`None`: it goes).
+/// A write of a document's fields (`None`: a delete).
 struct ModelWrite {
     collection: u32,
     id: String,
     fields: Option<Value>,
-    /// It was gone in between: its time of creation is that of the command.
+    /// The command deleted and recreated it, so it has the command's creation time.
     anew: bool,
 }
 

@@ -83,7 +83,7 @@ fn preselection_changes_no_result() {
     assert_eq!(without.iter().filter(|found| found.is_empty()).count(), SEARCHES.len());
     add_indexes(&mut leader);
     assert_eq!(look(&leader, None), without);
-    // The past has the owners of its time.
+    // A read at an earlier revision uses the owners of that revision.
     let revision = leader.node.view().revision();
     let before = list(&leader, "c", &search(SEARCHES[3], others[0], 50)).unwrap().items;
     leader.submit(&put("c", "d00007", r#"{"owner":8,"at":[3,4]}"#));

@@ -1,4 +1,4 @@
-//! Every way to read, at every revision, beside the model.
+//! Compares every kind of read, at every revision, with the model.
 
 use super::*;
 use crate::testing::{at_least, seeds};
@@ -49,7 +49,7 @@ fn random_query(dice: &mut SeededRandom) -> ListQuery {
     }
 }
 
-/// All that match at `revision`, sorted, before offset and limit.
+/// All matches at `revision`, sorted, before offset and limit.
 fn expected(
     model: &HistoryModel,
     collection: u32,
@@ -176,8 +176,8 @@ fn changes(
     assert_eq!(found, expected, "since {since}, {limit} at a time");
 }
 
-/// Walks a random query to its end while writes go on: the pages hold exactly the documents of the
-/// first one's revision.
+/// Reads all pages of a random query during writes. They must hold exactly the documents of the
+/// first page's revision.
 fn walk(model: &mut HistoryModel, leader: &mut TestLeader, dice: &mut SeededRandom) -> (u32, u32) {
     let names: Vec<_> = model.names.keys().cloned().collect();
     let Some(name) = names.get(dice.below(names.len().max(1) as u64) as usize) else {
@@ -228,7 +228,7 @@ fn through_index(leader: &TestLeader, name: &str, query: &ListQuery) -> (u32, u3
     (u32::from(index), u32::from(index && explained.ordered))
 }
 
-/// One random command, on both sides.
+/// Runs one random command on both the engine and the model.
 pub(super) fn step(model: &mut HistoryModel, leader: &mut TestLeader, dice: &mut SeededRandom) {
     let command = random(dice, model.revision());
     leader.clock_ms += dice.below(3);
@@ -258,7 +258,7 @@ fn reads_match_the_model() {
                 let (index, ordered) = walk(&mut model, &mut leader, &mut dice);
                 scan = (scan.0 + index, scan.1 + ordered);
             }
-            // Read from memory, from files, and behind a watermark.
+            // Read from memory, from files, and after advancing the watermark.
             match (seed + round) % 3 {
                 0 => leader.node.engine().flush().unwrap(),
                 1 => advance(&mut model, &mut leader, &mut dice),

@@ -1,4 +1,4 @@
-//! Searches by a text index, beside every document asked one by one.
+//! Compares searches in a text index with evaluating each document individually.
 
 use aerodb_search::text::{RelevanceScale, TermGroup};
 
@@ -49,7 +49,7 @@ fn random_text(dice: &mut SeededRandom) -> String {
     words.join(" ")
 }
 
-/// The documents that a search finds, most relevant first, each asked by itself.
+/// The documents that a search finds, most relevant first, each evaluated individually.
 fn ranked(index: &CompiledIndex, documents: &[Value], filter: &Filter) -> Vec<String> {
     let entries: Vec<IndexEntries> =
         documents.iter().map(|document| index.entries(document).unwrap()).collect();
@@ -137,7 +137,7 @@ fn searches_find_what_the_texts_say() {
                     expected,
                     "{text} at {revision}"
                 );
-                // Numbers of other revisions are not kept: the order is that of the latest.
+                // Statistics of earlier revisions are not kept, so ranking uses the latest ones.
                 let by_relevance =
                     ListQuery { order: SortOrder::parse("_relevance").unwrap(), ..by_id };
                 if revision < view.revision() || text.contains("$or") {
@@ -172,7 +172,7 @@ fn searches_need_their_index() {
     leader.submit(&create_index("c", r#"{"name":"fts","text":["title"]}"#));
     build(&mut leader);
     assert_eq!(list(&leader, "c", &by_relevance).unwrap().items.len(), 1);
-    // As a column of PostgreSQL that is made for searching.
+    // The index's name can be searched like a `tsvector` column in PostgreSQL.
     let by_name = search(r#"{"fts":{"$text":"raft"}}"#, "");
     assert_eq!(list(&leader, "c", &by_name).unwrap().items.len(), 1);
 }
@@ -226,7 +226,7 @@ fn a_wrong_letter_is_forgiven_where_asked() {
     assert!(forwarded.contains(r#""forgiving":true"#), "{forwarded}");
 }
 
-/// More candidates than a query has memory for are passed in steps.
+/// Candidates that exceed a query's memory are processed in batches.
 #[test]
 fn deep_pages_of_searches_go_on_behind_each_other() {
     let limits = crate::Limits { query_bytes_max: 1_000, ..crate::Limits::default() };
@@ -247,7 +247,7 @@ fn deep_pages_of_searches_go_on_behind_each_other() {
     }
 }
 
-/// What is written between two pages changes no word of the search.
+/// Writes between two pages do not change the search's words.
 #[test]
 fn pages_have_the_words_of_the_first_one() {
     let mut leader = TestLeader::new();
@@ -270,7 +270,7 @@ fn pages_have_the_words_of_the_first_one() {
     }
 }
 
-/// Where a policy searches, too, documents are ranked by what the caller asks for.
+/// If a policy also has a search, only the caller's search ranks documents.
 #[test]
 fn policies_do_not_rank_documents() {
     let mut leader = TestLeader::new();
@@ -327,7 +327,7 @@ fn prefix_corrections_ignore_hidden_documents() {
 #[test]
 fn two_searches_make_one_order() {
     let mut leader = TestLeader::new();
-    // The nearer, the later; every third one has the word.
+    // Later documents are nearer, and every third one has the word.
     fill(&mut leader, 30, |n| {
         let title = if n % 3 == 0 { "raft" } else { "paxos" };
         format!(r#""title":"{title}","v":[1,{}]"#, 30 - n)
@@ -348,7 +348,7 @@ fn two_searches_make_one_order() {
     let both = ids(&format!(r#"{{"$text":"raft",{near}}}"#), 0, 20);
     assert_eq!(both.len(), 10, "{both:?}");
     let either = format!(r#"{{"$or":[{{"$text":"raft"}},{{{near}}}]}}"#);
-    // First those that both find, then the nearest of the others.
+    // Documents that both searches find come first, then the nearest of the others.
     let first = ids(&either, 0, 11);
     assert!(both.iter().all(|id| first[..10].contains(id)), "{first:?}");
     assert_eq!(first[10], "d00029");
@@ -422,7 +422,8 @@ fn vectors_of_another_length_are_refused() {
     }
 }
 
-/// The index knows one of several conditions: counts and bulk writes must ask the others, too.
+/// If the index serves only one of several conditions, counts and bulk writes must check the others
+/// too.
 #[test]
 fn searches_beside_other_conditions_keep_them() {
     let mut leader = TestLeader::new();
@@ -493,7 +494,7 @@ fn nearest_documents_come_first() {
     };
     let bodies: Vec<String> = (0..1_200)
         .map(|n| {
-            // Vectors in twenty groups, as those of real texts are.
+            // The vectors form twenty clusters, like embeddings of real text.
             let group = (n % 20) as f64;
             let vector: Vec<String> = (0..8)
                 .map(|place| {
@@ -527,7 +528,7 @@ fn nearest_documents_come_first() {
     leader.submit(&create_index("c", r#"{"name":"v","vector":{"path":"v","dimensions":8}}"#));
     build(&mut leader);
     assert_eq!(look(&leader), without_index);
-    // In a box, and in pages.
+    // A paginated search within a bounding box.
     let in_box = filter(r#"{"at":{"$within":{"box":[0,40,40,70]}}}"#);
     let all = ListQuery { filter: in_box, ..query(3) };
     let view = leader.node.view();
@@ -541,7 +542,7 @@ fn nearest_documents_come_first() {
     };
     let (found, _) = ids_by_page(&view, &collection, &by_distance);
     assert_eq!(found.len(), 1_200);
-    // With groups, the index is made again, and most of the nearest are still found.
+    // After the index is rebuilt with IVF lists, most of the nearest vectors are still found.
     let centers = view.due_centers(&|| false).unwrap().expect("there are many vectors");
     drop(view);
     leader.submit(&crate::testing::index_upkeep(centers));
@@ -565,7 +566,7 @@ fn nearest_documents_come_first() {
 #[test]
 fn vectors_that_an_index_cannot_tell_apart_keep_their_order() {
     let mut leader = TestLeader::new();
-    // The second number is less than half a step of a packed vector.
+    // The second component is less than half a quantization step.
     fill(&mut leader, 120, |n| format!(r#""v":[1,{}]"#, (n * 37 % 120) as f64 / 1e5));
     let near = r#"{"v":{"$near":{"vector":[0,1]}}}"#;
     let look = |leader: &TestLeader| [1, 10, 70].map(|limit| nearest(leader, near, limit));

@@ -1,5 +1,5 @@
-//! Sequences of all operations that there are, beside the naive model, thousands of them; one that
-//! shows a difference shrinks to the shortest that does.
+//! Compares thousands of random operation sequences with the naive model. A failing sequence is
+//! shrunk to the shortest one that fails.
 
 use std::cell::RefCell;
 
@@ -14,15 +14,15 @@ use super::*;
 use crate::apply::ApplyEntry;
 use crate::testing::{TestEngine, cases, command_of, drop, outcome, replay};
 
-/// Sequences of a run, and operations of a sequence at most.
+/// The number of sequences in a run, and their maximum length.
 const SEQUENCES: u32 = 3_000;
 const LONGEST: usize = 20;
 
-/// Sequences whose logs are applied in other ways: each needs stores of its own.
+/// The number of sequences whose logs are also applied in other ways. Each needs its own stores.
 const LOGS: u32 = 16;
 const LOG_LONGEST: usize = 60;
 
-/// Sequences with one store, which grows with them.
+/// The number of sequences that share one store, which grows with each.
 const SEQUENCES_A_STORE: u32 = 500;
 
 fn config(cases: u32) -> Config {
@@ -74,7 +74,7 @@ fn log_replay_ends_in_one_state() {
     played.unwrap_or_else(|problem| panic!("{problem}"));
 }
 
-/// The same sequences in each run: a change is to blame for what it changes.
+/// A fixed seed, so that only a code change can cause a new failure.
 fn rng(seed: u8) -> proptest::test_runner::TestRng {
     proptest::test_runner::TestRng::from_seed(
         proptest::test_runner::RngAlgorithm::ChaCha,
@@ -128,7 +128,7 @@ fn play(
     look(leader, &model, prefix)
 }
 
-/// Background work: runs builds and checks to their ends.
+/// Runs index builds and schema checks to completion.
 fn settle(leader: &mut TestLeader) {
     leader.build(2);
     while let Some(verdict) = leader.schema_step(2) {
@@ -138,12 +138,12 @@ fn settle(leader: &mut TestLeader) {
     }
 }
 
-/// Everything that there is in the end.
+/// Compares the final state with the model.
 fn look(leader: &TestLeader, model: &Naive, prefix: &str) -> Result<(), TestCaseError> {
     let view = leader.node.view();
     let names: Vec<String> = view.collections().iter().map(|found| found.name.clone()).collect();
     let own: Vec<&str> = names.iter().filter_map(|name| name.strip_prefix(prefix)).collect();
-    // One prefix begins with another.
+    // One prefix can be a prefix of another.
     let own: Vec<&str> = own.into_iter().filter(|name| matches!(*name, "c" | "d")).collect();
     prop_assert!(own.iter().copied().eq(model.collections()), "{:?}", own);
     for name in own {
@@ -169,7 +169,7 @@ fn without_times(body: &[u8]) -> Json {
     shown
 }
 
-/// The answer to the caller, in the terms of the model.
+/// Converts an outcome into the model's response type.
 fn answer(outcome: &proto::Outcome) -> OperationAnswer {
     let shown = |document: &proto::DocumentRef| without_times(&document.body);
     match outcome.result.as_ref().unwrap() {

@@ -1,4 +1,4 @@
-//! Filters on the system's times, which come in many forms, beside a comparison of numbers.
+//! Checks filters on system timestamps, in many formats, against numeric comparison.
 
 use aerodb_proto::outcome::Result as IndexOnly;
 use jiff::Timestamp;
@@ -13,7 +13,7 @@ const INDEXES: [&str; 3] = [
     r#"{"name":"n","fields":["n"]}"#,
 ];
 
-/// From when on the partial index has documents, in nanoseconds.
+/// The lower bound of the partial index, in nanoseconds.
 const LATE: i128 = (START_MS as i128 + 90_000) * 1_000_000;
 
 pub(super) type TimePredicate = fn(&i128, &i128) -> bool;
@@ -44,7 +44,7 @@ pub(super) fn written(nanoseconds: i128, dice: &mut SeededRandom) -> String {
     format!("{}{offset}", local.strip_suffix(":00").unwrap_or(&local))
 }
 
-/// The time of the system in a document's field, in nanoseconds.
+/// The system timestamp in a document's field, in nanoseconds.
 fn nanoseconds(document: &Value, field: &str) -> i128 {
     document
         .get(field)
@@ -85,7 +85,7 @@ fn system_times_are_compared_as_instants_on_every_access_path() {
             let near = nanoseconds(dice.one_of(&documents), field);
             let wanted = near + dice.one_of(&[-1_000_000, -1, 0, 0, 1, 500_000, 1_000_000]);
             let (operator, holds) = *dice.one_of(&OPERATORS);
-            // Now and then the condition of the partial index, written in another way.
+            // Sometimes use the condition of the partial index, in another format.
             let (field, wanted, operator, holds) = match dice.once_in(4) {
                 true => ("_updated_at", LATE, "$gte", i128::ge as TimePredicate),
                 false => (field, wanted, operator, holds),
@@ -111,7 +111,7 @@ fn system_times_are_compared_as_instants_on_every_access_path() {
             };
             scan += u32::from(explained.candidates.iter().any(is_chosen));
             found += expected.len();
-            // A bulk write decides it once more, as the filter was written.
+            // A bulk write evaluates the original filter again in decide.
             let affected =
                 outcome(leader.decide(&leader.bulk("c", &text, Some(r#"{"n":0}"#)))).result;
             let Some(IndexOnly::Affected(affected)) = affected else {

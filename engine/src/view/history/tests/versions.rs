@@ -47,7 +47,7 @@ fn version_pages_are_read_at_one_revision() {
     assert_eq!(found, [(3, Some(4)), (4, Some(5)), (5, Some(6)), (7, Some(8)), (8, None)]);
 }
 
-/// The same versions as from the other end, whatever is written between two pages.
+/// Newest-first pages have the same versions as oldest-first ones, despite writes between pages.
 #[test]
 fn version_pages_begin_with_the_newest_if_asked() {
     for limit in 1..7 {
@@ -69,7 +69,7 @@ fn version_pages_begin_with_the_newest_if_asked() {
     }
 }
 
-/// What is no longer kept would have come last: the pages end before it.
+/// Compacted versions would have come last, so the pages just end earlier.
 #[test]
 fn newest_versions_end_where_history_is_removed() {
     for (watermark, expected) in
@@ -113,7 +113,7 @@ fn version_pages_report_removed_history() {
     for (watermark, expected) in [(4, "fine"), (5, "fine"), (6, "compacted 6"), (8, "compacted 8")]
     {
         let mut leader = five();
-        // The page ends with the version that held up to 5.
+        // The page ends with the version that was current until 5.
         let first = page(&leader, &versions_query("a", 2)).unwrap();
         assert_eq!(spans(&first), [(3, Some(4)), (4, Some(5))]);
         let next = VersionsQuery { cursor: first.next_cursor, ..versions_query("a", 9) };
@@ -155,15 +155,15 @@ fn version_pages_are_bounded_in_bytes_and_time() {
     let collection = view.collection("c").unwrap();
     advance_watermark(&mut leader, "c", view.revision());
     let behind = leader.node.view();
-    // All but the latest lie below the watermark: nothing fills the page, and still the clock is
-    // looked at.
+    // All versions but the latest are below the watermark. The deadline is checked although nothing
+    // fills the page.
     assert_eq!(
         word(behind.history(&collection, &versions_query("a", 9), &|| true)),
         "too expensive"
     );
     assert_eq!(all_versions(&behind, &collection, "a", 9).len(), 1);
 
-    // The feed: each piece ends once it holds so many bytes, and says that there is more.
+    // Each page of the feed ends at the byte limit and reports that more follows.
     let (mut since, mut seen) = (view.revision() - 600, 0);
     loop {
         let piece = view.changes(&collection, since, usize::MAX, 400).unwrap();
@@ -177,8 +177,8 @@ fn version_pages_are_bounded_in_bytes_and_time() {
     assert_eq!((seen, since), (600, view.revision()));
 }
 
-/// A subscriber reads nothing while the mark is unchanged, so it must move even if all other values
-/// return to the former ones.
+/// A subscriber reads nothing while the mark is unchanged, so it must change even if a write
+/// restores earlier values.
 #[test]
 fn events_mark_changes_with_every_event_of_its_collection() {
     let mut leader = TestLeader::new();

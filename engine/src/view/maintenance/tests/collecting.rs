@@ -1,4 +1,4 @@
-//! Watermarks, and what is collected below them.
+//! Tests of watermarks and of garbage collection below them.
 
 use std::sync::Arc;
 
@@ -75,8 +75,8 @@ fn garbage_collection_removes_history_below_the_watermark() {
     }
 }
 
-/// Kept by the id in the keys, and by `drop_one`: nothing of the former collection shows in the new
-/// one of its name.
+/// A new collection shows nothing of a dropped one with the same name. The collection ID in the
+/// keys and `drop_one` ensure this.
 #[test]
 fn garbage_collection_removes_dropped_collections() {
     let mut leader = check(
@@ -115,8 +115,8 @@ fn garbage_collection_removes_dropped_collections() {
     assert_eq!(view.changes(&c, 0, 10, usize::MAX).unwrap().items.len(), 1);
 }
 
-/// Retention by time: what a collection's watermark may be raised to is the revision that was the
-/// last one back then.
+/// With retention by time, the watermark can advance to the last revision before the retention
+/// period.
 #[test]
 fn history_retention_follows_the_clock() {
     let mut leader = TestLeader::new();
@@ -146,8 +146,7 @@ fn history_retention_follows_the_clock() {
     assert_eq!(due(&leader, start + retention + 1_000_000), 12);
 }
 
-/// A watermark says that something went. In a collection that is new, or has no writes, nothing
-/// does.
+/// A watermark means that history was removed, which never happens in a new or idle collection.
 #[test]
 fn history_without_removals_is_readable_from_the_beginning() {
     const HOUR_MS: u64 = 3_600_000;
@@ -167,7 +166,7 @@ fn history_without_removals_is_readable_from_the_beginning() {
         );
         assert_eq!(word(view.get_at(&collection, "a", since)), expected, "{name} at {since}");
     };
-    // At 3, and hours later at 4: the cluster is older than what it keeps.
+    // Write at revision 3, and hours later at 4, so that the cluster is older than its retention.
     leader.submit(&put("c", "a", "{}"));
     leader.clock_ms += 5 * HOUR_MS;
     leader.submit(&create("d"));
@@ -175,7 +174,7 @@ fn history_without_removals_is_readable_from_the_beginning() {
     check(&leader, "d", 0, "fine");
     check(&leader, "c", 0, "compacted 3");
     check(&leader, "c", 3, "fine");
-    // At 5, and long after that in the other one.
+    // Write at revision 5, and then only to the other collection for a long time.
     leader.submit(&put("d", "a", "{}"));
     for n in 0..300 {
         leader.clock_ms += HOUR_MS / 60;
@@ -184,8 +183,8 @@ fn history_without_removals_is_readable_from_the_beginning() {
     raise(&mut leader);
     check(&leader, "d", 4, "compacted 5");
     check(&leader, "d", 5, "fine");
-    // A collection that rests holds up nothing: of the times of revisions those of the last hour
-    // are left.
+    // An idle collection does not block garbage collection: only the last hour's revision times
+    // remain.
     let times = records_between(&leader, META, keys::revision_times_until(u64::MAX - 1));
     assert!((59..=63).contains(&times), "{times}");
 }
@@ -194,7 +193,7 @@ fn settings(change: proto::ChangeSettings) -> proto::Command {
     command(Op::ChangeSettings(proto::ChangeSettings { collection: "c".into(), ..change }))
 }
 
-/// Retention by revisions and by bytes: whichever bound is passed first.
+/// Retention by revisions and by bytes uses whichever limit is exceeded first.
 #[test]
 fn history_retention_follows_revisions_and_bytes() {
     let mut leader = TestLeader::new();
@@ -234,7 +233,7 @@ fn history_retention_follows_revisions_and_bytes() {
     collect_garbage(&leader);
     assert_eq!(due(&leader), None, "what is kept is within the bounds");
     assert!(kept(&leader) <= all / 4, "{} bytes of {all}", kept(&leader));
-    // It goes on with what is written later, and ends with the bound.
+    // The watermark follows later writes, and stops at the limit.
     for n in 0..10 {
         leader.submit(&put("c", "a", &format!(r#"{{"n":{n},"text":"{}"}}"#, "y".repeat(500))));
     }
@@ -248,8 +247,8 @@ fn history_retention_follows_revisions_and_bytes() {
     assert_eq!(due(&leader), None);
 }
 
-/// A command of many documents goes as a whole, and the latest revision stays, however small the
-/// bound.
+/// A command with many documents is removed as a whole, and the latest revision is kept however
+/// small the limit.
 #[test]
 fn history_retention_removes_whole_revisions() {
     let mut leader = TestLeader::new();

@@ -1,4 +1,4 @@
-//! History that triggers have not had.
+//! Tests of history that triggers have not received yet.
 
 use serde_json::json;
 
@@ -10,7 +10,7 @@ use crate::view::{TRIGGER_POSITIONS, UnreadChanges};
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 
-/// A document was written each minute. Returns the revision of the first time.
+/// Writes a document every minute. Returns the first revision.
 fn write_ten(leader: &mut TestLeader) -> u64 {
     let begun = leader.clock_ms;
     for n in 0..10 {
@@ -20,14 +20,14 @@ fn write_ten(leader: &mut TestLeader) -> u64 {
     leader.node.view().revision() - 9
 }
 
-/// The trigger has had all changes up to `revision`.
+/// Records that the trigger has received all changes up to `revision`.
 fn note_position(leader: &mut TestLeader, revision: u64) {
     let position = json!({ "function": "f", "collection": "c", "revision": revision });
     let write = SystemWrite::new().put(&TRIGGER_POSITIONS, "f.1", &position).unwrap();
     leader.submit(&write.command(None));
 }
 
-/// Up to where the history of `c` may go.
+/// The revision up to which the history of `c` can be removed.
 fn due(leader: &TestLeader, now_ms: u64) -> u64 {
     let view = leader.node.view();
     let id = view.collection("c").unwrap().id;
@@ -50,7 +50,7 @@ fn history_waits_for_triggers_for_some_time() {
     assert_eq!(due(&leader, begun + 2 * HOUR_MS), last, "nobody follows it");
     note_position(&mut leader, first + 3);
     assert_eq!(due(&leader, begun + 2 * HOUR_MS), first + 3);
-    // The collection's own history stays whatever triggers have had.
+    // The collection's own retention applies regardless of what triggers have received.
     assert_eq!(due(&leader, begun + HOUR_MS), 0);
     let waiting = unread(&leader, first + 3, begun + 2 * HOUR_MS).unwrap();
     assert_eq!(waiting.since_ms / 1_000, (begun + 4 * MINUTE_MS) / 1_000);

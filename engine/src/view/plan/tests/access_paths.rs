@@ -6,7 +6,7 @@ use super::*;
 use crate::testing::{at_least, seeds};
 
 const VALUES: [&str; 8] = ["null", "0", "1", "2", r#""x""#, r#""xy""#, "[0,1]", "[1,2]"];
-/// Ids that begin with others, and texts that no id can be.
+/// IDs that are prefixes of others, and strings that are not valid IDs.
 const ID_TEXTS: [&str; 11] = [
     "",
     "a",
@@ -84,7 +84,7 @@ fn access_paths_return_equal_results() {
         "m.asc.nullslast,n",
         "m.desc.nullsfirst",
     ];
-    // By way: how many queries took it.
+    // The number of queries that used each access path.
     let mut taken: BTreeMap<&str, usize> = BTreeMap::new();
     for seed in seeds(80) {
         CHEAP.set(
@@ -156,7 +156,7 @@ fn access_paths_return_equal_results() {
     );
 }
 
-/// A page that is taken without an estimate of its index goes the way that the estimates choose.
+/// When the planner skips the estimate of an index, it chooses the same path as with estimates.
 #[test]
 fn planner_shortcut_agrees_with_the_estimates() {
     let mut leader = TestLeader::new();
@@ -199,8 +199,8 @@ fn planner_shortcut_agrees_with_the_estimates() {
     );
 }
 
-/// An index with arrays in it serves orders, too, and where they are gone it is as if they had
-/// never been.
+/// An index with array values can provide an order too, and leaves no trace of them once they are
+/// deleted.
 #[test]
 fn index_with_array_values_serves_sort_orders() {
     let mut leader = TestLeader::new();
@@ -227,7 +227,7 @@ fn index_with_array_values_serves_sort_orders() {
     };
     assert_eq!(ask(&leader, "{}", "n", with_arrays), (true, 0));
     assert_eq!(ask(&leader, r#"{"m":{"$exists":false}}"#, "n.desc", with_arrays), (true, 0));
-    // Each bound may be another value's.
+    // Different elements can satisfy each bound.
     let between = r#"{"n":{"$gte":150,"$lt":160}}"#;
     assert!(ask(&leader, between, "n", with_arrays).1 < 2);
     for n in [7, 107, 207] {

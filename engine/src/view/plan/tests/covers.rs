@@ -1,10 +1,10 @@
-//! Indexes whose bounds say all of a filter: documents are counted by entries alone, and not
-//! checked again.
+//! Tests of indexes that cover a filter, so that matches are counted from entries and not
+//! rechecked.
 
 use super::*;
 use crate::testing::{at_least, seeds};
 
-/// Scalars only: with an array among them no index would say all of anything.
+/// Only scalars, because an index with array values covers no filter.
 const VALUES: [&str; 12] = [
     "null",
     "0",
@@ -98,7 +98,7 @@ fn count_by_index_entries_equals_matching_documents() {
                 ..query(1 + dice.below(4) as usize)
             };
             let expected = ids_in_order(all, &query);
-            // Page after page, each of which counts all.
+            // Every page reports the total count.
             let (found, counts) = ids_by_page(&view, &collection, &query);
             assert!(
                 counts.iter().all(|count| *count == Some(expected.len() as u64)),

@@ -1,4 +1,4 @@
-//! Counts that are estimated: what is known without looking at more than the page.
+//! Tests of estimated counts, which read no more than the page.
 
 use super::*;
 
@@ -21,27 +21,27 @@ fn count_estimate_costs_no_more_than_the_page() {
         assert_eq!((page.items, took), (plain.items, took_plain), "{text} by {order}");
     };
     check("", "", None, 2_000);
-    // There were fewer then: as many as there are now are as good a guess as any.
+    // That revision had fewer documents, but the estimate uses the current count.
     check("", "", Some(view.revision() - 1), 2_000);
-    // An index says all of the filter, or a part of it, or nothing.
+    // An index covers all, part or none of the filter.
     check(r#"{"n":{"$lt":50}}"#, "", None, 200);
     check(r#"{"n":{"$lt":50}}"#, "n.desc", None, 200);
     check(r#"{"n":{"$lt":50},"x":1}"#, "", None, 200);
     check(r#"{"x":1}"#, "", None, 2_000);
-    // All that match were met anyway.
+    // The page has read all matches anyway.
     check(r#"{"n":3,"x":1}"#, "", None, 2);
     check(r#"{"x":7}"#, "", None, 0);
     check(r#"{"x":1}"#, "x,id.desc", None, 1_000);
 }
 
-/// RocksDB's sizes of what is on disk say nothing of what was written last.
+/// RocksDB's on-disk sizes do not include the most recent writes.
 #[test]
 fn count_estimate_includes_unflushed_data() {
     let mut leader = TestLeader::new();
     leader.submit(&create_index("c", r#"{"name":"k","fields":["k"]}"#));
     leader.build(100);
     fill(&mut leader, 8_000, |n| format!(r#""k":"{}""#, if n < 3_000 { "old" } else { "new" }));
-    // Of many values one has all documents.
+    // One of the many values matches all documents.
     let many: Vec<_> = (0..99).map(|n| format!(r#""m{n}""#)).collect();
     let many = format!(r#"{{"k":{{"$in":[{},"new"]}}}}"#, many.join(","));
     let check = |leader: &TestLeader| {
@@ -61,7 +61,7 @@ fn count_estimate_includes_unflushed_data() {
                 (exact / 2..=exact * 2).contains(&estimated),
                 "{estimated} of {exact} match {text}"
             );
-            // The planner goes by the same number, here in an order that needs all of them.
+            // The planner uses the same number when the order requires reading all matches.
             let sorted = ListQuery {
                 order: SortOrder::parse("x").unwrap(),
                 count: CountMode::None,
@@ -76,7 +76,7 @@ fn count_estimate_includes_unflushed_data() {
     check(&leader);
     leader.node.engine().flush().unwrap();
     check(&leader);
-    // All of one value is on disk, and all of the other is not.
+    // All entries of one value are on disk, and all of the other are in memory.
     let mut leader = TestLeader::new();
     leader.submit(&create_index("c", r#"{"name":"k","fields":["k"]}"#));
     leader.build(100);

@@ -115,7 +115,7 @@ fn distinct_values_are_counted_or_estimated() {
     }
 }
 
-/// The way from one value to the next leaves none out that a single document has.
+/// Seeking from one value to the next does not skip values that only one document has.
 #[test]
 fn distinct_values_include_those_of_single_documents() {
     let mut leader = TestLeader::new();
@@ -140,7 +140,7 @@ fn key_range_estimate_uses_its_size() {
     }
     let estimated = |leader: &TestLeader, text: &str| {
         let view = leader.node.view();
-        // In an order that needs all of them.
+        // Use an order that requires reading all matches.
         let query = asked(text, "x", CountMode::None);
         let explained =
             view.explain(&view.collection("c").unwrap(), &query, false, &|| false).unwrap();
@@ -151,9 +151,9 @@ fn key_range_estimate_uses_its_size() {
             .unwrap()
             .rows
     };
-    // RocksDB estimates pairs in memory from its skip list, whose heights are random: one estimate
-    // in forty is wrong by half, none in thousands by a factor of 2. Pairs on disk are known
-    // better.
+    // RocksDB estimates in-memory pairs from its skip list, whose heights are random. One estimate
+    // in forty is off by half, and none in thousands by a factor of 2. Estimates for data on disk
+    // are more accurate.
     for factor in [2.5, 1.15] {
         for (text, expected) in [
             (r#"{"n":{"$lt":5000}}"#, 5_000.0),
@@ -165,7 +165,7 @@ fn key_range_estimate_uses_its_size() {
             assert!(is_near, "{text}: {rows}, and not {expected}");
         }
         leader.node.engine().flush().unwrap();
-        // A view keeps its estimates, and the next one comes with the next write.
+        // A view caches its estimates, so write something to get a new view.
         let last = format!(r#"[{{"id":"after {factor}","n":{DOCUMENTS}}}]"#);
         leader.submit(&crate::testing::insert("c", &last));
         leader.apply();

@@ -1,10 +1,10 @@
-//! Adaptive scans: a page is found soon, wherever the matches are.
+//! Tests that adaptive scans fill a page quickly, wherever the matches are.
 
 use super::gathered::{ask, documents, written};
 use super::*;
 use crate::testing::{at_least, seeds};
 
-/// A fifth of them is late, and so on.
+/// Flags for a document's position: the last fifth is `late`, the first is `early`, and so on.
 fn members(n: usize) -> String {
     let places = [
         ("late", n >= 1_600),
@@ -43,7 +43,7 @@ fn adaptive_page_costs_at_most_twice_the_better_path() {
             (&AccessPath::Scan, examined, switched),
             "{text} by {order}"
         );
-        // To gather 400 ids costs 200, and to fetch 11 documents 44.
+        // Gathering 400 IDs costs 200, and fetching 11 documents costs 44.
         let note = if switched {
             "after examining 244 non-matching documents; the switch occurred in this execution"
         } else {
@@ -56,7 +56,7 @@ fn adaptive_page_costs_at_most_twice_the_better_path() {
             "{text} by {order}"
         );
     };
-    // Ten, and one to know that there are more.
+    // Ten items, plus one to detect the next page.
     check(r#"{"late":1}"#, "", 244 + 11, true);
     check(r#"{"late":1}"#, "id.desc", 11, false);
     check(r#"{"early":1}"#, "", 11, false);
@@ -65,11 +65,11 @@ fn adaptive_page_costs_at_most_twice_the_better_path() {
     check(r#"{"even":1}"#, "id.desc", 55, false);
     check(r#"{"lumps":1}"#, "", 100 + 11, false);
     check(r#"{"lumps":1}"#, "id.desc", 244 + 11, true);
-    // There are none: the index leads to 122 in vain, which costs twice as much, and the scan goes
-    // on behind these.
+    // Nothing matches. The index reads 122 documents, at twice the cost of the first turn, and the
+    // scan resumes after them.
     check(r#"{"late":1,"x":1}"#, "", 244 + 122 + 278, true);
 
-    // At once, or not at all: then it is no use of the index.
+    // A read from memory that gives up does not count as a use of the index.
     let uses = || view.indexes(&collection).unwrap()[0].uses;
     let (before, late) = (uses(), ListQuery { filter: filter(r#"{"late":1}"#), ..query(10) });
     assert_eq!(view.list_from_memory(&collection, &late).unwrap(), None);
@@ -84,7 +84,7 @@ fn adaptive_paths_return_all_matches() {
     for seed in seeds(8) {
         let (mut dice, mut leader) = (SeededRandom::new(seed), gathered::leader());
         let mut documents = documents(&mut dice);
-        // Those with the same values lie together.
+        // Cluster the documents with equal values.
         documents.sort();
         let revisions = written(&mut leader, &mut dice, &documents);
         let view = leader.node.view();

@@ -1,5 +1,5 @@
-//! Pages by id through an index that has another order: ids that are gathered in passes lead to
-//! what a scan finds.
+//! Tests of pages in ID order from an index with a different order. Gathering IDs in passes gives
+//! the same result as a scan.
 
 use super::*;
 use crate::limits::Limits;
@@ -26,7 +26,7 @@ fn random_filter(dice: &mut SeededRandom) -> String {
     }
 }
 
-/// A pass has room for less than twenty ids.
+/// A leader on which one pass holds fewer than twenty IDs.
 pub(super) fn leader() -> TestLeader {
     let mut leader = TestLeader::with(Limits { query_bytes_max: 2_000, ..Limits::default() });
     for (name, fields) in [("k_p", r#""k","p""#), ("t", r#""t""#)] {
@@ -40,7 +40,7 @@ pub(super) fn documents(dice: &mut SeededRandom) -> Vec<String> {
     (0..DOCUMENTS).map(|_| members(dice)).collect()
 }
 
-/// Writes them, and then others in their place: what there was at some revisions.
+/// Writes `documents` and then overwrites them. Returns the states at several revisions.
 pub(super) fn written(
     leader: &mut TestLeader,
     dice: &mut SeededRandom,
@@ -62,8 +62,8 @@ pub(super) fn written(
     revisions
 }
 
-/// Asks for all pages by id of something, which are what there was, and says how the first one is
-/// found.
+/// Checks all pages of a random query in ID order against `revisions`, and returns the plan of the
+/// first page.
 pub(super) fn ask(
     view: &StateView,
     dice: &mut SeededRandom,
@@ -95,7 +95,7 @@ fn gathered_ids_equal_the_result_of_a_scan() {
         let (mut dice, mut leader) = (SeededRandom::new(seed), leader());
         let documents = documents(&mut dice);
         let revisions = written(&mut leader, &mut dice, &documents);
-        // Then no way but those is left.
+        // Forbid full scans, so that only gathering remains.
         allow_full_scans(&mut leader, false);
         let view = leader.node.view();
         for _ in 0..60 {
@@ -105,8 +105,8 @@ fn gathered_ids_equal_the_result_of_a_scan() {
     }
 }
 
-/// The first ones of documents that lie at the end are found without a look at all others; where so
-/// many match that they are surely soon met, they are met by id.
+/// Matches at the end of the collection are found without reading the other documents. If matches
+/// are frequent enough to be found early, a scan by ID is used.
 #[test]
 fn gathered_page_reads_only_its_documents() {
     let mut leader = TestLeader::new();
@@ -142,7 +142,7 @@ fn gathered_page_reads_only_its_documents() {
     check(r#"{"k":"late"}"#, "id.desc", index(), 11);
     check(r#"{"k":"late","x":null}"#, "", index(), 11);
     check(r#"{"k":"late","id":{"$gt":"d00005"}}"#, "", index(), 11);
-    // These lie evenly.
+    // These matches are evenly distributed.
     check(r#"{"k":"some"}"#, "", AccessPath::Scan, 101);
     check(r#"{"k":"many"}"#, "", AccessPath::Scan, 13);
 }

@@ -1,4 +1,4 @@
-//! Groups out of the entries of an index alone: they say what the documents say, to the letter.
+//! Tests that groups computed from index entries alone are identical to those from documents.
 
 use super::*;
 use crate::json::FieldPath;
@@ -20,9 +20,9 @@ const PLAIN: [&str; 12] = [
     "9007199254740993",
     "[]",
 ];
-/// So few that documents share them, and equal ones are the same.
+/// Few enough that documents share them. Equal values are also identical.
 const FEW: [&str; 3] = ["null", "1", r#""x\u0000y""#];
-/// Values that they do not, and several values.
+/// Values that entries do not hold exactly, and multiple values.
 const OTHERS: [&str; 5] = ["-0.0", r#"{"y":1,"x":2}"#, "[1,2]", "[1.0]", r#"[{"p":1}]"#];
 
 fn random_document(dice: &mut SeededRandom, values: &[&str]) -> String {
@@ -87,11 +87,11 @@ fn index_only_groups_equal_groups_by_scan() {
     let (mut index_only, mut distinct) = (0, 0);
     for seed in seeds(90) {
         let (mut dice, mut leader) = (SeededRandom::new(seed), TestLeader::new());
-        // By turns of their own: each index meets all values, and comes before the documents and
-        // behind them.
+        // Vary these independently, so that each index sees all values, and is created both before
+        // and after the documents.
         let index = create_index("c", indexes[seed as usize / 6 % indexes.len()]);
         let mut revisions = Vec::new();
-        // The same documents twice, and one index.
+        // Two collections with the same documents, only one of which has an index.
         leader.submit(&create("plain"));
         if seed % 2 == 0 {
             leader.submit(&index);
@@ -159,15 +159,15 @@ fn index_only_groups_equal_groups_by_scan() {
     );
 }
 
-/// Where one document stands for all with the same values, the others are passed over. Where equal
-/// values may be written differently, none is.
+/// If one entry can represent all equal ones, the others are skipped. None is skipped if equal
+/// values can be written differently.
 #[test]
 fn index_only_groups_skip_equal_entries() {
     let mut leader = TestLeader::new();
     leader.submit(&create_index("c", r#"{"name":"i","fields":["n","m"]}"#));
     leader.build(100);
     fill(&mut leader, 60, |n| format!(r#""n":{},"m":{}"#, n % 3, n % 4));
-    // How many groups there are, and how many entries were met for them.
+    // Returns the number of groups and of entries read.
     let met = |leader: &TestLeader, group_by: &[&str], text: &str, as_of: Option<u64>| {
         let view = leader.node.view();
         let group_by = group_by.iter().map(|text| FieldPath::parse(text).unwrap()).collect();
@@ -179,7 +179,8 @@ fn index_only_groups_skip_equal_entries() {
     assert_eq!(met(&leader, &["n"], "{}", None), (3, 3));
     assert_eq!(met(&leader, &["m", "n"], "{}", None), (12, 12));
     assert_eq!(met(&leader, &["n"], r#"{"n":{"$gte":1}}"#, None), (2, 2));
-    // The second field alone is all over the index, and this filter turns entries away.
+    // Nothing is skipped when grouping by the second field alone, or when the filter rejects
+    // entries.
     assert_eq!(met(&leader, &["m"], "{}", None), (4, 60));
     assert_eq!(met(&leader, &["n"], r#"{"m":{"$ne":1}}"#, None), (3, 60));
     leader.submit(&put("c", "x", r#"{"n":1.0,"m":0}"#));
@@ -215,8 +216,8 @@ fn index_only_scan_returns_the_last_written_value() {
     }
 }
 
-/// Entries beside each other are of one group where they are equal, be it 1 and 1.0, and not where
-/// they only begin alike.
+/// Adjacent entries form one group if they are equal, such as 1 and 1.0, but not if they only share
+/// a prefix.
 #[test]
 fn index_only_groups_tell_neighbouring_values_apart() {
     let values = [

@@ -1,4 +1,4 @@
-//! Several threads together find the same documents as one.
+//! Tests that parallel scans find the same documents as single-threaded ones.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ fn text(dice: &mut SeededRandom, n: u64) -> String {
     let value = match dice.below(5) {
         0 => "null".to_owned(),
         1 => dice.below(1_000).to_string(),
-        // No two of these have the same sum in every order.
+        // The floating-point sum of these values depends on their order.
         2 => format!("{}e{}", dice.below(1_000_000), dice.below(40)),
         3 => format!("-0.{}", dice.below(1_000_000)),
         _ => r#""x""#.to_owned(),
@@ -72,7 +72,7 @@ fn parallel_scan_equals_a_scan_by_one_thread() {
             let (alone, took_alone) = view.run(&collection, &query, expired).unwrap();
             assert_eq!((together.items, together.count), (alone.items, alone.count), "{query:?}");
             assert_eq!(took, took_alone, "{query:?}");
-            // Its cursor continues at its end with any number of threads.
+            // A cursor resumes at the same position with any number of threads.
             let next = ListQuery { cursor: together.next_cursor, ..query.clone() };
             let other = ListQuery { cursor: alone.next_cursor, ..query };
             assert_eq!(
@@ -109,8 +109,8 @@ fn parallel_index_only_scan_equals_one_by_one_thread() {
     assert_eq!(together, view.run(&collection, &query, &|| false).unwrap());
 }
 
-/// Whether there is memory enough does not depend on how many threads help, and what is said is
-/// what is wrong.
+/// Whether a query fits in memory does not depend on the number of threads, and the error names the
+/// real cause.
 #[test]
 fn parallel_scan_shares_one_memory_limit() {
     let answered = |query_bytes_max| {
@@ -128,7 +128,7 @@ fn parallel_scan_shares_one_memory_limit() {
         let grouping = Some(Grouping { group_by: vec![path("g")], aggregates: sums.collect() });
         list(&leader, "c", &ListQuery { grouping, ..query(100) })
     };
-    // All groups are in every part: a quarter of this would not be enough for one.
+    // Every part has all groups, which would not fit in a quarter of this limit.
     assert_eq!(answered(250_000).unwrap().items.len(), 50);
     let error = answered(100_000).unwrap_err().to_string();
     assert!(error.contains("the groups exceed the query memory limit"), "{error}");
@@ -168,7 +168,7 @@ fn parallel_scan_parts_have_similar_sizes() {
             at + 1
         );
     }
-    // An error of one part is that of the query, which does not wait for the other parts.
+    // An error in one part fails the query without waiting for the others.
     let mut calls = std::sync::atomic::AtomicUsize::new(0);
     let expired = || calls.fetch_add(1, std::sync::atomic::Ordering::Relaxed) > 2;
     let sorted = ListQuery { order: SortOrder::parse("v").unwrap(), ..query(3) };
@@ -177,7 +177,7 @@ fn parallel_scan_parts_have_similar_sizes() {
     assert_eq!(view.helpers.take(9).threads(), 3, "helpers come back");
 }
 
-/// The panic hook judges a panic by the thread of the request.
+/// The panic hook decides what to do based on the thread, so the panic must be on the request's.
 #[test]
 fn parallel_scan_panics_on_the_thread_of_its_query() {
     let mut leader = TestLeader::with(Limits { query_helpers_max: 3, ..Limits::default() });

@@ -1,5 +1,5 @@
-//! How much an answer may carry. An answer names a document as often as the request does, each time
-//! with all of it, so a request of a few KB can ask for gigabytes. That is refused before anything
+//! The size limit of a response. A response repeats a whole document as often as the request names
+//! it, so a request of a few KB could ask for gigabytes. Such a command is rejected before anything
 //! is written.
 
 use aerodb_proto as proto;
@@ -8,7 +8,7 @@ use proto::{Command, outcome};
 use super::documents::DecideError;
 use super::{OperationDecision, refusal};
 
-/// Refuses a decision whose answer would carry more than `bytes_max` of documents.
+/// Rejects a decision whose response would contain more than `bytes_max` of documents.
 pub(super) fn check_answer_size(
     mut decision: OperationDecision,
     command: &Command,

@@ -1,7 +1,6 @@
-//! What comes with a change: the audit log's entry, and snapshots. It is decided after the change
-//! and in the same command, so neither is there without the other. So is the entry for documents
-//! of a collection that asks for it. Every entry takes its place in the
-//! [hash chain](crate::audit_chain).
+//! Writes the audit log entries and snapshots that accompany a change. They are decided after the
+//! change and in the same command, so they commit together. This includes the entries for document
+//! writes in audited collections. Every entry is linked into the [hash chain](crate::audit_chain).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,10 +24,10 @@ use crate::prepare::fields_of;
 use crate::time::rfc3339;
 
 const AUDIT: &str = "_audit";
-/// Ids of documents that one entry names, at most.
+/// The maximum number of document IDs in one entry.
 const DOCUMENT_IDS_MAX: usize = 100;
 
-/// The newest entry, as the chain's end says.
+/// The record that identifies the newest entry of the chain.
 #[derive(Default, Serialize, Deserialize)]
 struct ChainEnd {
     sequence: u64,
@@ -37,7 +36,7 @@ struct ChainEnd {
 }
 
 impl ChainEnd {
-    /// The entry with its place in the chain, which ends with it from now on.
+    /// Appends `entry` to the chain, and returns it with its link fields.
     fn link(&mut self, entry: &NewDocument, stamp: CommitStamp) -> NewDocument {
         self.sequence += 1;
         let mut fields = entry.fields.strip_suffix(b"}").unwrap_or_default().to_vec();
@@ -55,8 +54,8 @@ impl ChainEnd {
     }
 }
 
-/// Gives the entries that `transaction` inserts their places in the chain. The result is the
-/// collection of the chain's end, if it is new.
+/// Links the entries that `transaction` inserts into the chain. Returns the effect that creates the
+/// collection of the chain's end, if that is new.
 pub(super) fn link_entries(
     writer: &mut OverlayWriter<'_>,
     transaction: &mut Transaction,
@@ -64,7 +63,7 @@ pub(super) fn link_entries(
     let is_entry = |operation: &Operation| {
         operation.collection == AUDIT && matches!(operation.action, Some(Action::Insert(_)))
     };
-    // Older nodes would pass on a chain that they do not continue.
+    // Older nodes would not extend the chain.
     let is_chained = writer.overlay.feature_level() >= proto::FEATURE_LEVEL_7;
     // A detached run links its entries at its commit.
     let is_chained = is_chained && writer.overlay.detached.is_none();
@@ -82,8 +81,7 @@ pub(super) fn link_entries(
     })
 }
 
-/// Gives the entries that a detached run has inserted their places in the chain. The result is as
-/// that of [`link_entries`].
+/// Links the entries that a detached run has inserted. Returns the same as [`link_entries`].
 pub(super) fn link_staged_entries(
     writer: &mut OverlayWriter<'_>,
 ) -> Result<Option<Effect>, DecideError> {
@@ -108,7 +106,7 @@ pub(super) fn link_staged_entries(
     Ok(created)
 }
 
-/// Stages the chain's end as `extend` leaves it.
+/// Stages the chain's end after `extend` has updated it.
 fn extend_chain(
     writer: &mut OverlayWriter<'_>,
     extend: impl FnOnce(&mut ChainEnd),
@@ -139,7 +137,7 @@ fn open(
     Ok((TargetCollection::of_any(writer.overlay, name, "nothing was written")?, created))
 }
 
-/// What a command does to the documents of one collection, as an entry tells it.
+/// A command's writes to one collection, as an audit entry records them.
 #[derive(Default, Serialize)]
 struct DocumentWrites {
     #[serde(skip)]
@@ -193,7 +191,7 @@ pub(super) fn record_document_writes(
 ) -> Result<Vec<Effect>, DecideError> {
     let mut writes: BTreeMap<u32, DocumentWrites> = BTreeMap::new();
     let audited_users = std::mem::take(&mut writer.overlay.sql.audited_users);
-    // Documents of one collection mostly stand together, and finding it takes a search.
+    // Cache the last lookup, because documents of one collection are usually adjacent.
     let mut last: Option<(u32, Option<&Arc<Collection>>)> = None;
     for (collection, id, existed, exists) in writer.overlay.staged_documents() {
         let (_, audited) = match last {
@@ -223,7 +221,7 @@ pub(super) fn record_document_writes(
             found.ids.push(id.to_owned());
         }
     }
-    // Documents that were inserted and deleted again.
+    // Ignore documents that were inserted and then deleted.
     writes.retain(|_, found| !found.ids.is_empty());
     let reads = std::mem::take(&mut writer.overlay.sql.audited_reads);
     if writes.is_empty() && reads.is_empty() {
@@ -256,12 +254,12 @@ pub(super) fn record_document_writes(
     Ok(effects)
 }
 
-/// A UUID of version 7 that no other entry has: revisions are not used twice.
+/// A UUIDv7 that is unique because revisions are never reused.
 fn entry_id(stamp: CommitStamp, index: usize) -> String {
     let mut rest = [0; 10];
     rest[2..].copy_from_slice(&stamp.revision.to_be_bytes());
-    // The upper bits of the third byte, which is 0 up to the highest revision, are the variant.
-    // Four bits of the first byte are the version.
+    // The UUID variant overwrites the upper bits of the third byte, which is 0 for every valid
+    // revision. The version overwrites four bits of the first byte.
     let index = u16::try_from(index).unwrap_or(u16::MAX).min(0x0fff);
     rest[..2].copy_from_slice(&index.to_be_bytes());
     uuid::Builder::from_unix_timestamp_millis(stamp.time_ms, &rest).into_uuid().to_string()
@@ -278,8 +276,8 @@ fn actor(writer: &OverlayWriter<'_>) -> String {
     }
 }
 
-/// The decision with the entry that `command` brings, and with the documents that it has staged. A
-/// refusal or a no-op has none.
+/// Adds the command's audit entry and its staged documents to the decision. A refusal or a no-op
+/// gets no entry.
 pub(super) fn with_audit_entry(
     writer: &mut OverlayWriter<'_>,
     command: &Command,

@@ -9,7 +9,7 @@ use super::documents::DecideError;
 use super::overlay::Overlay;
 use super::upkeep::DONE;
 
-/// Lets what acts on the outside world begin (`StateMeta::outside_effects_held`).
+/// Allows external side effects to resume (`StateMeta::outside_effects_held`).
 pub(super) fn release_outside_effects(overlay: &Overlay) -> Result<OperationDecision, DecideError> {
     overlay.require_level(FEATURE_LEVEL_6, "Releasing a cluster")?;
     Ok(OperationDecision::Internal {
@@ -18,7 +18,7 @@ pub(super) fn release_outside_effects(overlay: &Overlay) -> Result<OperationDeci
     })
 }
 
-/// Notes that a backup was written and is whole.
+/// Records that a backup has completed.
 pub(super) fn record_backup(
     overlay: &Overlay,
     backup: &proto::BackupNote,

@@ -1,7 +1,7 @@
-//! Changes of many documents at once: all that match a filter, at one revision (rule 7).
+//! Writes by filter, which change all matching documents at one revision (rule 7).
 //!
-//! The node that took the request looked for what matches, at some revision; that may take long and
-//! is not done here. Decided here is what has become of it (`matching.rs`).
+//! The search can take long, so the receiving node runs it at an earlier revision. Decide only
+//! brings its result up to date (`matching.rs`).
 
 mod matching;
 
@@ -23,7 +23,7 @@ pub(super) fn write(
 ) -> Result<OperationDecision, DecideError> {
     let to = TargetCollection::of(writer.overlay, &bulk.collection, CREATE_IT)?;
     if to.id != bulk.collection_id {
-        // Dropped and made again since.
+        // The collection was dropped and recreated after the search.
         return Err(refusal(
             "prepared_too_early",
             "the collection was dropped and recreated after the request was prepared",
@@ -71,7 +71,7 @@ pub(super) fn write(
         return Err(refusal(code, detail).into());
     }
     if more {
-        // Some found documents match no more, and others may match that were not looked at.
+        // Some candidates no longer match, and documents beyond the search's limit may.
         return Err(refusal(
             "prepared_too_early",
             "the documents that match the filter changed while the request was being processed: \
@@ -90,7 +90,7 @@ pub(super) fn write(
             .into());
         }
     };
-    // Also if no document matches.
+    // Check this even if no document matches.
     change.iter().try_for_each(|change| writer.check_patched_fields(&to, change))?;
     let ids: Vec<&str> = matching.iter().map(String::as_str).collect();
     let (mut bytes, mut matched, mut own) = (0, 0, 0);

@@ -1,4 +1,4 @@
-//! The caller's rights, checked as they are at the command's place in the order of all writes.
+//! Checks the caller's permissions as of the command's position in the order of all writes.
 
 use aerodb_proto as proto;
 use proto::command::Op;
@@ -34,7 +34,7 @@ pub(super) fn check(
                 | Op::PurgeCollection(_)
         )
     );
-    // A service writes for itself, or for a caller, which is then checked as any other.
+    // A service writes either for itself or on behalf of a caller, who is then checked as usual.
     let by_service = command.caller.is_none()
         && match &command.op {
             Some(Op::System(_) | Op::NoteBackup(_)) => true,
@@ -80,8 +80,8 @@ pub(super) fn check(
     })
 }
 
-/// Whether a change only has indexes made again, as nodes ask by themselves: with new centres,
-/// where they lack entries, or where an older version has compared times as texts.
+/// Whether a change only rebuilds indexes, as nodes request themselves: for new centroids, for
+/// missing entries, or because an older version indexed timestamps as plain strings.
 fn is_index_upkeep(change: &proto::ChangeSettings) -> bool {
     let upkeep = proto::ChangeSettings {
         collection: change.collection.clone(),
@@ -92,10 +92,10 @@ fn is_index_upkeep(change: &proto::ChangeSettings) -> bool {
     *change == upkeep
 }
 
-/// Whether policies can say what of this is allowed.
+/// Whether the command only accesses documents, so that policies can authorize it.
 fn is_of_documents(caller: &proto::Caller, command: &Command) -> bool {
     match &command.op {
-        // The service that wrote it has looked at what the caller asks for.
+        // The service that built the command has checked the caller's request.
         Some(Op::System(_)) => !caller.operates,
         Some(
             Op::Insert(_)
@@ -112,13 +112,13 @@ fn is_of_documents(caller: &proto::Caller, command: &Command) -> bool {
     }
 }
 
-/// Whether a scoped key, or an operator who is no owner, may do this.
+/// Whether a scoped key, or an operator who is not an owner, may run the command.
 fn is_allowed(who: &Principal, caller: &proto::Caller, command: &Command) -> bool {
     let Some(op) = &command.op else { return false };
     let may = |collection: &str, operations: &[AccessOperation]| {
         operations.iter().all(|operation| who.may(*operation, collection))
     };
-    // The answer contains the changed document, so the caller must be allowed to read it.
+    // The response contains the changed document, so the caller must be allowed to read it.
     let update: &[_] = if command.minimal {
         &[AccessOperation::Update]
     } else {
@@ -127,7 +127,7 @@ fn is_allowed(who: &Principal, caller: &proto::Caller, command: &Command) -> boo
     let upsert = &[AccessOperation::Insert, AccessOperation::Update];
     let patch_or_create = || [&[AccessOperation::Insert], update].concat();
     match op {
-        // The service that wrote it has looked at what the caller asks for.
+        // The service that built the command has checked the caller's request.
         Op::System(_) => !caller.operates || who.operator().is_some(),
         Op::CreateCollection(_)
         | Op::DropCollection(_)
@@ -175,8 +175,9 @@ fn is_allowed(who: &Principal, caller: &proto::Caller, command: &Command) -> boo
     }
 }
 
-/// Developers apply SQL definitions this way. Project pushes are for owners, and so are the
-/// settings of the cluster that they write as documents. A migration stores its progress.
+/// Whether the change applies SQL definitions, which developers may do. Only owners may push
+/// projects or write cluster settings as documents, so the only documents allowed here are a
+/// migration's progress.
 fn is_sql_change(change: &proto::ChangeCatalog) -> bool {
     let last = change.changes.last().and_then(|last| last.change.as_ref());
     let transactions = change.documents.iter().flat_map(|write| &write.transaction);

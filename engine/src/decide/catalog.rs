@@ -1,4 +1,4 @@
-//! Collections, and the first command of a cluster.
+//! Creates and drops collections, and bootstraps a cluster.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(super) fn create(
         let detail = format!("collection {:?} already exists", create.name);
         return Err(refusal("collection_exists", detail).into());
     }
-    // The name of a collection that is about to come back.
+    // The name is reserved for a collection that is being restored.
     if overlay
         .catalog()
         .iter()
@@ -84,8 +84,8 @@ pub(super) fn create(
     Ok(OperationDecision::Change { effects, result: outcome::Result::Collection(info) })
 }
 
-/// A refusal when there is no room for another collection. There may be as many dropped ones, which
-/// snapshots keep.
+/// Rejects a new collection if the limit is reached. The same limit applies separately to the
+/// dropped collections that snapshots retain.
 pub(super) fn check_room(overlay: &Overlay, limits: &Limits) -> Result<(), proto::Refusal> {
     let (max, catalog) = (limits.collections_max, overlay.catalog());
     let dropped = catalog.iter().filter(|found| found.dropped().is_some()).count();
@@ -112,14 +112,15 @@ pub(super) fn drop(
     })
 }
 
-/// The collection called `name`; a refusal if it cannot be dropped. Collections that refer to it do
-/// not stand against it if the command drops them too: `goes_too` says so, by their names.
+/// The collection called `name`, or a refusal if it cannot be dropped. A referring collection
+/// prevents the drop unless `goes_too` says that the command drops it too.
 pub(super) fn droppable(
     overlay: &Overlay,
     name: &str,
     goes_too: impl Fn(&str) -> bool,
 ) -> Result<Arc<Collection>, DecideError> {
-    // Without its keys a cluster would take no command any more.
+    // System collections cannot be dropped. Without its API keys, a cluster would reject every
+    // command.
     let Some(collection) = overlay.catalog().get(name).filter(|_| !is_system(name)).cloned() else {
         return Err(documents::no_collection(name, "nothing was dropped").into());
     };
@@ -139,7 +140,7 @@ pub(super) fn droppable(
     Ok(collection)
 }
 
-/// Gives the cluster its identity and its first service key; does nothing when it has them.
+/// Gives the cluster its identity and its first service key, unless it already has them.
 pub(super) fn bootstrap(
     writer: &mut OverlayWriter<'_>,
     bootstrap: &proto::Bootstrap,

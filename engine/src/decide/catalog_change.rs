@@ -1,14 +1,14 @@
-//! Several changes of collections, indexes, settings and policies in one command, with documents of
-//! system collections: all of them, or none.
+//! Atomically changes several collections, indexes, settings, policies and system documents in one
+//! command.
 //!
-//! Each change is decided as if it came alone, on the catalog as those before it leave it. The log
-//! gets one effect for each collection, as it does for each document: forty changes of a collection
-//! would otherwise bring its record forty times.
+//! Each change is decided on its own, against the catalog as the earlier changes left it. The log
+//! gets one net effect for each collection, as it does for each document. Otherwise forty changes
+//! to a collection would write its record forty times.
 //!
-//! Collections may refer to each other, whatever their order: references and policies may name
-//! collections that a later change creates, and one that is dropped may be referred to by others
-//! that go with it. A collection that the command creates has no documents, so what would be built
-//! or checked in the background is ready at once.
+//! The order of changes does not matter for dependencies. References and policies can name
+//! collections that a later change creates, and a referenced collection can be dropped together
+//! with its referrers. A collection that the command creates has no documents, so its index builds
+//! and schema checks finish immediately.
 
 mod changes;
 mod effects;
@@ -56,12 +56,12 @@ pub(super) fn change(
     if !is_careful || changed == named {
         return Ok(decision);
     }
-    // Some were as they are to be: they need no snapshot.
+    // Some collections did not change, so retry without them in the snapshot.
     writer.overlay.discard();
     Ok(change_after_snapshot(writer, command, &changed)?.0)
 }
 
-/// Makes changes that were checked when the restore that they belong to began.
+/// Makes changes that were already checked at the start of their restore.
 pub(super) fn change_unchecked(
     writer: &mut OverlayWriter<'_>,
     command: &ChangeCatalog,
@@ -77,7 +77,7 @@ fn find_sql_change(command: &ChangeCatalog) -> Option<(usize, &proto::ChangeSql)
     })
 }
 
-/// Names the document of a refusal that came up when all was staged.
+/// Adds the document's index within the request to a refusal that occurred after staging.
 pub(super) fn with_document_index(stop: DecideError, command: &Command) -> DecideError {
     let Some(Op::ChangeCatalog(change)) = &command.op else { return stop };
     let transactions = change.documents.iter().flat_map(|documents| &documents.transaction);
@@ -87,8 +87,7 @@ pub(super) fn with_document_index(stop: DecideError, command: &Command) -> Decid
     })
 }
 
-/// The collections that lose data or get another schema if the changes that name them change
-/// anything.
+/// The collections that may lose data or get a new schema from `command`.
 fn endangered(overlay: &Overlay, command: &ChangeCatalog) -> BTreeSet<u32> {
     let name = |change: &CatalogChange| match &change.change {
         Some(Change::DropCollection(drop)) => Some(drop.name.clone()),
@@ -101,8 +100,8 @@ fn endangered(overlay: &Overlay, command: &ChangeCatalog) -> BTreeSet<u32> {
     names.filter_map(|name| Some(overlay.catalog().get(&name)?.id)).collect()
 }
 
-/// Makes all changes behind a snapshot of the collections `saved`. Also returns those that needed
-/// one.
+/// Takes a snapshot of the collections `saved`, and then makes all changes. Also returns the
+/// collections that needed a snapshot.
 fn change_after_snapshot(
     writer: &mut OverlayWriter<'_>,
     command: &ChangeCatalog,
@@ -144,7 +143,7 @@ fn change_after_snapshot(
         return Ok((OperationDecision::Noop { revision, result: DONE }, endangered));
     }
     let records: usize = effects.iter().map(Message::encoded_len).sum();
-    // An entry that no follower takes would stop all writes.
+    // An entry that is too large to replicate would block all writes.
     let bytes = records + writer.overlay.staged_bytes();
     let max = writer.limits.catalog_change_bytes_max;
     if bytes > max {

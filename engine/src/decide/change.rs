@@ -1,4 +1,4 @@
-//! A change of a document's fields: a merge patch or an update, as prepare left it.
+//! A prepared change of a document's fields: a merge patch or update operators.
 
 use aerodb_proto::Refusal;
 use bytes::Bytes;
@@ -23,8 +23,8 @@ enum PatchKind {
 }
 
 impl DocumentPatch {
-    /// Reads it. The node that prepared it may have other limits: what does not fit here is no
-    /// damage.
+    /// Parses a patch. The node that prepared it may have different limits, so a failure here is a
+    /// refusal and not corruption.
     pub(super) fn parse(bytes: &[u8], limits: &Limits) -> Result<Self, Refusal> {
         let change = json::parse(bytes, &prepare::command_limits(limits));
         let change = change.map_err(|error| refusal(error.code(), error.to_string()))?;

@@ -1,12 +1,12 @@
-//! Which fields of a collection are compared as moments: those that its schema calls `date-time`.
-//! And the replacement of indexes: for that, of those that lack entries, and of those of vectors
-//! that have new centres.
+//! Updates which fields of a collection are compared as timestamps: those that its schema declares
+//! as `date-time`. This module also replaces indexes, either for that reason, because they lack
+//! entries, or because a vector index has new centroids.
 //!
-//! An index holds its values in the form in which they are compared. When a schema changes the
-//! fields, every index that reads one of them gets a replacement, which is built as any other.
-//! Until the last one is ready, the fields are compared as before, for all queries and writes; then
-//! all change at one revision. If a replacement fails, because two texts of one moment stand in a
-//! unique index, everything stays as it was and the index says why.
+//! An index stores values in the form in which they are compared. When a schema changes the set of
+//! `date-time` fields, every index that reads one of them gets a replacement, which is built like
+//! any other index. Queries and writes compare the fields as before until the last replacement is
+//! ready, and then everything switches at one revision. A replacement fails if a unique index has
+//! two strings for the same timestamp. Nothing changes then, and the index reports the reason.
 
 use aerodb_proto as proto;
 use proto::{Collection, DateTimeFields, Index, IndexState, VectorCenters, VectorIndex};
@@ -17,14 +17,14 @@ use crate::error::Error;
 use crate::filter::Filter;
 use crate::json;
 
-/// Brings `collection` as far towards its schema as its indexes allow, at `revision`. Returns the
-/// ids of the indexes that go. Doing so again changes nothing.
+/// Moves `collection` towards its schema at `revision`, as far as its indexes allow. Returns the
+/// IDs of the removed indexes. Calling it again changes nothing.
 pub(crate) fn settle(
     collection: &mut Collection,
     feature_level: u32,
     revision: u64,
 ) -> Result<Vec<u32>, Error> {
-    // Members of older versions would compare texts.
+    // Older nodes would compare the fields as strings.
     if feature_level < proto::FEATURE_LEVEL_7 {
         return Ok(Vec::new());
     }
@@ -79,7 +79,8 @@ pub(crate) fn settle(
     Ok(gone)
 }
 
-/// The fields that the schema in force calls `date-time`. References hold ids, whatever it says.
+/// The fields that the active schema declares as `date-time`, except references, which always hold
+/// IDs.
 fn wanted(collection: &Collection) -> Vec<String> {
     let Some(schema) = &collection.schema else { return Vec::new() };
     let mut fields = fields_of_schema(&schema.json);
@@ -90,12 +91,12 @@ fn wanted(collection: &Collection) -> Vec<String> {
     fields
 }
 
-/// Whether an index reads values in a form that may change.
+/// Whether an index can be replaced: it is not a replacement, a reference or a failed index.
 fn is_replaceable(index: &Index) -> bool {
     index.replaces == 0 && index.reference.is_none() && index.state() != IndexState::Failed
 }
 
-/// Whether an index is to be made again, whatever fields it reads.
+/// Whether an index needs a rebuild regardless of its fields.
 fn is_made_again(index: &Index) -> bool {
     index.lacks_entries || index.vector.as_ref().is_some_and(|vector| vector.next.is_some())
 }
@@ -109,8 +110,8 @@ fn with_next_centers(vector: VectorIndex) -> VectorIndex {
     }
 }
 
-/// Removes replacements that nothing needs any more: of indexes that are gone, or for a schema that
-/// is not in force.
+/// Removes obsolete replacements: those of dropped indexes, and those for a schema that is no
+/// longer active.
 fn drop_useless(collection: &mut Collection, wanted: &[String]) -> Result<Vec<u32>, Error> {
     let mut gone = Vec::new();
     for replacement in collection.indexes.iter().filter(|index| index.replaces != 0) {
@@ -136,8 +137,8 @@ fn drop_useless(collection: &mut Collection, wanted: &[String]) -> Result<Vec<u3
     Ok(gone)
 }
 
-/// Begins references anew whose indexes lack entries, each in its place; returns the former ids.
-/// Two for one field would act twice when a document goes.
+/// Restarts the build of each reference whose index lacks entries, and returns the former IDs. This
+/// happens in place, because two references on one field would both act on a delete.
 fn build_references_again(collection: &mut Collection, revision: u64) -> Vec<u32> {
     let mut gone = Vec::new();
     for index in &mut collection.indexes {
@@ -161,7 +162,7 @@ pub(super) fn retry_failed(collection: &mut Collection) -> Vec<u32> {
     failed
 }
 
-/// Those of `fields` that an index reads: those of its own, and those that its filter may ask for.
+/// The `fields` that an index reads, as indexed fields or in its filter.
 pub(super) fn read_by(index: &Index, fields: &[String]) -> Result<Vec<String>, Error> {
     let mut members = Vec::new();
     if !index.filter.is_empty() {

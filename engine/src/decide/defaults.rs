@@ -1,4 +1,4 @@
-//! Defaults: fields that a new document gets if it does not bring them.
+//! Defaults: the fields that a new document gets if it omits them.
 
 use aerodb_proto::NewDocument;
 
@@ -11,7 +11,7 @@ use crate::policy::PolicyVariables;
 use crate::prepare;
 
 impl OverlayWriter<'_> {
-    /// A new document with the defaults that it lacks; `None` where it lacks none.
+    /// Adds missing defaults to a new document. Returns `None` if none is missing.
     pub(super) fn with_defaults(
         &self,
         to: &TargetCollection,
@@ -24,7 +24,7 @@ impl OverlayWriter<'_> {
         else {
             return Ok(None);
         };
-        // A service acts for itself: it is no user.
+        // A write without a caller comes from a service, which has no user variables.
         let variables =
             PolicyVariables::of(self.who.unwrap_or(&Principal::Service), self.stamp.time_ms);
         let brought = fields.len();

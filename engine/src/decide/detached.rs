@@ -1,4 +1,4 @@
-//! Runs a large or expensive write away from the decide task, as an optimistic transaction.
+//! Runs a large or expensive write outside the decide task, as an optimistic transaction.
 //!
 //! 1. The decide task starts a [journal](journal::WriteJournal) of the keys that later commands
 //!    write.
@@ -215,7 +215,8 @@ impl Decider {
             return Ok(read(result));
         }
         let mut reads = state.snapshot.take_reads();
-        // Apply stops the node if an effect replaces another version than it names.
+        // Written documents count as read, because apply stops the node if an effect names the
+        // wrong previous version.
         for (collection, id, ..) in self.overlay.staged_documents() {
             reads.add_document(collection, id);
         }
@@ -382,7 +383,7 @@ fn check_entry_size(
     Err(refusal("too_large", detail))
 }
 
-/// Adds the commands that have no size limit to a refusal that is about size.
+/// Adds advice about batch commands to a refusal that is about size.
 fn recommend_batches(mut refused: Refusal) -> Refusal {
     if refused.code == "too_large" {
         refused.detail = format!("{}. {BATCH_ADVICE}", refused.detail);

@@ -1,5 +1,5 @@
-//! One operation on one document: insert, replace, change, delete. Commands of one document and
-//! transactions of many are made of these.
+//! Operations on one document: insert, replace, patch and delete. Single-document commands and
+//! transactions are built from these.
 
 use aerodb_proto as proto;
 use bytes::Bytes;
@@ -38,9 +38,9 @@ impl From<CommitStamp> for (u64, u64) {
     }
 }
 
-/// Why an operation comes to no end.
+/// Why an operation did not complete.
 pub(super) enum DecideError {
-    /// It is decided against.
+    /// The operation is rejected.
     Refused(Refusal),
     /// The storage failed.
     Failed(Error),
@@ -88,7 +88,7 @@ impl DecideError {
         }
     }
 
-    /// Moves the index of a refusal behind `count` other parts of the request.
+    /// Shifts the index of a refusal past `count` earlier parts of the request.
     pub(super) fn with_index_behind(self, count: usize) -> Self {
         match self {
             DecideError::Refused(refusal) => {
@@ -137,16 +137,16 @@ impl WrittenDocument {
     }
 }
 
-/// Behaviour of a change if the document does not exist.
+/// What a patch does if the document does not exist.
 #[derive(Clone, Copy)]
 pub(super) enum OnMissing {
     /// It is refused.
     Refuse,
-    /// It is applied to a document without fields, which comes to be.
+    /// It creates the document, starting from no fields.
     Create,
 }
 
-/// Stages what operations do to documents.
+/// Stages document operations in the overlay.
 pub(super) struct OverlayWriter<'a> {
     pub(super) overlay: &'a mut Overlay,
     pub(super) stamp: CommitStamp,
@@ -159,7 +159,7 @@ pub(super) struct OverlayWriter<'a> {
     pub(super) who: Option<&'a Principal>,
     /// The caller's policies, if any apply.
     pub(super) guard: Option<&'a PolicyGuard<'a>>,
-    /// What the command deletes, or changes much of, gets a snapshot first.
+    /// Whether to take a snapshot before a large delete or change.
     pub(super) snapshot_first: bool,
 }
 
@@ -213,7 +213,7 @@ impl OverlayWriter<'_> {
         }
     }
 
-    /// Inserts a document that is stored as `body`, unless one `is_there`.
+    /// Inserts a document with the stored form `body`. Fails if one already `is_there`.
     fn create(
         &mut self,
         to: &TargetCollection,
@@ -221,7 +221,7 @@ impl OverlayWriter<'_> {
         body: Bytes,
         is_there: bool,
     ) -> Result<WrittenDocument, DecideError> {
-        // First, so that a caller who may not insert does not learn which ids are taken.
+        // Check this first, so that a caller who cannot insert does not learn which IDs exist.
         self.check_after(to, &document.id, &body, AccessOperation::Insert)?;
         if is_there {
             return Err(already_exists(&to.name, &document.id).into());
@@ -241,7 +241,7 @@ impl OverlayWriter<'_> {
         self.write_for_caller(to, document, existing)
     }
 
-    /// Stages `document` over `existing`, if the caller may leave it like this.
+    /// Stages `document` over `existing`, if the caller's policies allow the result.
     pub(super) fn write_for_caller(
         &mut self,
         to: &TargetCollection,
@@ -314,7 +314,7 @@ impl OverlayWriter<'_> {
         }
     }
 
-    /// Changes a document that is there as `existing`.
+    /// Patches the document `existing`.
     pub(super) fn change(
         &mut self,
         to: &TargetCollection,
@@ -483,7 +483,7 @@ impl OverlayWriter<'_> {
         Ok(())
     }
 
-    /// A refusal when a precondition does not hold for the document, which is there as `existing`.
+    /// Fails if a precondition does not hold for the document `existing`.
     pub(super) fn check(
         &self,
         to: &TargetCollection,
@@ -494,7 +494,7 @@ impl OverlayWriter<'_> {
         if preconditions.is_empty() {
             return Ok(());
         }
-        // The revision was read before the command.
+        // Revision preconditions refer to the state before the command.
         let base = match self.overlay.base(to.id, id)? {
             Some(document) if self.is_visible(to, &document)? => Some(document.revision),
             _ => None,
@@ -512,7 +512,7 @@ impl OverlayWriter<'_> {
                         .matches_within::<DecideError>(&document.body, self.meter)?,
                     None => false,
                 },
-                // A condition of a newer version: it cannot be said to hold.
+                // An unknown condition comes from a newer version, so fail closed.
                 None => false,
             };
             if !holds && !planted!("if-match-ignored") {
@@ -563,7 +563,7 @@ pub(super) fn parse_stored(document: &DocumentRecord) -> Result<Value, Error> {
     json::parse(&document.body, &json::STORED).map_err(|e| Error::malformed("a document", e))
 }
 
-/// Only these members of a document.
+/// Parses only these members of a document.
 pub(super) fn read(document: &DocumentRecord, members: &json::MemberNames) -> Result<Value, Error> {
     body::read(&document.body, members).map_err(|e| Error::malformed("a document", e))
 }
@@ -572,8 +572,7 @@ pub(super) fn read(document: &DocumentRecord, members: &json::MemberNames) -> Re
 pub(super) struct TargetCollection {
     pub(super) id: u32,
     pub(super) name: String,
-    /// The version of the collection's schemas under which the node that prepared the command found
-    /// that the documents fit.
+    /// The schema version against which the preparing node validated the documents.
     pub(super) checked_version: u64,
     pub(super) integer_ids: bool,
     /// False if no SQL default, check or trigger can apply.
@@ -581,10 +580,9 @@ pub(super) struct TargetCollection {
 }
 
 impl TargetCollection {
-    /// The collection called `name`; a refusal when callers have none of that name. `so` says what
-    /// follows.
+    /// The user collection called `name`. `so` is the advice in the refusal if it does not exist.
     pub(super) fn of(overlay: &Overlay, name: &str, so: &str) -> Result<Self, Refusal> {
-        // The system's own are not for callers.
+        // Callers cannot name system collections.
         match overlay.catalog().get(name).filter(|collection| !is_system(&collection.name)) {
             Some(collection) => Self::open(collection),
             None => Err(no_collection(name, so)),
@@ -596,7 +594,7 @@ impl TargetCollection {
         Self::open(overlay.catalog().get(name).ok_or_else(|| no_collection(name, so))?)
     }
 
-    /// A refusal while a restore writes to `collection`: what is there is only a part.
+    /// Fails while a restore writes to `collection`, because its contents are incomplete.
     fn open(collection: &Collection) -> Result<Self, Refusal> {
         match collection.restore() {
             Some(_) => Err(snapshots::under_restore(&collection.name)),
@@ -637,7 +635,7 @@ pub(super) fn insert(
         {
             let index = chunk * FETCHED_MAX + place;
             to.checked_version = checked_version(insert, index);
-            // This request itself may bring an id twice.
+            // The request itself may contain an ID twice.
             let is_there = existing.is_some() || writer.overlay.is_staged(to.id, &document.id);
             let is_id_generated = to.may_run_sql && is_listed(&insert.generated_ids, index);
             let options = InsertOptions { is_id_generated, ..InsertOptions::default() };
@@ -652,7 +650,7 @@ pub(super) fn insert(
     })
 }
 
-/// The version of the collection's schemas under which the document at `index` was found to fit.
+/// The schema version against which the document at `index` was validated, or 0 if it was invalid.
 pub(super) fn checked_version(insert: &proto::InsertDocuments, index: usize) -> u64 {
     if is_listed(&insert.unfit, index) { 0 } else { insert.schema_version }
 }
@@ -705,7 +703,7 @@ impl OverlayWriter<'_> {
     /// The decision of a command whose operations are all staged.
     ///
     /// # Errors
-    /// When a reference or an index stands against it.
+    /// If a reference or an index is violated.
     pub(super) fn settle_and_finish(
         &mut self,
         result: outcome::Result,

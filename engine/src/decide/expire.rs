@@ -1,9 +1,9 @@
-//! Documents whose time is over: ordinary deletes that the leader proposes (A5), decided by the
-//! leader's clock.
+//! Deletes expired documents. These are ordinary deletes that the leader proposes (A5) and decides
+//! by its own clock.
 //!
-//! A reference or a trigger can keep a document. That does not hold up other deletions, because
-//! each document is decided separately. The outcome lists those that stay, so that the leader does
-//! not propose them again at once.
+//! A reference or a trigger can prevent a deletion. That does not block the others, because each
+//! document is decided separately. The outcome lists the kept documents, so that the leader does
+//! not propose them again immediately.
 
 use aerodb_proto as proto;
 use proto::outcome;
@@ -18,8 +18,8 @@ use crate::state::record::DocumentRecord;
 /// document therefore have at least half of the command's budget.
 const TRIGGER_STEPS_MAX: u64 = aerodb_sql::SqlLimits::WRITING.steps_max / 2;
 
-/// Deletes those documents that are still as they were seen, and whose time is over by the leader's
-/// clock: times given before may be ahead of it.
+/// Deletes the documents that are unchanged since they were found and have expired by the leader's
+/// clock. The command's own time is not used, because it can be ahead of the clock.
 pub(super) fn expire(
     writer: &mut OverlayWriter<'_>,
     expire: &proto::ExpireDocuments,
@@ -30,7 +30,7 @@ pub(super) fn expire(
         .iter()
         .find(|index| index.definition.id == expire.index_id && index.expires())
         .cloned();
-    // What a restore brings back has its turn when that is done.
+    // Restored documents expire only after the restore has finished.
     let is_restoring = writer.overlay.catalog().is_restoring(expire.collection_id);
     let index = index.filter(|_| !is_restoring);
     let is_referred_to = !writer.overlay.catalog().referrers(expire.collection_id).is_empty();
@@ -64,8 +64,8 @@ pub(super) fn expire(
             continue;
         };
         if refusal.code == "too_large" && !alone {
-            // It is so only together with those before it: the rest has its turn with the next
-            // command.
+            // The limit is exceeded only together with the earlier deletions, so leave the rest to
+            // the next command.
             break;
         }
         if done.kept.is_empty() {
@@ -79,7 +79,8 @@ pub(super) fn expire(
     writer.finish(outcome::Result::Done(done))
 }
 
-/// Deletes one document with all that follows from it, or nothing: then the refusal says why.
+/// Deletes one document with all its cascades and triggers. On a refusal, all of that is rolled
+/// back.
 fn delete(
     writer: &mut OverlayWriter<'_>,
     settlement: &mut ReferenceChecks,
@@ -96,7 +97,7 @@ fn delete(
     });
     match deleted {
         Ok(true) => Ok(Ok(())),
-        // What the trigger wrote instead stays.
+        // The trigger's own writes are kept.
         Ok(false) => Ok(Err(refusal("conflict", "a BEFORE DELETE trigger kept the document"))),
         Err(DecideError::Refused(refusal)) => {
             writer.overlay.sql.native.discard_queued();

@@ -1,8 +1,8 @@
-//! Files that callers name in documents. Where files are deleted with their documents, whoever
-//! names a file can have it deleted. So users name only files that they uploaded or may delete, and
-//! those that a document which they may read has already.
+//! Checks the file names that callers write into documents. If files are deleted with their
+//! documents, naming a file is enough to have it deleted. Users can therefore name only files that
+//! they uploaded, may delete, or can already see in a readable document.
 //!
-//! A file that is missing is refused in the same words: the answer tells nothing of hidden files.
+//! A missing file gets the same refusal, so that the response reveals nothing about hidden files.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashSet};
@@ -29,11 +29,13 @@ const BUCKET: &str = "bucket_id";
 const NAME: &str = "name";
 /// The member with the id of the user who uploaded a file.
 const OWNER: &str = "owner";
-/// Bytes of a file's name. Longer texts name none.
+/// The maximum length of a file name. Longer strings are not treated as names.
 const NAME_BYTES_MAX: usize = 900;
-/// Files that one write adds to a document: each is looked up while other writes wait.
+/// The maximum number of files that one write adds to a document. Each is looked up while other
+/// writes wait.
 const ADDED_MAX: usize = 1_000;
-/// Documents that one command looks at for files which its caller does not own.
+/// The maximum number of documents that one command examines for files that its caller does not
+/// own.
 const LOOKED_AT_MAX: usize = 20_000;
 
 /// What a command has found about files that its caller does not own.
@@ -41,13 +43,13 @@ const LOOKED_AT_MAX: usize = 20_000;
 pub(super) struct FileNameLookups {
     /// Names in documents that the caller may read, with their collection and field.
     readable: RefCell<HashSet<(u32, String, String)>>,
-    /// How many documents were looked at.
+    /// The number of documents examined.
     looked_at: Cell<usize>,
 }
 
 impl PolicyGuard<'_> {
-    /// Refuses a document that names a file which the caller may not have deleted. Names that the
-    /// document had before the command stay.
+    /// Rejects a document that names a file which the caller must not be able to delete. Names that
+    /// the document had before the command are always allowed.
     pub(super) fn check_file_names(
         &self,
         overlay: &Overlay,
@@ -94,7 +96,7 @@ impl PolicyGuard<'_> {
         Ok(())
     }
 
-    /// Whether the file is there, and the caller uploaded it or may delete it.
+    /// Whether the file exists, and the caller uploaded it or may delete it.
     fn may_delete_file(
         &self,
         overlay: &Overlay,
@@ -120,8 +122,8 @@ impl PolicyGuard<'_> {
         Ok(false)
     }
 
-    /// Whether a document that the caller may read had the file before the command. Then the file
-    /// stays for as long as that document has it.
+    /// Whether a document that the caller can read named the file before the command. The file is
+    /// then kept for as long as that document names it.
     fn reads_file_name(
         &self,
         overlay: &Overlay,
@@ -175,13 +177,14 @@ impl PolicyGuard<'_> {
     }
 }
 
-/// The condition that `member` is `value`; `None` where no path leads to such a member.
+/// The condition that `member` equals `value`, or `None` if `member` is not a valid path.
 fn equal(member: &str, value: &str) -> Option<FilterCondition> {
     let path = FieldPath::parse(member).ok()?;
     Some(FilterCondition::Field { path, tests: vec![FieldTest::Eq(Value::from(value))] })
 }
 
-/// The names in a field that are in the folder of files that go with their documents.
+/// The file names in a field that are within the folder whose files are deleted with their
+/// documents.
 fn names_in(body: &[u8], field: &FileField) -> Result<BTreeSet<String>, DecideError> {
     let value = member(body, &field.name)?;
     let names: Vec<&str> = match &value {

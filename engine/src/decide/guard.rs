@@ -1,10 +1,10 @@
-//! Policies in decide: what a user or an anonymous caller may do to each document, at the
-//! command's place in the order of all writes.
+//! Enforces row-level security in decide: what a user or an anonymous caller can do to each
+//! document, as of the command's position in the order of all writes.
 //!
-//! An operation that no policy opens is refused (403, or 401 to anonymous callers). A document
-//! that the caller may not read is not there (404), before any precondition is asked. One that is
-//! there and may not be changed, or not like that, is refused (403). References are checked and
-//! carried out without policies; refusals then name no document but the caller's own.
+//! An operation that no policy allows is rejected with 403, or 401 for anonymous callers. A
+//! document that the caller cannot read gives 404, before any precondition is checked. A change
+//! that is not allowed on a visible document gives 403. References are checked and cascaded without
+//! policies, so their refusals name only documents that the caller has named.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -34,11 +34,11 @@ const POLICY_STEPS: usize = 10_000;
 /// A collection, how it is reached, an operation, and whether the access is for `check`.
 type AccessKey = (u32, AccessPath, AccessOperation, bool);
 
-/// A caller that policies bind.
+/// A caller to whom policies apply.
 pub(super) struct PolicyGuard<'w> {
     who: &'w Principal,
     now_ms: u64,
-    /// Of a write of a service: the collections where they bind it.
+    /// For a service's write, the collections whose policies apply.
     services: Option<Vec<String>>,
     /// The command's work budget.
     pub(super) meter: &'w WorkMeter<'w>,
@@ -46,21 +46,21 @@ pub(super) struct PolicyGuard<'w> {
     known: RefCell<HashMap<AccessKey, Rc<DocumentAccess>>>,
     /// The documents that the caller writes must also pass its read policies.
     pub(super) is_read_back: Cell<bool>,
-    /// The lookups that `known` rests on.
+    /// The lookups that `known` depends on.
     lookups: LookupCache,
     /// The documents that the caller has named.
     named: RefCell<HashSet<String>>,
-    /// All that the caller has asked for is staged: what follows may be about other documents.
+    /// Set once the caller's own operations are staged. Later refusals can be about other
+    /// documents.
     is_settling: Cell<bool>,
-    /// What was asked about files that the caller names.
+    /// Cached lookups for the files that the caller names.
     pub(super) file_names: FileNameLookups,
     /// Collects the parameters that the command sets and that its policies read.
     _settings: policy::SettingScope,
 }
 
 impl<'w> PolicyGuard<'w> {
-    /// `policy_collections`: of a write of a service, the collections where policies bind the
-    /// caller.
+    /// For a service's write, `services` lists the collections whose policies apply.
     pub(super) fn new(
         who: &'w Principal,
         now_ms: u64,
@@ -108,7 +108,7 @@ impl<'w> PolicyGuard<'w> {
         followed.map(drop)
     }
 
-    /// The documents that the policies open for `operation`.
+    /// The documents on which the policies allow `operation`.
     pub(super) fn access(
         &self,
         overlay: &Overlay,
@@ -203,9 +203,9 @@ impl<'w> PolicyGuard<'w> {
         DecideError::Refused(refusal(code, detail))
     }
 
-    /// A refusal that names no document but those that the caller has named.
+    /// Removes from a refusal any document that the caller has not named.
     pub(super) fn hide_other_documents(&self, stop: DecideError) -> DecideError {
-        // A service may carry out what its caller asks for in collections of users, too.
+        // A service can also write to user collections on behalf of its caller.
         let is_of_caller = self
             .services
             .as_ref()
@@ -239,7 +239,7 @@ impl<'w> PolicyGuard<'w> {
 }
 
 impl OverlayWriter<'_> {
-    /// The caller's policies, where they count for `to`.
+    /// The caller's policies, if they apply to `to`.
     pub(super) fn guard(&self, to: &TargetCollection) -> Option<&PolicyGuard<'_>> {
         self.guard.filter(|guard| guard.binds(to))
     }
@@ -262,7 +262,7 @@ impl OverlayWriter<'_> {
         Ok(guard.check(self.overlay, to, read, &document.body)? == TrialOutcome::Allowed)
     }
 
-    /// Refuses what no policy opens to the caller.
+    /// Rejects an operation that no policy allows for the caller.
     pub(super) fn check_open(
         &self,
         to: &TargetCollection,
@@ -286,7 +286,7 @@ impl OverlayWriter<'_> {
         let Some(guard) = self.guard(to) else { return Ok(()) };
         guard.named.borrow_mut().insert(id.to_owned());
         self.check_open(to, operation)?;
-        // Preconditions are not asked: what is hidden is as if it were missing.
+        // Skip the preconditions, so that hidden and missing documents are indistinguishable.
         let Some(existing) = existing else { return Err(no_document(&to.name, id).into()) };
         match guard.check(self.overlay, to, (operation, PolicySide::Before), &existing.body)? {
             TrialOutcome::Allowed => return Ok(()),
@@ -301,8 +301,8 @@ impl OverlayWriter<'_> {
         Err(DecideError::from(refusal("forbidden", detail)).of_document(id))
     }
 
-    /// Refuses an upsert of a document that the caller may not change. Creating a missing one takes
-    /// the right to insert: a caller with only the right to update gets 404.
+    /// Rejects an upsert of a document that the caller cannot change. Creating a missing document
+    /// requires the insert permission, so a caller who can only update gets 404.
     pub(super) fn check_before_upsert(
         &self,
         to: &TargetCollection,
@@ -326,7 +326,7 @@ impl OverlayWriter<'_> {
         }
     }
 
-    /// Refuses a document that the caller may not write like this.
+    /// Rejects a new version of a document that the caller's policies do not allow.
     pub(super) fn check_after(
         &self,
         to: &TargetCollection,
@@ -355,8 +355,8 @@ impl OverlayWriter<'_> {
         Err(DecideError::from(refusal("forbidden", detail)).of_document(id))
     }
 
-    /// `filter` for documents that the caller may read and do this to. SQL predicates are left to
-    /// [`Self::keep_permitted`].
+    /// Restricts `filter` to documents that the caller can read and apply `operation` to. SQL
+    /// predicates are left to [`Self::keep_permitted`].
     pub(super) fn with_policies(
         &self,
         to: &TargetCollection,
@@ -379,8 +379,8 @@ impl OverlayWriter<'_> {
         Ok(Filter { conditions })
     }
 
-    /// Those of `ids` that the policies open for `operation`. The node that found them may have
-    /// gone by older policies or lookups.
+    /// The `ids` on which the policies allow `operation`. The node that found them may have used
+    /// older policies or lookup results.
     pub(super) fn keep_permitted(
         &self,
         to: &TargetCollection,
@@ -414,8 +414,8 @@ impl OverlayWriter<'_> {
         Ok(!access.runs_sql() || guard.test_access(self.overlay, &access, &document.body)?)
     }
 
-    /// Whether the caller could read the document as it was at `revision`, or as it was deleted
-    /// since. Only then may its caller hear that it has changed.
+    /// Whether the caller could read the document as it was at `revision`, or when it was deleted
+    /// since. Only then may the caller learn that it has changed.
     pub(super) fn was_visible(
         &self,
         to: &TargetCollection,
@@ -455,7 +455,7 @@ impl OverlayWriter<'_> {
     }
 }
 
-/// Of a write of a service: the collections whose policies bind its caller.
+/// For a service's write, the collections whose policies apply to its caller.
 pub(super) fn policy_collections(command: &proto::Command) -> Option<Vec<String>> {
     match &command.op {
         Some(proto::command::Op::System(write)) => Some(write.under_policies.clone()),

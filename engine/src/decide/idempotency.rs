@@ -1,4 +1,4 @@
-//! `Idempotency-Key` (rule 6): a retry of a request that succeeded gets the first answer.
+//! `Idempotency-Key` (rule 6): a retry of a successful request gets the original response.
 
 use aerodb_proto as proto;
 use proto::{Command, IdempotencyRecord, Outcome, Refusal, outcome};
@@ -90,7 +90,7 @@ pub(super) fn look_up(overlay: &Overlay, command: &Command) -> Result<Idempotenc
     }
 }
 
-/// SHA-256 over the parts with their lengths, so that no two lists of parts look alike.
+/// SHA-256 of the length-prefixed parts, so that different lists never have the same input.
 fn digest(parts: &[&str]) -> Vec<u8> {
     let mut hash = Sha256::new();
     for part in parts {

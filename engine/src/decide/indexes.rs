@@ -1,11 +1,10 @@
-//! Indexes: what a document's new version changes in them, which document owns a unique value, and
-//! how they are built.
+//! Index changes for document writes, the owners of unique values, and online index builds.
 //!
-//! An index is built while writes go on. From its creation on every write keeps it; documents from
-//! before are added by steps that the leader proposes, in the order of ids. A step brings the
-//! entries of documents as they were at some revision. Documents that have changed since are passed
-//! over, because each write keeps the index. All of this is in the state, so that another leader
-//! goes on where the last one stopped.
+//! An index is built while writes continue. Every write maintains it from its creation on, and the
+//! leader proposes steps that add the older documents in ID order. A step has the entries of
+//! documents as of some revision. Documents that have changed since are skipped, because their
+//! writes have updated the index. Progress is part of the replicated state, so a new leader resumes
+//! the build.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -28,19 +27,20 @@ use crate::planted;
 use crate::state::keys;
 use crate::state::record::DocumentRecord;
 
-/// Limit of events to check since a build step was read; above it the step is read again.
+/// The maximum number of events to check since a build step was read. Beyond it, the step is read
+/// again.
 const EVENTS_MAX: usize = 50_000;
 
-/// Words of a text that count as one entry.
+/// The number of text index entries that count as one ordinary entry.
 const WORDS_OF_AN_ENTRY: usize = 8;
 
-/// Size of an entry beside its values, in bytes: its frame in the message, and the id in its key.
+/// The size of an entry without its values: its protobuf framing, and the ID in its key.
 const ENTRY_OVERHEAD_BYTES: usize = 16;
 
 /// Changes by one command to the index entries of one document.
 pub(super) struct IndexChangeSet {
     pub(super) indexes: Vec<IndexChange>,
-    /// Values of unique indexes that the document gives up, and those that it claims.
+    /// The unique values that the document releases, and those that it claims.
     freed: Vec<Vec<u8>>,
     claimed: Vec<(Vec<u8>, String)>,
 }
@@ -50,8 +50,8 @@ pub(super) fn bytes(change: &IndexChange) -> usize {
     change.removed.iter().chain(&change.added).map(|entry| entry.len() + ENTRY_OVERHEAD_BYTES).sum()
 }
 
-/// Entries of a change, as the limit of a command counts them. Words come by the hundred, are
-/// short, and are mostly those of new documents, for which nothing is looked up.
+/// The number of entries that a change counts against the command's limit. Words count less,
+/// because they are numerous and short, and mostly belong to new documents, which need no lookups.
 pub(super) fn weight(change: &IndexChange) -> usize {
     let is_word = |entry: &&Bytes| {
         let role = entry.first().and_then(|role| EntryRole::from_byte(*role));
@@ -68,10 +68,10 @@ impl IndexChangeSet {
     }
 }
 
-/// Reads what indexes ask for, of one document after the other.
+/// Reads the indexed fields of successive documents.
 #[derive(Default)]
 pub(super) struct IndexFieldReader {
-    /// The collection of the last one; before and after the change.
+    /// The last document's collection, and readers for the versions before and after a change.
     of: Option<(u32, BodyReader, BodyReader)>,
     entry: Vec<u8>,
 }
@@ -197,17 +197,17 @@ pub(super) fn changes(
     Ok(changes)
 }
 
-/// Stages the owners of unique values after the documents' changes; a refusal when a value is
-/// another document's. All that is given up is free before anything is claimed: two documents may
-/// exchange their values in one transaction.
+/// Stages the new owners of unique values, or fails if a value belongs to another document. All
+/// values are released before any is claimed, so that two documents can swap values in one
+/// transaction.
 pub(super) fn claim(
     overlay: &mut Overlay,
     documents: &[(String, IndexChangeSet)],
 ) -> Result<(), DecideError> {
     for (id, changes) in documents {
         for key in &changes.freed {
-            // While it is being built, what the index has of the document may not be there yet, or
-            // be another's.
+            // During a build, the value may not be in the index yet, or may belong to another
+            // document.
             if overlay.owner(key)?.as_deref() == Some(id) {
                 overlay.stage_owner(key.clone(), None);
             }
@@ -233,7 +233,7 @@ pub(super) fn claim(
 fn refused(unfit: &IndexingError) -> Refusal {
     let detail = unfit.to_string();
     match unfit {
-        // Such an index says what its field holds, as a schema does.
+        // Geospatial and vector indexes constrain their field as a schema does.
         IndexingError::NoPlace { path, .. } | IndexingError::NoVector { path, .. } => {
             let (path, message) = (references::pointer_to(path), detail.clone());
             let violations = vec![Violation { path, keyword: "format".into(), message }];
@@ -243,7 +243,7 @@ fn refused(unfit: &IndexingError) -> Refusal {
     }
 }
 
-/// Begins an index.
+/// Creates an index and starts its build.
 pub(super) fn create(
     overlay: &mut Overlay,
     create: &proto::CreateIndex,
@@ -297,7 +297,7 @@ pub(super) fn create(
     replace_collection(overlay, collection, place, Vec::new(), Vec::new())
 }
 
-/// Drops an index, at once.
+/// Drops an index immediately.
 pub(super) fn drop(
     overlay: &mut Overlay,
     drop: &proto::DropIndex,
@@ -320,7 +320,7 @@ pub(super) fn drop(
     replace_collection(overlay, collection, place, vec![index.id], Vec::new())
 }
 
-/// Adds documents from before the index.
+/// Decides a build step, which adds documents that predate the index.
 pub(super) fn build(
     overlay: &mut Overlay,
     step: &proto::BuildIndex,
@@ -342,7 +342,7 @@ pub(super) fn build(
     let Some(index) = found else { return Ok(noop) };
     let progress = overlay.walk_progress(collection.id, index.definition.id)?;
     if progress.after != step.after {
-        // A step of a leader that did not know how far another had come.
+        // The step is out of date: its leader did not know how far the build had progressed.
         return Ok(noop);
     }
     let mut rewritten: HashSet<String> = overlay
@@ -396,17 +396,18 @@ pub(super) fn build(
     replace_collection(overlay, with(&collection, &index, change), place, Vec::new(), vec![effect])
 }
 
-/// A step of a build, as far as it has come.
+/// A build step that is being decided.
 #[derive(Default)]
 struct IndexBuildStep {
     documents: Vec<proto::IndexedDocument>,
     progress: proto::WalkProgress,
-    /// Documents that others refer to and that were looked up.
+    /// The number of referenced documents that were looked up.
     lookups: usize,
 }
 
 impl IndexBuildStep {
-    /// Adds a document that is as it was read; `Err` says why it cannot be in the index.
+    /// Adds a document that is unchanged since it was read. The inner error says why it cannot be
+    /// indexed.
     fn add(
         &mut self,
         overlay: &mut Overlay,
@@ -450,7 +451,7 @@ impl IndexBuildStep {
     }
 }
 
-/// The index cannot be: it says why, and is kept no more.
+/// Marks the index as failed with a reason. Writes no longer maintain it.
 fn failed(
     overlay: &mut Overlay,
     collection: &Collection,
@@ -475,8 +476,8 @@ fn with(
     collection
 }
 
-/// The collection is `collection` from now on, with what follows from its schema for its indexes;
-/// the entries of `cleared_indexes` go.
+/// Replaces the collection's record, updates its indexes for its schema, and deletes the entries of
+/// `cleared_indexes`.
 pub(super) fn replace_collection(
     overlay: &mut Overlay,
     mut collection: Collection,

@@ -10,8 +10,8 @@ use super::{OperationDecision, refusal};
 use crate::policy::has_custom_claim;
 use crate::{json, levels};
 
-/// Whether the command may raise the level: it then begins an entry of its own, which is applied at
-/// the new level.
+/// Whether the command may raise the level. It then starts a new entry, which is applied at the new
+/// level.
 pub(super) fn raises(overlay: &Overlay, command: &Command) -> bool {
     let level = match &command.op {
         Some(Op::RaiseFeatureLevel(raise)) => raise.feature_level,
@@ -38,12 +38,13 @@ pub(super) fn raise(
         return Ok(OperationDecision::Noop { revision, result });
     }
     overlay.set_feature_level(level);
-    // The entry's own level is the effect.
+    // No effect is needed, because the entry itself carries the new level.
     Ok(OperationDecision::Internal { effects: Vec::new(), result })
 }
 
 impl Overlay {
-    /// Refuses what needs a higher feature level than the one in force; `what` begins the sentence.
+    /// Fails if the cluster's feature level is below `needed`. `what` names the feature at the
+    /// start of the message.
     pub(super) fn require_level(&self, needed: u32, what: &str) -> Result<(), Refusal> {
         levels::check(self.feature_level(), needed, what)
             .map_err(|detail| refusal(levels::UPGRADE_UNFINISHED, detail))

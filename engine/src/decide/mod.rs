@@ -1,10 +1,10 @@
-//! Decide: on the leader, one command after the other, against the state plus what is decided and
-//! not applied yet (the [overlay](overlay::Overlay)). Out come effects for the log, or an answer
-//! that writes nothing.
+//! Decide runs on the leader and evaluates commands in order, against the applied state plus the
+//! [overlay](overlay::Overlay) of decided but unapplied changes. Each command yields effects for
+//! the log, or a response that writes nothing.
 //!
-//! The caller (`raft`) owns the epochs: it begins a [`Decider`] when the first entry of its term is
-//! applied, hands every batch to the log in order, and drops the decider when a hand-over is
-//! refused or an entry comes back void.
+//! The caller (`raft`) manages epochs. It creates a [`Decider`] when the first entry of its term is
+//! applied, submits every batch to the log in order, and drops the decider when Raft rejects an
+//! entry or an entry is void.
 
 mod answer;
 mod audit;
@@ -83,34 +83,35 @@ pub use work_shares::{CallerKind, CommandDeferral, DenialReason, SharedVerdict, 
 /// Outcome of a command.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CommandVerdict {
-    /// Its effects are in the entry under construction; the outcome holds once that entry is
+    /// Its effects are in the entry under construction. The outcome is valid once that entry is
     /// applied.
     Proposed(Outcome),
-    /// It writes nothing: a refusal, a no-op, or the answer of an earlier attempt. The answer is a
-    /// linearizable read (rule 4): it may be given once the entry `after_seq` is applied and a
-    /// ReadIndex begun after now has succeeded.
+    /// It writes nothing: a refusal, a no-op, or the response of an earlier attempt. The response
+    /// is a linearizable read (rule 4). It can be sent once the entry `after_seq` is applied and a
+    /// ReadIndex that starts after this decision has succeeded.
     Read {
-        /// The answer.
+        /// The response.
         outcome: Outcome,
-        /// The entry whose application it rests on.
+        /// The entry that must be applied first.
         after_seq: u64,
     },
-    /// The number was acknowledged: an old message. No caller waits for an answer.
+    /// The sequence number was already acknowledged, so this is an old message that no caller waits
+    /// for.
     Stale,
     /// The session has ended. The outcome of an earlier attempt is unknown.
     SessionGone,
-    /// The entry under construction must be closed first; decide again then.
+    /// Close the entry under construction, and then decide the command again.
     EntryFull,
 }
 
-/// Decides commands during one epoch: from the first entry of a term, or from a confirmed
-/// standstill, to the first refusal or void entry.
+/// Decides commands during one epoch. An epoch starts with the first entry of a term, or once it is
+/// confirmed that no entry is in flight. It ends at the first rejected or void entry.
 pub struct Decider {
     engine: Arc<Engine>,
     term: u64,
     /// The `seq` after the last closed entry is applied.
     seq: u64,
-    /// The revision after all that is decided.
+    /// The revision after all decided commands.
     revision: u64,
     times: times::CommandClock,
     overlay: Overlay,
@@ -152,8 +153,8 @@ impl OperationDecision {
 }
 
 impl Decider {
-    /// Begins an epoch of `term`. Everything that was appended in earlier terms, and by this node
-    /// in this term, must be applied; the state is then the whole truth.
+    /// Begins an epoch of `term`. All entries of earlier terms, and those that this node appended
+    /// in this term, must be applied, so that the state is complete.
     ///
     /// # Errors
     /// When the storage fails.
@@ -219,9 +220,8 @@ impl Decider {
         !self.building.effects.is_empty() || !self.building.acks.is_empty()
     }
 
-    /// Decides `command` at the place that it has in the order of all writes. `number` is absent
-    /// for commands of the nodes themselves, which may be decided twice without harm. `now_ms` is
-    /// the leader's clock.
+    /// Decides `command` as the next in the order of all writes. `number` is absent for the nodes'
+    /// own commands, which are safe to decide twice. `now_ms` is the leader's clock.
     ///
     /// # Errors
     /// When the storage fails.
@@ -306,7 +306,7 @@ impl Decider {
         Ok(Err(deferral))
     }
 
-    /// Stages the operation of `command` under the policies that bind `who`.
+    /// Stages the operation of `command` under the policies that apply to `who`.
     fn evaluate(
         &mut self,
         command: &Command,
@@ -323,7 +323,7 @@ impl Decider {
             .map_err(|stop| guard.iter().fold(stop, |stop, guard| guard.hide_other_documents(stop)))
     }
 
-    /// `guard`: what policies let the caller do, if they bind them.
+    /// `guard` enforces the caller's policies, if any apply.
     fn operation(
         &mut self,
         command: &Command,
@@ -429,13 +429,12 @@ impl Decider {
             OperationDecision::Internal { effects, result } => {
                 (effects, result, false, self.revision)
             }
-            // A no-op with an idempotency key is remembered, so it takes a place in the log (rule
-            // 6).
+            // A no-op with an idempotency key must be stored, so it is written to the log (rule 6).
             OperationDecision::Noop { revision, result } if remember.is_some() => {
                 (Vec::new(), result, false, revision)
             }
             OperationDecision::Noop { revision, result } => {
-                // Writes that a command took back are not part of the entry.
+                // Writes that the command has undone are not part of the entry.
                 self.overlay.discard();
                 return self.read(Outcome {
                     may_hide_fields: field_checks::may_hide_fields(self.overlay.catalog(), &result),
@@ -491,7 +490,7 @@ impl Decider {
         })
     }
 
-    /// An answer that rests on everything decided so far.
+    /// A response that depends on everything decided so far.
     fn read(&self, outcome: Outcome) -> CommandVerdict {
         let building = !self.building.effects.is_empty();
         CommandVerdict::Read {
@@ -500,8 +499,8 @@ impl Decider {
         }
     }
 
-    /// Notes that the answers to these numbers have arrived: their outcomes are forgotten with the
-    /// next entry.
+    /// Records that the responses to these sequence numbers have arrived. The next entry deletes
+    /// their outcomes.
     ///
     /// # Errors
     /// When the storage fails.
@@ -523,7 +522,7 @@ impl Decider {
         Ok(())
     }
 
-    /// Closes the entry under construction: its `seq` once applied, and the batch to hand to the
+    /// Closes the entry under construction. Returns its `seq` once applied, and the batch for the
     /// log.
     pub fn close(&mut self) -> Option<(u64, Batch)> {
         if !self.has_work() {
@@ -544,7 +543,7 @@ impl Decider {
         Some((self.seq, batch))
     }
 
-    /// Notes that the entry `seq` is applied: the state now says what the overlay said for it.
+    /// Removes the entries up to `seq` from the overlay, because the state now contains them.
     pub fn applied(&mut self, seq: u64) {
         self.overlay.prune(seq);
         if self.large_seq.take_if(|large| *large <= seq).is_some() {
@@ -557,14 +556,14 @@ fn refusal(code: &str, detail: impl Into<String>) -> Refusal {
     Refusal { code: code.into(), detail: detail.into(), ..Refusal::default() }
 }
 
-/// Records keep ids and revisions; bodies are read from the state again (rule 6).
+/// Stored outcomes keep only IDs and revisions. A replay reads the bodies from the state (rule 6).
 fn without_bodies(outcome: &Outcome) -> Outcome {
     let Some(proto::outcome::Result::Documents(documents)) = &outcome.result else {
         let mut record = outcome.clone();
         record.documents_mut().for_each(|(_, document)| document.body.clear());
         return record;
     };
-    // Of many documents: without a second owner for each body.
+    // There can be many documents, so avoid cloning each body only to clear it.
     let bodiless = |one: &proto::DocumentRef| {
         let (id, revision, body) = (one.id.clone(), one.revision, bytes::Bytes::new());
         proto::DocumentRef { id, revision, body }

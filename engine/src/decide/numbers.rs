@@ -1,4 +1,4 @@
-//! Integer ids: the documents of such a collection are numbered in the order of their inserts.
+//! Integer IDs, which number the documents of a collection in insertion order.
 //!
 //! [`crate::ids`] defines the stored form. The last number of each collection is a document of
 //! [`SEQUENCES`]. Only `setval` lowers it, so otherwise no number is assigned twice.
@@ -24,7 +24,7 @@ const SKIP_STEPS: usize = 500;
 /// The stride grows slowly, to pass a long run of taken IDs without letting a few chosen ones
 /// exhaust the counter.
 const SKIPS_PER_STRIDE: u64 = 8;
-/// The greatest number that JavaScript has exactly.
+/// The largest integer that JavaScript represents safely.
 pub const NUMBER_MAX: u64 = (1 << 53) - 1;
 /// The last number of each collection with integer ids, by the collection's id.
 const SEQUENCES: &str = "_sequences";
@@ -40,15 +40,15 @@ pub(super) fn number_text(number: u64) -> String {
     format_integer_id(number.cast_signed())
 }
 
-/// Whether a new document gets a number in place of `id`, where ids are integers: it is a UUID,
-/// version 7. Nodes make one up for a request without an id, and so do clients without a network.
+/// Whether `id` is a generated placeholder (a UUIDv7), which a collection with integer IDs replaces
+/// with a number. Nodes generate one for a request without an ID, and so do offline clients.
 pub fn is_made_up(id: &str) -> bool {
     let bytes = id.as_bytes();
     bytes.len() == 36 && [8, 13, 18, 23].iter().all(|at| bytes[*at] == b'-') && bytes[14] == b'7'
 }
 
-/// A write that takes the next `count` ids of a collection with integer ids. So a service can write
-/// them elsewhere in the command that inserts the documents.
+/// A write that reserves the next `count` integer IDs of a collection, so that a service can refer
+/// to them in the command that inserts the documents.
 pub fn take_ids(collection_id: u32, count: u64) -> SystemWrite {
     let count = Value::Object(vec![(LAST.to_owned(), Value::UInt(count))]);
     let patch = Value::Object(vec![("$inc".to_owned(), count)]);
@@ -62,8 +62,8 @@ pub fn take_ids(collection_id: u32, count: u64) -> SystemWrite {
     SystemWrite { transaction: Some(transaction), ..SystemWrite::default() }
 }
 
-/// A write that takes all ids before `next` that are free still; `None`: there are none. If inserts
-/// take some of them meanwhile, as many behind `next` go instead.
+/// A write that reserves all unassigned IDs below `next`, or `None` if there are none. If
+/// concurrent inserts take some of them, as many IDs from `next` on are reserved instead.
 ///
 /// # Errors
 /// When the storage fails.
@@ -90,7 +90,7 @@ pub fn read_last_id(view: &StateView, collection_id: u32) -> Result<u64, QueryEr
     Ok(last.unwrap_or(0))
 }
 
-/// The ids that such a write has taken; `None` if its answer came without the document.
+/// The IDs that such a write has reserved, or `None` if its response lacks the document.
 pub fn taken_ids(taken: &Transacted, count: u64) -> Option<Vec<String>> {
     let document = taken.operations.first()?.document.as_ref()?;
     let last = json::parse(&document.body, &json::STORED).ok()?.get(LAST)?.as_u64()?;
@@ -98,8 +98,8 @@ pub fn taken_ids(taken: &Transacted, count: u64) -> Option<Vec<String>> {
 }
 
 impl OverlayWriter<'_> {
-    /// `document` with the next number, if it comes without an id into a collection with integer
-    /// ids.
+    /// Gives `document` the next number, if it has a placeholder ID and the collection has integer
+    /// IDs.
     pub(super) fn with_next_id(
         &mut self,
         to: &TargetCollection,
@@ -115,7 +115,8 @@ impl OverlayWriter<'_> {
     /// Takes the next integer ID of a collection.
     pub(super) fn take_number(&mut self, to: &TargetCollection) -> Result<u64, DecideError> {
         let (mut next, mut skips) = (self.last_number(to)? + 1, 0);
-        // A failed command returns its number, so a key that a user chose would block all inserts.
+        // Skip IDs that are taken. A failed command gives its number back, so a key that a user
+        // chose would otherwise block all inserts.
         while to.may_run_sql && self.overlay.document(to.id, &number_text(next))?.is_some() {
             self.meter.spend(SKIP_STEPS)?;
             skips += 1;
@@ -132,7 +133,8 @@ impl OverlayWriter<'_> {
         Ok(next)
     }
 
-    /// `documents` with the next numbers for those without an id; `None` if no document needs one.
+    /// Gives the next numbers to the `documents` with placeholder IDs. Returns `None` if there are
+    /// none.
     pub(super) fn with_next_ids(
         &mut self,
         to: &TargetCollection,
@@ -147,7 +149,7 @@ impl OverlayWriter<'_> {
         numbered.collect::<Result<_, DecideError>>().map(Some)
     }
 
-    /// Checks the id of a new document, and goes on counting behind it.
+    /// Validates the ID of a new document, and advances the counter past it.
     pub(super) fn check_number(
         &mut self,
         to: &TargetCollection,

@@ -1,9 +1,8 @@
-//! Writes that are decided but not applied yet, laid over the state. Each carries the `seq` of its
-//! entry and is removed once that entry is applied and the state contains it.
+//! The overlay holds writes that are decided but not yet applied, on top of the state. Each has the
+//! `seq` of its log entry, and is removed once that entry is applied.
 //!
-//! Notes of the command being decided are staged: they count at once (a second document of one
-//! command sees the first), and become part of the overlay with [`Overlay::commit`] or vanish with
-//! [`Overlay::discard`].
+//! The writes of the current command are *staged*. Its later operations see them immediately.
+//! [`Overlay::commit`] makes them *pending*, and [`Overlay::discard`] drops them.
 
 mod changed_keys;
 mod pending_columns;
@@ -44,7 +43,8 @@ pub(super) use transfer::StagedWrites;
 pub(super) use write_log::OverlaySavepoint;
 use write_log::{LoggedWrite, WriteLog};
 
-/// Documents that are fetched at a time, at most: more are no cheaper, and may be large.
+/// The maximum number of documents fetched in one batch. Larger batches are no faster, and can use
+/// much memory.
 pub(super) const FETCHED_MAX: usize = 64;
 
 pub(super) struct Overlay {
@@ -52,7 +52,7 @@ pub(super) struct Overlay {
     /// Set on the worker, which reads a snapshot instead of the engine's current state.
     pub(super) detached: Option<Box<DetachedState>>,
     documents: HashMap<DocKey, PendingDocument>,
-    /// In the order in which they were first written: that of their effects.
+    /// In the order of their first writes, which is also the order of their effects.
     staged: IndexMap<DocKey, StagedDocument>,
     /// The collections of the staged documents, and of those that were rolled back.
     staged_collections: Vec<u32>,
@@ -67,36 +67,36 @@ pub(super) struct Overlay {
     staged_catalog: Option<Catalog>,
     /// The bodies that pending documents had before the staged column changes.
     upgraded_bodies: Vec<(DocKey, Bytes)>,
-    /// As the command being decided leaves it.
+    /// The next collection ID, including the current command's changes.
     next_collection_id: u32,
-    /// After the last command that was accepted.
+    /// The next collection ID after the last accepted command.
     decided_collection_id: u32,
     identity_known: bool,
     feature_level: u32,
     idempotency: HashMap<Vec<u8>, (u64, IdempotencyRecord)>,
     idempotency_bytes: u64,
-    /// Outcomes of commands, encoded: of many documents they are long, and nearly none is asked
-    /// for.
+    /// The outcomes of commands. They are kept encoded, because they can be large and are rarely
+    /// read.
     outcomes: HashMap<(u64, u64), Vec<u8>>,
     pub(super) sessions: SessionCache,
     pub(super) sizes: CollectionSizes,
-    /// The document that owns a value of a unique index (`None`: none does), by the key of the
-    /// value's entries without an id.
+    /// The document that owns each unique value (`None`: it is free), by the value's index key
+    /// without an ID.
     owners: HashMap<Vec<u8>, (u64, Option<String>)>,
     staged_owners: HashMap<Vec<u8>, Option<String>>,
-    /// What the keys of indexes begin with that the command takes away.
+    /// The key prefixes of the indexes that the command removes.
     cleared_indexes: Vec<Vec<u8>>,
     referrers: PendingReferrers,
-    /// How far the build of an index has come in this epoch, by collection and index.
+    /// The progress of index builds in this epoch, by collection and index.
     progress: HashMap<(u32, u32), proto::WalkProgress>,
     staged_progress: HashMap<(u32, u32), proto::WalkProgress>,
     /// Watermarks raised in this epoch.
     watermarks: HashMap<u32, u64>,
-    /// Which notes go with which entry, in order.
+    /// The keys that each entry has added, in order, for pruning.
     notes: VecDeque<(u64, OverlayKey)>,
 }
 
-/// The last version of a document by commands that are not applied yet.
+/// The latest version of a document written by unapplied commands.
 struct PendingDocument {
     seq: u64,
     /// The command's revision.
@@ -131,7 +131,7 @@ fn describe_write(
     let previous_revision = base.map_or(0, |base| base.revision);
     let id = Bytes::copy_from_slice(id.as_bytes());
     let kind = match (base, now) {
-        // Inserted and deleted again: no reader saw it.
+        // The document was inserted and then deleted, so no reader saw it.
         (None, None) => return None,
         (Some(_), None) => {
             Kind::DeleteDoc(proto::DeleteDoc { collection_id, id, previous_revision, indexes })
@@ -226,7 +226,7 @@ impl Overlay {
         self.next_collection_id = id;
     }
 
-    /// An id that no collection has had.
+    /// Allocates a collection ID that has never been used.
     pub(super) fn take_collection_id(&mut self) -> u32 {
         let id = self.next_collection_id;
         self.next_collection_id += 1;
@@ -242,7 +242,7 @@ impl Overlay {
         self.identity_known = true;
     }
 
-    /// The document as the command finds it, after what it has done itself.
+    /// The document as the command sees it, including its own writes.
     pub(super) fn document(
         &self,
         collection: u32,
@@ -254,8 +254,8 @@ impl Overlay {
         }
     }
 
-    /// Documents as the command finds them, in the order of `ids`. All are held at once: ask for
-    /// few.
+    /// The documents as the command sees them, in the order of `ids`. All are held in memory, so
+    /// request only a few.
     pub(super) fn documents(
         &self,
         collection: u32,
@@ -286,8 +286,7 @@ impl Overlay {
         }
     }
 
-    /// The revision at which a command that is decided and not applied yet has deleted the
-    /// document.
+    /// The revision at which a pending command has deleted the document.
     pub(super) fn pending_deletion(&self, collection: u32, id: &str) -> Option<u64> {
         let pending = self.documents.get(&DocRef(collection, id))?;
         pending.document.is_none().then_some(pending.revision)
@@ -298,8 +297,8 @@ impl Overlay {
         self.documents.contains_key(&DocRef(collection, id))
     }
 
-    /// The documents of a collection that commands write which are decided and not applied yet, as
-    /// the last of them leaves each; only those that were written after `revision`.
+    /// The latest pending version of each document in a collection that was written after
+    /// `revision`.
     pub(super) fn pending_since(
         &self,
         collection: u32,
@@ -311,7 +310,7 @@ impl Overlay {
         pending.map(|((_, id), pending)| (id.as_str(), pending.document.as_ref()))
     }
 
-    /// Bytes of what the command has written so far, and of what was there before.
+    /// The total size of the command's writes so far and of the versions that they replace.
     pub(super) fn staged_bytes(&self) -> usize {
         self.staged_bytes
     }
@@ -379,7 +378,7 @@ impl Overlay {
         self.staged.contains_key(&DocRef(collection, id))
     }
 
-    /// The documents that the command deletes, of collections that others refer to.
+    /// The documents that the command deletes from referenced collections.
     pub(super) fn staged_deletions(&self) -> Vec<DocKey> {
         let goes = |(key, staged): &(&DocKey, &StagedDocument)| {
             staged.base.is_some()
@@ -389,7 +388,7 @@ impl Overlay {
         self.staged.iter().filter(goes).map(|(key, _)| key.clone()).collect()
     }
 
-    /// Documents that the command writes in collections with indexes: before it and now.
+    /// The command's writes to collections with indexes, with the versions before and after.
     pub(super) fn staged_writes(
         &self,
     ) -> impl Iterator<Item = (&DocKey, Option<&DocumentRecord>, &DocumentRecord)> {
@@ -398,20 +397,20 @@ impl Overlay {
         indexed.filter_map(|(key, staged)| Some((key, staged.base.as_ref(), staged.now.as_ref()?)))
     }
 
-    /// What the command has staged: collection, id, whether the document was there, and whether it
-    /// is there now.
+    /// For each staged document: its collection, its ID, whether it existed before, and whether it
+    /// exists now.
     pub(super) fn staged_documents(&self) -> impl Iterator<Item = (u32, &str, bool, bool)> {
         self.staged.iter().map(|((collection, id), staged)| {
             (*collection, id.as_str(), staged.base.is_some(), staged.now.is_some())
         })
     }
 
-    /// The documents that the command writes, before it and now.
+    /// The versions of each staged document before and after the command.
     pub(super) fn staged_versions(&self) -> impl Iterator<Item = StagedVersions<'_>> {
         self.staged.iter().map(StagedDocument::versions)
     }
 
-    /// Notes that the command leaves `now` where it found `found`.
+    /// Stages a write that replaces `found` with `now`.
     pub(super) fn stage_document(
         &mut self,
         collection: u32,
@@ -449,8 +448,7 @@ impl Overlay {
         }
     }
 
-    /// The collections of documents that were there and that the command changes or deletes, once
-    /// for each document.
+    /// The collection of each existing document that the command changes or deletes.
     pub(super) fn staged_replacements(&self) -> impl Iterator<Item = u32> {
         let replaced = self.staged.iter().filter(|(_, staged)| staged.base.is_some());
         replaced.map(|((collection, _), _)| *collection)
@@ -460,15 +458,15 @@ impl Overlay {
     /// stages unique values.
     ///
     /// # Errors
-    /// When an index stands against it.
+    /// If an index is violated.
     pub(super) fn staged_effects(&mut self) -> Result<Vec<Effect>, DecideError> {
         let (effects, indexed) = self.staged_changes()?;
         indexes::claim(self, &indexed)?;
         Ok(effects)
     }
 
-    /// The effects of a step of a restore. Unique values hold again at its end, not at each step:
-    /// nobody else writes to the collection until then.
+    /// The effects of a restore step. Uniqueness is not checked, because it need only hold at the
+    /// end of the restore, and nothing else writes to the collection until then.
     ///
     /// # Errors
     /// When a document does not fit an index.
@@ -565,7 +563,7 @@ impl Overlay {
             return Ok(owner.clone());
         }
         let snapshot = self.snapshot();
-        // Ids hold no such byte, and no values are the beginning of others.
+        // No ID contains 0xff, and no encoded value is a prefix of another.
         let end = [key, &[u8::MAX]].concat();
         let mut scan = snapshot.scan(INDEX, key, &end, false);
         let id = |found: &[u8]| String::from_utf8(found[key.len()..].to_vec());
@@ -577,13 +575,14 @@ impl Overlay {
         self.staged_owners.insert(key, owner);
     }
 
-    /// An index goes. What earlier commands have noted of it stays until the command is accepted.
+    /// Stages the removal of an index. The owners from earlier commands are kept until this command
+    /// is accepted.
     pub(super) fn forget_owners(&mut self, prefix: Vec<u8>) {
         self.staged_owners.retain(|key, _| !key.starts_with(&prefix));
         self.cleared_indexes.push(prefix);
     }
 
-    /// How far the build of an index has come.
+    /// The progress of an index build.
     pub(super) fn walk_progress(
         &self,
         collection: u32,
@@ -607,7 +606,7 @@ impl Overlay {
         self.staged_progress.insert((collection, index), progress);
     }
 
-    /// Staged notes become part of the entry `seq`, at `revision` if they change documents.
+    /// Makes the staged changes pending in the entry `seq`. Changed documents get `revision`.
     pub(super) fn commit(&mut self, seq: u64, revision: u64) {
         self.staged_bytes = 0;
         self.staged_collections.clear();
@@ -639,7 +638,7 @@ impl Overlay {
         }
     }
 
-    /// Staged notes vanish.
+    /// Drops the staged changes.
     pub(super) fn discard(&mut self) {
         for (key, _) in self.staged.drain(..) {
             let is_pending = || self.documents.contains_key(&key);
@@ -677,7 +676,7 @@ impl Overlay {
         self.idempotency.insert(record.key.to_vec(), (seq, record));
     }
 
-    /// Notes that room was made; exact again at the next epoch.
+    /// Subtracts the size of removed idempotency keys. The total is exact again in the next epoch.
     pub(super) fn forget_idempotency(&mut self, bytes: u64) {
         self.idempotency_bytes = self.idempotency_bytes.saturating_sub(bytes);
     }
@@ -694,7 +693,7 @@ impl Overlay {
         outcome.map_err(|e| Error::malformed("a stored idempotent result", e))
     }
 
-    /// Notes the watermark; false when it does not rise.
+    /// Records a watermark. Returns false if it does not increase.
     pub(super) fn raise_watermark(&mut self, mark: &proto::Watermark) -> Result<bool, Error> {
         let before = match self.watermarks.get(&mark.collection_id) {
             Some(&raised) => raised,
@@ -739,11 +738,11 @@ impl Overlay {
         })
     }
 
-    /// Drops the notes of the entries up to `seq`, which are applied.
+    /// Removes the changes of the entries up to `seq`, which are applied.
     pub(super) fn prune(&mut self, seq: u64) {
         while self.notes.front().is_some_and(|(noted, _)| *noted <= seq) {
             let Some((_, note)) = self.notes.pop_front() else { break };
-            // A later entry may have written the same key again: its note stays.
+            // Keep a key that a later entry has written again.
             match note {
                 OverlayKey::Document(key) => {
                     if self.documents.get(&key).is_some_and(|pending| pending.seq <= seq) {

@@ -1,5 +1,5 @@
-//! Changes of a collection's policies. They are part of its record: from the revision of a change
-//! on, reads and writes go by the new ones.
+//! Changes a collection's policies. They are part of its record, so reads and writes use the new
+//! ones from the revision of the change on.
 
 use aerodb_proto as proto;
 use proto::change_policies::Change;
@@ -11,7 +11,7 @@ use super::{OperationDecision, indexes, refusal, system};
 use crate::catalog::is_system;
 use crate::policy::{self, POLICIES_MAX, SYSTEM_COLLECTIONS};
 
-/// `comes` tells of collections that the same command is yet to create, by their names.
+/// `comes` returns whether the same command later creates a collection with the given name.
 pub(super) fn change(
     overlay: &mut Overlay,
     change: &proto::ChangePolicies,
@@ -101,7 +101,8 @@ pub(super) fn change(
     indexes::replace_collection(overlay, after, place, Vec::new(), Vec::from_iter(created))
 }
 
-/// The collection as it is; one of the system's that has policies is created if it is missing.
+/// The collection to change. A system collection that supports policies is created if it is
+/// missing.
 fn collection(
     overlay: &mut Overlay,
     change: &proto::ChangePolicies,

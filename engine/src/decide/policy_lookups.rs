@@ -203,8 +203,8 @@ fn check_length(of: &MembershipQuery, values: &[Value]) -> Result<(), DecideErro
         .map_err(|detail| refusal("query_too_expensive", detail))?)
 }
 
-/// Ids among which are those of all documents that match, also of those that the command itself
-/// writes. `None` of a larger collection where no index leads to them.
+/// IDs that include all matches, also among the command's own writes. Returns `None` if the
+/// collection is too large to scan and no index serves the filter.
 pub(super) fn candidate_ids(
     overlay: &Overlay,
     to: &TargetCollection,
@@ -226,7 +226,8 @@ pub(super) fn candidate_ids(
     Ok(Some(ids))
 }
 
-/// What a list needs in a larger collection. The values that it is bound by may be many.
+/// The refusal for a lookup that needs an index. It names only the filter's fields, because there
+/// can be many values.
 fn too_expensive(of: &MembershipQuery) -> DecideError {
     let mut fields: Vec<String> = Vec::new();
     of.filter.each_path(&mut |path| {
@@ -244,7 +245,7 @@ fn too_expensive(of: &MembershipQuery) -> DecideError {
     refusal("query_too_expensive", detail).into()
 }
 
-/// The ids that documents need for `filter` to match; `None` if it asks for none.
+/// The IDs that `filter` requires, or `None` if it does not restrict IDs to a list.
 fn ids_asked_for(filter: &Filter) -> Option<Vec<String>> {
     let values = filter.conditions.iter().find_map(|condition| match condition {
         FilterCondition::Field { path, tests } if *path == FieldPath::id() => {
@@ -259,7 +260,7 @@ fn ids_asked_for(filter: &Filter) -> Option<Vec<String>> {
     Some(values.iter().filter_map(Value::as_str).map(str::to_owned).collect())
 }
 
-/// The ids of all documents of a small collection; `None` of a larger one.
+/// The IDs of all documents in a small collection, or `None` if it is too large.
 pub(super) fn scan(
     overlay: &Overlay,
     to: &TargetCollection,

@@ -47,7 +47,7 @@ impl CollectionSizes {
 
 /// Refuses the staged writes of `op` and of its SQL if they grow a collection beyond its quota.
 pub(super) fn check_staged_writes(overlay: &mut Overlay, op: &Op) -> Result<(), DecideError> {
-    // Refusing an expiry because of what its triggers write would stop it for good.
+    // Expiry is exempt, because rejecting it for what its triggers write would block it forever.
     if !overlay.sizes.has_quotas || matches!(op, Op::Expire(_)) {
         return Ok(());
     }

@@ -9,12 +9,12 @@ use super::refusal;
 use crate::error::Error;
 use crate::state::{self, CHANGE, keys, record};
 
-/// The documents of a collection that changed after `revision`, as far as that is applied (see
-/// [`Overlay::pending_since`] for the rest).
+/// The documents of a collection that changed after `revision` in the applied state.
+/// [`Overlay::pending_since`] has the unapplied changes.
 ///
 /// # Errors
-/// A refusal when there are more than `events_max` events, or some are no longer kept: the look has
-/// to be taken anew.
+/// A refusal if there are more than `events_max` events or some have been compacted. The command
+/// must then be prepared again.
 pub(super) fn changed_since(
     overlay: &Overlay,
     collection: u32,
@@ -57,7 +57,7 @@ pub(super) fn list_written(
             String::from_utf8(record::ChangeRecord::decode(value).map_err(Error::from)?.id.into());
         ids.insert(id.map_err(|e| Error::malformed("a change", e))?);
     }
-    // Versions below a watermark may be removed at once, also during the scan.
+    // Check again, because history below a watermark can be removed during the scan.
     check_kept(overlay, collection, revision)?;
     Ok(ids)
 }

@@ -1,15 +1,14 @@
-//! References: ids in the documents of one collection that are ids of documents of another, or of
-//! the same.
+//! References (foreign keys): fields that hold the IDs of documents in the same or another
+//! collection.
 //!
-//! They are decided on what a command leaves in all: a transaction may insert a document before the
-//! one that it refers to, or delete both. First the deletion rules are applied ([`deletions`]);
-//! then every id that a document has and did not have before must be that of a document which is
-//! there in the end. So a command that makes a document refer to one that it deletes is refused,
-//! whatever the reference says of deletions.
+//! They are checked against a command's final state, so a transaction can insert a document before
+//! the one that it refers to, or delete both. The deletion rules are applied first ([`deletions`]).
+//! Then every ID that a document has gained must belong to a document that exists at the end. A
+//! command that adds a reference to a document that it deletes is therefore rejected, regardless of
+//! the deletion rule.
 //!
-//! Referring documents are found by entries in the reference's index, and by those that are decided
-//! and not applied yet ([`pending`]). Either may lead to a document that has changed since: each is
-//! looked at as it is.
+//! Referring documents are found through the reference's index and its [`pending`] entries. Either
+//! can point to a document that has changed since, so each document is rechecked.
 
 mod declare;
 mod deletions;
@@ -38,10 +37,11 @@ use crate::limits::Limits;
 use crate::prepare::ID_BYTES_MAX;
 use crate::state::record::DocumentRecord;
 
-/// Settles the references of a command whose operations are all staged.
+/// Applies the deletion rules and checks the references of a command whose operations are all
+/// staged.
 ///
 /// # Errors
-/// When one stands against it.
+/// If a reference is violated.
 pub(super) fn settle(writer: &mut OverlayWriter<'_>) -> Result<(), DecideError> {
     writer.guard.iter().for_each(|guard| guard.begin_settling());
     if !writer.overlay.catalog().has_references() || writer.overlay.staged_count() == 0 {
@@ -59,13 +59,13 @@ pub(super) fn settle(writer: &mut OverlayWriter<'_>) -> Result<(), DecideError> 
 /// Results of one command's reference checks, and its remaining lookups.
 #[derive(Default)]
 pub(super) struct ReferenceChecks {
-    /// Taken when it is first needed.
+    /// Created on first use.
     snapshot: Option<Arc<dyn KvSnapshot>>,
     lookups: usize,
     /// The ids that a document had before the command and still has, by collection, index and
     /// document.
     kept: HashMap<(u32, u32, String), ReferencedIds>,
-    /// Documents that are there.
+    /// The documents that are known to exist.
     there: HashSet<(u32, String)>,
 }
 
@@ -75,7 +75,7 @@ impl ReferenceChecks {
         self.lookups > 0
     }
 
-    /// One more look-up; a refusal when it is one too many.
+    /// Counts a lookup, and fails if it exceeds the limit.
     fn count(&mut self, limits: &Limits) -> Result<(), Refusal> {
         self.lookups += 1;
         let max = limits.reference_lookups_max;
@@ -89,7 +89,7 @@ impl ReferenceChecks {
         Err(refusal("too_large", detail))
     }
 
-    /// Checks that every id which the command brings is that of a document.
+    /// Checks that every ID that the command adds belongs to an existing document.
     pub(super) fn check_new_ids(&mut self, writer: &OverlayWriter<'_>) -> Result<(), DecideError> {
         for ((collection, id), base, now) in writer.overlay.staged_writes() {
             for index in writer.overlay.catalog().indexes(*collection) {
@@ -146,9 +146,9 @@ impl ReferenceChecks {
         Ok(there)
     }
 
-    /// Whether a document refers to `target`, and did so before the command. Within one command a
-    /// document loses ids only as their targets go, and none is asked about behind that: what was
-    /// found holds.
+    /// Whether a document refers to `target`, and did so before the command. The result can be
+    /// cached, because within a command a document loses an ID only when its target is deleted, and
+    /// that target is not queried again.
     fn refers(
         &mut self,
         overlay: &Overlay,
@@ -179,8 +179,7 @@ pub(super) fn is_vouched_for(index: &CompiledIndex, version: &DocumentRecord) ->
     !index.is_building() || version.revision >= index.definition.created_revision
 }
 
-/// Why a document that is there already stands against a reference, if it does; `lookups` counts
-/// what was looked up.
+/// Why an existing document violates a reference, if it does. Adds its lookups to `lookups`.
 pub(super) fn reference_violation(
     overlay: &Overlay,
     (collection, index): (u32, &CompiledIndex),
@@ -214,7 +213,7 @@ pub(super) fn reference_violation(
     Ok(None)
 }
 
-/// A refusal while a restore writes to a collection: which documents it has is seen at the end.
+/// Fails while a restore writes to a collection, because its documents are known only at the end.
 pub(super) fn check_settled(overlay: &Overlay, collection: u32) -> Result<(), Refusal> {
     match overlay.catalog().is_restoring(collection) {
         true => Err(under_restore(name(overlay.catalog(), collection))),

@@ -1,12 +1,12 @@
-//! Restores of collections from a snapshot, while the rest of the cluster goes on.
+//! Restores collections from a snapshot while the rest of the cluster keeps running.
 //!
-//! A restore begins with a mark in the record of each collection: from then on readers see the
-//! revision before it, and writes are refused. The leader looks for what cannot come back, then
-//! proposes what differs, step by step, and last the end, which takes all marks away at once. How
-//! far it is stands in the job's document, which each step writes, so that another leader goes on.
+//! A restore starts by marking the record of each collection. From then on, readers see the
+//! revision before the restore, and writes are rejected. The leader checks for problems, proposes
+//! the differences in steps, and finally removes all marks at once. Each step saves its progress in
+//! the job's document, so a new leader can resume.
 //!
-//! A step checks neither unique values nor references: they hold again once all is written, and the
-//! leader has looked at that before the first step.
+//! A step checks neither unique values nor references. They hold again at the end, which the leader
+//! has verified before the first step.
 
 use std::sync::Arc;
 
@@ -33,15 +33,16 @@ use crate::state::record::DocumentRecord;
 use crate::state::{self, META};
 use crate::time::rfc3339;
 
-/// How long the record of a job is kept after its end, milliseconds.
+/// How long a job's record is kept after it has ended.
 const JOB_KEPT_MS: u64 = 24 * 3_600 * 1_000;
-/// Restores of a collection, and returns after a drop, that reads of earlier revisions heed.
+/// The maximum number of revision ranges that a collection records for its restores, and for the
+/// periods in which it was dropped. Reads at earlier revisions use them.
 const PAST_RANGES_MAX: usize = 16;
 
 /// What a restore is to do with one collection.
 struct RestorePlan {
     target: RestoreTarget,
-    /// What the snapshot from before the restore says of it.
+    /// Its entry in the undo snapshot, which is taken before the restore.
     undo: SnapshotCollection,
     effect: Effect,
 }
@@ -112,7 +113,8 @@ pub(super) fn begin(
     if writer.overlay.document(to.id, &begin.job)?.is_some() {
         return Err(refusal("already_exists", "a restore with this ID already exists").into());
     }
-    // From here on its snapshot is in use, and does not make room for the next one.
+    // Store the job first, so that its snapshot counts as in use and is not evicted by the undo
+    // snapshot.
     note(writer, &to, &begin.job, &job)?;
     let (undo, created) = stage_automatic(writer, BEFORE_RESTORE, begin.made_by.clone(), before)?;
     effects.extend(created);
@@ -121,8 +123,8 @@ pub(super) fn begin(
     Ok(OperationDecision::Change { effects, result: DONE })
 }
 
-/// The collections of files that the snapshot lacks because they were made later: at its revision
-/// they had no documents.
+/// The file collections that were created after the snapshot, and so had no documents at its
+/// revision.
 fn younger_file_collections(
     catalog: &Catalog,
     snapshot: &NamedSnapshot,
@@ -142,7 +144,8 @@ fn lacks(snapshot: &NamedSnapshot, name: &str) -> proto::Refusal {
     refusal("collection_not_in_snapshot", detail)
 }
 
-/// What to do with `wanted`, which is marked; `None` if it is not there and was not.
+/// Plans the restore of `wanted` and marks it. Returns `None` if it exists neither now nor in the
+/// snapshot.
 fn plan(
     writer: &mut OverlayWriter<'_>,
     begin: &proto::BeginRestore,
@@ -239,7 +242,7 @@ fn with_mark(
     replace(overlay, &collection.name, marked)
 }
 
-/// A collection for what comes back beside the one that is there. Nobody sees it yet.
+/// Creates the hidden collection for a restore under a new name.
 fn new_collection(
     writer: &mut OverlayWriter<'_>,
     source: &Collection,
@@ -268,10 +271,11 @@ fn new_collection(
         ..wanted.settings().unwrap_or_else(|| source.clone())
     };
     sql_definitions::detach_copy(&mut new);
-    // There is nothing to build: each document that comes back brings its entries.
+    // No build is needed, because each restored document adds its own entries.
     new.indexes.retain(|index| index.state() != IndexState::Failed && index.replaces == 0);
     for index in &mut new.indexes {
-        // Of one that was not whole, unique values are compared first: it is younger than they are.
+        // An incomplete index is dated after the snapshot, so that its unique values are checked
+        // first.
         if index.state() != IndexState::Ready || index.lacks_entries {
             index.ready_revision = revision;
         }
@@ -299,7 +303,7 @@ fn note(
     Ok(())
 }
 
-/// A job that has not come to its end, and the collection of jobs.
+/// The collection of jobs and the job `id`, unless that has ended.
 fn running(
     overlay: &Overlay,
     id: &str,
@@ -311,21 +315,21 @@ fn running(
     Ok(Some((to, job)).filter(|(_, job)| !job.has_ended()))
 }
 
-/// Writes what differs in a stretch of ids.
+/// Writes the differences in a range of IDs.
 pub(super) fn step(
     writer: &mut OverlayWriter<'_>,
     step: &proto::RestoreStep,
 ) -> Result<OperationDecision, DecideError> {
     let noop = OperationDecision::Noop { revision: writer.stamp.revision - 1, result: DONE };
     let Some((to, mut job)) = running(writer.overlay, &step.job)? else { return Ok(noop) };
-    // A step of a leader that did not know how far another had come.
+    // The step is out of date: its leader did not know how far the restore had progressed.
     if (job.at, &job.after) != (step.collection as usize, &step.after) {
         return Ok(noop);
     }
     let place = job.collections.get(job.at);
     let found = place.and_then(|target| writer.overlay.catalog().by_id(target.id)).cloned();
     let Some(found) = found else { return Ok(noop) };
-    // Of a dropped collection all documents are counted at the end.
+    // The documents of a dropped collection are counted at the end.
     let (target, is_counted) = (TargetCollection::from(&*found), found.dropped().is_none());
     if place.is_some_and(|target| target.derives_sequences) {
         restore_sql::derive_sequences(writer.overlay, &found, step, &mut job.sequences);
@@ -359,7 +363,7 @@ pub(super) fn step(
     Ok(OperationDecision::Change { effects, result: DONE })
 }
 
-/// Ends a restore. If something stands against it, all is as it was before.
+/// Ends a restore. If there are problems, everything is left as it was before.
 pub(super) fn end(
     writer: &mut OverlayWriter<'_>,
     end: &proto::EndRestore,
@@ -369,7 +373,8 @@ pub(super) fn end(
     let is_pending =
         |target: &RestoreTarget| writer.overlay.pending_since(target.id, 0).next().is_some();
     if job.collections.iter().any(is_pending) {
-        // The owners of unique values are looked up in the state.
+        // The last step must be applied, because owners of unique values are looked up in the
+        // applied state.
         return Err(refusal(
             "prepared_too_early",
             "cannot continue the restore until its previous step has been applied",
@@ -431,13 +436,13 @@ pub(super) fn end(
     Ok(OperationDecision::Change { effects, result: DONE })
 }
 
-/// How many documents a collection has, of which no write is pending.
+/// The number of documents in a collection that has no pending writes.
 fn document_count(overlay: &Overlay, collection: &Collection) -> Result<u64, DecideError> {
     let applied = overlay.snapshot();
     Ok(state::collection_counts(&|key| applied.get(META, key), collection.id)?.documents)
 }
 
-/// From here on the job writes back what was there before it.
+/// Switches the job to writing back the state from before the restore.
 fn revert(
     writer: &mut OverlayWriter<'_>,
     to: &TargetCollection,
@@ -459,14 +464,15 @@ fn revert(
     Ok(OperationDecision::Change { effects, result: DONE })
 }
 
-/// Adds the last of some ranges. The first go where there are too many.
+/// Appends a range, dropping the oldest if there are too many.
 fn push_range(ranges: &mut Vec<RevisionRange>, last: RevisionRange) {
     ranges.push(last);
     let surplus = ranges.len().saturating_sub(PAST_RANGES_MAX);
     ranges.drain(..surplus);
 }
 
-/// Takes the mark away: readers see what was written, or what was there if the job `is_refused`.
+/// Removes the mark. Readers then see the restored documents, or the earlier ones if the job
+/// `is_refused`.
 fn settle(
     writer: &mut OverlayWriter<'_>,
     target: &RestoreTarget,
@@ -495,6 +501,6 @@ fn settle(
     if !target.goes || is_refused {
         return Ok(vec![effect]);
     }
-    // The snapshot from before the restore needs it: it is hidden.
+    // The undo snapshot needs the collection, so this only hides it.
     drop_collection(writer, &settled)
 }

@@ -1,12 +1,12 @@
-//! Schemas: what a document that is written must look like, and how a new schema comes into force.
+//! Validates documents against schemas, and activates new schemas.
 //!
-//! A strict schema binds writes from the moment at which it is set, beside the one before it.
-//! Documents from before are checked by steps that the leader proposes, in the order of ids. Once
-//! the last one is found to fit, the new schema takes the place of the old one, at one revision; if
-//! some do not fit, it binds no more, and says which.
+//! A strict schema applies to writes as soon as it is set, in addition to the previous one. The
+//! leader proposes steps that check the existing documents in ID order. If all are valid, the new
+//! schema replaces the old one at one revision. Otherwise it is no longer enforced, and lists the
+//! violating documents.
 //!
-//! A schema that only warns is in force at once. The same steps look at the documents that are
-//! there, and it says what they have found.
+//! A schema in `warn` mode is active immediately. The same steps check the existing documents, and
+//! the schema records the result.
 
 use std::sync::Arc;
 
@@ -23,11 +23,11 @@ use crate::schema::{Schema, ValidationFailure, integer_references};
 use crate::state::keys::SCHEMA_WALK;
 use crate::work::{WorkExceeded, WorkMeter, estimate_parse_steps};
 
-/// Documents that do not fit a schema and are named.
+/// The maximum number of violating documents that are listed.
 const OFFENDERS_MAX: usize = 20;
 
-/// A refusal when `document` violates a schema in force. A document that the node which prepared
-/// the command has validated against the same schemas is not validated again.
+/// Fails if `document` violates an active schema. Validation is skipped if the preparing node has
+/// already done it against the same schemas.
 pub(super) fn check(
     overlay: &Overlay,
     to: &TargetCollection,
@@ -62,7 +62,7 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Changes what a collection says of itself: its history's length, its schema, its references.
+/// Changes a collection's settings, such as its history retention, schema and references.
 pub(super) fn change(
     overlay: &mut Overlay,
     change: &proto::ChangeSettings,
@@ -70,7 +70,7 @@ pub(super) fn change(
     limits: &Limits,
 ) -> Result<OperationDecision, DecideError> {
     let before = match overlay.catalog().get(&change.collection) {
-        // What the nodes ask for themselves is also about the system's collections.
+        // The nodes' own index repairs also apply to system collections.
         Some(found) if !change.lacking_indexes.is_empty() => Collection::clone(found),
         _ => indexes::writable(overlay, &change.collection, "nothing was changed")?,
     };
@@ -136,7 +136,8 @@ pub(super) fn change(
             vector.next = trained.centers.clone();
         }
     }
-    // The leader sends a change of nothing after an upgrade, for what an older version has left.
+    // After an upgrade, the leader sends an empty change to replace the indexes that an older
+    // version built.
     cleared.extend(date_times::settle(&mut after, overlay.feature_level(), place.revision)?);
     if after == before {
         let info = proto::CollectionInfo { collection: Some(Box::new(after)) };
@@ -148,11 +149,11 @@ pub(super) fn change(
     let mut effects = Vec::new();
     if (&after.schema, &after.next_schema) != (&before.schema, &before.next_schema) {
         after.schema_version = place.revision;
-        // Whatever was being checked is not any more.
+        // Cancel any running schema check.
         effects.push(note(overlay, after.id, None));
     } else if after.schema_version > 0 && integer_references(&after) != integer_references(&before)
     {
-        // Documents are held against the schema in another way now.
+        // References to integer IDs affect validation, so earlier results no longer count.
         after.schema_version = place.revision;
     }
     let decision = indexes::replace_collection(overlay, after, place, cleared, effects)?;
@@ -162,12 +163,12 @@ pub(super) fn change(
     Ok(decision)
 }
 
-/// The defaults that a command asks for; none where they are empty.
+/// The defaults that a command sets, or `None` if they are empty.
 pub(super) fn new_defaults(json: &bytes::Bytes) -> Option<Box<proto::Defaults>> {
     (!json.is_empty()).then(|| Box::new(proto::Defaults { json: json.clone() }))
 }
 
-/// The schema that a change asks for; `None` when it does not speak of schemas.
+/// The schema that a change sets, or `None` if it does not affect the schema.
 fn wanted(
     before: &Collection,
     change: &proto::ChangeSettings,
@@ -176,7 +177,7 @@ fn wanted(
     let json = match &change.schema {
         Some(json) => json.clone(),
         None if validation.is_none() => return Ok(None),
-        // One that failed is not what its owner sees in force.
+        // Ignore a failed schema, which the user does not consider active.
         None => {
             match before.next_schema.as_ref().filter(|next| !next.failed).or(before.schema.as_ref())
             {
@@ -196,7 +197,8 @@ fn wanted(
     Ok(Some(proto::Schema { json, validation: validation.into(), ..proto::Schema::default() }))
 }
 
-/// `wanted` comes into force: at once if it refuses nothing, or nothing more than what is in force.
+/// Sets the schema `wanted`. It is active immediately if it rejects nothing, or equals the active
+/// one.
 fn set(collection: &mut Collection, wanted: proto::Schema, place: CommitStamp) {
     let same = |other: &proto::Schema| {
         (&other.json, other.validation) == (&wanted.json, wanted.validation)
@@ -218,13 +220,13 @@ fn set(collection: &mut Collection, wanted: proto::Schema, place: CommitStamp) {
     }
 }
 
-/// The schema of a new collection, which has no documents that it could not fit.
+/// The schema of a new collection, which has no documents to check.
 pub(super) fn initial_schema(schema: &proto::Schema, place: CommitStamp) -> proto::Schema {
     let checked_documents = schema.awaits_check().then_some(0);
     proto::Schema { created_revision: place.revision, checked_documents, ..schema.clone() }
 }
 
-/// A step of the check of a schema.
+/// Decides a step of a schema check.
 pub(super) fn step(
     overlay: &mut Overlay,
     step: &proto::CheckSchema,
@@ -244,7 +246,7 @@ pub(super) fn step(
     let Some(schema) = checked.cloned() else { return Ok(noop) };
     let mut progress = overlay.walk_progress(collection.id, SCHEMA_WALK)?;
     if progress.after != step.after {
-        // A step of a leader that did not know how far another had come.
+        // The step is out of date: its leader did not know how far the check had progressed.
         return Ok(noop);
     }
     for seen in &step.offenders {
@@ -266,7 +268,7 @@ pub(super) fn step(
     }
     let mut after = Collection::clone(&collection);
     if !schema.is_strict() {
-        // It is in force, whatever was found.
+        // A schema in `warn` mode stays active regardless of the result.
         if let Some(warning) = &mut after.schema {
             warning.checked_documents = Some(progress.documents);
             (warning.offenders, warning.offending) = (progress.offenders, progress.offending);
@@ -281,8 +283,8 @@ pub(super) fn step(
     indexes::replace_collection(overlay, after, place, Vec::new(), effects)
 }
 
-/// The reason why a document does not fit, if it has not changed since: later versions had to fit
-/// the schema. In `warn` mode the current version is checked.
+/// Why a document violates the schema. A strict schema has already validated later versions, so
+/// changed documents are skipped. In `warn` mode, the current version is checked.
 fn offender(
     overlay: &Overlay,
     collection: u32,
@@ -301,7 +303,7 @@ fn offender(
     Ok(violation.map(|violation| Offender { id: seen.id.clone(), violation: Some(violation) }))
 }
 
-/// How far the check has come; `None`: it has ended.
+/// Records the progress of the check. `None` means that it has ended.
 fn note(overlay: &mut Overlay, collection_id: u32, progress: Option<WalkProgress>) -> Effect {
     overlay.stage_progress(collection_id, SCHEMA_WALK, progress.clone().unwrap_or_default());
     let step =

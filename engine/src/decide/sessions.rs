@@ -1,5 +1,5 @@
-//! Sessions (rule 5): a command has a number within the session of the node that took it, so that
-//! the same command sent again after a change of leader is recognised and takes effect once.
+//! Sessions (rule 5). Each command has a sequence number in the session of the node that received
+//! it, so a command that is resent after a leader change is recognized and takes effect only once.
 
 use std::collections::HashMap;
 
@@ -15,14 +15,14 @@ use crate::planted;
 use crate::ranges::RangeSet;
 use crate::state::{META, keys, record};
 
-/// A command's place in its session.
+/// A command's session and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct CommandNumber {
-    /// The session: the `seq` of the entry that made it.
+    /// The session ID, which is the `seq` of the entry that opened it.
     pub session: u64,
     /// The command's number in it.
     pub number: u64,
-    /// True when the command was never handed to any leader before: no leader can have decided it.
+    /// True if the command was never sent to a leader before, so it cannot have been decided.
     pub first_attempt: bool,
 }
 
@@ -34,8 +34,7 @@ pub(super) enum CommandNumberState {
     Decided(Outcome),
 }
 
-/// Sessions as of the last decision: this epoch is the only writer, so what was read once stays
-/// true with its notes.
+/// The sessions as of the last decision. This epoch is the only writer, so the cache stays valid.
 #[derive(Default)]
 pub(super) struct SessionCache {
     sessions: HashMap<u64, Option<SessionView>>,
@@ -70,8 +69,8 @@ impl Overlay {
             .map_or(CommandNumberState::New, CommandNumberState::Decided))
     }
 
-    /// The outcome in the state. It stands in a record with others, which is found by the largest
-    /// number in it: few lie between, since those that are acknowledged go.
+    /// Looks up an outcome in the applied state. Outcomes share records, which are keyed by their
+    /// largest number. The scan is short, because acknowledged records are deleted.
     fn applied_outcome(&self, number: CommandNumber) -> Result<Option<Outcome>, Error> {
         let snapshot = self.snapshot();
         let (from, to) = keys::outcomes_from(number.session, number.number);
@@ -104,7 +103,7 @@ impl Overlay {
         Ok(self.sessions.sessions.get_mut(&id).and_then(Option::as_mut))
     }
 
-    /// Notes the acknowledgement; gives what of it is new.
+    /// Records an acknowledgement, and returns the ranges that are new.
     pub(super) fn acknowledge(
         &mut self,
         session: u64,
@@ -117,7 +116,7 @@ impl Overlay {
     }
 }
 
-/// A node begins a new session, `seq`; its former one ends.
+/// Opens the session `seq` for a node, and ends its previous one.
 pub(super) fn open(
     overlay: &mut Overlay,
     open: &OpenSession,
@@ -126,7 +125,7 @@ pub(super) fn open(
     if open.node_id == 0 {
         return Err(refusal("invalid_request", "cannot open a session without a node ID").into());
     }
-    // The former session may be one that this epoch never read; the state knows it, and apply ends
+    // This epoch may not have cached the previous session, so fall back to the state. Apply deletes
     // it.
     let former = match overlay.sessions.by_node.insert(open.node_id, seq) {
         Some(former) => Some(former),

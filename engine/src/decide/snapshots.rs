@@ -1,8 +1,8 @@
-//! Snapshots: those that callers name, and those that the cluster makes before it loses much. Also
-//! what becomes of a dropped collection: while a snapshot needs it, it only loses its name.
+//! Creates named snapshots, and automatic ones before destructive changes. Also drops collections:
+//! while a snapshot needs one, it is only hidden.
 //!
-//! A snapshot stands for the revision before its command. No watermark that was decided earlier
-//! lies behind that, and later ones find the snapshot in the state (`garbage_collection.rs`).
+//! A snapshot pins the revision before its command. No earlier watermark is beyond that revision,
+//! and garbage collection for later ones sees the snapshot in the state (`garbage_collection.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,17 +28,17 @@ use crate::state::record::DocumentRecord;
 use crate::state::{DOC, keys};
 use crate::time::rfc3339;
 
-/// The reasons for which the cluster makes snapshots by itself; they are part of their names.
+/// The reasons for automatic snapshots, which are part of their names.
 pub(super) const BEFORE_RESTORE: &str = "restore";
 const BEFORE_DROP: &str = "drop";
 const BEFORE_SCHEMA: &str = "schema";
 const BEFORE_CHANGE: &str = "change";
-/// Collections that go with the drop of another one, because no snapshot needs them any more.
+/// The maximum number of unneeded hidden collections that are purged when another is dropped.
 const PURGED_MAX: usize = 10;
 /// What a snapshot's document needs for its ID and system fields.
 const SNAPSHOT_MARGIN_BYTES: usize = 1 << 10;
 
-/// Gives the revision before the command a name.
+/// Creates a named snapshot of the revision before the command.
 pub(super) fn create(
     writer: &mut OverlayWriter<'_>,
     create: &proto::CreateSnapshot,
@@ -101,7 +101,7 @@ pub(super) fn under_restore(name: &str) -> Refusal {
     refusal("restoring", detail)
 }
 
-/// A collection of the system's, and what creates it if it is missing.
+/// A system collection, and the effect that creates it if it is missing.
 pub(super) fn declared(
     writer: &mut OverlayWriter<'_>,
     collection: &prepare::SystemCollection,
@@ -139,7 +139,7 @@ fn store(
     }
 }
 
-/// All snapshots, as the command finds them.
+/// All snapshots, as the command sees them.
 fn stored(overlay: &Overlay) -> Result<Vec<SnapshotSummary>, DecideError> {
     let Some(collection) = overlay.catalog().get(SNAPSHOTS.name).map(|found| found.id) else {
         return Ok(Vec::new());
@@ -157,14 +157,14 @@ fn stored(overlay: &Overlay) -> Result<Vec<SnapshotSummary>, DecideError> {
     Ok(found)
 }
 
-/// The snapshot of this name, as the command finds it.
+/// The snapshot called `name`, as the command sees it.
 pub(super) fn find(overlay: &Overlay, name: &str) -> Result<Option<NamedSnapshot>, DecideError> {
     let Some(collection) = overlay.catalog().get(SNAPSHOTS.name) else { return Ok(None) };
     let document = overlay.document(collection.id, name)?;
     Ok(document.map(|document| NamedSnapshot::decode(&document.body)).transpose()?)
 }
 
-/// All documents of a small collection of the system, as the command finds them.
+/// All documents of a small system collection, as the command sees them.
 fn all_documents(overlay: &Overlay, name: &str) -> Result<Vec<DocumentRecord>, DecideError> {
     let Some(collection) = overlay.catalog().get(name).map(|found| found.id) else {
         return Ok(Vec::new());
@@ -186,8 +186,8 @@ fn all_documents(overlay: &Overlay, name: &str) -> Result<Vec<DocumentRecord>, D
     Ok(found)
 }
 
-/// Stages a snapshot that the cluster makes by itself, for a day, and lets the oldest of them go if
-/// there are too many. Returns its name, and what has to come before the document.
+/// Stages an automatic snapshot that expires after a day, and evicts the oldest if there are too
+/// many. Returns its name, and the effects that must precede its document.
 pub(super) fn stage_automatic(
     writer: &mut OverlayWriter<'_>,
     reason: &str,
@@ -225,7 +225,7 @@ pub(super) fn stage_automatic(
     Ok((name, created.into_iter().collect()))
 }
 
-/// Stages a snapshot of `collections`, if the command asks for one before it does harm.
+/// Stages a snapshot of `collections`, if the command requests one before destructive changes.
 fn before(
     writer: &mut OverlayWriter<'_>,
     reason: &str,
@@ -258,19 +258,19 @@ fn before(
     Ok(effects)
 }
 
-/// Whether a change of settings is one that an owner may want to take back.
+/// Whether a change of settings is one that an owner may want to undo.
 pub(super) fn is_dangerous(change: &proto::ChangeSettings) -> bool {
     change.schema.is_some() || change.drop_schema || change.references.is_some()
 }
 
-/// Stages a snapshot of `collections` before a command changes all of them. Very many get several,
-/// as one document could not hold their settings.
+/// Stages a snapshot of `collections` before a command changes them. If their settings do not fit
+/// in one document, it takes several snapshots.
 pub(super) fn before_catalog_change(
     writer: &mut OverlayWriter<'_>,
     has_drops: bool,
     collections: &BTreeSet<u32>,
 ) -> Result<Vec<Effect>, DecideError> {
-    // What cannot be compressed takes a third more in base64, and names come with it.
+    // Leave a margin: base64 makes incompressible settings a third larger, and names add to that.
     let bytes_max = writer.limits.document_bytes_max / 2;
     let (mut parts, mut bytes): (Vec<Vec<u32>>, usize) = (Vec::new(), 0);
     for id in collections {
@@ -293,8 +293,8 @@ pub(super) fn before_catalog_change(
     Ok(effects)
 }
 
-/// Stages a snapshot before a schema or references change. With it comes what has to be decided
-/// before the change.
+/// Stages a snapshot before a schema or references change. Returns the effects that must precede
+/// the change.
 pub(super) fn before_settings(
     writer: &mut OverlayWriter<'_>,
     change: &proto::ChangeSettings,
@@ -306,8 +306,7 @@ pub(super) fn before_settings(
     }
 }
 
-/// `decision`, behind the effects of the snapshot that was made before it. Where nothing changes
-/// there is no snapshot either.
+/// Prepends the snapshot's effects to `decision`. If nothing changes, the snapshot is discarded.
 pub(super) fn behind(
     writer: &mut OverlayWriter<'_>,
     mut snapshot: Vec<Effect>,
@@ -325,8 +324,8 @@ pub(super) fn behind(
     }
 }
 
-/// Stages a snapshot before a command that changes or deletes many documents which were there. A
-/// large change comes in many commands: the first one's snapshot stands for all of them.
+/// Stages a snapshot before a command that changes or deletes many existing documents. If a large
+/// change is split into many commands, the first one's snapshot covers them all.
 pub(super) fn before_large_change(
     writer: &mut OverlayWriter<'_>,
 ) -> Result<Vec<Effect>, DecideError> {
@@ -346,7 +345,7 @@ pub(super) fn before_large_change(
     let pause_ms = writer.limits.snapshot_pause_seconds.saturating_mul(1_000);
     let since = rfc3339(writer.stamp.time_ms.saturating_sub(pause_ms));
     for recent in stored(writer.overlay)? {
-        // Times of one form are in the order of their texts.
+        // Timestamps in the same format compare correctly as strings.
         if recent.before.as_deref() == Some(BEFORE_CHANGE) && recent.created_at > since {
             changed.retain(|id| recent.collections.iter().all(|of| of.id != *id));
         }
@@ -354,7 +353,7 @@ pub(super) fn before_large_change(
     before(writer, BEFORE_CHANGE, &changed)
 }
 
-/// Drops a collection. Where a snapshot needs its data, it only loses its name.
+/// Drops a collection. If a snapshot needs its data, it is only hidden.
 pub(super) fn drop_collection(
     writer: &mut OverlayWriter<'_>,
     collection: &Collection,
@@ -365,14 +364,14 @@ pub(super) fn drop_collection(
     Ok(effects)
 }
 
-/// Drops a collection. If it is among those whose data are `needed`, it only loses its name.
+/// Drops a collection. If it is in `needed`, it is only hidden.
 pub(super) fn drop_unless_needed(
     writer: &mut OverlayWriter<'_>,
     collection: &Collection,
     needed: &BTreeSet<u32>,
 ) -> Result<Vec<Effect>, DecideError> {
-    // That snapshot may have replaced one for which others were kept. They go here, as collections
-    // can be dropped faster than the leader looks for them.
+    // The new snapshot may have evicted one that retained other collections. Purge them here,
+    // because collections can be dropped faster than the leader's upkeep finds them.
     let is_left_over = |found: &&Arc<Collection>| {
         found.dropped().is_some() && found.restore().is_none() && !needed.contains(&found.id)
     };
@@ -387,7 +386,7 @@ pub(super) fn drop_unless_needed(
     Ok(effects)
 }
 
-/// The collections whose data a snapshot needs, or a restore that is under way.
+/// The collections whose data a snapshot or a running restore needs.
 pub(super) fn needed_collections(overlay: &Overlay) -> Result<BTreeSet<u32>, DecideError> {
     let restores = overlay.catalog().iter().filter_map(|found| found.restore());
     let mut needed: BTreeSet<u32> = restores.map(|restore| restore.source_id).collect();
@@ -397,7 +396,7 @@ pub(super) fn needed_collections(overlay: &Overlay) -> Result<BTreeSet<u32>, Dec
     Ok(needed)
 }
 
-/// The collection loses its name. All else stays, and nobody sees it.
+/// Hides a collection by renaming it. Its data is kept.
 pub(super) fn hide(
     writer: &mut OverlayWriter<'_>,
     collection: &Collection,
@@ -411,7 +410,7 @@ pub(super) fn hide(
     replace(writer.overlay, &collection.name, hidden)
 }
 
-/// `collection` takes the place of the record called `former`, under whatever name it has now.
+/// Replaces the record called `former` with `collection`, which can have another name.
 pub(super) fn replace(
     overlay: &mut Overlay,
     former: &str,
@@ -424,7 +423,7 @@ pub(super) fn replace(
     Ok(Effect { kind: Some(Kind::ChangeCollection(change)) })
 }
 
-/// The collection goes with all its data.
+/// Removes a collection and all its data.
 pub(super) fn remove(overlay: &mut Overlay, collection: &Collection) -> Effect {
     overlay.catalog_mut().remove(&collection.name);
     let (collection_id, name) = (collection.id, collection.name.clone());
@@ -432,8 +431,8 @@ pub(super) fn remove(overlay: &mut Overlay, collection: &Collection) -> Effect {
     Effect { kind: Some(Kind::DropCollection(dropped)) }
 }
 
-/// Removes a dropped collection that no snapshot needs any more. The leader that proposes it may
-/// not have heard of the last snapshot: so it is looked at here.
+/// Removes a dropped collection that no snapshot needs any more. This is rechecked here, because
+/// the proposal may predate the latest snapshot.
 pub(super) fn purge(
     writer: &mut OverlayWriter<'_>,
     collection: u32,

@@ -1,5 +1,5 @@
-//! Writes of the system's own services: a transaction that may name system collections, and creates
-//! those that are missing.
+//! Writes by internal services: a transaction that can name system collections, and creates those
+//! that are missing.
 
 use aerodb_proto as proto;
 use proto::{Collection, Effect, IndexState, Refusal, SystemCollection, effect::Kind};
@@ -33,8 +33,8 @@ pub(super) fn write(
     })
 }
 
-/// Stages the operations of a write whose collections are there; other changes of the same command
-/// settle and finish it. The result is a collection that is new.
+/// Stages the operations of a write whose collections exist. The caller settles and finishes it
+/// with the command's other changes. Returns the effect of a newly created collection, if any.
 pub(super) fn stage(
     writer: &mut OverlayWriter<'_>,
     write: &proto::SystemWrite,
@@ -60,7 +60,7 @@ fn check_name(name: &str) -> Result<(), Refusal> {
     Err(refusal("invalid_collection_name", detail))
 }
 
-/// Creates what is missing of a system collection.
+/// Creates a system collection, or adds its missing indexes and retention.
 pub(super) fn ensure(
     overlay: &mut Overlay,
     wanted: &SystemCollection,
@@ -74,7 +74,7 @@ pub(super) fn ensure(
             let has = |index: &proto::Index| {
                 existing.indexes.iter().any(|found| found.name == index.name)
             };
-            // A policy may have been there before the service's first write.
+            // A policy may have created the collection before the service's first write.
             let keeps = existing.history_retention_seconds >= wanted.history_retention_seconds;
             if keeps && wanted.indexes.iter().all(has) {
                 return Ok(None);

@@ -1,5 +1,5 @@
-//! Decisions as scenarios (see [`crate::testing::check`]). A test of one of the nine rules of "One
-//! write, end to end" says which line keeps the rule: without it the test fails.
+//! Scenario tests of decide (see [`crate::testing::check`]). A test of one of the nine rules in
+//! `docs/design/replication.md` names the code that enforces the rule, without which it fails.
 
 use super::*;
 use crate::apply::ApplyResult;
@@ -9,7 +9,7 @@ use crate::testing::{SeededRandom, TestEngine, TestLeader, check, check_with, ou
 use crate::{Limits, view};
 
 impl Decider {
-    /// Notes that the key is, or is no longer, known, as a pending command would.
+    /// Adds or removes an API key in the overlay, as a pending command would.
     pub(crate) fn note_key(&mut self, secret: &str, known: bool) {
         let (revision, created_ms) = (self.revision, self.times.clock_ms);
         let document =

@@ -1,22 +1,22 @@
-//! The times that commands get. They come from the leader's clock, which may be corrected; what
-//! nodes compare never falls.
+//! The timestamps of commands. They come from the leader's clock, which can be corrected backwards,
+//! but the time that nodes check never decreases.
 
 use aerodb_proto as proto;
 
-/// A clock that falls behind the last time given by less is waited for: clocks of successive
-/// leaders differ a little, and `_updated_at` is not to go back for that. By more, a clock was
-/// wrong.
+/// If the clock is behind the last assigned time by less than this, that time is reused until the
+/// clock catches up. Clocks of successive leaders differ slightly, and `_updated_at` should not go
+/// backwards because of that. A larger difference means that a clock was wrong.
 pub(crate) const CLOCK_FALL_MS_MIN: u64 = 10_000;
 
-/// Whether a time was given by a clock that was wrong.
+/// Whether `time_ms` is so far ahead that it came from a wrong clock.
 pub(super) fn lies_ahead(time_ms: u64, now_ms: u64) -> bool {
     time_ms > now_ms.saturating_add(CLOCK_FALL_MS_MIN)
 }
 
 pub(super) struct CommandClock {
-    /// The last time given: that of documents, idempotency keys and history.
+    /// The last assigned time, which documents, idempotency keys and history use.
     pub(super) clock_ms: u64,
-    /// The largest time given. It never falls: released programs stop where it does.
+    /// The largest assigned time. It never decreases, because earlier releases would stop.
     pub(super) largest_ms: u64,
 }
 

@@ -1,7 +1,7 @@
-//! Transactions: operations on any documents, all of them or none, at one revision.
+//! Transactions: atomic operations on any documents, at one revision.
 //!
-//! A caller that read at some revision and writes what follows from it names that revision: if no
-//! document that the transaction names has changed since, it is as if everything had been read now
+//! A caller whose writes depend on earlier reads passes the revision of those reads. If no document
+//! that the transaction names has changed since, the result is the same as if it had read them now
 //! (optimistic concurrency control by validation at commit; Kung and Robinson, 1981).
 
 use aerodb_proto as proto;
@@ -64,7 +64,7 @@ fn end_statement(
     })
 }
 
-/// Stages what the operations do, and says what became of each.
+/// Stages the operations, and returns the result of each.
 pub(super) fn stage(
     writer: &mut OverlayWriter<'_>,
     transaction: &Transaction,
@@ -116,8 +116,8 @@ pub(super) fn stage(
     Ok(operations)
 }
 
-/// Answers with the final version of each written document: it has the transaction's revision, and
-/// a repeated request returns the same.
+/// Returns the final version of each written document in the response. That version has the
+/// transaction's revision, and is what a retry returns.
 fn as_it_ends(writer: &OverlayWriter<'_>, operated: &mut Operated) -> Result<(), Error> {
     if let Some(document) =
         operated.document.take_if(|document| document.revision == writer.stamp.revision)
@@ -137,11 +137,11 @@ fn operate(
     options: InsertOptions<'_>,
 ) -> Result<Operated, DecideError> {
     let (id, preconditions) = (&operation.id, &operation.preconditions[..]);
-    // During a restore the caller has read what was there before it.
+    // During a restore, the caller has read the state before it.
     let read_revision = writer.overlay.catalog().settled_revision(to.id, read_revision);
     if read_revision != 0 && !planted!("read-revision-ignored") {
         match check_unchanged(writer, to, id, read_revision) {
-            // A document that the caller could not see is not mentioned.
+            // Do not reveal changes to a document that the caller could not see.
             Err(DecideError::Refused(_)) if !writer.was_visible(to, id, read_revision)? => {}
             checked => checked?,
         }
@@ -151,7 +151,8 @@ fn operate(
         Some(Action::Insert(fields)) => {
             writer.check_open(to, Right::Insert)?;
             let found = find(writer)?;
-            // One that is hidden is in the way, and no more is said of it.
+            // A hidden document blocks the insert, but its preconditions are skipped so that they
+            // reveal nothing more.
             if !hides(writer, to, found.as_ref())? {
                 writer.check(to, id, preconditions, found.as_ref())?;
             }
@@ -204,7 +205,7 @@ fn operate(
     })
 }
 
-/// Whether the caller may not see the document that is there.
+/// Whether the document exists but is hidden from the caller.
 fn hides(
     writer: &OverlayWriter<'_>,
     to: &TargetCollection,
@@ -213,8 +214,8 @@ fn hides(
     found.map_or(Ok(false), |found| Ok(!writer.is_visible(to, found)?))
 }
 
-/// In a transaction, whatever stands in the way of one operation is in conflict with what its
-/// caller knew.
+/// Adds the operation's document ID to a refusal. In a transaction, a failed precondition is
+/// reported as a conflict.
 fn named(stop: DecideError, operation: &Operation) -> DecideError {
     match stop {
         DecideError::Refused(refusal) => DecideError::Refused(Refusal {
@@ -235,7 +236,7 @@ fn named(stop: DecideError, operation: &Operation) -> DecideError {
     }
 }
 
-/// A refusal unless the document is, before the transaction, what it was at `read_revision`.
+/// Fails if the document has changed between `read_revision` and the start of the transaction.
 fn check_unchanged(
     writer: &OverlayWriter<'_>,
     to: &TargetCollection,
@@ -245,7 +246,7 @@ fn check_unchanged(
     // The content of a dropped collection with the same name is unknown.
     let created =
         writer.overlay.catalog().by_id(to.id).map_or(0, |collection| collection.created_revision);
-    // A system collection that this command creates has no past.
+    // A system collection that this command creates has no history.
     if created > read_revision && created != writer.stamp.revision {
         let detail = format!(
             "collection {:?} was created at revision {created}, after read_revision \
@@ -269,7 +270,7 @@ fn check_unchanged(
     Err(refusal("conflict", detail).into())
 }
 
-/// Whether a document that is not there now was there at `revision`, or since.
+/// Whether a document that no longer exists did exist at or after `revision`.
 fn was_there(
     writer: &OverlayWriter<'_>,
     collection: u32,

@@ -1,4 +1,4 @@
-//! Commands that the leader proposes by itself: nothing expires on one node alone (A5).
+//! Maintenance commands that the leader proposes. Nodes never expire data independently (A5).
 
 use aerodb_proto as proto;
 use prost::Message;
@@ -14,7 +14,7 @@ use crate::state::keys;
 pub(super) const DONE: outcome::Result =
     outcome::Result::Done(proto::Done { kept: Vec::new(), kept_because: String::new() });
 
-/// Raises watermarks; they never fall, nor pass what is decided.
+/// Advances watermarks. They never decrease or exceed the decided revision.
 pub(super) fn advance_watermarks(
     overlay: &mut Overlay,
     marks: &proto::AdvanceWatermarks,
@@ -30,8 +30,8 @@ pub(super) fn advance_watermarks(
     Ok(OperationDecision::Internal { effects, result: DONE })
 }
 
-/// Forgets idempotency keys that prepare found to be too old, and corrects those dated in the
-/// future; decide checks again.
+/// Deletes the idempotency keys that prepare found to be expired, and corrects those dated in the
+/// future. Both are rechecked here.
 pub(super) fn collect_garbage(
     overlay: &mut Overlay,
     garbage: &proto::CollectGarbage,

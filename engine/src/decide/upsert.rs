@@ -1,4 +1,4 @@
-//! Inserts of documents that take the places of those with their ids, as a `PUT` of each does.
+//! Upserts: inserts that replace existing documents with the same IDs, like a `PUT` of each.
 
 use aerodb_proto as proto;
 
@@ -23,7 +23,7 @@ pub(super) fn upsert(
         for (place, (document, existing)) in some.iter().zip(found).enumerate() {
             let index = chunk * FETCHED_MAX + place;
             to.checked_version = checked_version(insert, index);
-            // This request itself may bring an id twice: the last one stays.
+            // The request itself may contain an ID twice. The last one wins.
             let (was_there, existing) = match writer.overlay.written(to.id, &document.id) {
                 Some((base, now)) => (base.is_some(), now),
                 None => (existing.is_some(), existing),
@@ -44,7 +44,7 @@ pub(super) fn upsert(
         }
     }
     if writer.overlay.staged_count() < documents.len() {
-        // An id that occurs twice is answered with its final version, as in a repeated request.
+        // An ID that occurs twice returns its final version both times, as a retry would.
         for document in &mut documents {
             if let Some((_, Some(left))) = writer.overlay.written(to.id, &document.id) {
                 document.body = left.body;
@@ -58,8 +58,8 @@ pub(super) fn upsert(
     })
 }
 
-/// Replaced versions are held in memory and go to history: a command of a few bytes could name a
-/// thousand large documents.
+/// Limits the size of replaced versions, which are held in memory and written to history. A tiny
+/// command could otherwise replace a thousand large documents.
 pub(super) fn check_bytes(writer: &OverlayWriter<'_>) -> Result<(), DecideError> {
     let max = 2 * writer.limits.transaction_bytes_max;
     if writer.overlay.staged_bytes() <= max {

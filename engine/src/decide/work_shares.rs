@@ -1,9 +1,9 @@
 //! Keeps expensive commands out of the decide task.
 //!
-//! Every command is first tried there. The command of a caller that policies bind gets only a small
-//! grant of work. If a command exceeds its grant or the limits of an ordinary write, it has no
-//! effect and is deferred to a [detached run](super::detached). The proposer in `raft` chooses the
-//! grants and paces the callers.
+//! Every command is first tried there. A caller to whom policies apply gets only a small grant of
+//! work. If a command exceeds its grant or the limits of an ordinary write, it has no effect and is
+//! deferred to a [detached run](super::detached). The proposer in `raft` chooses the grants and
+//! paces the callers.
 
 use aerodb_proto::command::Op;
 use aerodb_proto::{self as proto, Command, Refusal};
@@ -21,8 +21,8 @@ const MINIMAL_FRACTION: u64 = 1_000;
 const SMALL_FRACTION: u64 = 100;
 const LARGE_FRACTION: u64 = 20;
 
-/// What the decide task may spend on a command. The first three grants limit only the callers that
-/// policies bind.
+/// What the decide task may spend on a command. The first three grants limit only callers to whom
+/// policies apply.
 pub enum WorkGrant {
     /// About 1 ms.
     Minimal,
@@ -85,7 +85,7 @@ impl DenialReason {
 pub enum CallerKind {
     /// A caller without credentials. All of them have one account.
     Anonymous,
-    /// A user whom policies bind.
+    /// A user to whom policies apply.
     User,
     /// A key, an operator, a scheduled job or a service.
     Trusted,
@@ -172,7 +172,8 @@ impl Decider {
         self.seq + u64::from(!self.building.effects.is_empty())
     }
 
-    /// Whose share of the decide task `command` uses. `None` if policies do not bind its caller.
+    /// Whose share of the decide task `command` uses, or `None` if policies do not apply to its
+    /// caller.
     ///
     /// # Errors
     /// When the storage fails.

@@ -1,9 +1,8 @@
 //! Which documents a bulk write's filter matches now.
 //!
-//! Where an index says all of the filter, its entries are the answer, with what is decided and not
-//! applied yet. Otherwise each candidate of the look that has changed since is checked again, and
-//! whatever else changed in the collection since is checked for the first time, in the feed and in
-//! what is decided and not applied yet.
+//! If an index covers the filter, the matches are its entries, adjusted for pending writes.
+//! Otherwise the search's candidates are used, and every document that has changed since the search
+//! is checked against the filter. The change feed and the overlay list those documents.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -21,7 +20,7 @@ use crate::state::{self, INDEX, META, keys};
 use crate::view::QueryError;
 use crate::work::{WorkExceeded, WorkMeter};
 
-/// Limit of events to check since the search; above it the search is repeated.
+/// The maximum number of events to check since the search. Beyond it, the search is repeated.
 const EVENTS_MAX: usize = 2_000;
 
 /// Checking those documents may take this fraction of a command's work budget.
@@ -30,7 +29,7 @@ const RECHECK_SHARE: u64 = 10;
 /// The matching documents.
 pub(super) struct MatchingIds {
     pub(super) ids: BTreeSet<String>,
-    /// There may be others.
+    /// Whether there may be more matches.
     pub(super) more: bool,
 }
 
@@ -92,19 +91,19 @@ fn matching_ids(
     }
 }
 
-/// How much of a filter an index has to decide.
+/// How much of a filter an index must decide.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FilterCoverage {
     /// All of it: its entries are the matches.
     Whole,
-    /// A part: each match is among its entries, with others.
+    /// Part of it: its entries include all matches.
     Part,
-    /// A part, and of too many entries the first ones do.
+    /// Part of it, and if there are too many entries, the first ones are enough.
     Sample,
 }
 
-/// Ids among which are those of all matches, through an index: the matches themselves where one
-/// decides the filter. `None` if no index leads to few enough.
+/// Uses an index to find IDs that include all matches. They are exactly the matches if the index
+/// covers the filter. Returns `None` if no index yields few enough.
 pub(in crate::decide) fn candidates_by_index(
     overlay: &Overlay,
     to: &TargetCollection,
@@ -118,8 +117,8 @@ pub(in crate::decide) fn candidates_by_index(
     }
 }
 
-/// Ids among which are matches, through an index: of too many the first ones. `None` if no index
-/// leads to them.
+/// Uses an index to find candidate IDs, or only the first ones if there are too many. Returns
+/// `None` if no index serves the filter.
 pub(in crate::decide) fn some_by_index(
     overlay: &Overlay,
     to: &TargetCollection,
@@ -130,8 +129,8 @@ pub(in crate::decide) fn some_by_index(
     by_index(overlay, to, filter, documents_max, FilterCoverage::Sample, meter)
 }
 
-/// Ids through an index: those of the state, corrected by pending versions. `None` if no index
-/// decides as much of the filter as `coverage` says.
+/// Finds IDs through an index in the applied state, adjusted for pending writes. Returns `None` if
+/// no index provides `coverage`.
 fn by_index(
     overlay: &Overlay,
     to: &TargetCollection,
@@ -162,8 +161,8 @@ fn by_index(
     Ok(Some(matching))
 }
 
-/// Finds the documents through `index`, if its entries decide as much of the filter as asked, and
-/// are within the limit, pending writes included.
+/// Finds the documents through `index`, if it provides `coverage` and its entries are within the
+/// limit, including pending writes.
 fn entries_within(
     overlay: &Overlay,
     to: &TargetCollection,
@@ -209,7 +208,7 @@ fn since_the_look(
     filter: &Filter,
 ) -> Result<BTreeSet<String>, DecideError> {
     let overlay = &*writer.overlay;
-    // A look during a restore has found what was there before it.
+    // A search during a restore has seen the state before the restore.
     let read_revision = overlay.catalog().settled_revision(to.id, bulk.read_revision);
     let mut matcher = FilterMatcher::new(filter);
     let steps_max = (writer.limits.command_steps_max / RECHECK_SHARE).min(writer.meter.remaining());

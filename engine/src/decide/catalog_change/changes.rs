@@ -1,4 +1,4 @@
-//! The changes of one command, each decided on the catalog as those before it leave it.
+//! Decides the changes of one command, each against the catalog as the earlier ones left it.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -14,25 +14,24 @@ use crate::decide::{
 };
 use crate::error::Error;
 
-/// The changes of one command, as far as they are made.
+/// The state of a command's changes so far.
 pub(super) struct CatalogChanges<'c> {
-    /// The last change that creates a collection of this name.
+    /// The position of the last change that creates each collection name.
     created: HashMap<&'c str, usize>,
-    /// The last change that drops a collection of this name.
+    /// The position of the last change that drops each collection name.
     pub(super) dropped: HashMap<&'c str, usize>,
     pub(super) effects: CatalogEffects,
-    /// References that lead to collections which a later change creates.
+    /// References to collections that a later change creates.
     waiting: Vec<WaitingReferences>,
     /// Collections whose data a snapshot needs.
     pub(super) needed: BTreeSet<u32>,
-    /// Collections from before the command that have lost data, or have another schema or other
-    /// references.
+    /// Existing collections that have lost data, or whose schema or references have changed.
     pub(super) endangered: BTreeSet<u32>,
 }
 
-/// All references that a collection is to have, once those that it leads to are there.
+/// All references of a collection, to be set once their targets exist.
 struct WaitingReferences {
-    /// The place of the change that asks for them.
+    /// The position of the change that declares them.
     at: usize,
     collection: String,
     references: Vec<NewReference>,
@@ -58,7 +57,7 @@ impl<'c> CatalogChanges<'c> {
         }
     }
 
-    /// Makes the change `at` this place.
+    /// Makes the change at position `at`.
     pub(super) fn make(
         &mut self,
         writer: &mut OverlayWriter<'_>,
@@ -100,7 +99,7 @@ impl<'c> CatalogChanges<'c> {
         Ok(())
     }
 
-    /// Takes over what a change does; false if that is nothing.
+    /// Collects the effects of a change. Returns false if it has none.
     fn take_effects(&mut self, decision: OperationDecision) -> bool {
         let OperationDecision::Change { effects, .. } = decision else { return false };
         self.effects.extend(effects);
@@ -143,8 +142,8 @@ impl<'c> CatalogChanges<'c> {
         Ok(())
     }
 
-    /// Those of the references `wanted` for `collection` that can be made now. If others lead to
-    /// collections that a later change creates, all of them are made again behind the last change.
+    /// The references in `wanted` that can be declared now. If any refer to a collection that a
+    /// later change creates, all are declared again after the last change.
     fn possible(
         &mut self,
         overlay: &Overlay,
@@ -184,7 +183,7 @@ impl<'c> CatalogChanges<'c> {
         Ok(())
     }
 
-    /// Nothing is to be built or checked in collections that the command has created.
+    /// Finishes the index builds and schema checks of the collections that the command has created.
     pub(super) fn complete_new_collections(
         &mut self,
         writer: &mut OverlayWriter<'_>,
@@ -201,12 +200,12 @@ impl<'c> CatalogChanges<'c> {
     }
 }
 
-/// Whether the last change for `name` among `changes` comes behind the one `at` this place.
+/// Whether the last change for `name` in `changes` comes after position `at`.
 fn is_later(changes: &HashMap<&str, usize>, name: &str, at: usize) -> bool {
     changes.get(name).is_some_and(|last| *last > at)
 }
 
-/// A collection without documents, as it is once its indexes are built and its schema is checked.
+/// An empty collection with its indexes marked as built and its schema as checked.
 fn completed(
     mut collection: Collection,
     feature_level: u32,
@@ -218,7 +217,7 @@ fn completed(
     if let Some(schema) = collection.schema.as_mut().filter(|schema| schema.awaits_check()) {
         schema.checked_documents = Some(0);
     }
-    // The first round may replace indexes, and the second one puts the new ones in their places.
+    // The first round may create replacement indexes, and the second swaps them in.
     for _ in 0..2 {
         for index in &mut collection.indexes {
             if index.state() == IndexState::Building {

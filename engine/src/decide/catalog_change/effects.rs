@@ -1,11 +1,11 @@
-//! What a command of many changes does to collections in all: one effect for each of them.
+//! Merges the changes of a command into one net effect for each collection.
 
 use std::collections::BTreeMap;
 
 use aerodb_proto as proto;
 use proto::{Collection, Effect, effect::Kind};
 
-/// The net effects of the changes so far, by the ids of the collections: new ones have to come in
+/// The net effects so far, ordered by collection ID, because new collections must be created in
 /// that order.
 #[derive(Default)]
 pub(super) struct CatalogEffects {
@@ -21,15 +21,15 @@ struct CollectionEffect {
     is_new: bool,
     /// Its record as the last change left it.
     record: Option<Collection>,
-    /// Indexes whose entries go.
+    /// The indexes whose entries are deleted.
     cleared_indexes: Vec<u32>,
-    /// The check of a schema has ended: its notes go.
+    /// Set if a schema check has ended, to delete its progress record.
     ended_check: Option<proto::IndexStep>,
     dropped: Option<proto::DropCollectionEffect>,
 }
 
 impl CatalogEffects {
-    /// Adds what a change does.
+    /// Adds the effects of a change.
     pub(super) fn extend(&mut self, effects: impl IntoIterator<Item = Effect>) {
         effects.into_iter().for_each(|effect| self.add(effect));
     }
@@ -63,13 +63,14 @@ impl CatalogEffects {
         self.collections.get(&collection).is_some_and(|of| of.is_new)
     }
 
-    /// The records of collections that the command has created and that are still there.
+    /// The records of the collections that the command has created and not dropped.
     pub(super) fn created(&mut self) -> impl Iterator<Item = &mut Collection> {
         let created = self.collections.values_mut().filter(|of| of.is_new && of.dropped.is_none());
         created.filter_map(|of| of.record.as_mut())
     }
 
-    /// The effects for the log. A collection that came and went has none: no reader saw it.
+    /// The effects for the log. A collection that was created and dropped has none, because no
+    /// reader saw it.
     pub(super) fn into_effects(self) -> Vec<Effect> {
         let mut effects = Vec::with_capacity(self.collections.len());
         for of in self.collections.into_values() {

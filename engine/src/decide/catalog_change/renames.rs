@@ -1,4 +1,4 @@
-//! Gives collections other names. Their IDs stay, and with them their documents and history.
+//! Renames collections. They keep their IDs, and therefore their documents and history.
 
 use aerodb_proto as proto;
 use proto::effect::Kind;

@@ -15,7 +15,7 @@ use crate::matcher::FilterMatcher;
 use crate::state::{DOC, INDEX, META, keys};
 use crate::work::WorkMeter;
 
-/// The size of a journal. If it overflows, the run conflicts.
+/// The maximum size of a journal. If it overflows, the run conflicts.
 const JOURNAL_BYTES_MAX: usize = 64 << 20;
 /// The memory of a record besides its key or document.
 const RECORD_BYTES: usize = 48;
@@ -71,7 +71,7 @@ impl WriteJournal {
         (self.keys, self.documents, self.bytes) = Default::default();
     }
 
-    /// Records the effects of a command. One without a revision passes the next revision.
+    /// Records the effects of a command. For a command without a revision, pass the next revision.
     pub(in crate::decide) fn record(&mut self, effects: &[Effect], revision: u64) {
         for kind in effects.iter().filter_map(|effect| effect.kind.as_ref()) {
             match kind {

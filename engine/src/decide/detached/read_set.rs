@@ -15,7 +15,8 @@ use crate::maps::HashMap;
 use crate::planted;
 use crate::state::{CHANGE, DOC, INDEX, META, keys};
 
-/// The size of a read set. Beyond it, the largest part counts as a read of its whole collection.
+/// The maximum size of a read set. Beyond it, the largest part counts as a read of its whole
+/// collection.
 const READ_SET_BYTES_MAX: usize = 64 << 20;
 
 /// The roles whose first entry changes the ranges that a scan of the index must read.

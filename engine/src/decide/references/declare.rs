@@ -1,6 +1,5 @@
-//! How a collection comes to its references. Each is an index, whose build looks whether the
-//! documents that are there refer to what is there; from its creation on it binds whatever is
-//! written.
+//! Declares the references of a collection. Each is an index, whose build checks that existing
+//! documents refer to existing targets. It is enforced on all writes from its creation on.
 
 use aerodb_proto as proto;
 use proto::{Collection, IndexState, NewReference, Refusal};
@@ -14,7 +13,7 @@ use crate::limits::Limits;
 
 /// Prefix of the names of references' indexes. User indexes cannot begin with it.
 const NAME_PREFIX: &str = "_ref_";
-/// Characters of the field in a name.
+/// The maximum number of characters of the field in an index name.
 const NAME_FIELD_MAX: usize = 48;
 
 /// Gives a new collection its references. It has no documents, so they are ready at once.
@@ -36,9 +35,9 @@ pub(in crate::decide) fn create_references(
     check_bounds(collection, limits)
 }
 
-/// Gives a collection these references in the place of those that it has; returns the ids of the
-/// indexes that go. Unchanged references are kept, and a change of the deletion rule needs no new
-/// check of the documents. A failed reference is built again.
+/// Replaces a collection's references, and returns the IDs of the removed indexes. Unchanged
+/// references are kept, and changing a deletion rule does not recheck the documents. A failed
+/// reference is built again.
 pub(in crate::decide) fn replace_references(
     overlay: &Overlay,
     collection: &mut Collection,
@@ -73,7 +72,7 @@ pub(in crate::decide) fn replace_references(
     Ok(gone)
 }
 
-/// The fields and where their ids lead.
+/// Resolves the target collection of each reference.
 fn resolve(
     overlay: &Overlay,
     collection: &Collection,
@@ -90,7 +89,7 @@ fn resolve(
         let is_open = |name: &str| !is_system(name) || name == USERS.name;
         let (collection_id, integer_ids) =
             match overlay.catalog().get(&new.collection).filter(|found| is_open(&found.name)) {
-                // It may be on its way.
+                // A self-reference. The collection may not be in the catalog yet.
                 _ if new.collection == collection.name => (collection.id, collection.integer_ids),
                 Some(found) => (found.id, found.integer_ids),
                 None => {
@@ -153,7 +152,7 @@ fn add(
     collection.indexes.push(index);
 }
 
-/// A name that follows from the field and from what is there.
+/// An unused index name derived from the field.
 pub(crate) fn name_reference(collection: &Collection, field: &str) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() || c == '_' || c == '-' { c } else { '_' };
     let stem: String = field.chars().take(NAME_FIELD_MAX).map(plain).collect();

@@ -1,10 +1,10 @@
 //! Applies the deletion rule of each reference: referring documents are deleted too, prevent the
 //! deletion, or lose the reference. All of it is part of the command, at its revision.
 //!
-//! Cascading deletions come first, until nothing follows from them any more: circles are no matter.
-//! Then no document may be left that restricts a deletion; one that is deleted itself does not.
-//! Documents that lose a reference are written last, once each. If one of their triggers raises an
-//! error, it is reported even if the deletion is also restricted.
+//! Cascading deletions run first, until no more follow; cycles are allowed. Then no remaining
+//! document may restrict a deletion. Documents that lose a reference are written last, once each.
+//! If one of their triggers raises an error, it is reported even if the deletion is also
+//! restricted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +32,8 @@ type ReferrerVisitor<'v> = dyn FnMut(&mut OverlayWriter<'_>, u32, &Arc<CompiledI
 impl ReferenceChecks {
     /// Applies the deletion rules to documents that refer to `deleted`, whose deletion is staged.
     ///
-    /// # Errors When a reference prevents it, or too many documents would change.
+    /// # Errors
+    /// If a reference prevents the deletion, or too many documents would change.
     pub(in crate::decide) fn delete(
         &mut self,
         writer: &mut OverlayWriter<'_>,
@@ -166,8 +167,8 @@ impl ReferenceChecks {
         Ok(())
     }
 
-    /// Hands over all documents that refer to `target` by references of this kind, in the order of
-    /// collections, references and ids.
+    /// Visits all documents that refer to `target` through references with the deletion rule
+    /// `kind`, ordered by collection, reference and ID.
     fn each_referrer(
         &mut self,
         writer: &mut OverlayWriter<'_>,
@@ -203,7 +204,7 @@ impl ReferenceChecks {
     }
 }
 
-/// A document refers to nothing where it referred to what is gone: a write as any other, under the
+/// Clears a document's references to deleted documents. This is an ordinary write, subject to the
 /// rules of its collection.
 fn lose(
     writer: &mut OverlayWriter<'_>,
@@ -280,7 +281,7 @@ fn too_many(writer: &OverlayWriter<'_>) -> Refusal {
     refusal("too_large", detail)
 }
 
-/// A refusal when more would change than one command may.
+/// Fails if the command changes more than its limits allow.
 fn within_bounds(writer: &OverlayWriter<'_>) -> Result<(), DecideError> {
     let (max, bytes_max) = (writer.limits.bulk_documents_max, writer.limits.transaction_bytes_max);
     if writer.overlay.staged_count() > max {

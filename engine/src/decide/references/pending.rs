@@ -11,12 +11,11 @@ use crate::index::{CompiledIndex, encode};
 use crate::kv::{self, KvScan, KvSnapshot};
 use crate::state::{INDEX, keys};
 
-/// An entry of a reference: what its key begins with (see [`CompiledIndex::referrers_key`]), and
-/// the document.
+/// An index entry of a reference: its key prefix (see [`CompiledIndex::referrers_key`]) and the
+/// referring document's ID.
 pub(in crate::decide) type ReferenceEntry = (Vec<u8>, String);
 
-/// The entries (role and values) that a document gets in an index, as far as they refer to
-/// anything.
+/// The reference entries among the entries (role and values) that a document adds to an index.
 pub(in crate::decide) fn entries(
     collection: u32,
     index: &CompiledIndex,
@@ -50,14 +49,14 @@ pub(in crate::decide) fn referring(
 /// References in entries that are not applied yet.
 #[derive(Default)]
 pub(in crate::decide) struct PendingReferrers {
-    /// Of the command being decided.
+    /// The entries of the current command.
     staged: Vec<ReferenceEntry>,
-    /// Those decided, each with the last entry of the log that brings it.
+    /// The decided entries, each with the `seq` of the last log entry that adds it.
     decided: HashMap<Vec<u8>, BTreeMap<String, u64>>,
 }
 
 impl PendingReferrers {
-    /// Notes entries of the command being decided.
+    /// Stages entries of the current command.
     pub(in crate::decide) fn stage(&mut self, entries: Vec<ReferenceEntry>) {
         self.staged.extend(entries);
     }
@@ -84,7 +83,7 @@ impl PendingReferrers {
         self.staged.clear();
     }
 
-    /// The entry is in the state as of `seq`, unless a later one brings it again.
+    /// Removes an entry that is applied as of `seq`, unless a later log entry adds it again.
     pub(in crate::decide) fn prune(&mut self, key: &[u8], id: &str, seq: u64) {
         let Some(ids) = self.decided.get_mut(key) else { return };
         if ids.get(id).is_some_and(|noted| *noted <= seq) {
@@ -95,8 +94,7 @@ impl PendingReferrers {
         }
     }
 
-    /// The documents whose entries begin with `key`, in the order of their ids: those noted here,
-    /// and those in the state.
+    /// The documents whose pending or applied entries start with `key`, in ID order.
     pub(in crate::decide) fn find<'s>(
         &self,
         snapshot: &'s dyn KvSnapshot,
@@ -104,25 +102,25 @@ impl PendingReferrers {
     ) -> ReferrerScan<'s> {
         let noted: Vec<String> =
             self.decided.get(key).into_iter().flat_map(BTreeMap::keys).rev().cloned().collect();
-        // Ids hold no such byte, and no values are the beginning of others.
+        // No ID contains 0xff, and no encoded value is a prefix of another.
         let scan = snapshot.scan(INDEX, key, &[key, &[u8::MAX]].concat(), false);
         ReferrerScan { noted, scan, key_length: key.len(), ahead: None, ended: false }
     }
 }
 
-/// Documents that have an entry, each once.
+/// Merges the pending and applied referrers, without duplicates.
 pub(in crate::decide) struct ReferrerScan<'s> {
-    /// In descending order.
+    /// The pending IDs, in descending order.
     noted: Vec<String>,
     scan: Box<dyn KvScan + 's>,
     key_length: usize,
-    /// Position of the scan.
+    /// The ID that the scan has read ahead.
     ahead: Option<String>,
     ended: bool,
 }
 
 impl ReferrerScan<'_> {
-    /// The next one.
+    /// The next referring document's ID.
     ///
     /// # Errors
     /// When the storage fails.

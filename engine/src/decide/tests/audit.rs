@@ -25,7 +25,7 @@ fn entries(leader: &TestLeader) -> Vec<bytes::Bytes> {
     view.list(&audit, &ListQuery { order, ..ListQuery::of(100) }, &|| false).unwrap().items
 }
 
-/// The entries, whose chain is whole up to its end.
+/// The entries, after verifying their whole chain.
 fn checked_entries(leader: &TestLeader) -> Vec<Value> {
     let stored = entries(leader);
     let read: Vec<Value> =
@@ -49,12 +49,12 @@ fn checked_entries(leader: &TestLeader) -> Vec<Value> {
 #[test]
 fn audit_chain_goes_on_over_pending_lost_and_new_terms() {
     let mut leader = TestLeader::new();
-    // Two in one entry of the log, the second over the first.
+    // Two audit entries in one log entry. The second builds on the first.
     leader.decide(&entry("a"));
     leader.decide(&entry("b"));
     leader.append();
     leader.apply();
-    // Lost with its entry: no gap is left.
+    // A lost log entry leaves no gap in the chain.
     leader.decide(&entry("c"));
     leader.lose();
     leader.new_epoch();
@@ -66,7 +66,7 @@ fn audit_chain_goes_on_over_pending_lost_and_new_terms() {
     assert_eq!(ids, ["a", "b", "d", "e"]);
 }
 
-/// Released programs have no chain: a cluster that is being upgraded begins it at its end.
+/// Earlier releases have no chain, so a cluster starts it once its upgrade has finished.
 #[test]
 fn audit_chain_begins_after_an_upgrade() {
     let mut leader = TestLeader::at_first_level();
@@ -95,7 +95,7 @@ fn writes_of_documents_are_audited_where_the_collection_asks_for_it() {
     })));
     leader.submit(&insert("other", r#"{"id":"x"}"#));
     leader.submit(&insert("c", r#"[{"id":"a"},{"id":"b"}]"#));
-    // It changes nothing, and is refused.
+    // A no-op and a refusal.
     leader.submit(&patch("c", "a", "{}"));
     leader.decide(&patch("c", "z", r#"{"n":1}"#));
     leader.submit(&transact(

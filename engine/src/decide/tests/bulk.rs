@@ -1,4 +1,4 @@
-//! Changes of all that match, decided over what is pending.
+//! Tests of writes by filter, with pending writes.
 
 use super::*;
 use crate::filter::Filter;
@@ -33,8 +33,7 @@ fn bulk_writes_change_all_matches_at_one_revision() {
     );
 }
 
-/// Kept by the second look in `bulk::matching::since_the_look`: what was found was found before
-/// what is pending.
+/// The search does not see pending writes, so `bulk::matching::since_the_look` rechecks them.
 #[test]
 fn bulk_writes_see_pending_writes() {
     check(
@@ -72,8 +71,8 @@ fn bulk_writes_are_bounded() {
     );
 }
 
-/// An index says in which language texts are searched. One that comes or goes after the look is
-/// noticed before it is applied.
+/// A text index determines the search language. One that is created or dropped after the search is
+/// noticed even before that is applied.
 #[test]
 fn bulk_writes_notice_other_search_indexes() {
     let mut leader = TestLeader::new();
@@ -92,14 +91,14 @@ fn bulk_writes_notice_other_search_indexes() {
     }
 }
 
-/// Whatever was decided and applied since the look: the bulk write changes exactly what matches at
-/// its place in the order.
+/// Whatever was decided and applied since the search, a bulk write changes exactly the documents
+/// that match at its position in the log.
 #[test]
 fn bulk_writes_match_in_log_order() {
     let (mut changed, mut stopped) = (0, 0);
     for seed in seeds(400) {
         let mut dice = SeededRandom::new(seed);
-        // A look that has to stop early says so: it must not pass for all that there is.
+        // A search that stops early must report that, so that it is not taken as complete.
         let bulk_documents_max = *dice.one_of(&[1, 2, 2_000]);
         let mut leader = TestLeader::with(Limits { bulk_documents_max, ..Limits::default() });
         for _ in 0..20 {
@@ -108,7 +107,7 @@ fn bulk_writes_match_in_log_order() {
         let Some(before) = leader.node.view().collection("c").map(|found| found.id) else {
             continue;
         };
-        // Half of them are told by the entries of an index.
+        // An index covers half of the filters.
         let text = match dice.once_in(2) {
             true => {
                 *dice.one_of(&[r#"{"n":1}"#, r#"{"m":{"$ne":2}}"#, r#"{"s":{"$exists":true}}"#])

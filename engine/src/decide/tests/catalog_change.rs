@@ -34,7 +34,7 @@ fn careful(changes: &[Command]) -> Command {
     with_documents(changes, SystemWrite::new())
 }
 
-/// The code of a refusal and the place that it names; nothing for what was accepted.
+/// The code and index of a refusal, or `None` if the command was accepted.
 fn refused(outcome: &Outcome) -> Option<(String, Option<u32>)> {
     match &outcome.result {
         Some(proto::outcome::Result::Refusal(refusal)) => {
@@ -44,7 +44,7 @@ fn refused(outcome: &Outcome) -> Option<(String, Option<u32>)> {
     }
 }
 
-/// All builds and checks of schemas come to their end.
+/// Runs all index builds and schema checks to completion.
 fn settle(leader: &mut TestLeader) {
     loop {
         leader.build(10);
@@ -84,7 +84,7 @@ fn collections(leader: &TestLeader) -> Vec<proto::Collection> {
     view.collections().iter().map(|found| plain(found.name.clone())).collect()
 }
 
-/// The names of the snapshots that the cluster made by itself.
+/// The names of the automatic snapshots.
 fn automatic(leader: &TestLeader) -> Vec<String> {
     let snapshots = leader.node.view().snapshots().unwrap();
     let automatic = snapshots.into_iter().filter(|found| found.before.is_some());
@@ -98,8 +98,8 @@ fn check_replica(leader: &TestLeader) {
     assert_eq!(replica.digest(), leader.node.digest());
 }
 
-/// Random changes leave what they leave one by one, or are refused at the same place and leave
-/// nothing.
+/// Random changes have the same result together as one by one, or are rejected at the same position
+/// and leave nothing behind.
 #[test]
 fn changes_together_equal_the_same_changes_one_by_one() {
     let (mut made, mut stopped) = (0, 0);
@@ -117,7 +117,7 @@ fn changes_together_equal_the_same_changes_one_by_one() {
                 let [one, other] = outcomes.map(|outcome| refused(&outcome));
                 assert_eq!(one, other, "seed {seed}, round {round}: {written:?}");
             }
-            // Most of what is refused alone is left out, so that many come to their end.
+            // Omit most changes that fail on their own, so that many commands succeed.
             let (mut changes, mut stop) = (Vec::new(), None);
             for _ in 0..3 {
                 for change in random_catalog_changes(&mut dice) {
@@ -143,7 +143,7 @@ fn changes_together_equal_the_same_changes_one_by_one() {
                     made += 1;
                 }
                 Some(stop) => {
-                    // Together, they may refer to what comes later.
+                    // In one command, changes can refer to later ones.
                     let is_of_order =
                         matches!(&*stop.0, "collection_not_found" | "collection_referenced");
                     if !is_of_order {
@@ -170,8 +170,8 @@ fn changes_together_equal_the_same_changes_one_by_one() {
     assert!(made > at_least(40) && stopped > at_least(40), "{made} made, {stopped} stopped");
 }
 
-/// What the leader keeps beside the state is as if the refused changes had never come: owners of
-/// unique values that are not applied yet, the progress of a schema's check, ids of collections.
+/// Rejected changes leave no trace in the overlay: not in the owners of unique values, the progress
+/// of a schema check, or collection IDs.
 #[test]
 fn refused_changes_leave_nothing_with_the_leader() {
     let play = |is_asked: bool| {
@@ -230,7 +230,7 @@ fn collections_that_refer_to_each_other_come_and_go_together() {
     ];
     let answer = leader.submit(&careful(&changes));
     assert_eq!((refused(&answer), answer.revision), (None, revision + 1));
-    // Nothing is left to be built or checked in what is new.
+    // New collections have nothing left to build or check.
     let view = leader.node.view();
     for (name, indexes) in [("person", 2), ("team", 1)] {
         let found = view.collection(name).unwrap();
@@ -308,7 +308,7 @@ fn documents_are_written_with_the_changes_or_not_at_all() {
     assert_eq!(stored(&leader), None);
     let done = leader.submit(&with_documents(&[create("d")], write("a", 1)));
     assert_eq!((refused(&done), stored(&leader)), (None, Some(["a"].into())));
-    // A document's place is behind the changes, also where an index stands against it.
+    // A document's index follows those of the changes, also for a unique violation.
     for (id, n, code) in [("a", 2, "already_exists"), ("b", 1, "unique_violation")] {
         let failed = leader.submit(&with_documents(&[create("e")], write(id, n)));
         assert_eq!(refused(&failed), Some((code.into(), Some(1))));
@@ -320,7 +320,7 @@ fn documents_are_written_with_the_changes_or_not_at_all() {
     check_replica(&leader);
 }
 
-/// A push may wait while its owner becomes a developer.
+/// An owner can be demoted to developer while their push is waiting.
 #[test]
 fn changes_together_are_for_owners() {
     let mut leader = TestLeader::new();
@@ -335,7 +335,7 @@ fn changes_together_are_for_owners() {
     assert_eq!(refused(&stopped), Some(("forbidden".into(), None)));
 }
 
-/// As with single changes: what is as it is to be needs neither a revision nor a snapshot.
+/// As with single changes, a no-op needs neither a revision nor a snapshot.
 #[test]
 fn changes_of_nothing_leave_no_snapshot() {
     let mut leader = TestLeader::new();
@@ -367,8 +367,8 @@ fn changes_together_are_bounded_and_need_their_feature_level() {
     assert_eq!(collections(&leader).len(), 1);
 }
 
-/// 500 collections with 20 indexes and 20 policies each: a hundredth of them takes less than a
-/// hundredth of what is allowed, in the command and in the log.
+/// A project of 500 collections with 20 indexes and 20 policies each must fit. A hundredth of it
+/// takes less than a hundredth of the limits, in the command and in the log.
 #[test]
 fn large_projects_fit_into_one_command() {
     const PART: usize = 100;

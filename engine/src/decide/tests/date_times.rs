@@ -1,4 +1,4 @@
-//! Fields that are compared as moments: from when on, and what becomes of their indexes.
+//! Tests of when `date-time` fields start to be compared as timestamps, and of their indexes.
 
 use super::*;
 use crate::testing::{command, index_upkeep, insert, set_schema};
@@ -28,7 +28,7 @@ fn date_times_are_compared_as_moments_where_the_schema_says_so() {
     );
 }
 
-/// Kept by `date_times::settle`: fields and indexes change at one revision.
+/// Fields and indexes switch at one revision (`date_times::settle`).
 #[test]
 fn date_times_are_compared_as_texts_until_their_indexes_are_ready() {
     view::CHEAP.set(view::TestCosts::Fetches);
@@ -103,7 +103,7 @@ fn unique_index_with_two_texts_of_a_moment_goes_on_with_texts() {
     );
 }
 
-/// Members of older versions compare texts: the change waits for the last of them.
+/// Older nodes compare strings, so the switch waits until all are upgraded.
 #[test]
 fn date_times_are_compared_as_texts_until_the_upgrade_is_finished() {
     let mut leader = TestLeader::at_first_level();

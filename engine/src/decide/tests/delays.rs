@@ -1,5 +1,5 @@
-//! When an entry is applied makes no difference to what is decided: the overlay says what the state
-//! will say.
+//! Tests that decisions do not depend on when entries are applied, because the overlay matches the
+//! future state.
 
 use super::*;
 use crate::testing::{ack, command, keyed, random, random_catalog_changes, seeds, together};
@@ -84,7 +84,7 @@ fn play(
     (verdicts, leader.node.digest())
 }
 
-/// Kept by every note of the overlay, and by `prune` dropping none too early.
+/// This requires that the overlay tracks every change, and that `prune` drops none too early.
 #[test]
 fn decisions_do_not_depend_on_apply_delays() {
     for seed in seeds(12) {

@@ -1,4 +1,4 @@
-//! Documents and collections, decided over what is pending.
+//! Tests of document and collection operations, with pending writes.
 
 use super::*;
 
@@ -29,8 +29,8 @@ fn pending_writes_count_in_decisions() {
     );
 }
 
-/// Kept by the comparison of `seq` in `Overlay::prune`: applying an entry must not drop what a
-/// later one noted.
+/// Applying an entry must not drop a later entry's write. `Overlay::prune` compares `seq` to ensure
+/// this.
 #[test]
 fn overlay_keeps_later_writes_when_earlier_entries_are_applied() {
     check(
@@ -97,8 +97,8 @@ fn document_size_limit_is_enforced_on_every_write() {
     );
 }
 
-/// Limits differ between nodes, and from one start to the next: what a peer sent or an earlier
-/// limit let in is no damage.
+/// Limits differ between nodes and across restarts, so a document that another limit allowed is not
+/// corrupt.
 #[test]
 fn documents_above_a_lowered_limit_stay_usable() {
     let limits = Limits { json_depth_max: 2, ..Limits::default() };
@@ -115,8 +115,8 @@ fn documents_above_a_lowered_limit_stay_usable() {
     );
 }
 
-/// `_created_at` belongs to the document, `_updated_at` to the write; a clock that goes back moves
-/// neither.
+/// `_created_at` is the time of creation and `_updated_at` that of the last write. Neither
+/// decreases when the clock goes back.
 #[test]
 fn document_times_never_go_backwards() {
     check(
@@ -191,8 +191,8 @@ fn patch_tells_negative_zero_from_zero() {
     );
 }
 
-/// Kept by `take_collection_id` and `next_collection_id` in the counters: a dropped collection's id
-/// is gone for good.
+/// A dropped collection's ID is never reused, because of `take_collection_id` and the counter
+/// `next_collection_id`.
 #[test]
 fn collection_ids_are_never_used_again() {
     check(
@@ -251,8 +251,8 @@ fn bootstrap_happens_once() {
     assert_eq!(show(&decider.decide(None, &bootstrap, 1).unwrap()), "unchanged 1 after 1");
 }
 
-/// The system's own collections are out of reach: without its keys a cluster would take no command
-/// any more.
+/// Callers cannot touch system collections. Without its API keys, a cluster would reject every
+/// command.
 #[test]
 fn system_collections_cannot_be_dropped_or_written() {
     check(
@@ -268,8 +268,8 @@ fn system_collections_cannot_be_dropped_or_written() {
     );
 }
 
-/// Watermarks rise only, and never above what is decided: apply trusts them, and collecting cannot
-/// be undone.
+/// Watermarks only increase, and never beyond the decided revision. Apply trusts them, and garbage
+/// collection cannot be undone.
 #[test]
 fn watermarks_only_rise() {
     let leader = check(

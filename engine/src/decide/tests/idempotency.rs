@@ -1,9 +1,10 @@
-//! Rule 6: a retry under an `Idempotency-Key` gets the first answer.
+//! Rule 6: a retry with an `Idempotency-Key` gets the original response.
 
 use super::*;
 use crate::testing::{command, insert, keyed};
 
-/// Kept by `idempotency::look_up` before the operation, and by the record in `Decider::conclude`.
+/// Enforced by `idempotency::look_up` before the operation, and by the record that
+/// `Decider::conclude` writes.
 #[test]
 fn idempotency_key_takes_effect_once() {
     check(
@@ -41,7 +42,7 @@ fn idempotency_key_is_scoped_to_its_caller() {
     );
 }
 
-/// A refusal is no success: the same key may be tried again. A lost entry's keys were never used.
+/// A key can be reused after a refusal, or after its entry was lost.
 #[test]
 fn idempotency_remembers_only_successes() {
     check(
@@ -57,7 +58,7 @@ fn idempotency_remembers_only_successes() {
     );
 }
 
-/// A no-op under a key takes a place in the log, or its answer could change with the next attempt.
+/// A no-op with a key is written to the log. Otherwise a retry could get a different response.
 #[test]
 fn idempotency_remembers_no_ops() {
     check(
@@ -80,8 +81,8 @@ fn idempotency_remembers_no_ops() {
     );
 }
 
-/// Past the bound new keys are refused, old ones still answer, and forgetting makes room: the count
-/// of bytes never drifts.
+/// At the limit, new keys are rejected and old ones still replay. Expiring keys frees capacity, and
+/// the byte count never drifts.
 #[test]
 fn idempotency_keys_are_bounded_and_forgotten() {
     let mut leader = TestLeader::with(Limits { idempotency_bytes_max: 1, ..Limits::default() });
@@ -105,7 +106,7 @@ fn idempotency_keys_are_bounded_and_forgotten() {
         assert!(use_key(&mut leader, &second).starts_with("idempotency_full"));
         assert!(use_key(&mut leader, &first).contains("created after"));
         assert!(leader.node.engine().meta().idempotency_bytes > 0);
-        // Not yet: it is as old as the clock, and only older ones go, whatever prepare asked for.
+        // Only keys older than the cutoff are removed, even if prepare lists others.
         let soon = garbage(&leader, leader.clock_ms + 1);
         let Some(Op::CollectGarbage(mut early)) = soon.op.clone() else { panic!("it is garbage") };
         early.idempotency_before_ms -= 1;
@@ -122,8 +123,8 @@ fn idempotency_keys_are_bounded_and_forgotten() {
     }
 }
 
-/// A request for a minimal answer leaves no document ids in the record of its key: an import of
-/// millions leaves room for other keys.
+/// With a minimal response, the key's record stores no document IDs, so an import of millions
+/// leaves capacity for other keys.
 #[test]
 fn idempotency_of_minimal_answers_stores_no_ids() {
     let documents: Vec<_> = (0..100).map(|n| format!(r#"{{"id":"document-{n}"}}"#)).collect();

@@ -1,4 +1,4 @@
-//! Indexes: built while writes go on, kept by every write, and unique where they are to be.
+//! Tests of online index builds, index maintenance and uniqueness.
 
 use super::*;
 use crate::testing::{command, create_index, delete};
@@ -44,8 +44,8 @@ fn index_build_runs_in_steps_while_writes_go_on() {
     );
 }
 
-/// Kept by `recent_changes::changed_since` and the overlay: what has changed since a step was read
-/// is passed over, applied or not.
+/// Documents that changed since a step was read are skipped, whether applied
+/// (`recent_changes::changed_since`) or still in the overlay.
 #[test]
 fn index_build_step_skips_changed_documents() {
     let mut leader = check(
@@ -69,7 +69,7 @@ fn index_build_step_skips_changed_documents() {
     assert!(
         matches!(leader.decide(&build(step.clone())), CommandVerdict::Proposed(outcome) if outcome.changed)
     );
-    // Sent again, or by a leader that did not know: nothing happens twice.
+    // A resent or outdated step has no effect.
     assert!(matches!(leader.decide(&build(step)), CommandVerdict::Read { .. }));
     leader.append();
     leader.apply();
@@ -78,8 +78,7 @@ fn index_build_step_skips_changed_documents() {
     assert_eq!(view.indexes(&collection).unwrap()[0].entries, 3);
 }
 
-/// Kept by `indexes::claim`, and by the owners in the overlay: the state does not know yet what is
-/// decided.
+/// Enforced by `indexes::claim`, and for unapplied writes by the owners in the overlay.
 #[test]
 fn unique_index_refuses_duplicate_values() {
     view::CHEAP.set(view::TestCosts::Fetches);
@@ -205,12 +204,12 @@ fn planner_chooses_the_cheapest_index() {
         documents.join(","),
         "IGNORED"
     );
-    // The first line's answer names every document.
+    // The first line's response names every document.
     let script = script.replacen("=> IGNORED", "", 1);
     check(&script);
 }
 
-/// Kept by the second look of `expire`: what is found is one thing, what is deleted another.
+/// `expire` rechecks the documents that the search has found before it deletes them.
 #[test]
 fn ttl_removes_expired_documents() {
     view::CHEAP.set(view::TestCosts::Fetches);
@@ -251,8 +250,8 @@ fn ttl_removes_expired_documents() {
     );
 }
 
-/// An object that is too long for an entry stands as null there, and null is no value: it must not
-/// pass as unique.
+/// An object that is too long for an entry is indexed as null, which is exempt from uniqueness, so
+/// it must be rejected.
 #[test]
 fn unique_index_refuses_values_too_long_to_compare() {
     let script = r#"
@@ -288,7 +287,7 @@ fn search_indexes_say_what_their_fields_hold() {
     );
 }
 
-/// Whatever form its time has, a document goes by it.
+/// A document expires regardless of the format of its timestamp.
 #[test]
 fn ttl_accepts_times_of_any_form() {
     // The clock of the test begins at 22:13:20.
@@ -316,8 +315,8 @@ fn ttl_accepts_times_of_any_form() {
     );
 }
 
-/// A node where an entry is missing stops: an index from before feature level 6 keeps its entries
-/// when the level rises.
+/// An index from before feature level 6 keeps its entry format when the level rises, because a
+/// missing entry would stop the node.
 #[test]
 fn index_keeps_its_entries_when_the_feature_level_rises() {
     let mut leader = TestLeader::at_first_level();
@@ -353,7 +352,7 @@ fn index_keeps_its_entries_when_the_feature_level_rises() {
             .collect::<Vec<_>>()
     };
     create(&mut leader, 0);
-    // As text, what was written at 22:13:20.000Z came before 22:13:20Z.
+    // As a string, 22:13:20.000Z sorts before 22:13:20Z.
     assert_eq!(write(&mut leader, 0), [3, 0]);
     let raise = proto::RaiseFeatureLevel { feature_level: proto::FEATURE_LEVEL_6 };
     leader.submit(&command(proto::command::Op::RaiseFeatureLevel(raise)));

@@ -1,5 +1,5 @@
-//! Indexes whose entries are not those of their documents, because programs of several versions
-//! have written the same data.
+//! Tests of indexes that disagree with their documents because different versions have written the
+//! same data.
 
 use proto::effect::Kind;
 
@@ -7,7 +7,7 @@ use super::*;
 use crate::apply::ApplyPayload;
 use crate::testing::{delete, index_upkeep, insert, show};
 
-/// Inserts a document as a program that knows no index of it.
+/// Inserts a document as a binary that does not know its indexes would.
 fn insert_without_entries(leader: &mut TestLeader, body: &str) {
     leader.decide(&insert("c", body));
     let (_, mut batch) = leader.decider.close().unwrap();
@@ -20,7 +20,7 @@ fn insert_without_entries(leader: &mut TestLeader, body: &str) {
     leader.apply();
 }
 
-/// Kept by `EffectWriter::note_lacking`, and by `date_times::settle`.
+/// Enforced by `EffectWriter::note_lacking` and `date_times::settle`.
 #[test]
 fn index_that_lacks_an_entry_is_made_again() {
     let mut leader = check(

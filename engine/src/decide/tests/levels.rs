@@ -1,4 +1,4 @@
-//! Feature levels (A9), and times that may fall from level 6 on.
+//! Tests of feature levels (A9), and of times that can go backwards from level 6 on.
 
 use super::*;
 use crate::apply::ApplyPayload;
@@ -17,8 +17,7 @@ fn levels(leader: &TestLeader) -> Vec<u32> {
     batches.map(|batch| batch.feature_level).collect()
 }
 
-/// Entries decided at the old level are applied at it; a raise is never undone, not by another
-/// leader either.
+/// Entries decided at the old level are applied at it. No leader ever lowers the level.
 #[test]
 fn feature_level_raise_begins_an_entry_and_stays() {
     let mut leader = TestLeader::at_first_level();
@@ -56,8 +55,8 @@ fn feature_level_raise_begins_an_entry_and_stays() {
     );
 }
 
-/// A clock that was an hour ahead: once it is corrected, so are the times of documents, and keys
-/// are forgotten in time. A released program would stop at a `time_ms` that falls.
+/// After a clock that was an hour ahead is corrected, document times follow it and keys expire on
+/// time. An earlier release would stop if `time_ms` decreased.
 #[test]
 fn clock_correction_reaches_document_times_and_idempotency_keys() {
     const HOUR: u64 = 3_600_000;
@@ -97,15 +96,14 @@ fn clock_correction_reaches_document_times_and_idempotency_keys() {
         assert_eq!(collect(&mut leader, START_MS + 10_000), if follows { 1 } else { 3 });
         assert_eq!(collect(&mut leader, START_MS + 20_001), if follows { 0 } else { 3 });
         assert_eq!(leader.node.engine().meta().idempotency_bytes == 0, follows);
-        // History goes by the same times.
+        // History retention uses the same times.
         leader.submit(&put("c", "ahead", "{}"));
         let due = leader.node.view().watermarks_due(START_MS + 2 * HOUR - 10_000).unwrap();
         assert_eq!(due.iter().any(|mark| mark.collection_id == 2), follows, "{due:?}");
     }
 }
 
-/// A document goes by the clock of the leader that decides, not by a time that a wrong clock gave
-/// before.
+/// Expiry uses the deciding leader's clock, not an earlier time from a wrong clock.
 #[test]
 fn ttl_ignores_times_of_a_former_wrong_clock() {
     for mut leader in [TestLeader::new(), TestLeader::at_first_level()] {
@@ -114,7 +112,7 @@ fn ttl_ignores_times_of_a_former_wrong_clock() {
             r#"{"name":"t","fields":["at"],"ttl_seconds":60}"#,
         ));
         leader.build(10);
-        // When the clock of the test begins.
+        // The start time of the test's clock.
         leader.submit(&put("c", "a", r#"{"at":"2023-11-14T22:13:20Z"}"#));
         let is_there = |leader: &TestLeader| {
             let view = leader.node.view();

@@ -172,7 +172,7 @@ fn policies_see_memberships_from_pending_writes() {
     );
 }
 
-/// Projects that are listed by the teams of the caller.
+/// A nested lookup of the projects of the caller's teams.
 const NESTED: &str = r#"{"name":"p","operation":"all","using":{"project":{"$in":{"$from":"projects","field":"name","where":{"team":{"$in":{"$from":"members","field":"team","where":{"user":"$auth.uid"}}}}}}}}"#;
 
 #[test]
@@ -201,7 +201,7 @@ fn policies_list_by_the_lists_of_others() {
     ));
 }
 
-/// Programs of level 6 cannot read such a policy, and would take it for one that never holds.
+/// Binaries at level 6 cannot parse such a policy, and would treat it as matching nothing.
 #[test]
 fn nested_lists_wait_for_the_end_of_an_upgrade() {
     let raise = |feature_level: u32| {
@@ -248,7 +248,7 @@ fn custom_claims_wait_for_the_end_of_an_upgrade() {
     assert!(show(&leader.decide(&crate::testing::policy("c", named))).starts_with("changed"));
 }
 
-/// What is listed is looked up once for many documents, and again after the command has changed it.
+/// A lookup runs once for many documents, and again after the command has changed its result.
 #[test]
 fn policies_see_memberships_that_the_command_itself_writes() {
     let operation = |rest: &str| format!(r#"{{"op":{rest}}}"#);
@@ -274,7 +274,7 @@ fn policies_see_memberships_that_the_command_itself_writes() {
     ));
 }
 
-/// A list needs no index on ids, and none that says all of its conditions.
+/// A lookup needs no index on IDs, and no index that covers all its conditions.
 #[test]
 fn lists_of_large_collections_need_few_indexes() {
     use crate::testing::{create, create_index, insert, policy, sign_in, user_caller};
@@ -284,7 +284,7 @@ fn lists_of_large_collections_need_few_indexes() {
     }
     leader.submit(&sign_in("ann", "authenticated", "{}"));
     leader.submit(&insert("members", r#"{"id":"1","user":"ann","project":"p7"}"#));
-    // More than are gone through.
+    // More documents than a lookup scans.
     for from in [0, 600] {
         let project = |id: usize| format!(r#"{{"id":"p{id}","open":true,"owner":"o{id}"}}"#);
         let projects: Vec<_> = (from..from + 600).map(project).collect();
@@ -335,7 +335,7 @@ fn defaults_fill_in_the_caller_and_the_time() {
     );
 }
 
-/// With one explicit id a stranger could use up all numbers.
+/// Otherwise an untrusted caller could exhaust the counter with one explicit ID.
 #[test]
 fn integer_id_counter_moves_for_trusted_callers_only() {
     const NO_ID: &str = "0197c6a0-1c1e-7f3a-8a44-6f7d3d2b1a00";
@@ -366,7 +366,7 @@ fn policies_wait_for_the_end_of_an_upgrade() {
     assert!(show(&leader.decide(&policy)).starts_with("upgrade_unfinished"));
 }
 
-/// A service writes for a caller: policies count where it says so.
+/// When a service writes for a caller, policies apply to the collections that it names.
 #[test]
 fn policies_bind_callers_of_services() {
     use crate::prepare::{SystemCollection, SystemWrite};
@@ -398,7 +398,7 @@ fn policies_bind_callers_of_services() {
     assert!(show(&leader.decide(&write("ann"))).starts_with("changed"));
 }
 
-/// Notes whose photos go with them. Every caller reads and writes all notes.
+/// Notes whose photos are deleted with them. Every caller can read and write all notes.
 fn notes_with_photos(script: &str) -> TestLeader {
     check(&format!(
         r#"

@@ -1,5 +1,5 @@
-//! Random policies, users, documents and indexes: reads and writes against a naive model, which
-//! asks every policy of every document.
+//! Compares reads and writes under random policies, users, documents and indexes with a naive model
+//! that evaluates every policy on every document.
 
 use std::collections::BTreeMap;
 
@@ -71,7 +71,7 @@ impl ModelCaller {
         Some(Filter::parse(&value(&text)).unwrap())
     }
 
-    /// Whether the policies admit `document`; `None`: nothing opens the operation.
+    /// Whether the policies admit `document`, or `None` if no policy allows the operation.
     fn may(
         &self,
         policies: &BTreeMap<String, ModelPolicy>,
@@ -284,7 +284,7 @@ fn policies_match_the_model_for_reads_and_writes() {
                             ("insert", insert("c", &document), Some(value(&document)))
                         }
                         1 => {
-                            // Nothing of it is null, so that it is the document's own.
+                            // No value is null, so the fields are stored as they are.
                             let change = format!(r#"{{"$set":{{{fields}}}}}"#);
                             let mut after = before.clone();
                             if let (Some(Value::Object(members)), Value::Object(new)) =

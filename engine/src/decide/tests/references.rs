@@ -1,5 +1,4 @@
-//! References: what may be written, what becomes of those that refer to what is deleted, and how a
-//! reference comes to be.
+//! Tests of references: allowed writes, deletion rules, and adding a reference.
 
 use super::*;
 use crate::testing::{command, delete, insert, relate, transact};
@@ -41,7 +40,7 @@ fn references_require_existing_documents() {
     );
 }
 
-/// Kept by `PendingReferrers`: the state does not have the references of pending writes yet.
+/// The state lacks the references of pending writes, so `PendingReferrers` provides them.
 #[test]
 fn references_in_pending_writes_restrict_deletions() {
     check(
@@ -183,7 +182,7 @@ fn set_null_respects_the_schema() {
     );
 }
 
-/// Kept by deciding on what a command leaves in all, not on each operation.
+/// References are checked against a command's final state, not after each operation.
 #[test]
 fn references_are_checked_at_the_end_of_a_transaction() {
     check(
@@ -201,8 +200,8 @@ fn references_are_checked_at_the_end_of_a_transaction() {
     );
 }
 
-/// A command that makes a document refer to what it deletes is refused, however deletions go on:
-/// else what a caller has just written would be gone with the answer that it is written.
+/// A command that adds a reference to a document that it deletes is rejected under every deletion
+/// rule. Otherwise a write that is reported as successful would already be gone.
 #[test]
 fn references_to_documents_deleted_in_one_command_are_refused() {
     for on_delete in ["restrict", "cascade", "set_null"] {
@@ -214,7 +213,7 @@ fn references_to_documents_deleted_in_one_command_are_refused() {
             leader.decide(&insert("p", r#"{"id":"x","by":"a"}"#));
             leader.append();
             leader.apply();
-            // It refers to `a` no more; the index in the state says that it does.
+            // It no longer refers to `a`, although the applied index says that it does.
             leader.decide(&put("p", "x", r#"{"by":"b"}"#));
             if !delayed {
                 leader.append();

@@ -1,5 +1,5 @@
-//! References against a model that looks at everything: random writes, deletes and transactions
-//! over collections that refer to each other and to themselves. Both refuse the same commands and
+//! Compares references with a brute-force model, using random writes, deletes and transactions on
+//! collections that refer to each other and to themselves. Both must reject the same commands and
 //! leave the same documents, however late entries are applied.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,10 +11,10 @@ use crate::view::ListQuery;
 
 const IDS: [&str; 4] = ["a", "ab", "b", "ü"];
 
-/// A field that refers: its collection, its name, where it leads, and what happens then.
+/// A reference: its collection, field, target and deletion rule.
 type ModelReference = (&'static str, &'static str, &'static str, &'static str);
 
-/// A document's fields that refer, as lists of ids, each with whether it is an array.
+/// A document's reference fields, each as a list of IDs and whether it is an array.
 type ReferenceFields = BTreeMap<&'static str, (Vec<String>, bool)>;
 
 /// All documents, by collection and id.
@@ -99,7 +99,7 @@ fn run(
     dangling(&now, references).is_none().then_some(now)
 }
 
-/// A document that refers to what is not there.
+/// A document with a dangling reference.
 fn dangling(model: &ReferringDocuments, references: &[ModelReference]) -> Option<String> {
     for ((of, id), fields) in model {
         for (_, field, target, _) in references.iter().filter(|reference| reference.0 == *of) {
@@ -242,8 +242,7 @@ fn references_match_the_model() {
             };
             let shown = show(&leader.decide(&command));
             if shown.starts_with("not_found") {
-                // A delete of what is not there, in a transaction perhaps after another one:
-                // nothing is changed.
+                // Deleting a missing document, possibly twice in one transaction, changes nothing.
                 continue;
             }
             let at = format!("seed {seed}, step {step}, {references:?}: {operations:?}: {shown}");
@@ -281,8 +280,8 @@ fn references_match_the_model() {
     );
 }
 
-/// References that come and go while documents are written: whatever is ready holds, at every
-/// revision that is applied.
+/// References are added and dropped during writes. Every ready reference holds at every applied
+/// revision.
 #[test]
 fn ready_references_hold_at_every_revision() {
     let (mut ready, mut failed) = (0, 0);

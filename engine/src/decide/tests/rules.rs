@@ -3,8 +3,8 @@
 use super::*;
 use crate::apply::ApplyPayload;
 
-/// Rule 1. Kept by `Overlay::new` being empty in `Decider::begin`: an overlay that was carried over
-/// would answer `already_exists` for a document that is nowhere.
+/// Rule 1. `Decider::begin` starts with an empty `Overlay::new`. A reused overlay would return
+/// `already_exists` for a document that was never committed.
 #[test]
 fn epoch_begins_with_an_empty_overlay() {
     check(
@@ -23,8 +23,8 @@ fn epoch_begins_with_an_empty_overlay() {
     );
 }
 
-/// Rules 2 and 3: what was decided behind a refused entry never takes effect, whatever is lost and
-/// in any pattern; what was decided before it does. Kept by `base_seq` in `apply::batch`.
+/// Rules 2 and 3. For any pattern of losses, commands decided after a rejected entry never take
+/// effect, and earlier ones do. Enforced by `base_seq` in `apply::batch`.
 #[test]
 fn entries_behind_a_lost_entry_are_void() {
     for pattern in 0..1u32 << 6 {
@@ -57,9 +57,9 @@ fn entries_behind_a_lost_entry_are_void() {
     }
 }
 
-/// Rule 2. Kept by `decided_term` in `apply::batch`: a deposed leader's entry that a later term
-/// appends again builds on the right `seq` and must still be void, because the later leader knows
-/// nothing of it.
+/// Rule 2. If a deposed leader's entry is appended again in a later term, it has the right `seq`
+/// but must still be void, because the new leader does not know it. Enforced by `decided_term` in
+/// `apply::batch`.
 #[test]
 fn entries_of_a_former_term_are_void() {
     let mut leader = TestLeader::new();
@@ -71,14 +71,14 @@ fn entries_of_a_former_term_are_void() {
     leader.push(ApplyPayload::Batch(batch.into()));
     assert_eq!(leader.apply(), [ApplyResult::Void]);
     assert_eq!(leader.node.engine().meta().seq, 2);
-    // The epoch of the new term goes on: the void entry took no `seq`.
+    // The new term's epoch continues, because the void entry consumed no `seq`.
     leader.decide(&put("c", "a", "{}"));
     leader.append();
     assert_eq!(leader.apply(), [ApplyResult::Effective]);
 }
 
-/// Rule 2. Kept by `meta.seq += 1` in `EffectWriter::batch`, whatever the entry holds, and by
-/// `has_work` counting acknowledgements.
+/// Rule 2. `EffectWriter::batch` increments `meta.seq` for every entry, and `has_work` counts
+/// acknowledgements.
 #[test]
 fn entries_without_documents_advance_seq() {
     check(
@@ -98,8 +98,8 @@ fn entries_without_documents_advance_seq() {
     );
 }
 
-/// Rule 4. Kept by `Decider::read`: the answer rests on everything decided so far, the entry under
-/// construction too.
+/// Rule 4. A response depends on everything decided so far, including the entry under construction.
+/// Enforced by `Decider::read`.
 #[test]
 fn answers_without_effects_wait_for_pending_entries() {
     check(
@@ -122,8 +122,8 @@ fn answers_without_effects_wait_for_pending_entries() {
     );
 }
 
-/// Rule 4: the credential counts as it is at the command's place in the order. Kept by
-/// `caller::check` reading the overlay.
+/// Rule 4. A credential is checked as of the command's position in the log, because `caller::check`
+/// reads the overlay.
 #[test]
 fn credentials_are_checked_in_log_order() {
     check(

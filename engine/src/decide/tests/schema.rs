@@ -1,4 +1,4 @@
-//! Schemas: what binds, and how a new one comes into force while writes go on.
+//! Tests of schema enforcement, and of activating a new schema during writes.
 
 use proto::Validation;
 
@@ -70,7 +70,8 @@ fn schema_change_enforces_old_and_new_until_checked() {
     );
 }
 
-/// A schema that only warns is in force at once, whatever is found; set again, it looks again.
+/// A schema in `warn` mode is active immediately, whatever its check finds. Setting it again
+/// repeats the check.
 #[test]
 fn schema_in_warn_mode_reports_violations() {
     check(
@@ -123,8 +124,8 @@ fn schema_in_warn_mode_checks_documents_changed_meanwhile() {
     );
 }
 
-/// A new schema is looked at before the one that warns beside it, and a late step of its check is
-/// none of the other's.
+/// A new schema is checked before the active `warn` schema, and a late step of one check does not
+/// count for the other.
 #[test]
 fn a_new_schema_is_checked_before_the_one_that_warns() {
     let mut leader = check(
@@ -154,7 +155,7 @@ fn a_new_schema_is_checked_before_the_one_that_warns() {
     assert_eq!((found(&collection.schema), found(&collection.next_schema)), (Some(1), Some(2)));
 }
 
-/// A new schema while another one is being checked: the steps for the other one come to nothing.
+/// Setting a new schema during a check makes the steps for the old one no-ops.
 #[test]
 fn schema_check_steps_belong_to_one_schema() {
     let mut leader = check(
@@ -187,8 +188,8 @@ fn schema_check_steps_belong_to_one_schema() {
 fn schema_version_mismatch_repeats_the_check() {
     let mut leader = check(r#"schema c {"required":["a"]} => changed 3 collection 2"#);
     let mut command = put("c", "x", "{}");
-    // A version is the revision that set it: no other schema has it, of this collection or of a
-    // later one of its name.
+    // A version is the revision that set the schema, so it is unique even across collections with
+    // the same name.
     for (version, refused) in [(0, true), (1, true), (2, true), (4, true), (3, false)] {
         if let Some(proto::command::Op::Put(put)) = &mut command.op {
             put.schema_version = version;
@@ -202,8 +203,8 @@ fn schema_version_mismatch_repeats_the_check() {
     }
 }
 
-/// At every revision at which a strict schema is in force, every document fits it; whatever is
-/// written meanwhile, however steps, entries and new leaders come between.
+/// At every revision with an active strict schema, every document satisfies it, for any
+/// interleaving of writes, steps, entries and leader changes.
 #[test]
 fn schema_in_force_fits_all_documents() {
     let schemas = [
@@ -304,7 +305,7 @@ fn schema_that_failed_is_not_set_by_other_changes() {
     );
 }
 
-/// A node that knows a former collection of the same name must not speak for this one.
+/// A validation against a dropped collection does not count for a new one with the same name.
 #[test]
 fn schema_version_of_a_dropped_collection_does_not_count() {
     let mut leader = check("");

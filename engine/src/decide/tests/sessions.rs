@@ -3,8 +3,8 @@
 use super::*;
 use crate::testing::ack;
 
-/// A number takes effect once, however often it comes. Kept by the call of `look_up` at the head of
-/// `Decider::decide`, and by `remember_outcome` (pending) and `applied_outcome` (applied).
+/// A number takes effect once, however often it is sent. Enforced by `look_up` at the start of
+/// `Decider::decide`, with `remember_outcome` (pending) and `applied_outcome` (applied).
 #[test]
 fn session_command_number_takes_effect_once() {
     check(
@@ -30,7 +30,7 @@ fn session_command_number_takes_effect_once() {
     );
 }
 
-/// A number whose entry was lost or void has not happened: its next attempt is decided again.
+/// If a command's entry was lost or void, its next attempt is decided again.
 #[test]
 fn session_retry_after_a_lost_entry_is_decided_again() {
     check(
@@ -53,8 +53,8 @@ fn session_retry_after_a_lost_entry_is_decided_again() {
     );
 }
 
-/// Kept by `CommandNumberState::Acknowledged` in `Overlay::look_up`: the outcome is forgotten, so
-/// without it the old message would take effect a second time.
+/// An acknowledged outcome is deleted, so an old message would take effect again without
+/// `CommandNumberState::Acknowledged` in `Overlay::look_up`.
 #[test]
 fn session_number_is_stale_once_acknowledged() {
     check(
@@ -80,8 +80,7 @@ fn session_number_is_stale_once_acknowledged() {
     );
 }
 
-/// Kept by `sessions::open` marking the former session, and by `EffectWriter::new_session` deleting
-/// it.
+/// `sessions::open` marks the previous session, and `EffectWriter::new_session` deletes it.
 #[test]
 fn session_is_gone_once_replaced() {
     check(
@@ -108,7 +107,7 @@ fn session_is_gone_once_replaced() {
     );
 }
 
-/// Two sessions of one entry would have one id. Kept by `opens_session`.
+/// Two sessions opened in one entry would have the same ID. `opens_session` prevents that.
 #[test]
 fn sessions_open_one_per_entry() {
     check(
@@ -127,8 +126,8 @@ fn sessions_open_one_per_entry() {
     );
 }
 
-/// An outcome stands in a record with others of its entry, and records of other entries may lie
-/// before it.
+/// An outcome shares a record with others of its entry, and records of other entries can precede
+/// it.
 #[test]
 fn session_outcomes_are_found_among_others() {
     check(
@@ -188,8 +187,8 @@ fn session_outcomes_are_forgotten() {
     assert_eq!(held(&leader), [2, 3], "the first may be sent again");
     acknowledge(&mut leader, 1, 1);
     assert_eq!(held(&leader), [] as [u64; 0]);
-    // A number may be given up while it is decided: its outcome and its acknowledgement share an
-    // entry then.
+    // A command can be abandoned while it is decided. Its outcome and acknowledgement then share an
+    // entry.
     let write = |leader: &mut TestLeader, number| {
         let number = CommandNumber { session: 3, number, first_attempt: true };
         leader.decide_as(number, &crate::testing::put("c", "b", "{}"));
@@ -197,7 +196,7 @@ fn session_outcomes_are_forgotten() {
     write(&mut leader, 4);
     acknowledge(&mut leader, 4, 4);
     assert_eq!(held(&leader), [] as [u64; 0]);
-    // As many that are applied at once.
+    // The same with several entries that are applied together.
     write(&mut leader, 5);
     leader.append();
     write(&mut leader, 6);

@@ -71,7 +71,7 @@ fn dropped_collection_comes_back_as_it_was() {
     leader.submit(&careful(drop("c")));
     assert_eq!(numbers(&leader, "c"), None);
     let dropped = last_automatic(&leader);
-    // A new one may have the name meanwhile; then the former is in its way.
+    // A new collection with the same name blocks the restore of the dropped one.
     leader.submit(&crate::testing::create("c"));
     refused(&mut leader, &restore("r", &dropped, "c", ""), "collection_exists");
     leader.submit(&drop("c"));
@@ -83,7 +83,7 @@ fn dropped_collection_comes_back_as_it_was() {
         let back = leader.node.view().collection("c").unwrap();
         assert_eq!((&back.indexes, &back.policies), (&former.indexes, &former.policies));
         assert!(leader.node.view().index_problems(&back).unwrap().is_empty());
-        // Taken back: it was not there.
+        // Undo the restore, which drops the collection again.
         leader.submit(&restore(&format!("back {round}"), &job.undo, "", ""));
         let job = leader.restore(2);
         assert_eq!((job.state, job.written, job.deleted), (RestoreState::Done, 0, 3));
@@ -131,7 +131,7 @@ fn readers_see_nothing_of_a_restore_before_its_end() {
         leader.restore_step(1);
         leader.append();
         leader.apply();
-        // Another leader goes on with it.
+        // A new leader resumes the restore.
         leader.new_term();
         steps += 1;
     }
@@ -139,7 +139,7 @@ fn readers_see_nothing_of_a_restore_before_its_end() {
     assert!(steps > 3, "{steps} steps");
     let view = leader.node.view();
     let collection = view.collection("c").unwrap();
-    // The feed tells of what differed, and earlier revisions have no half of it either.
+    // The feed has only the differences, and no earlier revision shows a partial restore.
     assert_eq!(view.changes(&collection, before, 10, usize::MAX).unwrap().items.len(), 3);
     for revision in before..view.revision() {
         let found = view.get_at(&collection, "b", revision).unwrap();
@@ -212,15 +212,16 @@ fn collection_comes_back_beside_the_one_that_is_there() {
     assert_eq!(numbers(&leader, "c").as_deref(), Some("a1 c3"));
 }
 
-/// "History that a snapshot needs is never deleted, not even by a new leader that has not heard of
-/// it yet": decided in `snapshots::purge`.
+/// History that a snapshot needs is never deleted, even by a new leader that has not seen the
+/// snapshot yet. Enforced by `snapshots::purge`.
 #[test]
 fn leader_that_lags_removes_nothing_that_a_snapshot_needs() {
     let mut leader = three_documents();
     leader.submit(&careful(drop("c")));
     let dropped = last_automatic(&leader);
     let purge = crate::testing::command(Op::PurgeCollection(2));
-    // The snapshot that needs it is decided and not applied: the proposal rests on an older state.
+    // The snapshot that needs it is decided but not applied, so the proposal is based on an older
+    // state.
     let forget = crate::prepare::SystemWrite::new();
     let forget = forget.delete(&crate::snapshots::SNAPSHOTS, &dropped).unwrap().command(None);
     assert!(show(&leader.decide(&purge)).starts_with("unchanged"));
@@ -229,7 +230,7 @@ fn leader_that_lags_removes_nothing_that_a_snapshot_needs() {
     assert!(show(&leader.decide(&purge)).starts_with("unchanged"));
     assert_eq!(leader.restore(10).state, RestoreState::Done);
     assert_eq!(numbers(&leader, "c").as_deref(), Some("a1 b2 c3"));
-    // Without a snapshot it goes at once, as it always did.
+    // Without a snapshot, the collection is removed immediately.
     leader.submit(&drop("c"));
     let undo = last_automatic(&leader);
     assert!(undo.starts_with("before-restore"), "{undo}");
@@ -267,7 +268,8 @@ fn snapshots_are_made_before_much_is_lost() {
     assert_eq!(automatic(&leader).len(), 3);
     leader.submit(&careful(drop("c")));
     let left = automatic(&leader);
-    // The first one was restored from: the snapshot before that restore has made room.
+    // The first snapshot was used for a restore, so that restore's undo snapshot was evicted
+    // instead.
     assert_eq!((left.len(), left.contains(&first[0])), (3, true), "{left:?}");
     assert!(!left.iter().any(|name| name.starts_with("before-restore")), "{left:?}");
     // What changes nothing leaves no snapshot.
@@ -280,7 +282,7 @@ fn snapshots_need_the_newest_feature_level() {
     let mut leader = TestLeader::at_first_level();
     refused(&mut leader, &snapshot("s"), "upgrade_unfinished");
     leader.submit(&put("c", "a", "{}"));
-    // A drop is what released programs know.
+    // Earlier releases support a plain drop.
     leader.submit(&careful(drop("c")));
     let is_there = |found: &std::sync::Arc<proto::Collection>| found.id == 2;
     assert!(!leader.node.engine().catalog().iter().any(is_there));
@@ -306,7 +308,7 @@ fn automatic_snapshots_take_names_that_are_free() {
     check_replica(&leader);
 }
 
-/// Buckets and users have counts of their files, which go wrong where only the files come back.
+/// Buckets and users have file counters, which would be wrong if only the files were restored.
 #[test]
 fn files_come_back_with_all_that_counts_them() {
     let write = |name: &'static str, id: &str, n: u64| {
@@ -350,16 +352,16 @@ fn snapshot_that_is_restored_makes_no_room() {
     leader.submit(&careful(drop("d")));
     leader.submit(&restore("r", &source, "c", ""));
     assert!(automatic(&leader).contains(&source), "{:?}", automatic(&leader));
-    // The other one takes the restore back.
+    // The other snapshot is needed to undo the restore.
     assert_eq!(leader.node.view().surplus_snapshot(true).unwrap(), None);
     assert_eq!(leader.restore(1).state, RestoreState::Done);
-    // More may be wanted of it: another one goes first.
+    // The source snapshot may be used again, so another one is evicted first.
     leader.submit(&careful(drop("c")));
     assert!(automatic(&leader).contains(&source), "{:?}", automatic(&leader));
     assert_eq!(automatic(&leader).len(), 2);
 }
 
-/// Readers see what was there before a restore, at revisions that already hold a part of it.
+/// Readers see the state before a restore, even at revisions that contain a part of it.
 #[test]
 fn writes_that_rest_on_reads_during_a_restore_heed_what_came_back() {
     let mut leader = three_documents();
@@ -379,7 +381,7 @@ fn writes_that_rest_on_reads_during_a_restore_heed_what_came_back() {
     assert_eq!(numbers(&leader, "c").as_deref(), Some("a1 b2 c3"));
 }
 
-/// Its documents are as they were, but what they refer to may have gone since the drop.
+/// Its documents are unchanged, but their targets may have been deleted since the drop.
 #[test]
 fn dropped_collection_comes_back_only_with_what_it_refers_to() {
     let mut leader = three_documents();
@@ -400,7 +402,7 @@ fn dropped_collection_comes_back_only_with_what_it_refers_to() {
     check_replica(&leader);
 }
 
-/// It would refer to nothing for good, also where no document refers to one yet.
+/// The reference would dangle forever, even if no document uses it yet.
 #[test]
 fn dropped_collection_comes_back_only_with_the_collection_that_it_refers_to() {
     let mut leader = three_documents();
@@ -418,7 +420,7 @@ fn dropped_collection_comes_back_only_with_the_collection_that_it_refers_to() {
     check_replica(&leader);
 }
 
-/// The document of the job has to have room for all of them.
+/// All problems must fit in the job's document.
 #[test]
 fn obstacles_do_not_quote_long_texts_in_full() {
     let mut leader = three_documents();
@@ -486,7 +488,7 @@ fn equal_values_do_not_come_back_into_a_unique_index() {
     check_replica(&leader);
 }
 
-/// Gives the only index of `c`, which has vectors of eight numbers, so many centres.
+/// Sets the number of centroids of the only index of `c`, whose vectors have eight dimensions.
 fn train(leader: &mut TestLeader, centers: u16) {
     let numbers = |n: u16| (1..=8_u8).map(move |at| (f32::from(n) * f32::from(at)).sin());
     let packed = |n: u16| PackedVector::pack(&numbers(n).collect::<Vec<f32>>());
@@ -501,7 +503,7 @@ fn train(leader: &mut TestLeader, centers: u16) {
     leader.build(10);
 }
 
-/// Settings are compressed, and are without the centres of vectors: else a snapshot of some hundred
+/// Settings are compressed and omit vector centroids. Otherwise a snapshot of a few hundred
 /// collections would be too large, and a collection with many vectors could not be dropped.
 #[test]
 fn settings_of_many_collections_and_vectors_fit_into_a_snapshot() {

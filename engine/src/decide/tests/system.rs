@@ -1,4 +1,4 @@
-//! Writes of the system's services.
+//! Tests of writes by internal services.
 
 use proto::precondition::Kind as Condition;
 use serde_json::json;
@@ -46,7 +46,7 @@ fn system_collection_is_created_with_its_first_document() {
     // Reads from before the collection existed stay valid.
     let both = insert("a", "a@x").read_at(2).put("c", "profile", &json!({ "of": "a" })).unwrap();
     assert_eq!(show(&leader.decide(&both.command(None))), "changed 3 a@3+ profile@3+");
-    // Decided in the same entry, and over it.
+    // Decided in the same entry, after the first insert.
     assert_eq!(
         show(&leader.decide(&insert("b", "a@x").command(None))),
         "unique_violation [0] b after 3"
@@ -83,7 +83,7 @@ fn system_collections_are_closed_to_callers() {
     assert!(show(&leader.decide(&command)).starts_with("collection_not_found"));
 }
 
-/// The caller behind a write is checked in decide; a service's own writes are not.
+/// Decide checks the caller of a service's write, unless the service writes for itself.
 #[test]
 fn system_writes_check_their_caller() {
     let mut leader = TestLeader::new();
@@ -123,7 +123,7 @@ fn system_collection_gains_indexes_of_later_versions() {
     assert_eq!((&second[0], &second[1]), (&first[0], &first[0]));
 }
 
-/// A released program could not apply such a command alike.
+/// An earlier release could not apply such a command identically.
 #[test]
 fn system_writes_wait_for_the_end_of_an_upgrade() {
     let mut leader = TestLeader::at_first_level();
@@ -134,7 +134,7 @@ fn system_writes_wait_for_the_end_of_an_upgrade() {
     assert_eq!(show(&leader.decide(&insert("a", "a@x").command(None))), "changed 3 a@3+");
 }
 
-/// The entry for a change of the catalog is there exactly if the change is.
+/// The audit entry for a catalog change is written exactly if the change is.
 #[test]
 fn audit_entry_is_written_with_each_catalog_change() {
     let mut leader = TestLeader::new();
@@ -147,7 +147,7 @@ fn audit_entry_is_written_with_each_catalog_change() {
         ("refused", policy(), false),
         ("c", drop_policy("c", "p"), true),
         ("d", drop("d"), true),
-        // Its service writes its own.
+        // For document writes, the service writes the entry itself.
         ("e", put("c", "x", "{}"), true),
     ] {
         let shown = show(&leader.decide(&audited(id, command)));

@@ -1,4 +1,4 @@
-//! Transactions, decided over what is pending.
+//! Tests of transactions, with pending writes.
 
 use super::*;
 
@@ -42,7 +42,7 @@ fn transaction_is_all_or_nothing() {
     );
 }
 
-/// Kept by `check_unchanged`: without it, two callers that read the same balance both spend it.
+/// Without `check_unchanged`, two callers that read the same balance could both spend it.
 #[test]
 fn transaction_conflicts_when_read_documents_changed() {
     check(

@@ -1,4 +1,4 @@
-//! Writes that make what is not there, decided over what is pending.
+//! Tests of upserts, with pending writes.
 
 use super::*;
 use crate::testing::{patch_or_create, upsert};
@@ -65,7 +65,7 @@ fn upsert_replaces_documents_with_equal_ids() {
     );
 }
 
-/// All of them or none, whatever stands against one: a schema, a unique index, a reference.
+/// A violation of a schema, a unique index or a reference rejects all documents.
 #[test]
 fn upsert_respects_schemas_indexes_and_references() {
     let mut leader = check(
@@ -98,7 +98,7 @@ fn upsert_respects_schemas_indexes_and_references() {
     tell(&patch_or_create("posts", "q", r#"{"by":"d"}"#), "reference_violation q");
 }
 
-/// A retry is answered as the first attempt was, though what it made is there by now.
+/// A retry gets the original response, although the document now exists.
 #[test]
 fn upsert_retry_still_answers_created() {
     check(
@@ -146,8 +146,8 @@ fn upsert_bounds_the_bytes_of_replaced_documents() {
     );
 }
 
-/// A document stands in the answer as often as in the request, each time as it ends: 1,000 short
-/// elements of one id and a long last one ask for 1,000 long ones.
+/// The response has the final version of a document as often as the request names it. With one ID,
+/// 1,000 short elements and a long last one would return 1,000 long documents.
 #[test]
 fn answer_size_is_checked_before_writing() {
     let limits = Limits { answer_bytes_max: 1_500, ..Limits::default() };

@@ -1,5 +1,5 @@
-//! The hash chain of the audit log: each entry has a number and the hash of the one before. The
-//! leader adds both when it decides, so the order of entries is that of all writes.
+//! The hash chain of the audit log. Each entry has a sequence number and the hash of the previous
+//! entry. The leader adds both in decide, so entries are in the order of all writes.
 
 use sha2::{Digest, Sha256};
 

@@ -1,5 +1,5 @@
-//! The JSON of a document as it is stored and answered: the id and the system fields, then the
-//! caller's fields.
+//! The JSON of a document as it is stored and returned: a header with the ID and the system fields,
+//! followed by the caller's fields.
 
 use aerodb_proto::NewDocument;
 use bytes::Bytes;
@@ -9,7 +9,7 @@ use crate::json::{self, MemberNames, MembersReader, SpliceResult, Value, write_s
 use crate::prepare::SYSTEM_FIELDS;
 use crate::time::{RFC3339_BYTES, rfc3339_bytes};
 
-/// Bytes of the system fields and the brackets around, at most.
+/// The maximum size of the system fields and the enclosing braces.
 const HEAD_BYTES: usize = 128;
 
 /// The final JSON of a document that is written at a time and a revision.
@@ -24,8 +24,8 @@ pub(crate) fn render(
     body.into()
 }
 
-/// The final JSON of new documents, in their order. All bodies lie in one piece of memory, which is
-/// held as long as any of them.
+/// The final JSON of new documents, in order. All bodies share one allocation, which lives as long
+/// as any of them.
 pub(crate) fn render_new(
     documents: &[NewDocument],
     created_ms: u64,
@@ -71,18 +71,18 @@ fn append(
     }
 }
 
-/// The head of a document as it is stored: its id and the system fields.
+/// The header of a stored document: its ID and system fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BodyHeader<'b> {
     /// The id as JSON, which has no escapes.
     pub id: &'b [u8],
-    /// Where the caller's fields begin: with a comma, or the bracket that closes the document.
+    /// The offset after the header, which is that of a comma or the closing brace.
     pub end: usize,
 }
 
 impl<'b> BodyHeader<'b> {
-    /// The head of `document`. `None` where the id has escapes, and for what is not of the stored
-    /// form: then a parser reads it.
+    /// The header of `document`. Returns `None` if the ID has escapes or the document is not in the
+    /// stored form; use a parser then.
     pub fn of(document: &'b [u8]) -> Option<Self> {
         let id = document.strip_prefix(b"{\"id\":\"")?;
         let end = id.iter().position(|byte| matches!(byte, b'"' | b'\\'))?;
@@ -123,7 +123,7 @@ pub(crate) fn restamp(
         .into())
 }
 
-/// Where the head of a document ends, if it has one.
+/// The end of a document's header, if it has one.
 fn head_end(body: &[u8]) -> Option<usize> {
     BodyHeader::of(body).map(|head| head.end)
 }
@@ -134,7 +134,7 @@ pub(crate) fn splice(body: &[u8], changes: &[(String, Value)]) -> Option<SpliceR
     json::splice(body, head_end(body)?, changes)
 }
 
-/// Reads the same members of one document after the other.
+/// Reads the same members of successive documents.
 pub(crate) struct BodyReader {
     members: MembersReader,
     passes_head: bool,
@@ -145,7 +145,7 @@ impl BodyReader {
         Self { passes_head: passes_head(&wanted), members: MembersReader::new(wanted) }
     }
 
-    /// The wanted members of a document. They are there until the next one is read.
+    /// Reads the wanted members of a document. The result is valid until the next call.
     ///
     /// # Errors
     /// When it is damaged.
@@ -210,7 +210,7 @@ mod tests {
                 }
             }
         }
-        // A patch of the caller's fields leaves the head alone, and needs one that it knows.
+        // A patch does not touch the header, but needs one that it recognizes.
         let change = [("x".to_owned(), Value::Int(2))];
         for (id, fields, patched) in [
             ("a", "{}", Some(r#"{"x":2}"#)),

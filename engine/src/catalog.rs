@@ -44,12 +44,11 @@ pub struct Catalog {
     schemas: BTreeMap<u32, SchemaVersions>,
     /// The policies of each collection that has some, by the collection's id.
     policies: BTreeMap<u32, Arc<CollectionPolicies>>,
-    /// The fields that new documents get, for each collection that has such defaults, by its id.
+    /// The default fields of each collection that has some, by the collection's ID.
     defaults: BTreeMap<u32, Arc<Value>>,
     /// References to each collection, by its id: the referring collection and its index.
     referrers: BTreeMap<u32, Vec<(u32, Arc<CompiledIndex>)>>,
-    /// Revisions at which a restore had written only a part, for each collection that has some, by
-    /// its id.
+    /// The revision ranges in which a restore was incomplete, by the collection's ID.
     unsettled: BTreeMap<u32, Vec<RevisionRange>>,
     /// The column changes that alter stored versions, for each table that has some, by its ID.
     column_changes: BTreeMap<u32, Arc<[ColumnChange]>>,
@@ -131,7 +130,7 @@ impl Catalog {
         self.collections.values()
     }
 
-    /// How many there are.
+    /// The number of collections.
     pub fn len(&self) -> usize {
         self.collections.len()
     }
@@ -158,8 +157,8 @@ impl Catalog {
         self.collections.values().find(had_name)
     }
 
-    /// The revision at which `collection` is read when `revision` is asked for: readers never see a
-    /// part of a restore, but what was there before it.
+    /// The revision at which a read of `revision` actually runs. During a restore, readers see the
+    /// state before it, never a part of it.
     pub(crate) fn settled_revision(&self, collection: u32, revision: u64) -> u64 {
         let Some(unsettled) = self.unsettled.get(&collection) else { return revision };
         let range = unsettled.iter().find(|range| (range.first..=range.last).contains(&revision));
@@ -229,8 +228,8 @@ impl Catalog {
         !self.referrers.is_empty()
     }
 
-    /// Notes what the references of a collection lead to now. What is dropped stands in no other
-    /// collection's way.
+    /// Updates `referrers` with a collection's current references. Those of a dropped collection
+    /// restrict nothing.
     fn relate(&mut self, collection: u32, is_dropped: bool) {
         for referrers in self.referrers.values_mut() {
             referrers.retain(|(referrer, _)| *referrer != collection);
@@ -245,7 +244,7 @@ impl Catalog {
             }
         }
         self.referrers.retain(|_, referrers| !referrers.is_empty());
-        // In one order, whatever came first: it is that of what a command does.
+        // Sort deterministically, because this determines the order of a command's effects.
         for referrers in self.referrers.values_mut() {
             referrers.sort_by_key(|(referrer, index)| (*referrer, index.definition.id));
         }
@@ -261,7 +260,7 @@ impl Catalog {
         self.policies.get(&collection)
     }
 
-    /// The fields that new documents of a collection get if they do not bring them.
+    /// The default fields of new documents in a collection.
     pub(crate) fn defaults(&self, collection: u32) -> Option<&Arc<Value>> {
         self.defaults.get(&collection)
     }
@@ -271,12 +270,12 @@ impl Catalog {
         self.schemas.iter().find_map(|(&id, schemas)| Some((id, schemas.unchecked()?)))
     }
 
-    /// Takes in a collection, or what has become of it.
+    /// Adds or replaces a collection.
     ///
     /// # Errors
     /// When an index of it is damaged.
     pub(crate) fn insert(&mut self, collection: Collection) -> Result<(), Error> {
-        // One command may change a collection many times: what is compiled stays in use.
+        // Reuse compiled indexes, because one command can change a collection many times.
         let known = self.indexes(collection.id);
         let compile = |definition: &aerodb_proto::Index| {
             let known = known.iter().find(|known| known.definition == *definition);
@@ -345,9 +344,10 @@ impl Catalog {
         } else {
             self.column_changes.insert(collection.id, changes);
         }
-        // This looks at the references of all collections.
+        // `relate` scans the references of all collections, so avoid it if possible.
         if !has_same_references {
-            // While a dropped one comes back, what it refers to must stay.
+            // While a dropped collection is being restored, the targets of its references must
+            // remain.
             let is_dropped = collection.dropped().is_some() && collection.restore().is_none();
             self.relate(collection.id, is_dropped);
         }

@@ -15,8 +15,8 @@ use crate::state::record::DocumentRecord;
 
 pub use definitions::{ColumnChangeError, change_columns};
 
-/// The changes that a collection's record holds. A read of a row that is older than all of them
-/// goes through each.
+/// The maximum number of changes in a collection's record. Reading a row that is older than all of
+/// them applies each one.
 pub const COLUMN_CHANGES_MAX: usize = 1_600;
 /// Their size, including the values of added columns.
 pub const COLUMN_CHANGES_BYTES_MAX: usize = 256 << 10;

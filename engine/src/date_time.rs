@@ -1,10 +1,9 @@
-//! Fields with the format `date-time` in the schema: their texts are compared as moments, so that
+//! Fields with the format `date-time` in the schema are compared as timestamps, so that
 //! `T11:00:00+00:00` equals `T13:00:00+02:00`.
 //!
-//! Documents keep their texts. What is compared is a text in one form, in which the order of texts
-//! is that of moments: filters, orders and indexes go on comparing texts. [`FieldPath`] says
-//! whether a path leads to such a field; the collection says which ones there are
-//! (`decide/date_times.rs`).
+//! Documents keep their original strings. Filters, orders and indexes still compare strings, but in
+//! a normalized form that sorts chronologically. A [`FieldPath`] records whether it leads to such a
+//! field, and the collection lists them (`decide/date_times.rs`).
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, VecDeque};
@@ -16,15 +15,16 @@ use crate::json::{FieldPath, Value};
 use crate::prepare::SYSTEM_FIELDS;
 use crate::time::{ParsedTime, RFC3339_BYTES};
 
-/// Fields of a schema that are compared as moments, at most; further ones are compared as texts.
+/// The maximum number of `date-time` fields in a schema. Further ones are compared as plain
+/// strings.
 pub(crate) const DATE_TIME_FIELDS_MAX: usize = 256;
-/// Parts of a schema that are looked at for them: definitions may refer to each other in circles.
+/// The maximum number of subschemas that are searched for them, because definitions can be cyclic.
 const SCHEMA_PARTS_MAX: usize = 10_000;
 
-/// What a value of such a field is compared as. A text that is no time stays as it is, and so do
-/// values of other types.
+/// The normalized form in which a value of such a field is compared. Anything that is not a
+/// timestamp is unchanged.
 ///
-/// The entries of indexes follow from this (`proto::Index::date_time_fields`): it never changes.
+/// Index entries depend on this (`proto::Index::date_time_fields`), so it must never change.
 pub(crate) fn comparable(value: &Value) -> Cow<'_, Value> {
     match value {
         Value::String(text) => sortable(text).map_or(Cow::Borrowed(value), Cow::Owned),
@@ -40,32 +40,34 @@ fn sortable_item(item: &Value) -> Option<Value> {
     item.as_str().and_then(sortable)
 }
 
-/// A time in the form that is compared; `None` if `text` is no time or has that form.
+/// The normalized form of a timestamp, or `None` if `text` is not a timestamp or is already
+/// normalized.
 fn sortable(text: &str) -> Option<Value> {
     if has_form(text) { None } else { Some(Value::String(ParsedTime::parse(text)?.sortable())) }
 }
 
-/// Whether `text` looks as `2026-01-02T03:04:05.678Z`, the form that most programs write. Then it
-/// is that of the comparison, or no time.
+/// Whether `text` looks like `2026-01-02T03:04:05.678Z`, which most clients write. It is then
+/// either normalized already or not a timestamp.
 fn has_form(text: &str) -> bool {
     const FORM: &[u8; RFC3339_BYTES] = b"0000-00-00T00:00:00.000Z";
     let fits = |(found, wanted): (u8, &u8)| {
         if *wanted == b'0' { found.is_ascii_digit() } else { found == *wanted }
     };
-    // A leap second is the first one of the next minute.
+    // A leap second is normalized to the first second of the next minute.
     text.len() == FORM.len() && text.bytes().zip(FORM).all(fits) && &text[17..19] != "60"
 }
 
 /// The paths of the fields with the format `date-time` in a JSON Schema, sorted. Elements of an
 /// array have its path.
 pub(crate) fn fields_of_schema(schema: &[u8]) -> Vec<String> {
-    // Each change of a collection asks, and most schemas are answered by a look at their text.
+    // This runs for every change of a collection, and most schemas need no parsing.
     if memchr::memmem::find(schema, b"date-time").is_none() {
         return Vec::new();
     }
     let Ok(root) = serde_json::from_slice::<Json>(schema) else { return Vec::new() };
     let mut found = BTreeSet::new();
-    // Breadth first: of definitions that refer to each other in circles, the outer fields count.
+    // Search breadth first, so that the outer fields of cyclic definitions are found within the
+    // limit.
     let mut parts = VecDeque::from([(&root, String::new())]);
     for _ in 0..SCHEMA_PARTS_MAX {
         let Some((part, path)) = parts.pop_front() else { break };
@@ -89,8 +91,8 @@ pub(crate) fn fields_of_schema(schema: &[u8]) -> Vec<String> {
     found.into_iter().collect()
 }
 
-/// The path of a member of the objects at `parent`; `None` if no path leads to it, or it is the
-/// system's.
+/// The path of a member of the objects at `parent`, or `None` if it has no valid path or is a
+/// system field.
 fn path_of(parent: &str, name: &str) -> Option<String> {
     if parent.is_empty() {
         let is_theirs = name != "id" && !SYSTEM_FIELDS.contains(&name);
@@ -111,16 +113,16 @@ pub(crate) fn is_among(fields: &[String], parent: &str, path: &FieldPath) -> boo
     })
 }
 
-/// What is about documents of one collection, whose fields decide how values are compared.
+/// Something, such as a filter or an order, whose comparisons depend on a collection's fields.
 pub trait InCollection: Sized {
-    /// This for the documents of `collection`: values of its `date-time` fields are compared as
-    /// moments, and texts are read as its text indexes do.
+    /// Adapts this to `collection`: `date-time` fields are compared as timestamps, and searches use
+    /// the analysis of its text indexes.
     #[must_use]
     fn in_collection(self, collection: &Collection) -> Self {
         self.comparing_date_times(collection.date_time_fields())
     }
 
-    /// This with values of these fields, given by their paths, compared as moments.
+    /// Marks the fields with these paths to be compared as timestamps.
     #[must_use]
     fn comparing_date_times(self, fields: &[String]) -> Self;
 }
@@ -203,7 +205,7 @@ mod tests {
         ] {
             assert_eq!(found(&schema), fields, "{schema}");
         }
-        // Each level leads to two others, without an end.
+        // Each level branches into two more, endlessly.
         let circle = r##"{"properties":{"a":{"$ref":"#/$defs/n"}},"$defs":{"n":{"properties":{"l":{"$ref":"#/$defs/n"},"r":{"$ref":"#/$defs/n"},"at":{"format":"date-time"}}}}}"##;
         assert_eq!(fields_of_schema(circle.as_bytes()).len(), DATE_TIME_FIELDS_MAX);
     }

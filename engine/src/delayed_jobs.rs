@@ -35,7 +35,7 @@ pub const STARTED_JOBS: SystemCollection = SystemCollection {
 /// The kind of the outbox jobs in [`STARTED_JOBS`].
 pub const DELAYED_JOB: &str = "delayed_job";
 
-/// The pending and started jobs of a cluster, and their size.
+/// The maximum number and total size of a cluster's pending and started jobs.
 const JOBS_MAX: u64 = 2_000_000;
 const JOBS_BYTES_MAX: u64 = 4 << 30;
 const PAYLOAD_BYTES_MAX: usize = 64 << 10;

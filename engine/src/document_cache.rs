@@ -1,10 +1,9 @@
-//! Documents in memory: those that were written or fetched last. A look-up here is a tenth of a
-//! walk through RocksDB's tables, where a page of an index leads to as many places as it has
-//! documents.
+//! An in-memory cache of recently written or read documents. A lookup here costs a tenth of one in
+//! RocksDB, where each document of an index page is in a different location.
 //!
-//! Every document lies in one piece with its key, and a slot of eight bytes leads there: two places
-//! in memory, where a map of keys and shared buffers has seven. On a machine whose memory is far
-//! away that is most of what a page costs.
+//! Each document is stored contiguously with its key, and an eight-byte slot points to it. A lookup
+//! therefore touches two memory locations, compared with seven for a map of keys and shared
+//! buffers. With high memory latency, these accesses are most of the cost of a page.
 
 mod log;
 mod shard;
@@ -21,45 +20,45 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use log::zeroed;
 use shard::CacheShard;
 
-/// How large a document is, about, with its entry.
+/// The typical size of a cached document, including its entry.
 const DOCUMENT_BYTES_TYPICAL: usize = 512;
-/// For so many bytes of documents there is a place where writes are noted. A reader's snapshot is a
-/// few milliseconds old: of so many places few were written since.
+/// The cache has one write stamp for this many bytes of documents. A reader's snapshot is only
+/// milliseconds old, so few stamps are newer than it.
 const BYTES_FOR_PLACE: usize = 4 << 10;
-/// Shards at most: so many threads write side by side.
+/// The maximum number of shards, and so of concurrent writers.
 const SHARDS_MAX: usize = 16;
-/// A shard is not smaller than this, if there are several.
+/// The minimum size of a shard, if there are several.
 const SHARD_BYTES_MIN: usize = 1 << 20;
 
-/// Latest versions, by the key that they have in [`crate::state::DOC`] and as they are stored
-/// there. Bounded by bytes; when it is full, unread entries are evicted first.
+/// The latest versions of documents, with the same keys and values as in [`crate::state::DOC`]. The
+/// size is bounded, and unread entries are evicted first.
 ///
-/// Writers and readers fill it, side by side. What is here is the latest version, or one that a
-/// batch just being written brings. A reader at a revision takes what is not newer than that, and
-/// looks into its snapshot for the rest.
+/// Writers and readers fill the cache concurrently. A cached version is the latest one, or belongs
+/// to the batch that is being written. A reader uses it unless it is newer than the reader's
+/// revision, and otherwise reads its snapshot.
 ///
-/// A reader that fetched a version before it was replaced must not leave it here afterwards. So
-/// apply notes for every document, *before* its batch is in the store, at which revision it was
-/// written, and then replaces what is here. A reader leaves its version only if its snapshot has
-/// all that was noted; it holds the shard's lock from the look at that note until its version is
-/// here. Then either the note is seen, or the version is replaced.
+/// A reader must not cache a version that has been replaced since it was fetched. Apply therefore
+/// stamps each document with its revision *before* the batch is written, and then replaces the
+/// cached version. A reader caches its version only if its snapshot is at least as new as the
+/// stamp, and holds the shard's lock from that check until the insert. So either the reader sees
+/// the stamp, or apply replaces the reader's version.
 ///
-/// Documents share the places where writes are noted, by a hash: a reader may leave less here than
-/// it could.
+/// Documents share stamps by hash, so a reader sometimes skips caching unnecessarily.
 pub(crate) struct DocumentCache {
-    /// A power of two of them.
+    /// The length is a power of two.
     shards: Box<[CacheShard]>,
-    /// The last revision that wrote any document of a place: a power of two of them.
+    /// The write stamps: the last revision that wrote any document in each hash bucket. The length
+    /// is a power of two.
     written: Box<[AtomicU64]>,
-    /// Documents that were looked for and not here. Those that were are not counted: they would all
-    /// write the same place.
+    /// The number of misses. Hits are not counted, because all readers would contend for the
+    /// counter.
     misses: AtomicU64,
-    /// Random, so that callers cannot choose ids that crowd one place.
+    /// Random, so that callers cannot choose IDs that collide.
     seed: u64,
 }
 
 impl DocumentCache {
-    /// An empty one of at most `bytes_max` bytes, and a tenth of that for its tables.
+    /// An empty cache of at most `bytes_max` bytes, plus a tenth of that for its tables.
     pub(crate) fn new(bytes_max: usize) -> Self {
         let shards = 1 << (bytes_max / SHARD_BYTES_MIN).clamp(1, SHARDS_MAX).ilog2();
         Self {
@@ -70,7 +69,7 @@ impl DocumentCache {
         }
     }
 
-    /// The document at `key`, as it is stored. `None` says nothing: it may be in the store.
+    /// The stored form of the document at `key`. After `None`, it may still be in the store.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Bytes> {
         let mut document = Vec::new();
         let hash = self.hash(key);
@@ -79,9 +78,8 @@ impl DocumentCache {
         is_here.then(|| document.into())
     }
 
-    /// The documents at several keys, in their order. Where documents lie all over the memory, most
-    /// of the time is spent waiting for it. Here all of them are asked for before the first is
-    /// read, so that the waits are one.
+    /// The documents at `keys`, in order. Memory latency dominates scattered reads, so all are
+    /// prefetched before the first is read.
     pub(crate) fn get_many(&self, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
         let hashes: Vec<u64> = keys.iter().map(|key| self.hash(key)).collect();
         let touched = |touch: &dyn Fn(u64) -> u64| {
@@ -103,17 +101,18 @@ impl DocumentCache {
         found.into_iter().map(|range| range.map(|range| documents.slice(range))).collect()
     }
 
-    /// Takes in what the store has at `key` at the revision `at`, unless it may have been replaced
+    /// Caches the version that the store has at revision `at`, unless it may have been replaced
     /// since.
     pub(crate) fn fill(&self, key: &[u8], document: &[u8], at: u64) {
         let hash = self.hash(key);
-        // Relaxed: the former holder of the shard has stored its revision before.
+        // Relaxed is enough: the previous holder of the shard's lock stored its revision before
+        // releasing it.
         let is_latest = || at >= self.place(hash).load(Ordering::Relaxed);
         self.shard(hash).insert(hash, key, document, is_latest);
     }
 
-    /// Takes in what a batch leaves of each document that it writes (`None`: deleted), and at which
-    /// revision it leaves it.
+    /// Caches the final version of each document that a batch writes (`None`: deleted), stamped
+    /// with `revision`.
     pub(crate) fn update<'w>(
         &self,
         written: impl Iterator<Item = (&'w [u8], Option<&'w [u8]>)>,
@@ -159,7 +158,7 @@ impl DocumentCache {
         xxh3_64_with_seed(key, self.seed)
     }
 
-    /// Slots and their tags go by other bits of the hash.
+    /// Slots and their tags use other bits of the hash.
     fn shard(&self, hash: u64) -> &CacheShard {
         &self.shards[(hash >> 40) as usize & (self.shards.len() - 1)]
     }

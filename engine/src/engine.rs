@@ -41,10 +41,10 @@ pub struct Engine {
     env: Arc<dyn StoreEnv>,
     home: StateDir,
     limits: Limits,
-    /// The store in force; replaced when a snapshot is installed. Readers keep the one that they
-    /// began with.
+    /// The current store, which is replaced when a snapshot is installed. Readers keep the one that
+    /// they started with.
     current: ArcSwap<EngineState>,
-    /// Held while the state changes: by apply and install only.
+    /// Held while apply or install changes the state.
     writing: Mutex<()>,
 }
 
@@ -61,7 +61,7 @@ pub(crate) struct EngineState {
     pub(crate) helpers: Arc<ThreadBudget>,
     pub(crate) retained: Arc<RetainedVersions>,
     pub(crate) snapshot_index: Arc<SnapshotIndex>,
-    /// Behind the store: the files outlive it.
+    /// Declared after the store, so that the files outlive it.
     pub(crate) generation: Arc<SharedFolder>,
 }
 
@@ -96,8 +96,8 @@ impl EngineState {
         Ok(bytes.map(DocumentRecord::decode).transpose()?)
     }
 
-    /// The latest versions of the documents at `keys`, in their order: cheaper than one after the
-    /// other.
+    /// The latest versions of the documents at `keys`, in order. This is faster than reading them
+    /// one by one.
     ///
     /// # Errors
     /// When the storage fails.
@@ -130,7 +130,8 @@ impl EngineState {
         if let Some(view) = &*shared.load() {
             return Ok(view.clone());
         }
-        // A batch that is written and not in force yet may be in it: newer than asked is as good.
+        // The view may include a batch that is written but not yet published. A newer state is
+        // fine.
         let view = Arc::new(StateView::new(self, limits.clone())?);
         shared.store(Some(view.clone()));
         Ok(view)
@@ -181,7 +182,7 @@ impl Engine {
         })
     }
 
-    /// The bounds that the engine keeps.
+    /// The engine's limits.
     pub fn limits(&self) -> &Limits {
         &self.limits
     }
@@ -224,7 +225,7 @@ impl Engine {
         read_cluster_id(&*self.current().store)
     }
 
-    /// The last backup that was written of the cluster, as far as it was told.
+    /// The cluster's last recorded backup.
     ///
     /// # Errors
     /// When the storage fails.
@@ -238,20 +239,21 @@ impl Engine {
             .transpose()
     }
 
-    /// Applies committed entries in order, as one atomic batch; returns what became of each.
+    /// Applies committed entries in order, as one atomic batch, and returns the result of each.
     ///
     /// # Errors
-    /// Any error ends the node: nothing is skipped, nothing retried.
+    /// Any error stops the node. Nothing is skipped or retried.
     pub fn apply(&self, entries: &[ApplyEntry]) -> Result<Vec<ApplyResult>, Error> {
         let _writing = self.writing.lock();
         let current = self.current();
         let plan = apply::plan(&*current.store, &current.document_cache, &current.meta, entries)?;
         let (level, former) = (plan.meta.level_in_force(), current.meta.level_in_force());
         if level > former {
-            // Before the batch: an older program must not find the new level without it.
+            // This must precede the batch, so that an older binary never opens data at the new
+            // level.
             self.home.advise_older_programs(level)?;
         }
-        // Before the batch: see there.
+        // These must precede the batch; each type explains why.
         current.document_cache.update(plan.batch.single_writes(DOC), plan.meta.revision);
         current.derived_cache.record(&plan.batch, plan.meta.revision)?;
         current.event_revisions.note(plan.changed.into_iter(), plan.meta.revision);
@@ -275,7 +277,8 @@ impl Engine {
         Ok(plan.applied)
     }
 
-    /// Writes past apply: a test's way to a state that takes years otherwise.
+    /// Writes directly to the store, so that a test can reach a state that would otherwise take
+    /// years.
     #[cfg(test)]
     pub(crate) fn write_raw(&self, batch: crate::kv::WriteBatch) {
         let current = self.current();
@@ -285,7 +288,7 @@ impl Engine {
         current.forget_view();
     }
 
-    /// The last entry that would be found applied after a power cut now.
+    /// The last applied entry that would survive a power failure now.
     ///
     /// # Errors
     /// When the storage fails.
@@ -302,8 +305,8 @@ impl Engine {
         Ok(self.current().store.flush()?)
     }
 
-    /// Writes a copy of the state to the new folder `dir` and reads from inside it what it holds.
-    /// On return the live state is durable at least up to there.
+    /// Writes a copy of the state to the new directory `dir`, and returns its contents as read from
+    /// the copy. On return, the live state is durable at least up to that point.
     ///
     /// # Errors
     /// When the storage fails or `dir` exists.
@@ -325,14 +328,14 @@ impl Engine {
         })
     }
 
-    /// Replaces the state by the store in `dir`, which stays as it is. A crash leaves the old state
-    /// or the new one.
+    /// Replaces the state with a copy of the store in `dir`. A crash leaves either the old state or
+    /// the new one.
     ///
     /// # Errors
-    /// When `dir` holds no sound store or the files cannot be copied; the state is then unchanged.
+    /// If `dir` holds no valid store or the files cannot be copied. The state is then unchanged.
     pub fn install(&self, dir: &Path) -> Result<(), Error> {
         let _writing = self.writing.lock();
-        // A folder without a store must not become an empty state.
+        // A directory without a store must not become an empty state.
         self.inspect(dir)?;
         let next = self.home.next()?;
         state_dir::copy_store(dir, &next)?;
@@ -358,12 +361,12 @@ impl Engine {
         self.current().store.compaction_backlog()
     }
 
-    /// Errors that the storage met in the background; more than none means that the node must stop.
+    /// The number of background storage errors. If there are any, the node must stop.
     pub fn background_errors(&self) -> u64 {
         self.current().store.background_errors()
     }
 
-    /// Figures of the storage, and of what is kept of it in memory, for metrics.
+    /// Metrics of the store and the caches.
     pub fn figures(&self) -> Vec<(&'static str, f64)> {
         let current = self.current();
         let EngineState { store, document_cache: cached, derived_cache, .. } = &*current;

@@ -1,9 +1,8 @@
-//! Errors that end a node: storage that failed, data that is damaged, a log that this version
-//! cannot apply.
+//! Fatal errors: failed storage, corrupted data, or a log that this version cannot apply.
 
 use crate::kv;
 
-/// Why the engine can no longer vouch for its state (A7). None of these is ever retried.
+/// Why the engine can no longer trust its state (A7). None of these is ever retried.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     /// The storage failed or is damaged.
@@ -22,18 +21,18 @@ pub enum Error {
     NewerData {
         /// The level of the data.
         level: u32,
-        /// The highest that this program supports.
+        /// The highest level that this binary supports.
         known: u32,
     },
     /// The log and the state contradict each other: a bug, or damage that checksums did not show.
     #[error("the log is inconsistent with the state: {0}")]
     Inconsistent(String),
-    /// Files around the storage could not be moved or read.
+    /// A file operation outside RocksDB failed.
     #[error("{what}: {detail}")]
     Files {
         /// The failed operation.
         what: &'static str,
-        /// The operating system's words.
+        /// The operating system's error message.
         detail: String,
     },
 }

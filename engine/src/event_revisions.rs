@@ -1,14 +1,15 @@
-//! Which collections had events lately: a caller that follows many of them need not ask each.
+//! Tracks which collections had recent events, so that a subscriber to many of them need not scan
+//! each.
 
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
 
-/// The revision of each collection's last event, as far as this node has applied some since it
-/// opened the state. Kept in memory only.
+/// The revision of each collection's last event since this node opened the state. Kept in memory
+/// only.
 #[derive(Debug)]
 pub(crate) struct EventRevisions {
-    /// The revision at which the state was opened: of events up to there nothing is known.
+    /// The revision at which the state was opened. Earlier events are not tracked.
     opened: u64,
     last: Mutex<HashMap<u32, u64>>,
 }
@@ -18,7 +19,8 @@ impl EventRevisions {
         Self { opened, last: Mutex::default() }
     }
 
-    /// These collections have events up to `revision`. Called before any reader can see the events.
+    /// Records that these collections have events up to `revision`. Called before any reader can
+    /// see the events.
     pub(crate) fn note(&self, collections: impl Iterator<Item = u32>, revision: u64) {
         let mut last = self.last.lock();
         last.extend(collections.map(|collection| (collection, revision)));

@@ -1,12 +1,12 @@
-//! Sums of floats that do not depend on the order of their terms: exact while they are made, and
-//! rounded once. By the superaccumulators of Neal, "Fast exact summation using small and large
-//! superaccumulators" (2015), as the crate `xsum` has them.
+//! Floating-point sums that do not depend on the order of their terms, because they are accumulated
+//! exactly and rounded once. The `xsum` crate implements the method from Neal, "Fast exact
+//! summation using small and large superaccumulators" (2015).
 
 use xsum::{Xsum, XsumSmall};
 
 /// Approximate size in memory, in bytes.
 pub(crate) const EXACT_SUM_BYTES: usize = 640;
-/// A power of two that is not much less than the greatest float.
+/// The largest power of two that is a finite float.
 const LARGE: f64 = f64::from_bits(2_046 << 52);
 
 /// An exact sum of finite floats.
@@ -21,17 +21,18 @@ impl ExactSum {
         self.0.add(term);
     }
 
-    /// Adds a whole number.
+    /// Adds an integer.
     pub(crate) fn add_whole(&mut self, mut whole: i128) {
         while whole != 0 {
-            // The float that is nearest, and then what is left: each time some fifty bits fewer.
+            // Add the nearest float and repeat with the remainder, which is about 50 bits shorter
+            // each time.
             let part = whole as f64;
             self.0.add(part);
             whole = whole.saturating_sub(part as i128);
         }
     }
 
-    /// Takes in what another has: all of it.
+    /// Adds another sum exactly.
     pub(crate) fn add_sum(&mut self, mut other: Self) {
         loop {
             let mut part = other.0.sum();
@@ -39,7 +40,7 @@ impl ExactSum {
                 break;
             }
             if part.is_infinite() {
-                // It holds more than a float does: that goes over in pieces.
+                // The sum overflows a float, so transfer it in pieces.
                 part = LARGE.copysign(part);
             }
             self.0.add(part);
@@ -49,7 +50,7 @@ impl ExactSum {
 
     /// The float that is nearest to the sum.
     pub(crate) fn rounded(mut self) -> f64 {
-        // The empty sum is a negative zero there.
+        // `xsum` returns negative zero for an empty sum.
         self.0.sum() + 0.0
     }
 }

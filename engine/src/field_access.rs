@@ -22,7 +22,7 @@ use crate::view::ListQuery;
 
 /// The entry of a list that stands for all fields.
 pub const ALL_FIELDS: &str = "*";
-/// The fields in one list. PostgreSQL allows a table this many columns.
+/// The maximum number of fields in one list. PostgreSQL allows a table this many columns.
 pub const POLICY_FIELDS_MAX: usize = 1_600;
 /// How the message of a [`FieldDenied`] begins.
 pub const DENIAL_PREFIX: &str = "permission denied for field";

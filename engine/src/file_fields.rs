@@ -8,22 +8,23 @@
 use aerodb_proto::Collection;
 use serde_json::Value;
 
-/// The annotation of a field, and its member that has the files deleted.
+/// The annotation's keyword, and its member that enables deletion.
 const FILE: &str = "x-file";
 const DELETE: &str = "delete_with_document";
 
-/// A field whose files go with their document.
+/// A field whose files are deleted with their document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileField {
     /// Name of the field.
     pub name: String,
     /// The bucket of its files.
     pub bucket: String,
-    /// The folder of files that belong to documents, with a slash at its end. Others stay.
+    /// The folder whose files belong to documents, with a trailing slash. Files elsewhere are never
+    /// deleted.
     pub folder: String,
 }
 
-/// The fields of a collection whose files go with their document.
+/// The fields of a collection whose files are deleted with their document.
 #[must_use]
 pub fn file_fields(collection: &Collection) -> Vec<FileField> {
     let Some(schema) = &collection.schema else { return Vec::new() };

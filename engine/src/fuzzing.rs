@@ -10,16 +10,16 @@ use crate::json::{FieldPath, Value};
 use crate::limits::Limits;
 use crate::prepare::{self, InsertBody};
 
-/// Keys of an index from one up to, not including, another.
+/// A half-open range of index keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncodedRange {
-    /// The first.
+    /// The inclusive start.
     pub from: Vec<u8>,
-    /// Behind the last.
+    /// The exclusive end.
     pub to: Vec<u8>,
 }
 
-/// `value` as an index sorts it.
+/// The index key of `value`.
 pub fn key(value: &Value, descending: bool) -> Vec<u8> {
     let mut key = Vec::new();
     encode::encode(value, &mut key);
@@ -29,13 +29,13 @@ pub fn key(value: &Value, descending: bool) -> Vec<u8> {
     key
 }
 
-/// How many bytes the key takes that `bytes` begins with; `None` when there is none.
+/// The length of the key at the start of `bytes`, or `None` if it is malformed.
 pub fn key_length(bytes: &[u8], descending: bool) -> Option<usize> {
     encode::length(bytes, descending)
 }
 
-/// Where keys of `path` are in an index, of documents that match `filter`; `None` when the filter
-/// says nothing that an index knows. `single`: no document has several values.
+/// The key ranges of an index on `path` that contain all matches of `filter`, or `None` if an index
+/// cannot use the filter. `single` means that no document has several values.
 pub fn bounds(
     filter: &Filter,
     path: &FieldPath,
@@ -51,7 +51,7 @@ pub fn bounds(
     Some(intervals.iter().map(range).collect())
 }
 
-/// The documents of an insert's body, by the quick way, if it takes them, and by the parser.
+/// Prepares an insert's body with both the fast path, if that accepts it, and the parser.
 pub fn inserts(
     body: &[u8],
     limits: &Limits,

@@ -1,11 +1,11 @@
-//! Collecting what history no longer needs. Each node does this by itself, in small steps, below
-//! watermarks that all nodes agree on: nothing that can be read goes, so it needs no place in the
-//! log and is no part of the digest.
+//! Garbage collection of history. Each node runs it independently, in small steps, below the
+//! replicated watermarks. It removes nothing that can be read, so it needs no log entries and does
+//! not affect the digest.
 //!
-//! What was in force at the revision of a snapshot stays, with the event that ended it: the event
-//! leads to it once the snapshot is gone. A watermark is raised by an entry of the log, and a
-//! snapshot stands for a revision that no watermark had passed when it was decided. So both are
-//! read from one view, and no node deletes what a snapshot needs, whatever a leader knew of it.
+//! A version that was current at a snapshot's revision is kept, together with the event that ended
+//! it, so that it can be found once the snapshot is deleted. Watermarks advance through the log,
+//! and a snapshot pins a revision that no watermark had passed when it was decided. Both are read
+//! from one view, so no node deletes what a snapshot needs, even if a leader did not know of it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -19,29 +19,29 @@ use crate::state::record::{self, ChangeRecord};
 use crate::state::{self, CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
 use crate::view::StateView;
 
-/// Bytes of events that one step looks at.
+/// The maximum size of the events that one step examines.
 const STEP_BYTES_MAX: usize = 4 << 20;
-/// Events that one step looks at.
+/// The maximum number of events that one step examines.
 const STEP_EVENTS_MAX: usize = 2_000;
 
-/// What snapshots keep below the watermarks, by collection, as far as this node has looked since it
-/// opened the state. Kept in memory only.
+/// What snapshots retain below the watermarks, by collection, as far as this node has scanned since
+/// it opened the state. Kept in memory only.
 #[derive(Debug, Default)]
 pub(crate) struct RetainedVersions(Mutex<HashMap<u32, RetainedScan>>);
 
-/// How far a collection was looked through for versions that no snapshot needs.
+/// The progress of garbage collection in one collection.
 #[derive(Clone, Debug, Default)]
 struct RetainedScan {
-    /// The revisions of the snapshots then.
+    /// The pinned revisions at the time of the scan.
     pins: Vec<u64>,
-    /// The key of the first event that was not looked at.
+    /// The key of the first event that has not been examined.
     next: Vec<u8>,
     /// Bytes of earlier versions, by the last snapshot that needs them.
     bytes: BTreeMap<u64, u64>,
 }
 
 impl RetainedVersions {
-    /// Where to go on in a collection: at its beginning, where a snapshot is gone since.
+    /// Where to resume in a collection. The scan starts over if a snapshot has been deleted since.
     fn resume(&self, collection: u32, pins: &[u64]) -> RetainedScan {
         let known = self.0.lock().remove(&collection);
         let goes_on = known.filter(|known| known.pins.iter().all(|pin| pins.contains(pin)));
@@ -54,7 +54,8 @@ impl RetainedVersions {
         }
     }
 
-    /// Bytes of earlier versions that go with the snapshot of this revision and those before it.
+    /// The size of the earlier versions that are freed once the snapshot at `pin` and all earlier
+    /// ones are deleted.
     pub(crate) fn bytes(&self, collection: u32, pin: u64) -> u64 {
         let scans = self.0.lock();
         scans.get(&collection).and_then(|scan| scan.bytes.get(&pin)).copied().unwrap_or(0)
@@ -77,8 +78,8 @@ impl Engine {
             let watermark = state::watermark(snapshot, collection.id)?;
             let kept = (pins.of(collection.id), &*current.retained);
             more |= trim(&*current.store, snapshot, collection.id, watermark, kept)?;
-            // A watermark rises once its next event is due: a collection without writes holds up
-            // nothing.
+            // A watermark advances only when its next event is due, so an idle collection does not
+            // block this.
             if let Some(next) = first_event(snapshot, collection.id, watermark)? {
                 oldest = oldest.min(next);
             }
@@ -94,8 +95,8 @@ impl Engine {
     }
 }
 
-/// Removes events up to the watermark, and with each the version that it replaced; not what was in
-/// force at one of the `pins`.
+/// Removes the events up to the watermark and the versions that they replaced, except those that
+/// were current at one of the `pins`.
 fn trim(
     store: &dyn KvStore,
     snapshot: &dyn KvSnapshot,
@@ -133,7 +134,7 @@ fn trim(
                 }
             }
             for former in event.former_entries {
-                // It may have held for longer than the version.
+                // An index entry can be older than the version.
                 let added = keys::index_past_parts(&former).map_or(0, |(_, added)| added);
                 match last_pin(pins, added, revision) {
                     Some(_) => is_needed = true,
@@ -158,7 +159,7 @@ fn trim(
     Ok(more)
 }
 
-/// The revision of the first event behind the watermark.
+/// The revision of the first event after the watermark.
 fn first_event(
     snapshot: &dyn KvSnapshot,
     collection: u32,
@@ -192,8 +193,7 @@ fn drop_one(store: &dyn KvStore, snapshot: &dyn KvSnapshot) -> Result<bool, Erro
     Ok(true)
 }
 
-/// Removes entries of the table of times that no watermark will ask for again: all below `oldest`
-/// but the last.
+/// Removes the revision times that no watermark needs any more: all below `oldest` except the last.
 fn forget_times(store: &dyn KvStore, snapshot: &dyn KvSnapshot, oldest: u64) -> Result<(), Error> {
     let (from, to) = keys::revision_times_until(u64::MAX - 1);
     let mut scan = snapshot.scan(META, &from, &to, false);

@@ -1,4 +1,4 @@
-//! The document IDs that primary keys give. Stored IDs depend on these forms, so they never change.
+//! The document IDs of primary keys. Stored IDs depend on these formats, so they must never change.
 
 use std::fmt::Write;
 
@@ -8,7 +8,7 @@ use crate::prepare::ID_BYTES_MAX;
 
 /// The digits of an integer ID without a prefix.
 pub const INTEGER_ID_DIGITS: usize = 16;
-/// The least integer that has more.
+/// The smallest integer with more digits.
 const LARGE_MIN: i64 = 10_i64.pow(INTEGER_ID_DIGITS as u32);
 /// The digits after a prefix.
 const PREFIXED_DIGITS: usize = 19;

@@ -1,16 +1,16 @@
-//! Use of indexes on this node, so that people find unused ones.
+//! Tracks index usage on this node, so that operators can find unused indexes.
 
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
 
-/// How many queries went through each index since the state was opened, by collection and index.
-/// Kept in memory only: a few bytes an index, and never written.
+/// The number of queries that used each index since the state was opened, by collection and index.
+/// Kept in memory only, at a few bytes per index.
 #[derive(Debug, Default)]
 pub(crate) struct IndexUsage(Mutex<HashMap<(u32, u32), u64>>);
 
 impl IndexUsage {
-    /// One more query went through `index`.
+    /// Counts a query that used `index`.
     pub(crate) fn record_use(&self, collection: u32, index: u32) {
         *self.0.lock().entry((collection, index)).or_default() += 1;
     }

@@ -1,10 +1,10 @@
-//! Feature levels (A9): what may be written while some members still run an older program.
+//! Feature levels (A9), which restrict what can be written while some members run an older binary.
 
-/// The code of a refusal that ends once all members run the newer program.
+/// The error code for a feature that needs all members to be upgraded.
 pub const UPGRADE_UNFINISHED: &str = "upgrade_unfinished";
 
-/// Refuses what needs a higher feature level than the one in force. `what` begins the sentence:
-/// "Deleting in parts".
+/// Fails if the cluster's feature level is below `needed`. `what` names the feature at the start of
+/// the message.
 ///
 /// # Errors
 /// The detail of an [`UPGRADE_UNFINISHED`] refusal.

@@ -1,13 +1,13 @@
-//! Every bound of the engine, in one place (A6). The unit is the last word of each name.
+//! The engine's limits (A6). Each name includes its unit, unless it is a count.
 
-/// Limits of a request. A request beyond one gets an error and changes nothing.
+/// Limits of a request. A request that exceeds one fails and changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// A document as it is stored, bytes.
+    /// The size of a stored document.
     pub document_bytes_max: usize,
-    /// A command as it travels to the leader, bytes.
+    /// The size of a command as it is sent to the leader.
     pub command_bytes_max: usize,
-    /// Nesting of a JSON document, levels.
+    /// The nesting depth of a JSON document.
     pub json_depth_max: usize,
     /// Whether names below the top level can contain `.` or start with `$`, as the keys in a JSON
     /// column can. No path reaches such a member. IDs can then be any text key, too.
@@ -18,23 +18,23 @@ pub struct Limits {
     pub insert_documents_max: usize,
     /// Operations of one transaction.
     pub transaction_operations_max: usize,
-    /// Documents that one transaction reads and writes, bytes.
+    /// The total size of the documents that one transaction reads and writes.
     pub transaction_bytes_max: usize,
-    /// Documents that the answer to one command carries, bytes. Commands are far smaller: only
-    /// answers that repeat a document reach it.
+    /// The total size of the documents in the response to one command. Commands are far smaller, so
+    /// only a response that repeats a document can reach it.
     pub answer_bytes_max: usize,
     /// Documents that one command may change by a filter.
     pub bulk_documents_max: usize,
     /// Documents that a large write changes: 100,000 rows, and an allowance for their parents and
     /// for the documents of services.
     pub large_documents_max: usize,
-    /// The log entry of a large write, bytes. It must stay well below the peers' message size.
+    /// The size of a large write's log entry. It must stay well below the peers' message size.
     pub large_bytes_max: usize,
-    /// Index entries that one command adds and removes, bytes. With its documents they stay below
-    /// what an entry of the log may take.
+    /// The total size of the index entries that one command adds and removes. Together with its
+    /// documents, they must fit in a log entry.
     pub command_entries_bytes_max: usize,
-    /// Entries that one command may add to indexes and remove from them: each is looked for and
-    /// written by itself.
+    /// The number of index entries that one command adds and removes. Each needs its own lookup and
+    /// write.
     pub command_entries_max: usize,
     /// The same for substring indexes, whose entries count toward neither of those limits. One
     /// index cannot exceed it with `bulk_documents_max` documents.
@@ -44,24 +44,24 @@ pub struct Limits {
     pub command_steps_max: u64,
     /// Changes of collections, indexes, settings and policies that one command makes.
     pub catalog_changes_max: usize,
-    /// What such a command writes, bytes: the records of collections, with schemas, indexes and
-    /// policies, snapshots of them, and documents.
+    /// The total size of what such a command writes: collection records with their schemas, indexes
+    /// and policies, snapshots of them, and documents.
     pub catalog_change_bytes_max: usize,
-    /// Items of a page when the request names no number.
+    /// The page size if the request specifies none.
     pub page_items_default: usize,
-    /// Items of a page at most.
+    /// The maximum page size.
     pub page_items_max: usize,
     /// Items that `offset` may skip.
     pub page_offset_max: usize,
-    /// Bytes of a page's documents at most; the page ends early and says where to go on.
+    /// The total size of a page's documents. At this limit, the page ends early with a cursor.
     pub page_bytes_max: usize,
-    /// Events of one reading of the change feed.
+    /// Events in one page of the change feed.
     pub changes_page_max: usize,
-    /// Time that one query may run, milliseconds.
+    /// The running time of one query.
     pub query_ms_max: u64,
-    /// Memory of a query beside its page, in bytes: ids, groups and rows to sort.
+    /// A query's memory for IDs, groups and rows to sort, in addition to its page.
     pub query_bytes_max: usize,
-    /// Threads that help queries which look at very many documents, for all queries together.
+    /// Helper threads for parallel scans, shared by all queries.
     pub query_helpers_max: usize,
     /// Collections of a cluster.
     pub collections_max: usize,
@@ -71,36 +71,37 @@ pub struct Limits {
     pub references_max: usize,
     /// References to one collection. Every delete there checks each of them.
     pub referrers_max: usize,
-    /// Ids and index entries that one command looks up for references: what is decided holds up all
-    /// that comes behind.
+    /// IDs and index entries that one command looks up for references. All later commands wait for
+    /// these lookups.
     pub reference_lookups_max: usize,
-    /// Bytes of remembered idempotency keys.
+    /// The total size of stored idempotency keys.
     pub idempotency_bytes_max: u64,
-    /// How long an idempotency key is remembered, milliseconds.
+    /// How long an idempotency key is stored.
     pub idempotency_ms: u64,
-    /// Documents that were written or fetched last and are kept in memory, bytes.
+    /// The size of the cache of recently written or read documents.
     pub document_cache_bytes_max: usize,
     /// Memory for the search structures that are derived from text and vector indexes, in bytes.
     /// With 0, every search scans the stored index entries.
     pub derived_cache_bytes_max: usize,
-    /// History kept when a collection names no other time, seconds.
+    /// The history retention of a collection that specifies none.
     pub history_seconds_default: u64,
-    /// How long changes are kept that a trigger has not had, seconds.
+    /// How long changes are kept that a trigger has not received.
     pub trigger_history_seconds: u64,
-    /// History of a collection that is kept for its triggers, bytes.
+    /// The size of a collection's history that is kept for its triggers.
     pub trigger_history_bytes_max: u64,
-    /// Snapshots that callers name.
+    /// Named snapshots.
     pub snapshots_max: usize,
-    /// Snapshots that the cluster makes by itself before it loses much; 0: none. The oldest goes
-    /// first.
+    /// Automatic snapshots, which are taken before destructive changes. The oldest is evicted
+    /// first, and 0 disables them.
     pub automatic_snapshots_max: usize,
-    /// How long they are kept, seconds.
+    /// How long automatic snapshots are kept.
     pub automatic_snapshot_seconds: u64,
-    /// What they keep together beside the latest versions, bytes.
+    /// The total size of the earlier versions that automatic snapshots retain.
     pub automatic_snapshot_bytes_max: u64,
-    /// Documents of a collection that a command changes or deletes at least, for a snapshot first.
+    /// A command that changes or deletes this many documents of a collection takes a snapshot
+    /// first.
     pub snapshot_documents_min: usize,
-    /// For so long the snapshot before a large change also stands for those that follow, seconds.
+    /// For this long, the snapshot before a large change also covers later ones.
     pub snapshot_pause_seconds: u64,
 }
 
@@ -109,7 +110,7 @@ const LARGE_ENTRIES_PER_DOCUMENT: usize = 10;
 const LARGE_LOOKUPS_PER_DOCUMENT: usize = 40;
 
 impl Limits {
-    /// These limits for a write that runs away from the decide task.
+    /// These limits for a write that runs outside the decide task.
     #[must_use]
     pub fn for_large_write(&self) -> Self {
         let entries_max = self.large_documents_max * LARGE_ENTRIES_PER_DOCUMENT;

@@ -1,16 +1,16 @@
-//! Maps by short keys that callers choose, such as ids: hashbrown's, by foldhash, which is quicker
-//! there than the standard library's hash. Its seeds differ from process to process, so that keys
-//! which fall together are not known beforehand; against callers that find them by measuring it
-//! does not claim to help as much as SipHash. Such callers have a key of this database, and what
-//! lies in these maps is bounded: what is decided and not applied, a run of entries, the groups of
-//! a query. In no order: nothing that is replicated may depend on that of a map (A1).
+//! Hash maps for short, untrusted keys such as IDs. They use hashbrown with foldhash, which is
+//! faster than the standard hasher for such keys. Seeds differ between processes, so collisions
+//! cannot be precomputed, but foldhash resists timing attacks less than SipHash does. That is
+//! acceptable because callers need an API key and the contents are bounded: pending writes, a run
+//! of log entries, or the groups of a query. Iteration order is unspecified, so replicated state
+//! must never depend on it (A1).
 
 use std::hash::Hash;
 
 pub(crate) use hashbrown::HashMap;
 use indexmap::Equivalent;
 
-/// A map that keeps the order in which keys came.
+/// A map that keeps insertion order.
 pub(crate) type IndexMap<K, V> = indexmap::IndexMap<K, V, hashbrown::DefaultHashBuilder>;
 
 /// A document, by its collection and its id.

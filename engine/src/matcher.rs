@@ -1,5 +1,4 @@
-//! Asks a filter about stored documents, one after the other, reading of each only what the filter
-//! names.
+//! Evaluates a filter on successive stored documents, parsing only the fields that it names.
 
 use crate::body;
 use crate::error::Error;
@@ -10,21 +9,21 @@ use crate::work::{WorkExceeded, WorkMeter};
 /// Bytes of a stored document that are searched for members in one step.
 const SKIMMED_BYTES_PER_STEP: usize = 2;
 
-/// A filter and the memory to ask it with.
+/// A filter with reusable buffers.
 pub struct FilterMatcher<'f> {
     filter: &'f Filter,
     reader: body::BodyReader,
 }
 
 impl<'f> FilterMatcher<'f> {
-    /// Asks `filter`.
+    /// Creates a matcher for `filter`.
     pub fn new(filter: &'f Filter) -> Self {
         let mut members = MemberNames::default();
         filter.each_path(&mut |path| members.add(path));
         Self { filter, reader: body::BodyReader::new(members) }
     }
 
-    /// Whether the filter matches a document, which is as it is stored.
+    /// Whether the filter matches the stored document `body`.
     ///
     /// # Errors
     /// When the document is damaged.

@@ -14,17 +14,17 @@ pub use strings::list_sql_columns;
 use crate::date_time::{InCollection, comparable, is_among};
 use crate::json::{FieldPath, PathError, PathMatch, Value};
 
-/// The most keys of an order.
+/// The maximum number of keys in an order.
 pub const ORDER_KEYS_MAX: usize = 8;
 
-/// The name by which documents are ordered as the words of a search say.
+/// The sort key for the relevance of a text search.
 pub const RELEVANCE: &str = "_relevance";
 
-/// The name by which documents are ordered around what a `$near` names.
+/// The sort key for the distance from the target of a `$near`.
 pub const DISTANCE: &str = "_distance";
 
-/// The order of a result. Ties go by id, ascending, so every order is total; without keys it is by
-/// id.
+/// The order of a result. Ascending IDs break ties, so every order is total. Without keys, it is by
+/// ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SortOrder {
     keys: Vec<SortKey>,
@@ -35,22 +35,22 @@ pub struct SortOrder {
 pub struct SortKey {
     /// The compared field; a missing one counts as null.
     pub path: FieldPath,
-    /// Which way.
+    /// The sort direction.
     pub direction: SortDirection,
-    /// Null comes before all other values; else behind them.
+    /// Whether null comes before all other values, instead of after them.
     pub nulls_first: bool,
 }
 
-/// Which way a key sorts.
+/// The direction of a sort key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SortDirection {
-    /// The least first.
+    /// The smallest first.
     Ascending,
     /// The greatest first.
     Descending,
 }
 
-/// Why there is no such order. The code is always `invalid_order`.
+/// Why an order is invalid. The code is always `invalid_order`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A key without a field.
@@ -62,24 +62,24 @@ pub enum Error {
     /// A field that no document can have.
     #[error("cannot order by `{path}`: {error}")]
     InvalidPath {
-        /// As it was given.
+        /// The path as it was given.
         path: String,
-        /// The fault.
+        /// Why it is invalid.
         error: PathError,
     },
-    /// A field that comes twice.
+    /// A field that occurs twice.
     #[error("duplicate sort key `{0}`")]
     Duplicate(String),
     /// More than [`ORDER_KEYS_MAX`].
     #[error("an order can have at most {ORDER_KEYS_MAX} keys")]
     TooManyKeys,
-    /// Other keys beside [`RELEVANCE`] or [`DISTANCE`].
+    /// Other keys together with [`RELEVANCE`] or [`DISTANCE`].
     #[error(
         "`{RELEVANCE}` and `{DISTANCE}` cannot be combined with other sort keys: ties are ordered \
          by ID"
     )]
     BesideRank,
-    /// [`DISTANCE`] the other way round.
+    /// [`DISTANCE`] in descending order.
     #[error("`{DISTANCE}` supports only ascending order (nearest first)")]
     FarthestFirst,
     /// A document for which the path has no single value.
@@ -88,19 +88,19 @@ pub enum Error {
 }
 
 impl Error {
-    /// The stable word for this error.
+    /// The stable error code.
     pub const fn code(&self) -> &'static str {
         "invalid_order"
     }
 }
 
 impl SortOrder {
-    /// Reads `age.desc,name.asc`; an empty text is the order by id. The last segment is the
-    /// direction if it is `asc` or `desc`; ascending without. Null is less than any other value;
-    /// `.nullsfirst` or `.nullslast` behind a direction says otherwise.
+    /// Parses an order such as `age.desc,name.asc`. An empty string means by ID. A last segment of
+    /// `asc` or `desc` is the direction, which defaults to ascending. Null is less than any other
+    /// value, unless `.nullsfirst` or `.nullslast` follows the direction.
     ///
-    /// Ids are unique: what follows `id` decides nothing and is left out, and so is an ascending
-    /// `id` itself.
+    /// IDs are unique, so keys after `id` have no effect and are dropped, as is an ascending `id`
+    /// itself.
     ///
     /// # Errors
     /// See [`Error`]; all but [`Error::ArrayOfObjects`].
@@ -120,7 +120,7 @@ impl SortOrder {
         Ok(order)
     }
 
-    /// Reads the order of groups, whose `id` is a field as any other: nothing is left out.
+    /// Parses an order of groups. There, `id` is an ordinary field, so no key is dropped.
     ///
     /// # Errors
     /// As [`SortOrder::parse`].
@@ -148,7 +148,7 @@ impl SortOrder {
         Ok(Self { keys })
     }
 
-    /// This order for documents, without the keys that decide nothing because ids are unique.
+    /// This order for documents, without the keys that have no effect because IDs are unique.
     pub fn for_documents(mut self) -> Self {
         if let Some(at) = self.keys.iter().position(SortKey::is_id) {
             // Every document has an id.
@@ -160,14 +160,14 @@ impl SortOrder {
         self
     }
 
-    /// This order without [`RELEVANCE`] or [`DISTANCE`], for want of a search.
+    /// This order without [`RELEVANCE`] or [`DISTANCE`], for a query that has no such search.
     #[must_use]
     pub fn without_rank(mut self, rank: &str) -> Self {
         self.keys.retain(|key| !(key.is_rank() && key.path.to_string() == rank));
         self
     }
 
-    /// Has the texts at some paths compared as moments.
+    /// Marks the paths that `is_date_time` accepts to be compared as timestamps.
     pub(crate) fn mark_date_times(&mut self, is_date_time: impl Fn(&FieldPath) -> bool) {
         for key in self.keys.iter_mut().filter(|key| is_date_time(&key.path)) {
             key.path = key.path.clone().into_date_time();
@@ -198,8 +198,7 @@ impl SortOrder {
         &self.keys
     }
 
-    /// Whether documents come in the order of what the words of a search say about them, the most
-    /// relevant first.
+    /// Whether documents are ordered by the relevance of a text search, highest first.
     pub fn is_by_relevance(&self) -> bool {
         self.keys.first().is_some_and(SortKey::is_relevance)
     }
@@ -209,7 +208,7 @@ impl SortOrder {
         self.keys.first().is_some_and(SortKey::is_rank)
     }
 
-    /// Whether it is the order of two searches together.
+    /// Whether it combines both rankings, as in a hybrid search.
     pub(crate) fn is_combined(&self) -> bool {
         self.is_ranked() && self.keys.len() > 1
     }
@@ -236,7 +235,7 @@ impl SortOrder {
         self.keys.iter().map(|key| Ok(key.value(document)?.into_owned())).collect()
     }
 
-    /// Where a document lies beside another that is given by its [`SortOrder::key`] and its id.
+    /// Compares a document with another that is given by its [`SortOrder::key`] and its ID.
     ///
     /// # Errors
     /// [`Error::ArrayOfObjects`]
@@ -323,7 +322,7 @@ impl SortKey {
         }
     }
 
-    /// Whether null stands where an index has it: below all other values.
+    /// Whether null sorts as it does in an index, below all other values.
     pub(crate) fn has_nulls_in_place(&self) -> bool {
         self.nulls_first == (self.direction == SortDirection::Ascending)
     }
@@ -400,7 +399,7 @@ mod tests {
     use super::*;
     use crate::json::tests::{value, value_of};
 
-    /// Sorts `documents` and answers their ids.
+    /// Sorts `documents` and returns their IDs.
     #[track_caller]
     fn sorted(order: &str, documents: &[&str]) -> Vec<String> {
         let order = SortOrder::parse(order).unwrap();

@@ -1,7 +1,7 @@
-//! Keys in one piece of memory.
+//! Keys packed into one buffer.
 
-/// Byte strings, one behind the other: where there are many small ones, memory of its own costs
-/// each more than what is done with it.
+/// Concatenated byte strings. For many small keys, separate allocations would cost more than using
+/// the keys.
 #[derive(Debug, Default)]
 pub(crate) struct PackedKeys {
     bytes: Vec<u8>,
@@ -9,12 +9,12 @@ pub(crate) struct PackedKeys {
 }
 
 impl PackedKeys {
-    /// None, and room for so many of a typical key's length.
+    /// An empty list with capacity for `strings` keys of typical length.
     pub(crate) fn with_capacity(strings: usize) -> Self {
         Self { bytes: Vec::with_capacity(strings * 32), ends: Vec::with_capacity(strings) }
     }
 
-    /// Adds one, made of these parts.
+    /// Appends the concatenation of `parts` as one key.
     pub(crate) fn push<const N: usize>(&mut self, parts: [&[u8]; N]) {
         for part in parts {
             self.bytes.extend_from_slice(part);
@@ -22,12 +22,12 @@ impl PackedKeys {
         self.ends.push(self.bytes.len());
     }
 
-    /// How many there are.
+    /// The number of keys.
     pub(crate) fn len(&self) -> usize {
         self.ends.len()
     }
 
-    /// The one in this place; an empty one where there is none.
+    /// The key at position `place`, or an empty one if that is out of range.
     pub(crate) fn get(&self, place: usize) -> &[u8] {
         let begin = place.checked_sub(1).map_or(Some(&0), |before| self.ends.get(before));
         match (begin, self.ends.get(place)) {
@@ -36,12 +36,12 @@ impl PackedKeys {
         }
     }
 
-    /// All of them, in their order.
+    /// All keys, in order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &[u8]> {
         (0..self.len()).map(|place| self.get(place))
     }
 
-    /// Takes all away, and keeps the memory.
+    /// Removes all keys, keeping the allocation.
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.ends.clear();

@@ -6,8 +6,9 @@ use crate::json::Value;
 /// scan is faster.
 const SCANNED_KEYS_MAX: usize = 8;
 
-/// Merges `patch` into `target`: objects key by key, `null` removes a key, anything else replaces
-/// what was there. Keys that `target` has keep their places; new ones follow in the patch's order.
+/// Merges `patch` into `target`. Objects are merged key by key, `null` removes a key, and any other
+/// value replaces the old one. Existing keys keep their positions, and new ones follow in the
+/// patch's order.
 pub fn merge(target: &mut Value, patch: &Value) {
     let Value::Object(changes) = patch else {
         *target = patch.clone();
@@ -37,7 +38,7 @@ fn merge_object(entries: &mut Vec<(String, Value)>, changes: &[(String, Value)])
     });
     for ((key, change), merged) in changes.iter().zip(merged) {
         if !merged && !change.is_null() {
-            // Merged into nothing rather than copied: nulls within must not get through.
+            // Merge instead of copying, so that nested nulls are removed.
             let mut value = Value::Null;
             merge(&mut value, change);
             entries.push((key.clone(), value));
@@ -45,8 +46,7 @@ fn merge_object(entries: &mut Vec<(String, Value)>, changes: &[(String, Value)])
     }
 }
 
-/// Finds the change for a key; without it, merging two large objects would take the product of
-/// their sizes.
+/// Finds the change for a key. Without it, merging two large objects would take quadratic time.
 struct PatchLookup<'p> {
     changes: &'p [(String, Value)],
     /// Positions in the order of their keys; empty while a scan is faster.

@@ -1,9 +1,9 @@
-//! Bugs on purpose, to see whether our tests would find them. They exist only in builds with `--cfg
-//! planted`, which only `jepsen planted` makes; there, the environment's `AERODB_PLANTED` names
-//! those that are on. `jepsen planted --list` says what each one models and what catches it.
+//! Deliberately injected bugs, which check that the tests would find them. They exist only in
+//! builds with `--cfg planted`, which only `jepsen planted` makes. There, the environment variable
+//! `AERODB_PLANTED` lists the enabled ones. `jepsen planted --list` shows what each one models and
+//! what catches it.
 
-/// True when the planted bug of this name is on; plainly false, and gone at compile time, in every
-/// usual build.
+/// Whether the planted bug with this name is enabled. In normal builds it is false at compile time.
 #[macro_export]
 macro_rules! planted {
     ($name:literal) => {
@@ -11,7 +11,7 @@ macro_rules! planted {
     };
 }
 
-/// The test behind [`planted!`] in a build with planted bugs.
+/// Implements [`planted!`] in a build with planted bugs.
 pub fn is_on(name: &str) -> bool {
     static ON: std::sync::OnceLock<Vec<String>> = std::sync::OnceLock::new();
     let on = ON.get_or_init(|| {

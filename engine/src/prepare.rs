@@ -1,5 +1,5 @@
-//! Prepare: what the node that took a request does before anything is decided: parse, validate,
-//! make canonical. Runs in parallel on any node and reads no state.
+//! Prepare parses, validates and canonicalizes a request on the node that received it, before it is
+//! decided. It runs in parallel on any node and reads no state.
 
 mod backup;
 mod field_policy;
@@ -29,40 +29,41 @@ pub use schema::schema;
 pub use system::{SystemCollection, SystemWrite, WriteTarget};
 pub use transaction::{check_operation_count, transaction};
 
-/// The member with what a search found in each text.
+/// The member that holds the excerpts of a text search.
 pub const EXCERPTS: &str = "_excerpts";
-/// Fields that answers carry and that bodies may carry back: they are ignored there.
+/// Fields that responses include. They are ignored in request bodies, so that clients can send a
+/// document back.
 pub(crate) const SYSTEM_FIELDS: [&str; 6] =
     ["_revision", "_created_at", "_updated_at", RELEVANCE, DISTANCE, EXCERPTS];
-/// Bytes of an id at most.
+/// The maximum length of an ID.
 pub(crate) const ID_BYTES_MAX: usize = 128;
-/// Bytes of a collection's name at most.
+/// The maximum length of a collection name.
 const NAME_BYTES_MAX: usize = 64;
 
-/// Kind of fault in a request.
+/// The kind of a request error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InputErrorKind {
-    /// It cannot be read (400).
+    /// The request cannot be parsed (400).
     Malformed,
-    /// It is larger than its bound (413).
+    /// The request exceeds a size limit (413).
     TooLarge,
-    /// It reads well and is not acceptable (422).
+    /// The request is well-formed but invalid (422).
     Invalid,
 }
 
-/// A mistake in a request.
+/// An error in a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
-    /// Kind of the fault.
+    /// The kind of the error.
     pub kind: InputErrorKind,
-    /// A stable word of the published list.
+    /// A stable, documented error code.
     pub code: &'static str,
-    /// The fault and how to correct it.
+    /// What is wrong and how to correct it.
     pub message: String,
-    /// Where in the body: a JSON pointer.
+    /// A JSON pointer into the body.
     pub path: String,
-    /// Which element of an array of documents.
+    /// The index of the document, if the body is an array.
     pub index: Option<usize>,
 }
 
@@ -86,13 +87,13 @@ impl Error {
 pub struct InsertBody {
     /// In the order of the body.
     pub documents: Vec<NewDocument>,
-    /// The body was an array: the answer is one too.
+    /// Whether the body was an array. The response is then one too.
     pub many: bool,
     /// The ascending positions of the documents that came without an ID.
     pub generated_ids: Vec<u32>,
 }
 
-/// The bounds of JSON that documents are read with.
+/// The JSON limits for parsing documents.
 pub fn json_limits(limits: &Limits) -> json::Limits {
     let numbers =
         if limits.keeps_digits { json::NumberMode::Exact } else { json::NumberMode::Rounded };
@@ -107,7 +108,7 @@ pub(crate) fn command_limits(limits: &Limits) -> json::Limits {
 /// Reads a JSON body.
 ///
 /// # Errors
-/// When it is no JSON, or not JSON that can be kept exactly.
+/// If it is not valid JSON, or cannot be stored exactly.
 pub fn body(bytes: &[u8], limits: &Limits) -> Result<Value, Error> {
     json::parse(bytes, &json_limits(limits))
         .map_err(|error| Error::new(InputErrorKind::Malformed, error.code(), "", error.to_string()))
@@ -128,8 +129,8 @@ pub fn put(id: &str, bytes: &[u8], limits: &Limits) -> Result<NewDocument, Error
     document(body(bytes, limits)?, Some(id), &mut String::new, limits)
 }
 
-/// The documents of `POST /api/{c}`: one object, or an array of objects. `new_id` names those that
-/// bring no id.
+/// The documents of `POST /api/{c}`: one object, or an array of objects. `new_id` generates the
+/// missing IDs.
 ///
 /// # Errors
 /// When the body is not acceptable; [`Error::index`] says which element.
@@ -144,7 +145,7 @@ pub fn insert(
     }
 }
 
-/// The fast path of [`insert`], for plain bodies: nearly all are. `None` for any other.
+/// The fast path of [`insert`], for plain bodies, which nearly all are. Returns `None` for others.
 pub(crate) fn plain_insert(
     bytes: &[u8],
     new_id: &mut dyn FnMut() -> String,
@@ -224,7 +225,7 @@ pub fn patch_many(bytes: &[u8], limits: &Limits) -> Result<Bytes, Error> {
     change(body(bytes, limits)?, None, limits)
 }
 
-/// The canonical form of a change that is parsed already; without an id it may name none.
+/// The canonical form of a parsed change. If `id` is `None`, the change must not contain an ID.
 fn change(value: Value, id: Option<&str>, limits: &Limits) -> Result<Bytes, Error> {
     let mut fields = object(value)?;
     if DocumentUpdate::is_meant(&fields) {
@@ -252,7 +253,8 @@ fn change(value: Value, id: Option<&str>, limits: &Limits) -> Result<Bytes, Erro
     Ok(Value::Object(fields).to_bytes().into())
 }
 
-/// Updates write to the caller's own fields only, and bring no field that has no name for one.
+/// Checks that an update writes only the caller's own fields, and that its values have valid field
+/// names.
 fn check_update(update: &DocumentUpdate, limits: &Limits) -> Result<(), Error> {
     for (path, values) in update.writes() {
         let place = format!("/{}", escape(&path.to_string()));
@@ -414,7 +416,7 @@ fn check_fields(fields: &[(String, Value)]) -> Result<(), Error> {
     Ok(())
 }
 
-/// A field whose name is none. Its path is put together only now: nearly all names are fine.
+/// An invalid field name. Its path is built only on error, because nearly all names are valid.
 struct FieldNameError {
     path: String,
     message: String,
@@ -438,7 +440,8 @@ fn check_names(name: &str, value: &Value) -> Result<(), FieldNameError> {
     checked.map_err(|misnamed| misnamed.below(escape(name)))
 }
 
-/// Whether a document may hold `value`: one that no request brought may have names that none has.
+/// Whether a document can hold `value`. Values that do not come from a request can have invalid
+/// names.
 pub(crate) fn is_storable(value: &Value, limits: &Limits) -> bool {
     value.depth() < limits.json_depth_max && check_nested(value).is_ok()
 }

@@ -1,11 +1,11 @@
-//! Projection: which fields of a document an answer shows.
+//! Projection: which fields of a document a response includes.
 
 use crate::json::{FieldPath, JsonType, PathError, PathSegment, Value};
 
-/// The most paths of a selection.
+/// The maximum number of paths in a selection.
 pub const SELECT_PATHS_MAX: usize = 256;
 
-/// Fields in every answer, selected or not.
+/// The fields that every response includes, even if they are not selected.
 pub(crate) const ALWAYS_SHOWN: [&str; 2] = ["id", "_revision"];
 
 /// The fields that were asked for.
@@ -15,18 +15,18 @@ pub struct Projection {
     tree: PathTree,
 }
 
-/// Why a selection is not one. The code is always `invalid_select`.
+/// Why a selection is invalid. The code is always `invalid_select`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// A field that no document can have.
     #[error("cannot select `{path}`: {error}")]
     InvalidPath {
-        /// As it was given.
+        /// The path as it was given.
         path: String,
-        /// The fault.
+        /// Why it is invalid.
         error: PathError,
     },
-    /// Something else than an array of strings.
+    /// The value is not an array of strings.
     #[error("`select` must be an array of strings, not {}", .0.name())]
     WrongType(JsonType),
     /// No path at all.
@@ -38,7 +38,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The stable word for this error.
+    /// The stable error code.
     pub const fn code(&self) -> &'static str {
         "invalid_select"
     }
@@ -120,7 +120,7 @@ impl Projection {
     }
 }
 
-/// Paths that share their beginnings.
+/// A prefix tree of paths.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct PathTree {
     /// A path ends here: everything below is shown.

@@ -38,7 +38,7 @@ impl RangeSet {
         self.ranges.splice(from..to, [merged]);
     }
 
-    /// Adds `first..=last` and gives the parts of it that were not in the set before.
+    /// Adds `first..=last`, and returns the parts of it that were not in the set before.
     pub fn insert_new(&mut self, first: u64, last: u64) -> Vec<(u64, u64)> {
         let mut gaps = Vec::new();
         let mut next = first;
@@ -56,7 +56,7 @@ impl RangeSet {
         gaps
     }
 
-    /// The number up to which all from 1 on are in the set; 0 when 1 is not.
+    /// The largest `n` for which the set contains `1..=n`, or 0 if it lacks 1.
     pub fn full_until(&self) -> u64 {
         self.ranges.first().filter(|&&(begin, _)| begin <= 1).map_or(0, |&(_, end)| end)
     }
@@ -77,7 +77,7 @@ impl RangeSet {
         self.ranges.is_empty()
     }
 
-    /// How many ranges it takes.
+    /// The number of ranges.
     pub fn len(&self) -> usize {
         self.ranges.len()
     }

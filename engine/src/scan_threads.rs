@@ -1,5 +1,5 @@
-//! Threads that may help a query that looks at very many documents: as many as there are processors
-//! beside its own, for all queries of a node together.
+//! Helper threads for parallel scans. All queries of a node share one for each CPU core beyond the
+//! query's own.
 
 use std::any::Any;
 use std::cell::Cell;
@@ -10,13 +10,13 @@ thread_local! {
     static IS_HELPER: Cell<bool> = const { Cell::new(false) };
 }
 
-/// How many threads may still help.
+/// The number of available helper threads.
 #[derive(Debug)]
 pub(crate) struct ThreadBudget {
     free: AtomicUsize,
 }
 
-/// Some of them, given back when it is dropped.
+/// Reserved helper threads, which are released on drop.
 #[derive(Debug)]
 pub(crate) struct ThreadPermit {
     helpers: Arc<ThreadBudget>,
@@ -24,12 +24,12 @@ pub(crate) struct ThreadPermit {
 }
 
 impl ThreadBudget {
-    /// So many at one time.
+    /// Allows `threads_max` helper threads at a time.
     pub(crate) fn new(threads_max: usize) -> Self {
         Self { free: AtomicUsize::new(threads_max) }
     }
 
-    /// Those that are free, at most `wanted`.
+    /// Reserves up to `wanted` free threads.
     pub(crate) fn take(self: &Arc<Self>, wanted: usize) -> ThreadPermit {
         let left = |free: usize| Some(free - free.min(wanted));
         let free = self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).unwrap_or(0);
@@ -49,16 +49,17 @@ impl Drop for ThreadPermit {
     }
 }
 
-/// Makes the calling thread one that helps another with a query, for as long as it lives. The
-/// thread that it helps must join it and repeat its panic.
+/// Marks the calling thread as a query's helper for the rest of its life. The query's thread must
+/// join it and repeat its panic.
 ///
-/// It begins with the priority of that thread, which waits for it in the end.
+/// It inherits the priority of the query's thread, which waits for it.
 pub fn begin_helper_thread() {
     IS_HELPER.set(true);
 }
 
-/// Whether the calling thread helps another with a query. A panic hook leaves a panic here to that
-/// thread, which panics too: only there is it known whether a request is concerned or the node.
+/// Whether the calling thread is a query's helper. A panic hook defers a panic here to the query's
+/// thread, which repeats it, because only that thread knows whether it affects a request or the
+/// node.
 pub fn is_helper_thread() -> bool {
     IS_HELPER.get()
 }

@@ -6,12 +6,13 @@ use jiff::tz::TimeZone;
 
 /// A cron expression of five fields, in a time zone.
 ///
-/// Where clocks change, a schedule that names its hours still runs once a day. A time that is left
-/// out comes as much later as clocks are put forward; one that comes twice counts the first time. A
-/// schedule for all hours goes by real time.
+/// A schedule with specific hours still runs once a day across daylight saving changes. A skipped
+/// time runs later by the size of the shift, and a repeated time runs only the first time. A
+/// schedule for all hours follows elapsed time.
 #[derive(Clone, Debug)]
 pub struct CronSchedule {
-    /// In the time zone if it is for all hours, else in UTC, which stands for the time on the wall.
+    /// In the time zone for a schedule that covers all hours. Otherwise in UTC, which then
+    /// represents the wall-clock time.
     crontab: Crontab,
     time_zone: TimeZone,
     names_hours: bool,
@@ -23,10 +24,10 @@ pub struct CronSchedule {
 pub struct InvalidSchedule(String);
 
 impl CronSchedule {
-    /// Reads `0 3 * * *` and `Europe/Oslo`.
+    /// Parses an expression such as `0 3 * * *` and a time zone such as `Europe/Oslo`.
     ///
     /// # Errors
-    /// Says what is wrong.
+    /// If either is invalid.
     pub fn parse(expression: &str, time_zone: &str) -> Result<Self, InvalidSchedule> {
         let expression = match expression.trim() {
             "@hourly" => "0 * * * *",
@@ -52,7 +53,7 @@ impl CronSchedule {
         let counted_in = if names_hours { "UTC" } else { time_zone };
         let crontab = cronexpr::parse_crontab(&format!("{expression} {counted_in}"));
         let crontab = crontab.map_err(|error| {
-            // The reason is in the last line, behind a mark below the expression.
+            // The reason is on the last line, after a caret that points into the expression.
             let text = error.to_string();
             let reason = text.lines().last().unwrap_or_default().trim_start_matches([' ', '^']);
             InvalidSchedule(format!("invalid schedule {expression:?}: {reason}"))
@@ -82,7 +83,7 @@ impl CronSchedule {
                 .to_zoned(self.time_zone.clone())
                 .ok()?
                 .timestamp();
-            // One that comes twice may have been before.
+            // A repeated wall-clock time may already have passed.
             if next > after {
                 return Some(next);
             }

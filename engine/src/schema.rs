@@ -1,10 +1,10 @@
 //! Validation of documents: JSON Schema 2020-12, by the `jsonschema` crate.
 //!
-//! A schema is about the caller's fields: neither `id` nor the system's fields are in what it sees,
-//! so that `additionalProperties: false` means what it says. Patterns are matched in linear time,
-//! formats are asserted, and nothing is fetched from anywhere: a `$ref` stays within the schema.
+//! A schema sees only the caller's fields, without `id` and the system fields, so that
+//! `additionalProperties: false` works as expected. Patterns are matched in linear time, formats
+//! are asserted, and nothing is fetched: a `$ref` must point within the schema.
 //!
-//! Integer ids are stored as text. Where a reference holds them, a schema may ask for an integer.
+//! Integer IDs are stored as strings, but a schema can declare a reference to them as an integer.
 
 mod memoized;
 mod metered;
@@ -31,12 +31,11 @@ use crate::work::{WORK_STEPS_MAX, WorkExceeded, WorkMeter};
 /// The longest schema, in bytes.
 pub const SCHEMA_BYTES_MAX: usize = 64 << 10;
 
-/// The longest message about a violation, its place and its keyword, in characters: they quote what
-/// was found.
+/// The maximum length of a violation's message, path and keyword, which can quote the document.
 const TEXT_CHARS_MAX: usize = 200;
 
-/// For longer documents, in bytes, only one violation is reported: the crate searches for all of
-/// them first, and decide waits for it.
+/// Larger documents get only one violation reported, because the crate finds all of them first, and
+/// decide would have to wait.
 const LISTED_BYTES_MAX: usize = 4 << 10;
 
 /// Memory that a compiled pattern may take, in bytes.
@@ -68,13 +67,13 @@ const FORMATS: [&str; 19] = [
 /// Values of `type`.
 const TYPES: [&str; 7] = ["string", "number", "integer", "boolean", "object", "array", "null"];
 
-/// A schema of a collection, compiled when it is first asked.
+/// A schema of a collection, compiled on first use.
 pub struct Schema {
     /// The definition in the catalog.
     pub definition: proto::Schema,
-    /// Paths of references to integer ids that the schema wants as numbers.
+    /// The paths of references to integer IDs that the schema declares as numbers.
     numbers: Vec<String>,
-    /// `Err`: in words, why it cannot be compiled, though it could when it was set.
+    /// `Err` says why it cannot be compiled, although it could when it was set.
     compiled: OnceLock<Result<BoundedValidator, String>>,
 }
 
@@ -84,19 +83,19 @@ impl fmt::Debug for Schema {
     }
 }
 
-/// Why something is no schema.
+/// Why a schema is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SchemaError {
     /// Where in the schema, a JSON pointer.
     pub(crate) path: String,
-    /// Message for people.
+    /// A human-readable message.
     pub(crate) message: String,
 }
 
 /// Checks that `json` is a schema that can be used.
 ///
-/// An unknown format is a mistake here, though the standard would let it pass: it looks like a
-/// rule, and would bind nothing.
+/// An unknown format is an error here, although the standard allows it, because it looks like a
+/// rule but enforces nothing.
 pub(crate) fn check(json: &[u8]) -> Result<(), SchemaError> {
     compile(json, UnknownFormat::Refused).map(|_| ())
 }
@@ -104,9 +103,9 @@ pub(crate) fn check(json: &[u8]) -> Result<(), SchemaError> {
 /// Treatment of an unknown format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum UnknownFormat {
-    /// It is none.
+    /// The schema is rejected.
     Refused,
-    /// The format binds nothing: collections may have such a schema from before it was refused.
+    /// The format is ignored. Stored schemas can predate the rejection of unknown formats.
     Ignored,
 }
 
@@ -142,8 +141,8 @@ fn pattern_options() -> PatternOptions<jsonschema::Regex> {
 
 const DIALECT: &str = "https://json-schema.org/draft/2020-12/schema";
 
-/// A mistake in a schema's `type`, of which the standard's own schema only says that it fits none
-/// of several others.
+/// A clear message for an invalid `type`. The meta-schema only reports that none of several
+/// alternatives matches.
 fn unknown_type(error: &ValidationError<'_>) -> Option<String> {
     let place = error.instance_path().as_str().strip_suffix("/type")?;
     // A field may be called `type`.
@@ -158,7 +157,7 @@ fn unknown_type(error: &ValidationError<'_>) -> Option<String> {
 
 fn message(error: &ValidationError<'_>) -> String {
     let text = error.to_string();
-    // The crate's own words are about how it was built.
+    // The crate's own message describes its build features, which does not help users.
     if text.contains("retrieving it failed") {
         return "`$ref` must point within the schema: external references are not fetched"
             .to_owned();
@@ -214,7 +213,7 @@ impl Schema {
         schema
     }
 
-    /// True when documents that do not fit are refused.
+    /// Whether invalid documents are rejected.
     pub fn is_strict(&self) -> bool {
         self.definition.validation() == Validation::Strict
     }
@@ -238,7 +237,7 @@ impl Schema {
         Ok(listed.unwrap_or_else(|| vec![validator.first_violation(&value, meter)]))
     }
 
-    /// The first thing in which a document, as it is stored, does not fit.
+    /// The first violation in a stored document.
     ///
     /// # Errors
     /// When no verdict is reached: the reason.
@@ -290,7 +289,7 @@ impl Schema {
     }
 }
 
-/// Replaces the integer ids at `path` by the numbers that they stand for.
+/// Replaces the integer IDs at `path` with their numbers.
 fn number_ids(value: &mut Value, path: &[&str]) {
     match (value, path.split_first()) {
         (Value::Array(items), _) => items.iter_mut().for_each(|item| number_ids(item, path)),
@@ -313,7 +312,7 @@ pub(crate) fn integer_references(collection: &proto::Collection) -> Vec<String> 
     fields.map(|field| field.path.clone()).collect()
 }
 
-/// What a schema says of the elements of an array, through which paths lead.
+/// The schema of an array's elements, which paths pass through, or `schema` itself for other types.
 fn of_elements(schema: &Value) -> &Value {
     match &schema["items"] {
         items @ Value::Object(_) => items,
@@ -321,7 +320,7 @@ fn of_elements(schema: &Value) -> &Value {
     }
 }
 
-/// Whether a schema wants the field at `path` to be a number. What a `$ref` names is not looked at.
+/// Whether a schema declares the field at `path` as a number. Does not follow `$ref`.
 fn wants_number(schema: &Value, path: &str) -> bool {
     let field = path
         .split('.')

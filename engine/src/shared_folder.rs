@@ -1,12 +1,12 @@
-//! A folder that exists for as long as a reader uses it.
+//! A directory that exists for as long as a reader uses it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// A folder on disk, shared behind an `Arc` by all its readers. Once it is
-/// [retired](SharedFolder::retire), the last of them removes it with all that is in it: files are
-/// opened only when they are needed, so their names must last as long as a reader does.
+/// A directory that its readers share through an `Arc`. Once it is [retired](SharedFolder::retire),
+/// the last reader deletes it with its contents. Files are opened lazily, so they must exist for as
+/// long as any reader does.
 #[derive(Debug)]
 pub struct SharedFolder {
     path: PathBuf,
@@ -14,17 +14,17 @@ pub struct SharedFolder {
 }
 
 impl SharedFolder {
-    /// Takes care of the folder at `path`, which stays until it is retired.
+    /// Manages the directory at `path`, which is kept unless it is retired.
     pub fn new(path: PathBuf) -> Self {
         Self { path, retired: AtomicBool::new(false) }
     }
 
-    /// Where it is.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Says that another folder has taken its place.
+    /// Marks the directory for deletion, because another has replaced it.
     pub fn retire(&self) {
         self.retired.store(true, Ordering::Release);
     }

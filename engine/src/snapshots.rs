@@ -1,13 +1,13 @@
-//! Snapshots that callers name, and restores from them.
+//! Named snapshots, and restores from them.
 //!
-//! A snapshot is a document: a revision with a name, and the collections that it has. Nothing is
-//! copied. Garbage collection keeps the versions in force at that revision ([`SnapshotPins`]), and
-//! a dropped collection keeps its record, under a name of the system's, until no snapshot needs it.
-//! So its documents, indexes and policies are still there when it comes back.
+//! A snapshot is a document that names a revision and a set of collections. Nothing is copied.
+//! Garbage collection keeps the versions that were current at that revision ([`SnapshotPins`]). A
+//! dropped collection keeps its record under a hidden name until no snapshot needs it, so it can be
+//! restored with its documents, indexes and policies.
 //!
-//! A restore writes only what differs, as ordinary changes, in steps that the leader proposes.
-//! Until its end the collection's record says so: readers see the revision before it, and writes
-//! are refused. The job is a document, so that another leader goes on with it.
+//! A restore writes only the differences, as ordinary changes, in steps that the leader proposes.
+//! Until it ends, the collection's record is marked: readers see the revision before the restore,
+//! and writes are rejected. The job is a document, so a new leader can resume it.
 
 mod index;
 
@@ -28,53 +28,52 @@ use crate::json;
 use crate::kv::KvSnapshot;
 use crate::prepare::{self, InputErrorKind, SystemCollection, fields_of};
 
-/// The snapshots, by name. Those that are kept for a time go by the index.
+/// The snapshots, by name. The TTL index deletes those that expire.
 pub const SNAPSHOTS: SystemCollection = SystemCollection {
     name: "_snapshots",
     indexes: &[r#"{"name":"until","fields":["until"],"ttl_seconds":0}"#],
     history_seconds: 0,
 };
 
-/// The jobs that restore collections, by id. A job goes a day after its end.
+/// The restore jobs, by ID. A job is deleted a day after it ends.
 pub const RESTORES: SystemCollection =
     SystemCollection { name: "_restores", indexes: SNAPSHOTS.indexes, history_seconds: 0 };
 
-/// The system's collections that a snapshot has beside those of users: files, their buckets, and
-/// what users store. Buckets and users have counts of their files, so all of them come back
-/// together.
+/// The system collections that snapshots cover in addition to user collections: files, buckets and
+/// storage usage. Buckets and users have file counters, so all three are restored together.
 pub const FILE_COLLECTIONS: [&str; 3] = ["_buckets", "_objects", "_storage_usage"];
 
-/// Fast: the leader decides nothing else meanwhile.
+/// A fast level, because compression blocks the decide task.
 const ZSTD_LEVEL: i32 = 1;
-/// How everything begins that zstd has compressed. No record does.
+/// The prefix of all zstd output. No uncompressed record starts with it.
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
-/// Characters of what is said of one thing that cannot come back.
+/// The maximum length of the message about one restore problem.
 const OBSTACLE_CHARS_MAX: usize = 500;
-/// Bytes of a snapshot's name.
+/// The maximum length of a snapshot's name.
 const NAME_BYTES_MAX: usize = 64;
 
-/// A snapshot, as its document has it.
+/// The document of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NamedSnapshot {
     /// Its name.
     #[serde(rename = "id")]
     pub name: String,
-    /// The revision that it stands for.
+    /// The revision that it pins.
     pub revision: u64,
     /// When it was made, RFC 3339.
     #[serde(rename = "_created_at")]
     pub created_at: String,
     /// The caller, as the audit log names callers.
     pub made_by: String,
-    /// What it was made before, if the cluster made it by itself: `drop`, `restore`, `schema` or
+    /// For an automatic snapshot, the operation that it precedes: `drop`, `restore`, `schema` or
     /// `change`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
-    /// When it goes, RFC 3339; without it, when it is deleted.
+    /// When it expires, in RFC 3339. Without this, it is kept until it is deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
-    /// The collections that it has.
+    /// The collections that it covers.
     pub collections: Vec<SnapshotCollection>,
     /// A [`SnapshotSql`], stored like the settings of a collection. From feature level 9 on.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -89,7 +88,7 @@ pub struct SnapshotCollection {
     pub name: String,
     /// Its id; 0: there was no collection of this name.
     pub id: u32,
-    /// Its record in the catalog but for the centres of vectors: as zstd compresses it, in base64.
+    /// Its catalog record without vector centroids, compressed with zstd and encoded in base64.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub settings: String,
 }
@@ -120,8 +119,8 @@ fn unpack_message<M: Message + Default>(packed: &str) -> Option<M> {
     M::decode(&bytes[..]).ok()
 }
 
-/// The record without what indexes of vectors have learned: that takes up to half a mebibyte for
-/// each, and is found again.
+/// The record without the centroids of vector indexes. They take up to 512 KiB per index, and can
+/// be trained again.
 fn without_centers(collection: &Collection) -> Collection {
     let mut record = collection.clone();
     for vector in record.indexes.iter_mut().filter_map(|index| index.vector.as_mut()) {
@@ -146,55 +145,55 @@ impl NamedSnapshot {
     }
 }
 
-/// What a restore does now.
+/// The phase of a restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RestoreState {
-    /// It looks for what cannot come back. Nothing is written yet.
+    /// It checks for problems. Nothing is written yet.
     #[default]
     Checking,
-    /// It writes what differs.
+    /// It writes the differences.
     Writing,
-    /// Something stood against a write: it writes back what was there.
+    /// A write was rejected, so it writes the earlier state back.
     Reverting,
-    /// Readers see what came back.
+    /// It has finished, and readers see the restored data.
     Done,
-    /// It changed nothing.
+    /// It has failed and changed nothing.
     Refused,
 }
 
-/// A restore, as its document has it.
+/// The document of a restore job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RestoreJob {
     /// Its id.
     pub id: String,
-    /// The name of the snapshot that comes back.
+    /// The name of the snapshot to restore.
     pub snapshot: String,
-    /// The snapshot from before the restore, which takes it back.
+    /// The snapshot taken before the restore, which can undo it.
     pub undo: String,
     /// The caller, as the audit log names callers.
     pub made_by: String,
-    /// How far it is.
+    /// The current phase.
     pub state: RestoreState,
-    /// What comes back.
+    /// The collections to restore.
     pub collections: Vec<RestoreTarget>,
-    /// The place of the collection that is written now.
+    /// The position of the current collection in `collections`.
     pub at: usize,
-    /// The id up to which that was done.
+    /// The last ID that has been processed in that collection.
     pub after: String,
-    /// Documents that were written, or came back with their dropped collection.
+    /// The number of documents that were written, or restored with their dropped collection.
     pub written: u64,
-    /// Documents that were deleted, or went with their collection.
+    /// The number of documents that were deleted, or dropped with their collection.
     pub deleted: u64,
-    /// What cannot come back: some of it.
+    /// The first problems that prevent the restore.
     pub problems: Vec<RestoreObstacle>,
-    /// How much cannot come back.
+    /// The total number of problems.
     pub problem_count: u64,
     /// The values that SQL sequences have at least at the end, by `schema.name`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub sequences: BTreeMap<String, i64>,
-    /// When the record of it goes, RFC 3339.
+    /// When this record expires, in RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
 }
@@ -207,16 +206,16 @@ pub struct RestoreTarget {
     pub name: String,
     /// The id of the collection that is written.
     pub id: u32,
-    /// The restore has made the collection.
+    /// Whether the restore has created the collection.
     pub is_new: bool,
-    /// There was no such collection: it is dropped at the end.
+    /// Whether the collection is dropped at the end, because it did not exist in the snapshot.
     pub goes: bool,
     /// Its sequences were created again and the snapshot lacks their values, so the rows give them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub derives_sequences: bool,
 }
 
-/// Something that cannot come back.
+/// A problem that prevents a restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RestoreObstacle {
@@ -224,12 +223,12 @@ pub struct RestoreObstacle {
     pub collection: String,
     /// The id of the document.
     pub id: String,
-    /// What stands against it.
+    /// A description of the problem.
     pub message: String,
 }
 
 impl RestoreJob {
-    /// Whether it has come to its end.
+    /// Whether it has ended.
     pub fn has_ended(&self) -> bool {
         matches!(self.state, RestoreState::Done | RestoreState::Refused)
     }
@@ -239,9 +238,9 @@ impl RestoreJob {
     }
 }
 
-/// The automatic ones of `snapshots` in the order in which they make room: the oldest first, and
-/// those last from which one of the `restores` came, as more may be wanted of them. While a restore
-/// is under way, neither its source nor the snapshot that takes it back makes room.
+/// The automatic `snapshots` in eviction order: the oldest first, but the sources of `restores`
+/// last, because they may be used again. The source and the undo snapshot of a running restore are
+/// never evicted.
 pub(crate) fn in_order_of_removal(
     mut snapshots: Vec<SnapshotSummary>,
     restores: &[RestoreJob],
@@ -258,8 +257,8 @@ pub(crate) fn in_order_of_removal(
     snapshots
 }
 
-/// The beginning of `message`, as long as a job keeps it. With texts of documents in full, the
-/// job would be too large to be written, and the restore would never end.
+/// Truncates `message` to the length that a job stores. Messages can quote documents, and a job
+/// that is too large to write would never end.
 pub fn obstacle_message(message: &str) -> String {
     match message.char_indices().nth(OBSTACLE_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &message[..end]),
@@ -274,10 +273,10 @@ pub(crate) fn stored_fields(document: &impl Serialize) -> Result<Bytes, Error> {
     Ok(fields_of(value).to_bytes().into())
 }
 
-/// Refuses what cannot be a snapshot's name. A number would be taken for a revision.
+/// Rejects an invalid snapshot name. A number would be mistaken for a revision.
 ///
 /// # Errors
-/// Says what a name looks like.
+/// A message that describes valid names.
 pub fn check_name(name: &str) -> Result<(), prepare::Error> {
     let fits = name.len() <= NAME_BYTES_MAX
         && name.starts_with(|c: char| c.is_ascii_alphabetic())
@@ -296,7 +295,7 @@ pub fn check_name(name: &str) -> Result<(), prepare::Error> {
     })
 }
 
-/// Whether snapshots have this collection, and restores may write to it.
+/// Whether snapshots cover this collection, and restores can write to it.
 pub(crate) fn is_covered(collection: &Collection) -> bool {
     !is_system(&collection.name) || is_of_files(&collection.name)
 }
@@ -306,7 +305,7 @@ pub(crate) fn is_of_files(name: &str) -> bool {
     FILE_COLLECTIONS.contains(&name)
 }
 
-/// The name of a collection that is there and that callers do not see.
+/// The name of a hidden collection, which callers do not see.
 pub(crate) fn hidden_name(id: u32) -> String {
     format!("_dropped_{id}")
 }
@@ -316,8 +315,8 @@ pub(crate) fn hidden_name(id: u32) -> String {
 pub(crate) struct SnapshotPins(BTreeMap<u32, Vec<u64>>);
 
 impl SnapshotPins {
-    /// Those of the snapshots in the state, and of restores that are under way. `catalog` is that
-    /// of `snapshot`: with an older one, a pin could be missed.
+    /// Loads the pins of all snapshots and running restores. `catalog` must belong to `snapshot`,
+    /// because an older one could miss a pin.
     pub(crate) fn load(
         snapshot: &dyn KvSnapshot,
         catalog: &Catalog,
@@ -344,14 +343,13 @@ impl SnapshotPins {
         }
     }
 
-    /// Those of a collection, ascending.
+    /// The pins of a collection, in ascending order.
     pub(crate) fn of(&self, collection: u32) -> &[u64] {
         self.0.get(&collection).map_or(&[], Vec::as_slice)
     }
 }
 
-/// The last of `pins`, which ascend, at which something held that was there from the revision
-/// `from` on and went with `to`.
+/// The last of the ascending `pins` in `from..to`, which is the lifetime of a version or entry.
 pub(crate) fn last_pin(pins: &[u64], from: u64, to: u64) -> Option<u64> {
     let behind = pins.partition_point(|pin| *pin < to);
     pins[..behind].last().copied().filter(|pin| *pin >= from)

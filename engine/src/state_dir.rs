@@ -1,4 +1,4 @@
-//! The folder of the state: generations, and a pointer to the one in force.
+//! The state directory, which holds generations of the store and a pointer to the current one.
 //!
 //! ```text
 //! state/CURRENT     the name of the generation in force, and advice for older programs; replaced
@@ -6,8 +6,8 @@
 //! state/g-7/        one store
 //! ```
 //!
-//! A snapshot is installed as a new generation beside the old one, then the pointer is flipped: a
-//! crash at any moment leaves either the old state or the new one, never a mixture.
+//! A snapshot is installed as a new generation next to the old one, and then the pointer is
+//! switched. A crash at any point leaves either the old state or the new one, never a mixture.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -19,18 +19,18 @@ use crate::error::Error;
 const POINTER: &str = "CURRENT";
 const POINTER_NEW: &str = "CURRENT.new";
 const PREFIX: &str = "g-";
-/// Follows the name from feature level 7 on. The first release looks at no level: it would serve
-/// data that it damages. It refuses a name that it does not know, and prints it.
+/// Appended to the name from feature level 7 on. The first release does not check feature levels,
+/// and would corrupt newer data. It does reject an unknown name, and prints it.
 const ADVICE: &str = ": install the newer program, keep this folder";
 
-/// The folder that holds the generations of a state.
+/// The directory that holds the generations of a state.
 #[derive(Clone, Debug)]
 pub(crate) struct StateDir {
     dir: PathBuf,
 }
 
 impl StateDir {
-    /// Opens the folder, creating it when missing.
+    /// Opens the directory, creating it if it is missing.
     pub(crate) fn open(dir: &Path) -> Result<Self, Error> {
         let new = !dir.exists();
         fs::create_dir_all(dir).map_err(Error::files("creating the state directory"))?;
@@ -40,8 +40,8 @@ impl StateDir {
         Ok(Self { dir: dir.to_path_buf() })
     }
 
-    /// Removes the generations that are not in force. Only for the engine that has the one in force
-    /// open: no other one works here.
+    /// Removes all generations except the current one. Only the engine that has the current one
+    /// open may call this, because then no other process uses the directory.
     pub(crate) fn clean(&self) -> Result<(), Error> {
         let current = self.current()?;
         for generation in self.generations()? {
@@ -64,7 +64,7 @@ impl StateDir {
         Ok(found)
     }
 
-    /// The number of the generation in force; `None` before the first one.
+    /// The number of the current generation, or `None` before the first.
     fn pointer(&self) -> Result<Option<u64>, Error> {
         let bytes = fs::read(self.dir.join(POINTER));
         match bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()) {
@@ -80,8 +80,7 @@ impl StateDir {
         }
     }
 
-    /// Has older programs refuse the state in force, which has this feature level, if they would
-    /// misread it.
+    /// Makes older binaries reject the current state if they would misread its feature level.
     pub(crate) fn advise_older_programs(&self, feature_level: u32) -> Result<(), Error> {
         let text = fs::read_to_string(self.dir.join(POINTER))
             .map_err(Error::files("reading the current state pointer"))?;
@@ -95,8 +94,8 @@ impl StateDir {
         self.dir.join(format!("{PREFIX}{number}"))
     }
 
-    /// The generation in force; the first one when there is none yet. A state that should be there
-    /// and is not is an error, never an empty state (A7).
+    /// The current generation, or the first if there is none yet. A missing state is an error, and
+    /// is never replaced with an empty one (A7).
     pub(crate) fn current(&self) -> Result<PathBuf, Error> {
         let generation = match self.pointer()? {
             Some(number) => self.generation(number),
@@ -114,7 +113,7 @@ impl StateDir {
     fn first(&self) -> Result<PathBuf, Error> {
         let first = self.generation(1);
         for other in self.generations()? {
-            // A first start that was cut off left it empty.
+            // An interrupted first start can leave it empty.
             let empty = fs::read_dir(&other)
                 .map_err(Error::files("listing the files in a state directory"))?
                 .next()
@@ -132,8 +131,7 @@ impl StateDir {
         Ok(first)
     }
 
-    /// The folder of the generation after the one in force; whatever an earlier attempt left there
-    /// is removed.
+    /// The directory of the next generation. Removes whatever an earlier attempt left there.
     pub(crate) fn next(&self) -> Result<PathBuf, Error> {
         let next = self.generation(self.pointer()?.unwrap_or(0) + 1);
         if next.exists() {
@@ -143,7 +141,7 @@ impl StateDir {
         Ok(next)
     }
 
-    /// Makes `generation`, whose state has this feature level, the one in force; durable on return.
+    /// Makes `generation`, whose state has this feature level, the current one. Durable on return.
     pub(crate) fn activate(&self, generation: &Path, feature_level: u32) -> Result<(), Error> {
         let name = generation.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         let advice = if feature_level >= FEATURE_LEVEL_7 { ADVICE } else { "" };
@@ -158,8 +156,7 @@ impl StateDir {
     }
 }
 
-/// Copies the store in `from` to the new folder `to`: its immutable files by hard link, the others
-/// by content.
+/// Copies the store in `from` to the new directory `to`. Immutable files are hard-linked.
 pub(crate) fn copy_store(from: &Path, to: &Path) -> Result<(), Error> {
     fs::create_dir_all(to).map_err(Error::files("creating a directory for a new state"))?;
     for entry in fs::read_dir(from).map_err(Error::files("listing a snapshot"))? {

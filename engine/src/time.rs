@@ -1,10 +1,10 @@
-//! Times as documents show them, and as people and programs write them.
+//! Formats and parses timestamps.
 
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::Offset;
 use jiff::{SignedDuration, Timestamp};
 
-/// Bytes of a time as [`rfc3339`] writes it.
+/// The length of a timestamp as [`rfc3339`] writes it.
 pub(crate) const RFC3339_BYTES: usize = 24;
 
 /// RFC 3339 in UTC with milliseconds, such as `2026-01-02T03:04:05.678Z`.
@@ -19,9 +19,10 @@ pub(crate) fn rfc3339_bytes(unix_ms: u64) -> [u8; RFC3339_BYTES] {
     civil_bytes(Offset::UTC.to_datetime(time))
 }
 
-/// RFC 3339 of a time in UTC, without what is finer than a millisecond.
+/// Formats a UTC time as RFC 3339, truncated to milliseconds.
 fn civil_bytes(utc: DateTime) -> [u8; RFC3339_BYTES] {
-    // Every write shows two times, and a general formatter reads its pattern each time.
+    // Every write formats two timestamps, and a general formatter would parse its pattern each
+    // time.
     let mut text = *b"0000-00-00T00:00:00.000Z";
     let parts = [
         (0..4, i32::from(utc.year())),
@@ -42,10 +43,10 @@ fn civil_bytes(utc: DateTime) -> [u8; RFC3339_BYTES] {
     text
 }
 
-/// The milliseconds since the epoch that `text` names: RFC 3339 in UTC, ending in `Z`; 0 for what
-/// lies before the epoch. `None` for any other text.
+/// Parses RFC 3339 in UTC, ending in `Z`, into milliseconds since the epoch. Returns 0 for earlier
+/// times, and `None` for any other format.
 pub(crate) fn unix_ms(text: &str) -> Option<u64> {
-    // The parser takes other forms too, whose order as text is not that of the times.
+    // The parser also accepts other formats, which do not sort chronologically.
     let form = b"0000-00-00T00:00:00";
     let (seconds, fraction) = text.strip_suffix('Z')?.split_at_checked(form.len())?;
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
@@ -59,17 +60,17 @@ pub(crate) fn unix_ms(text: &str) -> Option<u64> {
     Some(u64::try_from(time.as_millisecond()).unwrap_or(0))
 }
 
-/// A time that was read from text, in UTC.
+/// A parsed timestamp, in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ParsedTime(DateTime);
 
 impl ParsedTime {
-    /// Reads ISO 8601 as people and programs write it: a date, or a date and a time of day behind
-    /// `T`, `t` or a space. Minutes, seconds and their fraction may be left out. `Z` or an offset
-    /// follows; without one the time is in UTC. `None` for any other text.
+    /// Parses common forms of ISO 8601: a date, optionally followed by `T`, `t` or a space and a
+    /// time of day. Minutes, seconds and the fraction are optional. The time is in UTC unless an
+    /// offset follows instead of `Z`. Returns `None` for anything else.
     ///
-    /// The entries of indexes follow from this (`proto::Index::reads_times`): what is accepted, and
-    /// as which time, never changes.
+    /// Index entries depend on this (`proto::Index::reads_times`), so the accepted formats and
+    /// their meanings must never change.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut rest = TimeParser(text.as_bytes());
         let year = rest.number(4)?;
@@ -100,17 +101,17 @@ impl ParsedTime {
                 .ok()?;
         let to_utc = SignedDuration::from_secs(leap - 60 * i64::from(offset_minutes));
         let utc = date.to_datetime(time).saturating_add(to_utc);
-        // Years have four digits, so that the order of texts is that of times.
+        // Keep the year at four digits, so that strings sort chronologically.
         Some(Self(utc.max(Date::constant(0, 1, 1).to_datetime(Time::midnight()))))
     }
 
-    /// In the form of [`rfc3339`], without what is finer than a millisecond.
+    /// In the form of [`rfc3339`], truncated to milliseconds.
     pub(crate) fn rfc3339(self) -> String {
         String::from_utf8_lossy(&civil_bytes(self.0)).into_owned()
     }
 
-    /// In the form of [`rfc3339`], followed by the digits of what is finer than a millisecond, if
-    /// anything is: the order of such texts is that of the times.
+    /// In the form of [`rfc3339`], followed by any sub-millisecond digits. Such strings sort
+    /// chronologically.
     pub(crate) fn sortable(self) -> String {
         let mut text = self.rfc3339();
         if !self.is_whole_ms() {
@@ -120,7 +121,7 @@ impl ParsedTime {
         text
     }
 
-    /// Whether nothing is finer than a millisecond.
+    /// Whether it has no sub-millisecond part.
     pub(crate) fn is_whole_ms(self) -> bool {
         self.0.subsec_nanosecond() % 1_000_000 == 0
     }
@@ -130,8 +131,8 @@ impl ParsedTime {
         Self(self.0.saturating_add(SignedDuration::from_millis(1)))
     }
 
-    /// In milliseconds since the epoch; 0 for what lies before it. `None` at the very end of the
-    /// year 9999.
+    /// In milliseconds since the epoch, or 0 for earlier times. Returns `None` at the very end of
+    /// the year 9999.
     pub(crate) fn unix_ms(self) -> Option<u64> {
         let time = Offset::UTC.to_timestamp(self.0).ok()?;
         Some(u64::try_from(time.as_millisecond()).unwrap_or(0))
@@ -142,7 +143,7 @@ impl ParsedTime {
 struct TimeParser<'t>(&'t [u8]);
 
 impl TimeParser<'_> {
-    /// A number of exactly so many digits, four at most.
+    /// Parses a number of exactly `digits` digits, at most four.
     fn number(&mut self, digits: usize) -> Option<i16> {
         let (number, rest) = self.0.split_at_checked(digits)?;
         let add =

@@ -1,9 +1,8 @@
 //! Update operators: `{"$set": {"address.city": "Oslo"}, "$inc": {"visits": 1}}`.
 //!
-//! Unlike a merge patch, an update says what to do with what it finds, so that callers need not
-//! read first. A path leads through objects by name and through arrays by position, and makes the
-//! objects that it misses. No two edits of an update may touch the same place, so their order does
-//! not matter.
+//! Unlike a merge patch, an update can depend on the current values, so callers need not read
+//! first. A path traverses objects by name and arrays by position, and creates missing objects.
+//! Edits must not overlap, so their order does not matter.
 
 use std::cmp::Ordering;
 use std::collections::HashSet;
@@ -12,17 +11,17 @@ use crate::filter::{self, ElemMatch};
 use crate::index::encode;
 use crate::json::{FieldPath, PathSegment, Value};
 
-/// The most edits of an update.
+/// The maximum number of edits in an update.
 pub const UPDATE_EDITS_MAX: usize = 256;
 
 /// Operators of an update.
 const OPERATORS: [&str; 8] =
     ["$set", "$unset", "$inc", "$min", "$max", "$push", "$pull", "$addToSet"];
 
-/// Integers up to here, and down to its negative, are floats without being rounded.
+/// Integers up to this magnitude convert to floats exactly.
 const EXACT_FLOAT_MAX: i128 = 1 << 53;
 
-/// Edits of a document, all of which are done or none.
+/// Edits of a document that are applied atomically.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DocumentUpdate {
     edits: Vec<FieldEdit>,
@@ -54,32 +53,31 @@ enum PullCondition {
     Matching(ElemMatch),
 }
 
-/// Why a value is no update. The code is `invalid_update`, unless a name, a path or a filter in it
-/// is at fault.
+/// Why an update is invalid. The code is `invalid_update`, unless the error is in a name, path or
+/// filter.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
-    /// A stable word of the published list.
+    /// A stable, documented error code.
     pub code: &'static str,
     /// Where in the update: a JSON pointer.
     pub path: String,
-    /// The fault and how to correct it.
+    /// What is wrong and how to correct it.
     pub message: String,
 }
 
-/// Why an update cannot be applied to a document: it met something else than it can work on.
+/// Why an update cannot be applied to a document: an operator does not support the existing value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{path}: {message}")]
 pub struct UpdateMismatch {
-    /// The path of the edit at fault.
+    /// The path of the failed edit.
     pub path: String,
     /// Message about the value in the document.
     pub message: String,
 }
 
 impl DocumentUpdate {
-    /// Whether an object is meant as an update rather than as a merge patch: no field begins with
-    /// `$`.
+    /// Whether an object is an update rather than a merge patch. Field names never start with `$`.
     pub fn is_meant(fields: &[(String, Value)]) -> bool {
         fields.iter().any(|(name, _)| name.starts_with('$'))
     }
@@ -87,8 +85,7 @@ impl DocumentUpdate {
     /// Reads an update.
     ///
     /// # Errors
-    /// When an operator is unknown, its operand is none that it takes, or two edits touch the same
-    /// place.
+    /// If an operator is unknown, an operand is invalid, or two edits overlap.
     pub fn parse(fields: &[(String, Value)]) -> Result<Self, Error> {
         let mut edits = Vec::new();
         for (operator, operands) in fields {
@@ -96,7 +93,7 @@ impl DocumentUpdate {
                 let shown: String = operator.chars().take(64).collect();
                 let known = OPERATORS.join(" ");
                 return Err(match operator.starts_with('$') {
-                    // It may be meant as a field, and no field is called so.
+                    // It may be intended as a field name, which would be invalid too.
                     true => Error {
                         code: "invalid_field_name",
                         ..invalid(
@@ -139,7 +136,7 @@ impl DocumentUpdate {
         Ok(Self { edits })
     }
 
-    /// The paths that the edits write to, and what new values they bring there.
+    /// The paths that the edits write to, each with its new values.
     pub fn writes(&self) -> impl Iterator<Item = (&FieldPath, &[Value])> {
         self.edits.iter().map(|edit| {
             let values = match &edit.operation {
@@ -182,10 +179,10 @@ impl DocumentUpdate {
         tests.max().unwrap_or(0)
     }
 
-    /// Does all edits. After an error `document` may have been changed in part.
+    /// Applies all edits. After an error, `document` may be partly changed.
     ///
     /// # Errors
-    /// When an edit meets what it cannot work on.
+    /// If an operator does not support the existing value.
     pub fn apply(&self, document: &mut Value) -> Result<(), UpdateMismatch> {
         for edit in &self.edits {
             edit.apply(document)
@@ -207,10 +204,10 @@ fn invalid(operator: &str, path: Option<&str>, message: impl Into<String>) -> Er
     }
 }
 
-/// No path may be another, or lead into what another writes.
+/// Checks that no path equals another or is a prefix of it.
 fn check_apart(edits: &[FieldEdit]) -> Result<(), Error> {
     let mut paths: Vec<&FieldPath> = edits.iter().map(|edit| &edit.path).collect();
-    // Sorted segment by segment, whatever leads into a path stands right behind it.
+    // When sorted by segments, a path is directly followed by those that it is a prefix of.
     paths.sort_unstable();
     match paths.windows(2).find(|pair| pair[1].segments().starts_with(pair[0].segments())) {
         None => Ok(()),
@@ -264,7 +261,7 @@ impl UpdateOperator {
     }
 }
 
-/// A value, or the values behind `$each`.
+/// A single value, or the values of `$each`.
 fn each(operand: &Value) -> Option<Vec<Value>> {
     match operand {
         Value::Object(entries) if entries.iter().any(|(name, _)| name.starts_with('$')) => {
@@ -325,8 +322,7 @@ impl FieldEdit {
             }),
             UpdateOperator::AddToSet(values) => place(segments, document, &mut |found| {
                 let items = array(found, "$addToSet")?;
-                // Equal values have equal encodings: a long list and a long array must not
-                // multiply.
+                // Equal values have equal encodings. A set of those avoids quadratic time.
                 let mut known: HashSet<Vec<u8>> = items.iter().map(encoded).collect();
                 items.extend(values.iter().filter(|value| known.insert(encoded(value))).cloned());
                 Ok(())
@@ -356,7 +352,7 @@ fn replace_if(found: &mut Option<Value>, value: &Value, wanted: Ordering) {
     }
 }
 
-/// The array that stands there; an empty one where nothing does.
+/// The existing array, or a new empty one if the field is missing.
 fn array<'v>(found: &'v mut Option<Value>, operator: &str) -> Result<&'v mut Vec<Value>, String> {
     match found.get_or_insert_with(|| Value::Array(Vec::new())) {
         Value::Array(items) => Ok(items),
@@ -364,8 +360,8 @@ fn array<'v>(found: &'v mut Option<Value>, operator: &str) -> Result<&'v mut Vec
     }
 }
 
-/// The sum of two numbers, exactly: whole numbers stay whole, and nothing is rounded in silence but
-/// what floats round.
+/// Adds two numbers. Integers stay integers, and nothing is silently rounded except by
+/// floating-point arithmetic.
 fn add(number: &Value, by: &Value) -> Result<Value, String> {
     if let (Some(a), Some(b)) = (whole(number), whole(by)) {
         let sum = a + b;
@@ -415,15 +411,15 @@ fn a(value: &Value) -> String {
     }
 }
 
-/// Hands over what stands at the end of the path (`None`: nothing) and puts back what is left
-/// there. Objects that are missing on the way are made.
+/// Calls `change` on the value at the end of the path (`None` if it is missing), and stores the
+/// result. Creates missing objects along the path.
 fn place(
     segments: &[PathSegment],
     value: &mut Value,
     change: &mut dyn FnMut(&mut Option<Value>) -> Result<(), String>,
 ) -> Result<(), String> {
     let Some((first, rest)) = segments.split_first() else {
-        // Only the path's own segments lead here, and it has at least one.
+        // Reached only by recursion, because a path has at least one segment.
         let mut found = Some(std::mem::replace(value, Value::Null));
         change(&mut found)?;
         *value = found.unwrap_or(Value::Null);
@@ -477,7 +473,7 @@ fn find<'v>(segments: &[PathSegment], value: &'v mut Value) -> Option<&'v mut Va
     })
 }
 
-/// Removes a field. An element of an array becomes null: the others keep their places.
+/// Removes a field. An array element becomes null, so that the others keep their positions.
 fn unset(segments: &[PathSegment], document: &mut Value) {
     let Some((last, parents)) = segments.split_last() else { return };
     match find(parents, document) {

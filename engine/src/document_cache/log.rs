@@ -1,10 +1,10 @@
-//! Where the entries of a shard lie: a log of segments. New entries go to its end, and its oldest
-//! segment is taken up again as a whole when there is room for no other: a log-structured memory,
-//! after Rumble, Kejriwal and Ousterhout (FAST 2014).
+//! The log-structured memory that holds a shard's entries, as in Rumble, Kejriwal and Ousterhout
+//! (FAST 2014). New entries are appended to the last segment. When the log is full, its oldest
+//! segment is recycled as a whole.
 //!
-//! One thread writes at a time; readers take no lock. They read words that may be overwritten under
-//! their hands, and ask afterwards: the log's start is moved *before* a segment is overwritten, so
-//! an entry after it was complete.
+//! One thread writes at a time, and readers take no lock. A reader can see words that are being
+//! overwritten, so it validates the read afterwards. The log's start advances *before* a segment is
+//! overwritten, so an entry that is still after the start was read intact.
 
 use std::slice::Iter;
 use std::sync::OnceLock;
@@ -12,11 +12,11 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering, fence};
 
 use zerocopy::FromZeros;
 
-/// Words before an entry's key: what is long how, and the hash of the key.
+/// The words before an entry's key: the key and document lengths, and the key's hash.
 const HEADER_WORDS: usize = 2;
 pub(super) const WORD_BYTES: usize = size_of::<u64>();
 
-/// Zeroes that take memory when they are first touched.
+/// Allocates zeroed words, which use no physical memory until they are first touched.
 pub(super) fn zeroed(words: usize) -> Box<[AtomicU64]> {
     <[AtomicU64]>::new_box_zeroed_with_elems(words)
         .expect("memory can be had for documents: lower cache_bytes_max")
@@ -26,7 +26,7 @@ pub(super) fn zeroed(words: usize) -> Box<[AtomicU64]> {
 pub(super) struct SegmentLog {
     segment_words: usize,
     segments: Box<[OnceLock<Box<[AtomicU64]>>]>,
-    /// Which segment is the n-th of the log, by the remainder of n.
+    /// The index in `segments` of the log's n-th segment, at n modulo the length.
     order: Box<[AtomicU32]>,
     /// The position where the log begins.
     begin: AtomicU64,
@@ -36,9 +36,9 @@ pub(super) struct SegmentLog {
 pub(super) struct LogTail {
     /// The next entry's position.
     at: u64,
-    /// Words left in the last segment.
+    /// The free words in the last segment.
     room: usize,
-    /// Segments that have memory. All of them are part of the log.
+    /// The number of allocated segments, all of which are part of the log.
     segments: usize,
 }
 
@@ -55,7 +55,7 @@ impl CacheEntryHeader {
         Self { key_bytes: key.len(), document_bytes: document.len(), hash }
     }
 
-    /// Words of the whole entry.
+    /// The size of the whole entry in words.
     pub(super) fn words(&self) -> usize {
         HEADER_WORDS
             + self.key_bytes.div_ceil(WORD_BYTES)
@@ -75,22 +75,22 @@ impl CacheEntryHeader {
 }
 
 impl SegmentLog {
-    /// One of so many segments at most, none of which has memory yet.
+    /// A log of at most `segments` segments, none of which is allocated yet.
     pub(super) fn new(segments: usize, segment_words: usize) -> (Self, LogTail) {
         let order = (0..segments).map(|_| AtomicU32::new(0)).collect();
         let segments = (0..segments).map(|_| OnceLock::new()).collect();
-        // No entry is at 0, which stands for none.
+        // Position 0 means no entry, so the log starts later.
         let begin = segment_words as u64;
         let log = Self { segment_words, segments, order, begin: AtomicU64::new(begin) };
         (log, LogTail { at: begin, room: 0, segments: 0 })
     }
 
-    /// Words of the largest entry: two of them find room in a segment.
+    /// The maximum size of an entry in words. Two such entries fit in a segment.
     pub(super) fn entry_words_max(&self) -> usize {
         if self.segments.is_empty() { 0 } else { self.segment_words / 2 }
     }
 
-    /// Where the segment's number in the log is noted which `position` lies in.
+    /// The element of `order` for the segment that contains `position`.
     fn place(&self, position: u64) -> Option<&AtomicU32> {
         let number = position.checked_div(self.segment_words as u64)?;
         self.order.get(number.checked_rem(self.order.len() as u64)? as usize)
@@ -105,23 +105,23 @@ impl SegmentLog {
         words.map_or(&[], |words| &words[(position % self.segment_words as u64) as usize..])
     }
 
-    /// Whether what was read at `position`, before, was what had been written there.
+    /// Whether an earlier read at `position` was valid, because the entry has not been overwritten.
     fn still_holds(&self, position: u64) -> bool {
-        // Pairs with the fence in `take_up_oldest`: a reader that has read a word written behind
-        // that fence also sees the begin that came before it.
+        // Pairs with the fence in `take_up_oldest`: a reader that has seen a word written after
+        // that fence also sees the new `begin`.
         fence(Ordering::Acquire);
         self.begin.load(Ordering::Relaxed) <= position
     }
 
-    /// Loads what an entry begins with, so that it is near when it is read.
+    /// Prefetches the start of an entry into the CPU cache.
     pub(super) fn touch(&self, position: u64) -> u64 {
         let words = self.words(position);
         let load = |at: usize| words.get(at).map_or(0, |word| word.load(Ordering::Relaxed));
         load(0) ^ load(8) ^ load(16) ^ load(24) ^ load(32) ^ load(40)
     }
 
-    /// Appends the document of the entry at `position` to `into`; false if the entry is not there,
-    /// or not of `key`.
+    /// Appends the document of the entry at `position` to `into`. Returns false if the entry has
+    /// been overwritten or has another key.
     pub(super) fn read(&self, position: u64, key: &[u8], into: &mut Vec<u8>) -> bool {
         let words = self.words(position);
         let Some(header) = CacheEntryHeader::of(words) else { return false };
@@ -157,8 +157,7 @@ impl SegmentLog {
         CacheEntryHeader::of(self.words(position))
     }
 
-    /// Adds an entry and returns its position; `None` when there is no room for it in the last
-    /// segment.
+    /// Appends an entry and returns its position, or `None` if it does not fit in the last segment.
     pub(super) fn append(
         &self,
         end: &mut LogTail,
@@ -174,24 +173,24 @@ impl SegmentLog {
         Some(position)
     }
 
-    /// Adds what [`SegmentLog::oldest`] gave.
+    /// Appends an entry that [`SegmentLog::oldest`] has returned.
     pub(super) fn append_again(&self, end: &mut LogTail, words: &[u64]) -> Option<u64> {
         let position = take(end, words.len())?;
         store_words(&mut self.words(position).iter(), words);
         Some(position)
     }
 
-    /// Words between the log's begin and its end.
+    /// The number of words between the log's start and end.
     pub(super) fn spanned_words(&self, end: &LogTail) -> usize {
         (end.at - self.begin.load(Ordering::Relaxed)) as usize
     }
 
-    /// Whether positions might go beyond `last`: after petabytes.
+    /// Whether positions could exceed `last`, which takes petabytes of writes.
     pub(super) fn is_at_its_end(&self, end: &LogTail, last: u64) -> bool {
         end.at + 2 * self.segment_words as u64 > last
     }
 
-    /// Goes on in a segment that was not in use yet; false when all are.
+    /// Continues in a newly allocated segment. Returns false if all are in use.
     pub(super) fn grow(&self, end: &mut LogTail) -> bool {
         let Some(segment) = self.segments.get(end.segments) else { return false };
         segment.get_or_init(|| zeroed(self.segment_words));
@@ -200,7 +199,7 @@ impl SegmentLog {
         true
     }
 
-    /// Goes on in the oldest segment. Its entries are gone.
+    /// Continues in the oldest segment, discarding its entries.
     pub(super) fn take_up_oldest(&self, end: &mut LogTail) {
         let begin = self.begin.load(Ordering::Relaxed);
         let Some(segment) = self.place(begin).map(|place| place.load(Ordering::Relaxed)) else {
@@ -241,7 +240,7 @@ impl SegmentLog {
     }
 }
 
-/// Takes so many words at the end of the last segment, if it has them.
+/// Reserves `words` words at the end of the last segment, if they fit.
 fn take(end: &mut LogTail, words: usize) -> Option<u64> {
     end.room = end.room.checked_sub(words)?;
     let position = end.at;
@@ -265,7 +264,7 @@ fn store_bytes(places: &mut Iter<'_, AtomicU64>, bytes: &[u8]) {
     }
 }
 
-/// Whether what begins here is what [`store_bytes`] makes of `bytes`.
+/// Whether `words` starts with `bytes` as [`store_bytes`] stores them.
 fn holds_bytes(words: &[AtomicU64], bytes: &[u8]) -> bool {
     let (whole, rest) = bytes.as_chunks();
     let mut words = words.iter().map(|word| word.load(Ordering::Relaxed));
@@ -273,7 +272,7 @@ fn holds_bytes(words: &[AtomicU64], bytes: &[u8]) -> bool {
         && (rest.is_empty() || words.next() == Some(filled_up(rest)))
 }
 
-/// Less than a word of bytes, filled up with zeroes.
+/// Pads less than a word of bytes with zeroes.
 fn filled_up(bytes: &[u8]) -> u64 {
     let mut word = [0; WORD_BYTES];
     word[..bytes.len()].copy_from_slice(bytes);

@@ -1,4 +1,4 @@
-//! Entries by the hash of their keys, and what is given up for new ones.
+//! A shard of the cache: its hash table and its eviction policy.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,28 +6,28 @@ use parking_lot::Mutex;
 
 use super::log::{CacheEntryHeader, LogTail, SegmentLog, WORD_BYTES, zeroed};
 
-/// Words of a segment: what one step gives up at once.
+/// The maximum size of a segment, which is the unit of eviction.
 const SEGMENT_WORDS_MAX: usize = (128 << 10) / WORD_BYTES;
-/// Segments of the smallest shard.
+/// The minimum number of segments in a shard.
 const SEGMENTS_MIN: usize = 4;
-/// Bytes of entries for each slot. The smallest documents take about that, and as many slots again
-/// stay free.
+/// The bytes of entries per slot. The smallest documents take about this much, and as many slots
+/// again stay free.
 const SLOT_FOR_BYTES: usize = 128;
 
-/// Of fewer, three quarters and one would be all: some must stay free.
+/// With fewer slots, the load limit of three quarters plus one would leave none free.
 const SLOTS_MIN: usize = 8;
 
-/// A slot: whether the entry was asked for, a part of its hash, and its position.
+/// A slot holds a flag that its entry was read, a tag from the hash, and the entry's position.
 const ASKED_FOR: u64 = 1 << 63;
 const TAG: u64 = 0x7fff << POSITION_BITS;
 const POSITION_BITS: u32 = 48;
 const POSITION: u64 = (1 << POSITION_BITS) - 1;
 const FREE: u64 = 0;
 
-/// A part of the cache, by a part of the hash. Readers take no lock; a mistake of theirs, made
-/// while others write, is to find nothing.
+/// A part of the cache, selected by bits of the hash. Readers take no lock, and the worst that a
+/// concurrent write can cause is a miss.
 pub(super) struct CacheShard {
-    /// Open addressing, place after place: a power of two of them.
+    /// A hash table with linear probing. The length is a power of two.
     slots: Box<[AtomicU64]>,
     log: SegmentLog,
     writer: Mutex<ShardWriter>,
@@ -36,12 +36,12 @@ pub(super) struct CacheShard {
 struct ShardWriter {
     end: LogTail,
     entries: usize,
-    /// Words of those entries: the log has others, which nothing leads to any more.
+    /// The size of the live entries in words. The log also contains dead ones.
     words: usize,
 }
 
 impl CacheShard {
-    /// An empty one of at most `bytes_max` bytes, and a sixteenth to an eighth of that for its
+    /// An empty shard of at most `bytes_max` bytes, plus a sixteenth to an eighth of that for its
     /// slots.
     pub(super) fn new(bytes_max: usize) -> Self {
         let segment_words = (bytes_max / WORD_BYTES / SEGMENTS_MIN).min(SEGMENT_WORDS_MAX);
@@ -51,12 +51,12 @@ impl CacheShard {
         Self { slots, log, writer: Mutex::new(ShardWriter { end, entries: 0, words: 0 }) }
     }
 
-    /// Loads the slot that an entry of this hash is first looked for in.
+    /// Prefetches the home slot of `hash`.
     pub(super) fn touch_slot(&self, hash: u64) -> u64 {
         self.slots[self.home(hash)].load(Ordering::Relaxed)
     }
 
-    /// Loads the entry that this slot leads to.
+    /// Prefetches the entry that the home slot of `hash` points to.
     pub(super) fn touch_entry(&self, hash: u64) -> u64 {
         match self.touch_slot(hash) {
             slot if is_of(slot, hash) => self.log.touch(slot & POSITION),
@@ -64,7 +64,7 @@ impl CacheShard {
         }
     }
 
-    /// Appends the document of `key` to `into`; false if it is not there.
+    /// Appends the document of `key` to `into`. Returns false on a miss.
     pub(super) fn get(&self, hash: u64, key: &[u8], into: &mut Vec<u8>) -> bool {
         for place in self.places(hash) {
             let slot = self.slots[place].load(Ordering::Acquire);
@@ -73,7 +73,7 @@ impl CacheShard {
             }
             if is_of(slot, hash) && self.log.read(slot & POSITION, key, into) {
                 if slot & ASKED_FOR == 0 {
-                    // Lost where the slot has changed, which does no harm.
+                    // The flag is lost if the slot has changed, which is harmless.
                     let asked_for = slot | ASKED_FOR;
                     let _ = self.slots[place].compare_exchange(
                         slot,
@@ -88,8 +88,8 @@ impl CacheShard {
         false
     }
 
-    /// Takes in a document, in the place of what was there of `key`, if it `is_latest` once no
-    /// other can come in between. One that is too large is not kept.
+    /// Inserts or replaces the document of `key`, if `is_latest` returns true under the lock. A
+    /// document that is too large is not cached.
     pub(super) fn insert(
         &self,
         hash: u64,
@@ -133,7 +133,7 @@ impl CacheShard {
         writer.words += words;
     }
 
-    /// Forgets the document of `key`.
+    /// Removes the document of `key`.
     pub(super) fn remove(&self, hash: u64, key: &[u8]) {
         self.remove_of(&mut self.writer.lock(), hash, key);
     }
@@ -144,13 +144,13 @@ impl CacheShard {
         }
     }
 
-    /// Documents, and bytes of them with their keys.
+    /// The number of documents, and their size including keys.
     pub(super) fn held(&self) -> (usize, usize) {
         let writer = self.writer.lock();
         (writer.entries, writer.words * WORD_BYTES)
     }
 
-    /// Bytes of the log, those of no use with them.
+    /// The size of the log, including dead entries.
     #[cfg(test)]
     pub(super) fn spanned_bytes(&self) -> usize {
         self.log.spanned_words(&self.writer.lock().end) * WORD_BYTES
@@ -163,7 +163,7 @@ impl CacheShard {
         (writer.entries, writer.words) = (0, 0);
     }
 
-    /// So many places stay free that a search is short.
+    /// The load limit, which keeps probe sequences short.
     fn entries_max(&self) -> usize {
         self.slots.len() / 4 * 3 + 1
     }
@@ -176,13 +176,13 @@ impl CacheShard {
         hash as usize & (self.slots.len() - 1)
     }
 
-    /// The places where an entry of this hash may be, in their order.
+    /// The probe sequence of `hash`.
     fn places(&self, hash: u64) -> impl Iterator<Item = usize> {
         let (home, mask) = (self.home(hash), self.slots.len() - 1);
         (0..=mask).map(move |step| (home + step) & mask)
     }
 
-    /// The place of the entry of this hash whose position `is_it`.
+    /// The slot index of the entry with this hash whose position satisfies `is_it`.
     fn find(&self, hash: u64, is_it: impl Fn(u64) -> bool) -> Option<usize> {
         let slots =
             self.places(hash).map(|place| (place, self.slots[place].load(Ordering::Relaxed)));
@@ -190,7 +190,7 @@ impl CacheShard {
         slots.find(|(_, slot)| is_of(*slot, hash) && is_it(slot & POSITION)).map(|(place, _)| place)
     }
 
-    /// Puts a slot into the first free place.
+    /// Stores `slot` at the first free index in the probe sequence.
     fn put(&self, hash: u64, slot: u64) {
         let free =
             self.places(hash).find(|place| self.slots[*place].load(Ordering::Relaxed) == FREE);
@@ -199,7 +199,7 @@ impl CacheShard {
         }
     }
 
-    /// Frees a place, and moves up what would not be found behind it any more.
+    /// Frees a slot, and shifts back later ones that probing would no longer reach.
     fn forget(&self, writer: &mut ShardWriter, place: usize) {
         writer.entries -= 1;
         writer.words -= self.words_at(self.slots[place].load(Ordering::Relaxed) & POSITION);
@@ -223,9 +223,9 @@ impl CacheShard {
         self.slots[free].store(FREE, Ordering::Release);
     }
 
-    /// Makes room behind the last entry: in a segment that was not in use yet, or in the oldest
-    /// one. Entries that were read there are appended again, half a segment at most. While most of
-    /// the log is of no use, it is made use of instead of more memory, and what is of use stays.
+    /// Starts a new segment, either by allocating one or by recycling the oldest. Recycled entries
+    /// that were read are appended again, up to half a segment. If most of the log is dead, it is
+    /// compacted instead of grown, and unread live entries are appended again too.
     fn make_room(&self, writer: &mut ShardWriter) {
         let has_slots = writer.entries < self.entries_max();
         let is_mostly_dead = has_slots && 2 * writer.words < self.log.spanned_words(&writer.end);

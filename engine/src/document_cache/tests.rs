@@ -18,7 +18,7 @@ fn update(
     cache.update(written.iter().map(|(key, document)| (&**key, document.as_deref())), revision);
 }
 
-/// Whatever is found is what was taken in last, and what was just taken in is found.
+/// A hit returns the latest version, and a document that was just inserted is a hit.
 #[test]
 fn cache_returns_the_latest_version() {
     for (bytes_max, hits_min) in
@@ -130,8 +130,8 @@ fn cache_has_slots_for_many_small_documents() {
     }
 }
 
-/// Documents that say which key and which revision they are of, all through, read while they are
-/// driven out.
+/// Reads documents while they are being evicted. Every word of a document encodes its key and
+/// revision.
 #[test]
 fn cache_readers_see_no_torn_documents() {
     const KEYS: usize = 40;

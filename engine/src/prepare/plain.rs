@@ -1,9 +1,10 @@
 //! The fast path into the stored form of documents: from the text of a body directly, without
 //! parsed values in between.
 //!
-//! It reports no errors. Input that it does not handle, whether wrong or merely unusual, goes to
-//! the parser and to the rules of [`document`](super::document), which report the fault. Input that
-//! it handles gives the same result there (the tests below, and the fuzz target `path`).
+//! It reports no errors. Input that it does not handle, whether invalid or merely unusual, goes to
+//! the parser and to the rules of [`document`](super::document), which report the error. For input
+//! that it handles, both paths give the same result, as the tests below and the fuzz target `path`
+//! check.
 
 use std::ops::Range;
 
@@ -14,23 +15,23 @@ use super::{SYSTEM_FIELDS, check_id};
 use crate::json::{self, write_string};
 use crate::limits::Limits;
 
-/// Objects with more members are left to the parser: names that come twice are found by looking at
-/// all before them.
+/// Objects with more members are left to the parser, because the check for duplicate names is
+/// quadratic.
 const MEMBERS_MAX: usize = 64;
-/// Digits of a decimal number that no two floats share: one with as few is the shortest text of its
-/// float.
+/// A decimal with at most this many digits round-trips through a float, and is that float's
+/// shortest form.
 const EXACT_DIGITS: usize = f64::DIGITS as usize;
 
 /// A document of a body.
 pub(super) struct PlainDocument {
-    /// The id that it brings.
+    /// Its ID, if it has one.
     pub(super) id: Option<String>,
     /// Its fields, canonical.
     pub(super) fields: Bytes,
 }
 
-/// The documents of a body, an object or an array of them, and whether it was an array. `None` when
-/// the parser has to look.
+/// The documents of a body that is an object or an array of objects, and whether it is an array.
+/// Returns `None` if the parser is needed.
 pub(super) fn documents(body: &[u8], limits: &Limits) -> Option<(Vec<PlainDocument>, bool)> {
     let depth_max = limits.json_depth_max.min(json::DEPTH_CEILING);
     let mut text = PlainParser {
@@ -40,7 +41,7 @@ pub(super) fn documents(body: &[u8], limits: &Limits) -> Option<(Vec<PlainDocume
         end_max: 0,
         numbers: super::json_limits(limits).numbers,
     };
-    // All fields in one piece of memory: a request's documents come and go together.
+    // Use one allocation for all fields, because a request's documents have the same lifetime.
     let mut out = Vec::with_capacity(body.len());
     let mut found = Vec::new();
     let mut add = |text: &mut PlainParser<'_>, peek| {
@@ -64,7 +65,7 @@ pub(super) fn documents(body: &[u8], limits: &Limits) -> Option<(Vec<PlainDocume
     }
     text.jiter.finish().ok()?;
     if out.len() < out.capacity() / 2 {
-        // Mostly blanks: they are not kept as long as the documents.
+        // The body was mostly whitespace, so free the unused capacity.
         out.shrink_to_fit();
     }
     let out = Bytes::from(out);
@@ -72,12 +73,12 @@ pub(super) fn documents(body: &[u8], limits: &Limits) -> Option<(Vec<PlainDocume
     Some((found.into_iter().map(plain).collect(), many))
 }
 
-/// A text that is read, value by value.
+/// Copies a JSON body into canonical form, value by value.
 struct PlainParser<'j> {
     jiter: Jiter<'j>,
-    /// How many more arrays and objects may be opened within each other.
+    /// The remaining nesting depth.
     levels_left: usize,
-    /// Where in what was written the names of the objects lie that are open.
+    /// The output ranges of the member names in the open objects.
     names: Vec<Range<usize>>,
     /// Size limit of the output, except for the value that is being written.
     end_max: usize,
@@ -85,8 +86,7 @@ struct PlainParser<'j> {
 }
 
 impl PlainParser<'_> {
-    /// A document: its fields go to `out`, its id is returned, and what belongs to the system is
-    /// passed over.
+    /// Writes a document's fields to `out` and returns its ID. System fields are skipped.
     fn document(&mut self, peek: Peek, out: &mut Vec<u8>) -> Option<Option<String>> {
         if peek != Peek::Object {
             return None;
@@ -126,7 +126,7 @@ impl PlainParser<'_> {
         Some(id)
     }
 
-    /// The value that `peek` announces.
+    /// Copies the value that starts with `peek`.
     fn value(&mut self, peek: Peek, out: &mut Vec<u8>) -> Option<()> {
         if out.len() > self.end_max {
             return None;
@@ -191,8 +191,8 @@ impl PlainParser<'_> {
     }
 }
 
-/// Writes the name of a member, unless it is none or one of those behind `outer`, which are of the
-/// same object.
+/// Writes a member name, unless it is invalid or a duplicate. The names of the same object are
+/// those from index `outer` on.
 fn write_name(
     names: &mut Vec<Range<usize>>,
     outer: usize,
@@ -218,12 +218,12 @@ fn write_name(
     Some(())
 }
 
-/// Whether a number, which follows the grammar of JSON, would be written as it stands; `false` when
-/// that is not certain.
+/// Whether a syntactically valid JSON number is already in canonical form. Returns `false` if
+/// unsure.
 fn is_canonical(text: &[u8]) -> bool {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     match digits.iter().position(|byte| !byte.is_ascii_digit()) {
-        // A zero with a sign is a float.
+        // `-0` becomes a float.
         None => digits.len() <= EXACT_DIGITS && text != b"-0",
         Some(point) => {
             let (whole, fraction) = (&digits[..point], &digits[point + 1..]);
@@ -231,7 +231,7 @@ fn is_canonical(text: &[u8]) -> bool {
                 && fraction.iter().all(u8::is_ascii_digit)
                 && digits.len() <= EXACT_DIGITS + 1
                 && (fraction.len() == 1 || !fraction.ends_with(b"0"))
-                // Below a ten-thousandth they have an exponent.
+                // Floats below 0.0001 are written with an exponent.
                 && (whole != b"0" || !fraction.starts_with(b"0000"))
         }
     }
@@ -254,14 +254,14 @@ mod tests {
         }
     }
 
-    /// Whether a body is taken: then as the parser takes it, and it takes all that this does.
+    /// Whether the fast path accepts `body`. If so, checks that the parser gives the same result.
     #[track_caller]
     fn check(body: &[u8]) -> bool {
         let limits = limits();
         let found = plain_insert(body, &mut String::new, &limits);
         let expected = insert_by_values(body, &mut String::new, &limits);
         assert_eq!(found, expected.ok(), "{}", String::from_utf8_lossy(body));
-        // The same document, under an id that it may name.
+        // The same document as a `PUT`, whose ID the body may repeat.
         let single =
             (body.first() != Some(&b'[')).then(|| super::super::body(body, &limits).ok()).flatten();
         let single = single.and_then(|value| {

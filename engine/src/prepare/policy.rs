@@ -10,18 +10,18 @@ use crate::json::Value;
 use crate::limits::Limits;
 use crate::policy::{ANON, AUTHENTICATED, PolicyValidation, known_variable};
 
-/// Bytes of a collection's defaults, at most.
+/// The maximum size of a collection's defaults.
 const DEFAULTS_BYTES_MAX: usize = 16 << 10;
-/// Roles that a policy names at most.
+/// The maximum number of roles in a policy.
 const ROLES_MAX: usize = 32;
 
-/// The policy that a body asks for:
-/// `{"name":"own","operation":"all","roles":["authenticated"],"using":{"owner":"$auth.uid"}}`, and
-/// `check`, `kind` and `enabled`. Without `roles` it is for all signed-in users; a restrictive one
-/// binds all callers.
+/// Parses a policy such as
+/// `{"name":"own","operation":"all","roles":["authenticated"],"using":{"owner":"$auth.uid"}}`, with
+/// optional `check`, `kind` and `enabled`. Without `roles`, a permissive policy applies to all
+/// signed-in users, and a restrictive one to all callers.
 ///
 /// # Errors
-/// When the body is not acceptable, with the place of the mistake.
+/// If the body is invalid, with the location of the error.
 pub fn policy(bytes: &[u8], limits: &Limits) -> Result<proto::Policy, Error> {
     let Value::Object(members) = body(bytes, limits)? else {
         return Err(invalid("", "a policy must be a JSON object"));
@@ -105,7 +105,7 @@ pub fn policy(bytes: &[u8], limits: &Limits) -> Result<proto::Policy, Error> {
             ));
         }
         (Some(using), _) => using.into(),
-        // Nothing is there before an insert.
+        // An insert has no existing document for `using` to apply to.
         (None, _) if is_for_new && !policy.check.is_empty() => policy.check.clone(),
         (None, _) => {
             let message = "`using` is required: expected a filter such as `{\"owner\":\"$auth.uid\"}`, or \
@@ -120,11 +120,11 @@ pub fn policy(bytes: &[u8], limits: &Limits) -> Result<proto::Policy, Error> {
     Ok(policy)
 }
 
-/// The fields that new documents get if they do not bring them: `{"owner":"$auth.uid"}`. `null`
-/// or an empty object: none.
+/// Parses the default fields of new documents, such as `{"owner":"$auth.uid"}`. `null` or an empty
+/// object means none.
 ///
 /// # Errors
-/// When a document could not have them, or there is no such variable.
+/// If they are not valid document fields, or use an unknown variable.
 pub fn defaults(bytes: &[u8], limits: &Limits) -> Result<bytes::Bytes, Error> {
     let at = |error: Error| Error { path: format!("/defaults{}", error.path), ..error };
     let defaults = body(bytes, limits)?;
@@ -167,7 +167,7 @@ fn check_variables(path: &str, value: &Value) -> Result<(), Error> {
     }
 }
 
-/// A name that has its place in a path: people write whole sentences in it.
+/// Checks that a name is usable in a URL path. Names can be whole sentences.
 fn check_name(name: &str) -> Result<(), Error> {
     let is_shown = |one: char| !one.is_control() && !matches!(one, '/' | '\\' | '?' | '#' | '%');
     let is_good = !name.trim().is_empty() && name.trim() == name && !matches!(name, "." | "..");
@@ -225,7 +225,7 @@ fn read_roles(value: &Value) -> Result<Vec<String>, Error> {
     Ok(roles)
 }
 
-/// Reads the filter as every request will, with variables that have no value.
+/// Parses the filter as every request will, but with variables that have no value.
 fn check_filter(path: &str, value: &Value) -> Result<(), Error> {
     let checked = PolicyValidation::default();
     let filter = Filter::parse_in(value, &checked).map_err(|error| {
@@ -247,7 +247,7 @@ fn check_filter(path: &str, value: &Value) -> Result<(), Error> {
             .map_err(|error| invalid(path, format!("`$sql`: {}", error.message)))?;
     }
     for membership in checked.memberships.into_inner() {
-        // The app decides which of its collections hold memberships; system collections hold none.
+        // Lookups can read any user collection, but no system collection.
         check_collection_name(&membership.collection)
             .map_err(|error| invalid(path, format!("`$from`: {}", error.message)))?;
     }

@@ -52,7 +52,7 @@ pub fn references(bytes: &[u8], limits: &Limits) -> Result<Vec<proto::NewReferen
     Ok(references)
 }
 
-/// Whether one path leads into the other.
+/// Whether one path is nested in the other.
 fn overlap(a: &str, b: &str) -> bool {
     let within = |outer: &str, inner: &str| {
         inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('.'))
@@ -70,7 +70,7 @@ fn reference(value: &Value) -> Result<proto::NewReference, Error> {
                     Error::new(InputErrorKind::Malformed, error.code(), "/field", error.to_string())
                 })?;
                 let top = parsed.segments().first().map_or("", |segment| segment.name());
-                // An id may be that of another document, too: a profile has that of its user.
+                // The ID can itself be a reference, as when a profile has the ID of its user.
                 if (top == "id" && path != "id") || top.starts_with('_') {
                     return Err(invalid(
                         "/field",
@@ -80,8 +80,8 @@ fn reference(value: &Value) -> Result<proto::NewReference, Error> {
                 path.clone_into(&mut reference.field);
             }
             ("collection", Some(name)) => {
-                // Of the system's own collections only this one: a user's documents can go with the
-                // user.
+                // This is the only system collection that can be referenced, so that a user's
+                // documents can be deleted with the user.
                 if name != USERS.name {
                     check_collection_name(name)
                         .map_err(|error| invalid("/collection", error.message))?;

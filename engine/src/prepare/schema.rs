@@ -7,10 +7,10 @@ use crate::json::{self, Value};
 use crate::limits::Limits;
 use crate::schema::{self, SCHEMA_BYTES_MAX};
 
-/// A schema as it is kept: canonical JSON.
+/// Validates a schema, and returns its stored form, which is canonical JSON.
 ///
 /// # Errors
-/// When it is none, or longer than [`SCHEMA_BYTES_MAX`].
+/// If it is invalid, or longer than [`SCHEMA_BYTES_MAX`].
 pub fn schema(bytes: &[u8], limits: &Limits) -> Result<Bytes, Error> {
     let value = json::parse(bytes, &super::json_limits(limits)).map_err(|error| {
         Error::new(InputErrorKind::Malformed, error.code(), "/schema", error.to_string())

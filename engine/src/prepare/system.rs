@@ -1,4 +1,4 @@
-//! Writes of the system's own services, to system collections and to those of users.
+//! Writes by internal services, to both system and user collections.
 
 use aerodb_proto as proto;
 use proto::command::Op;
@@ -17,22 +17,22 @@ use crate::limits::Limits;
 pub struct SystemCollection {
     /// Begins with `_`.
     pub name: &'static str,
-    /// Each as the body of `POST /admin/collections/{c}/indexes`:
-    /// `{"name":"email","fields":["email"],"unique":true}`. One that a later version adds is built
-    /// as users' indexes are; one that is to change gets a new name.
+    /// Index definitions in the format of `POST /admin/collections/{c}/indexes`, such as
+    /// `{"name":"email","fields":["email"],"unique":true}`. An index that a later version adds is
+    /// built online like any other. To change an index, give it a new name.
     pub indexes: &'static [&'static str],
-    /// How long earlier versions and events are kept; 0: for a second. Counts when the collection
-    /// is created.
+    /// How long earlier versions and events are kept, where 0 means one second. Applies when the
+    /// collection is created.
     pub history_seconds: u64,
 }
 
-/// The collection of an operation: a [`SystemCollection`], or the name of a user's, which must be
-/// there.
+/// The collection of an operation: a [`SystemCollection`], or the name of an existing user
+/// collection.
 #[derive(Clone, Copy, Debug)]
 pub enum WriteTarget<'a> {
-    /// A collection of the system.
+    /// A system collection.
     System(&'a SystemCollection),
-    /// A collection of users, by name.
+    /// A user collection, by name.
     User(&'a str),
 }
 
@@ -48,11 +48,10 @@ impl<'a> From<&'a str> for WriteTarget<'a> {
     }
 }
 
-/// A write that is all or nothing, as a transaction is: each operation sees what those before it
-/// did. The outcome of the command is `Transacted`; a refusal names the operation.
+/// An atomic write, like a transaction, in which each operation sees the earlier ones. The outcome
+/// of the command is `Transacted`, and a refusal names the operation.
 ///
-/// Documents are whatever serializes to a JSON object. Their system fields are passed over, and so
-/// is `id`.
+/// A document is anything that serializes to a JSON object. Its `id` and system fields are ignored.
 #[derive(Clone, Debug, Default)]
 pub struct SystemWrite {
     write: proto::SystemWrite,
@@ -66,19 +65,19 @@ impl SystemWrite {
         Self::default()
     }
 
-    /// Creates a collection, or indexes of it, where they are missing.
+    /// Creates a collection and its indexes, if they are missing.
     ///
     /// # Errors
-    /// When it is not declared well.
+    /// If its declaration is invalid.
     pub fn create(mut self, collection: &SystemCollection) -> Result<Self, Error> {
         self.declare(collection)?;
         Ok(self)
     }
 
-    /// Inserts a document, which must not be there.
+    /// Inserts a document, which must not exist.
     ///
     /// # Errors
-    /// When `document` is no JSON object, or the collection is not declared well. So do the others.
+    /// If `document` is not a JSON object, or the collection's declaration is invalid.
     pub fn insert<'a>(
         self,
         to: impl Into<WriteTarget<'a>>,
@@ -89,7 +88,7 @@ impl SystemWrite {
         self.operation(to.into(), id, Action::Insert(fields.into()))
     }
 
-    /// Writes a document, whether it is there or not.
+    /// Creates or replaces a document.
     ///
     /// # Errors
     /// As [`SystemWrite::insert`].
@@ -117,7 +116,7 @@ impl SystemWrite {
         self.operation(to.into(), id, Action::Patch(patch.into()))
     }
 
-    /// Deletes a document, which must be there.
+    /// Deletes a document, which must exist.
     ///
     /// # Errors
     /// As [`SystemWrite::insert`].
@@ -125,7 +124,7 @@ impl SystemWrite {
         self.operation(to.into(), id, Action::Delete(true))
     }
 
-    /// Reads a document: the outcome has it as it is between the other operations.
+    /// Reads a document. The outcome has its state at this point among the operations.
     ///
     /// # Errors
     /// As [`SystemWrite::insert`].
@@ -133,7 +132,7 @@ impl SystemWrite {
         self.operation(to.into(), id, Action::Get(true))
     }
 
-    /// A condition of the last operation. Where it does not hold the write is refused as
+    /// Adds a precondition to the last operation. If it fails, the write is rejected with
     /// `conflict`.
     #[must_use]
     pub fn when(mut self, condition: Condition) -> Self {
@@ -151,16 +150,16 @@ impl SystemWrite {
         self
     }
 
-    /// The caller's policies for this system collection bind what the write does there. They do not
-    /// bind a write without a caller.
+    /// Enforces the caller's policies on this system collection. They do not apply to a write
+    /// without a caller.
     #[must_use]
     pub fn under_policies_of(mut self, collection: &SystemCollection) -> Self {
         self.write.under_policies.push(collection.name.to_owned());
         self
     }
 
-    /// The command. `caller` caused it, and its rights are checked again when it is decided; `None`
-    /// where a service acts by itself.
+    /// Builds the command. Decide rechecks the permissions of `caller`, which is `None` if a
+    /// service acts for itself.
     pub fn command(self, caller: Option<Caller>) -> Command {
         Command { caller, op: Some(Op::System(self.message())), ..Command::default() }
     }

@@ -14,7 +14,7 @@ use crate::filter::Filter;
 use crate::json::{Value, has_more_items};
 use crate::limits::Limits;
 
-/// The transaction that a body asks for. `new_id` names documents that are inserted without an id.
+/// Parses a transaction. `new_id` generates the IDs of documents that are inserted without one.
 ///
 /// # Errors
 /// When the body is not acceptable; [`Error::index`] says which operation.
@@ -94,7 +94,7 @@ fn operations(
     items.into_iter().enumerate().map(read).collect()
 }
 
-/// The members of an operation, as they come.
+/// The members of an operation, before validation.
 #[derive(Default)]
 struct OperationMembers {
     op: Option<String>,

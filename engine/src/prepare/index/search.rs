@@ -7,12 +7,12 @@ use super::invalid;
 use crate::json::{FieldPath, Value};
 use crate::prepare::Error;
 
-/// Whether the index has words, places or vectors.
+/// Whether this is a text, geospatial or vector index.
 pub(super) fn is_for_searches(index: &proto::Index) -> bool {
     index.text.is_some() || index.place.is_some() || index.vector.is_some()
 }
 
-/// Refuses what such an index cannot have.
+/// Rejects the options that a search index does not support.
 pub(super) fn check(index: &proto::Index) -> Result<(), Error> {
     let kinds = [index.text.is_some(), index.place.is_some(), index.vector.is_some()];
     if kinds.into_iter().filter(|is_there| *is_there).count() > 1 {

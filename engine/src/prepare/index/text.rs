@@ -1,4 +1,4 @@
-//! The member `text` of an index: which texts it has the words of, and in which language.
+//! Parses the member `text` of an index: its fields and language.
 
 use aerodb_proto as proto;
 use aerodb_search::text::{TextLanguage, TokenizerVersion};
@@ -8,9 +8,9 @@ use crate::filter::read_language;
 use crate::json::{FieldPath, Value};
 use crate::prepare::Error;
 
-/// How many times the words of a field may count.
+/// The maximum weight of a field.
 const WEIGHT_MAX: u64 = 100;
-/// Stop words of an index, at most, and letters of each.
+/// The maximum number of stop words in an index, and the maximum length of each.
 const STOP_WORDS_MAX: usize = 1_000;
 const STOP_WORD_BYTES_MAX: usize = 64;
 
@@ -48,7 +48,8 @@ pub(super) fn text_index(value: &Value) -> Result<proto::TextIndex, Error> {
         let problem = "PostgreSQL's configurations have fixed stop words: omit `stop_words`";
         return Err(invalid("/text/stop_words", problem));
     }
-    // The list stays with the index, whatever a later version has for the language.
+    // The index stores its own list, so that later changes to the language's default do not affect
+    // it.
     let stop_words =
         stop_words.unwrap_or_else(|| language.stop_words().map(str::to_owned).collect());
     // Every leader supports version 1. From feature level 8, the leader substitutes the latest.

@@ -17,7 +17,7 @@ use super::validator::ValidatorOptions;
 /// Steps that following a reference costs. It also bounds the memo, to about 100 MB.
 const REFERENCE_STEPS: usize = 200;
 
-/// The most references within each other, which bounds the stack.
+/// The maximum nesting of references, which bounds the stack.
 const NESTING_MAX: usize = 512;
 
 /// A validator for each subschema, by `#` and its JSON pointer.
@@ -58,7 +58,7 @@ pub(super) fn compile(
     (is_complete && is_compiled("")).then_some(targets)
 }
 
-/// The member beside a reference that holds its resolved target.
+/// The sibling member of a reference that holds its resolved target.
 fn annotation(keyword: &str) -> String {
     format!("x-target-of-{keyword}")
 }
@@ -86,7 +86,7 @@ impl<'i> Keyword<'i, MeteredJson> for MemoizedReference {
         if nesting.replace(nesting.get() + 1) == NESTING_MAX {
             run.abort();
         }
-        // A reference that comes back to the same value holds, as with the crate's keyword.
+        // A reference that recurs on the same value is valid, as with the crate's keyword.
         results.borrow_mut().insert(key, true);
         let is_valid = target.is_valid(instance);
         results.borrow_mut().insert(key, is_valid);

@@ -34,9 +34,9 @@ pub(super) struct ValidationRun<'a> {
     pub(super) memo: ReferenceMemo,
     /// Whether only the first error is wanted.
     stops_at_first_error: bool,
-    /// Set after that error: every value then reads as null. A failed `oneOf` or `anyOf` goes on
-    /// to collect the errors of all its branches, which takes exponential time in a recursive
-    /// schema, and nobody reads them.
+    /// Set after that error, and makes every value read as null. A failed `oneOf` or `anyOf` would
+    /// otherwise collect the unused errors of all its branches, which takes exponential time in a
+    /// recursive schema.
     is_finished: Cell<bool>,
 }
 
@@ -199,7 +199,8 @@ impl<'a> json::Object<'a, MeteredJson> for Metered<'a, &'a Map<String, Value>> {
     ) -> ControlFlow<B> {
         for name in self.value.keys() {
             self.run.spend(ACCESS_STEPS + name.len());
-            // A run of its own: the memo goes by addresses, and every name gets the same one.
+            // Use a separate run, because the memo is keyed by address and every name gets the same
+            // one.
             let run = ValidationRun::new(self.run.meter, self.run.targets);
             f(Metered { value: &Value::from(name.as_str()), run: &run })?;
         }

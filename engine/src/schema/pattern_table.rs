@@ -26,7 +26,7 @@ pub(super) struct PatternTable {
 /// The result of a search.
 pub(super) struct TableSearch {
     pub(super) is_match: bool,
-    /// How much of the text it took to find out.
+    /// The number of bytes read to reach the result.
     pub(super) scanned_bytes: usize,
 }
 

@@ -20,7 +20,7 @@ pub(super) struct ReferenceGraph(HashMap<String, Subschema>);
 
 #[derive(Default)]
 struct Subschema {
-    /// The keywords that refer to other subschemas, and those.
+    /// Each reference keyword and its target.
     references: Vec<(&'static str, String)>,
     /// The subschemas of `properties`, of which at most one applies to a given value.
     properties: Vec<String>,
@@ -70,7 +70,7 @@ impl ReferenceGraph {
         Some(Self(graph))
     }
 
-    /// Each reference: where it stands, its keyword, and its target.
+    /// The location, keyword and target of each reference.
     pub(super) fn references(&self) -> impl Iterator<Item = (&str, &'static str, &str)> {
         self.0.iter().flat_map(|(pointer, subschema)| {
             let references = subschema.references.iter();

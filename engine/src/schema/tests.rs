@@ -111,14 +111,14 @@ fn schema_formats_are_asserted_and_unknown_ones_refused() {
         message.starts_with(r#"unknown format "emial""#) && message.contains("email, "),
         "{message}"
     );
-    // A field may be called like that, and a schema from before goes on as it was.
+    // A field can be called `format`, and a stored schema with an unknown format still works.
     assert_eq!(refused(r#"{"properties":{"format":{"const":"emial"}}}"#, mistyped), []);
     let earlier =
         proto::Schema { json: mistyped.as_bytes().to_vec().into(), ..proto::Schema::default() };
     assert_eq!(found(&Schema::new(earlier), r#""x""#), []);
 }
 
-/// Each of these would be walked for ever by a validator that follows references as they come.
+/// A naive validator would follow each of these references forever.
 #[test]
 fn schema_validation_ends_for_circular_references() {
     for json in [

@@ -1,4 +1,4 @@
-//! The schemas of a collection: those in force, one that is being checked, and what binds a write.
+//! The schemas of a collection: the active one, and a new one that is being checked.
 
 use std::sync::Arc;
 
@@ -21,19 +21,19 @@ const INLINE_BYTES_MAX: usize = 16 << 10;
 /// The schemas of a collection.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SchemaVersions {
-    /// The one in force.
+    /// The active schema.
     pub(crate) current: Option<Arc<Schema>>,
-    /// The one that takes its place once all documents are found to fit.
+    /// The schema that replaces it once all documents are found to be valid.
     pub(crate) next: Option<Arc<Schema>>,
-    /// The version given last. A document that fits all schemas of one version fits until the
-    /// version changes.
+    /// The latest version number. A document that satisfies all schemas stays valid until it
+    /// changes.
     pub(crate) version: u64,
-    /// The fields whose files go with their document, by the schema in force.
+    /// The fields whose files are deleted with their document, according to the active schema.
     pub(crate) file_fields: Vec<FileField>,
 }
 
 impl SchemaVersions {
-    /// The schemas of `collection`, those of `former` used again where they are the same.
+    /// The schemas of `collection`, reusing the unchanged ones from `former`.
     pub(crate) fn of(collection: &proto::Collection, former: Option<&Self>) -> Option<Self> {
         let known = former.into_iter().flat_map(|former| former.current.iter().chain(&former.next));
         let known: Vec<_> = known.collect();
@@ -58,7 +58,7 @@ impl SchemaVersions {
         })
     }
 
-    /// The schemas that every write must fit: while a new one is being checked, both.
+    /// The schemas that every write must satisfy: both, while a new one is being checked.
     pub(crate) fn binding(&self) -> impl Iterator<Item = &Arc<Schema>> {
         let next = self.next.iter().filter(|next| !next.definition.failed);
         self.current.iter().chain(next).filter(|schema| schema.is_strict())
@@ -98,7 +98,7 @@ impl Catalog {
         unfit.map_or((0, Vec::new()), |unfit| (schemas.version, unfit))
     }
 
-    /// In what a document does not fit the schemas that every write must fit.
+    /// A document's violations of the schemas that every write must satisfy.
     pub fn violations(&self, collection: &str, document: &NewDocument) -> Vec<Violation> {
         let schemas = self.get(collection).and_then(|collection| self.schemas(collection.id));
         let binding = schemas.into_iter().flat_map(SchemaVersions::binding);
@@ -106,8 +106,7 @@ impl Catalog {
         binding.flat_map(|schema| schema.violations(&document.fields, &meter)).flatten().collect()
     }
 
-    /// In what documents, as they are stored, do not fit a schema that only warns: the first
-    /// violation of each.
+    /// The first violation of a `warn` schema in each of the stored documents `bodies`.
     pub fn warnings(&self, collection: u32, bodies: &[Bytes]) -> Vec<Violation> {
         let schema = self.schemas(collection).and_then(|schemas| schemas.current.as_ref());
         let warning = schema.filter(|schema| schema.definition.validation() == Validation::Warn);

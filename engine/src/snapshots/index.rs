@@ -1,5 +1,5 @@
-//! What is asked of snapshots with every large write and every round of garbage collection, in
-//! memory: their documents also have settings, and can be long.
+//! An in-memory summary of the snapshots, which every large write and every round of garbage
+//! collection needs. Their documents also contain settings, and can be large.
 
 use std::sync::Arc;
 
@@ -17,15 +17,15 @@ pub(crate) struct SnapshotSummary {
     /// Its name.
     #[serde(rename = "id")]
     pub(crate) name: String,
-    /// The revision that it stands for.
+    /// The revision that it pins.
     pub(crate) revision: u64,
     /// When it was made, RFC 3339.
     #[serde(rename = "_created_at")]
     pub(crate) created_at: String,
-    /// What it was made before, if the cluster made it by itself.
+    /// For an automatic snapshot, the operation that it precedes.
     #[serde(default)]
     pub(crate) before: Option<String>,
-    /// The collections that it has.
+    /// The collections that it covers.
     pub(crate) collections: Vec<CollectionSummary>,
 }
 
@@ -42,12 +42,13 @@ impl SnapshotSummary {
     }
 }
 
-/// The snapshots of a state, read again once one has come or gone.
+/// Caches the snapshots of a state until one is created or deleted.
 #[derive(Default)]
 pub(crate) struct SnapshotIndex(Mutex<Option<IndexedSnapshots>>);
 
 struct IndexedSnapshots {
-    /// The history that the snapshots' collection had written then: it grows with every change.
+    /// The history bytes that the snapshots' collection had written at the time. They grow with
+    /// every change.
     history_bytes_written: u64,
     /// By name.
     all: Arc<[SnapshotSummary]>,
@@ -68,13 +69,13 @@ impl SnapshotIndex {
         if let Some(all) = known {
             return Ok(all);
         }
-        // Without the lock: readers that must not wait for the disk ask here, too.
+        // Scan without the lock, because readers that must not wait for the disk also take it.
         let (from, to) = (keys::collection_prefix(collection), keys::collection_end(collection));
         let mut scan = state.scan(DOC, &from, &to, false);
         let mut found = Vec::new();
         while let Some((_, value)) = scan.next()? {
             let (_, body) = DocumentRecord::split(value)?;
-            // To pass over one that cannot be read would delete what it keeps.
+            // Skipping an unreadable snapshot would let garbage collection delete its data.
             found.push(SnapshotSummary::decode(body)?);
         }
         let all: Arc<[SnapshotSummary]> = found.into();

@@ -1,4 +1,4 @@
-//! Commands as a node hands them to the leader.
+//! Builds commands as a node sends them to the leader.
 
 use aerodb_proto as proto;
 use proto::command::Op;
@@ -23,7 +23,7 @@ pub(crate) fn command(op: Op) -> Command {
     Command { caller: Some(caller()), op: Some(op), ..Command::default() }
 }
 
-/// A change that a node asks for by itself: it has no caller.
+/// A change that a node requests itself, without a caller.
 pub(crate) fn index_upkeep(change: proto::ChangeSettings) -> Command {
     Command { op: Some(Op::ChangeSettings(change)), ..Command::default() }
 }
@@ -77,8 +77,8 @@ pub(crate) fn snapshot(name: &str) -> Command {
     command(Op::CreateSnapshot(proto::CreateSnapshot { name: name.into(), ..Default::default() }))
 }
 
-/// The job `job`, which brings back `collection`, or all for an empty name; under `new_name`, if
-/// there is one.
+/// Starts the restore `job` of `collection`, or of all if that is empty, optionally under
+/// `new_name`.
 pub(crate) fn restore(job: &str, snapshot: &str, collection: &str, new_name: &str) -> Command {
     let names = [collection].into_iter().filter(|name| !name.is_empty());
     command(Op::BeginRestore(proto::BeginRestore {
@@ -91,7 +91,7 @@ pub(crate) fn restore(job: &str, snapshot: &str, collection: &str, new_name: &st
     }))
 }
 
-/// An insert of an object, or of an array of them; each brings its id.
+/// An insert of an object or an array of objects, each with its ID.
 pub(crate) fn insert(collection: &str, body: &str) -> Command {
     command(Op::Insert(inserts(collection, body)))
 }
@@ -152,7 +152,7 @@ pub(crate) fn create_index(collection: &str, body: &str) -> Command {
     command(Op::CreateIndex(proto::CreateIndex { collection: collection.into(), index }))
 }
 
-/// A collection's new schema, as its owner writes it; `none` takes away the one that it has.
+/// Sets a collection's schema. `none` removes it.
 pub(crate) fn set_schema(collection: &str, schema: &str, validation: proto::Validation) -> Command {
     let json =
         (schema != "none").then(|| prepare::schema(schema.as_bytes(), &Limits::default()).unwrap());
@@ -263,8 +263,7 @@ impl SeededRandom {
     }
 }
 
-/// Ids of random documents; one begins with another, so that keys that run into each other are
-/// noticed.
+/// The IDs of random documents. Some are prefixes of others, to expose ambiguous keys.
 pub(crate) const IDS: [&str; 5] = ["a", "ab", "b", "b!", "ü"];
 
 /// A command on the collections `c`, `d` and `e`, near `revision`.

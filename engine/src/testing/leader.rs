@@ -19,7 +19,7 @@ pub(crate) const START_MS: u64 = 1_700_000_000_000;
 
 /// One node that leads, with its log.
 pub(crate) struct TestLeader {
-    // Dropped before the node, so that no engine works in its folder when that goes.
+    // Dropped before the node, so that no engine uses its directory when that is deleted.
     pub(crate) decider: Decider,
     pub(crate) node: TestEngine,
     /// All entries; the first one has index 1.
@@ -91,7 +91,7 @@ impl TestLeader {
         Some(seq)
     }
 
-    /// Closes the entry under construction, and the log refuses it.
+    /// Closes the entry under construction and discards it, as if Raft had rejected it.
     pub(crate) fn lose(&mut self) {
         assert!(self.decider.close().is_some(), "there is nothing to lose");
     }
@@ -109,8 +109,7 @@ impl TestLeader {
         self.apply_some(u64::MAX / 2)
     }
 
-    /// A change (or, without a body, the deletion) of what matches, which is looked for in what is
-    /// applied.
+    /// A patch, or without a body a deletion, of the documents that match in the applied state.
     pub(crate) fn bulk(&self, name: &str, filter: &str, body: Option<&str>) -> Command {
         let view = self.node.view();
         let collection = view.collection(name).expect("the collection is applied");
@@ -143,8 +142,8 @@ impl TestLeader {
         Some(self.decide(&super::command(proto::command::Op::BuildIndex(step))))
     }
 
-    /// Proposes that what has expired goes, looking at `limit` entries of the first index that says
-    /// so; `None` when nothing has.
+    /// Proposes the deletion of expired documents among `limit` entries of the first TTL index.
+    /// Returns `None` if none has expired.
     pub(crate) fn expire(&mut self, limit: usize) -> Option<CommandVerdict> {
         let view = self.node.view();
         let index = *view.expiring().first()?;
@@ -160,8 +159,8 @@ impl TestLeader {
         Some(self.decide(&super::command(proto::command::Op::CheckSchema(step))))
     }
 
-    /// Proposes what the restore that is under way has to do next, up to `limit` documents at a
-    /// time; `None` when there is none.
+    /// Proposes the next step of the running restore, of up to `limit` documents. Returns `None` if
+    /// there is none.
     pub(crate) fn restore_step(&mut self, limit: usize) -> Option<CommandVerdict> {
         let view = self.node.view();
         let job = view.running_restore().unwrap()?;
@@ -172,7 +171,7 @@ impl TestLeader {
         Some(self.decide(&super::command(op)))
     }
 
-    /// Restores to the end, and says what became of the job.
+    /// Runs the restore to completion, and returns its job.
     pub(crate) fn restore(&mut self, limit: usize) -> RestoreJob {
         self.append();
         self.apply();
@@ -184,7 +183,7 @@ impl TestLeader {
         self.node.view().restore_job(&job.id).unwrap().expect("the job has a document")
     }
 
-    /// Builds all indexes to their end.
+    /// Runs all index builds to completion.
     pub(crate) fn build(&mut self, limit: usize) {
         self.append();
         self.apply();
@@ -194,7 +193,7 @@ impl TestLeader {
         }
     }
 
-    /// A new epoch of the same term, behind everything that was appended.
+    /// Starts a new epoch of the same term, after everything that was appended.
     pub(crate) fn new_epoch(&mut self) {
         self.apply();
         self.decider = Decider::begin(self.node.engine().clone(), self.term).unwrap();
@@ -208,7 +207,7 @@ impl TestLeader {
     }
 }
 
-/// The answer that a verdict holds.
+/// The outcome in a verdict.
 #[track_caller]
 pub(crate) fn outcome(verdict: CommandVerdict) -> Outcome {
     match verdict {

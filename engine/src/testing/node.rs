@@ -1,4 +1,4 @@
-//! A node: an engine in a folder of its own.
+//! A test node: an engine in its own directory.
 
 use std::fs;
 use std::path::Path;
@@ -13,14 +13,14 @@ use crate::limits::Limits;
 use crate::view::EngineDigest;
 use crate::{Engine, Error, StateView};
 
-/// The storage as production has it, with a small cache.
+/// The production storage, with a small cache.
 pub(crate) fn env() -> Arc<RocksEnv> {
     Arc::new(RocksEnv::new(1 << 20))
 }
 
 /// An engine that can be stopped and crashed.
 pub(crate) struct TestEngine {
-    // Before the folder, so that it is closed before its files go.
+    // Declared before the directory, so that it is closed before its files are deleted.
     engine: Option<Arc<Engine>>,
     pub(crate) dir: TempDir,
     env: Arc<RocksEnv>,
@@ -70,8 +70,7 @@ impl TestEngine {
         self.engine().meta().applied.as_ref().map_or(0, |id| id.index)
     }
 
-    /// Applies what `log` (which begins at index 1) has behind the last entry applied, up to
-    /// `index`.
+    /// Applies the unapplied entries of `log`, which starts at index 1, up to `index`.
     pub(crate) fn apply(&self, log: &[ApplyEntry], index: u64) -> Vec<ApplyResult> {
         self.engine().apply(&log[self.applied_index() as usize..index as usize]).unwrap()
     }
@@ -98,7 +97,7 @@ pub(crate) fn replay(log: &[ApplyEntry], dice: &mut SeededRandom) -> TestEngine 
                 assert_eq!(node.engine().durable_log_id().unwrap(), node.engine().meta().applied);
             }
             2 => node.open().unwrap(),
-            // Each node collects by itself.
+            // Each node collects garbage independently.
             3 => drop(node.engine().collect_step().unwrap()),
             _ => {}
         }
@@ -106,7 +105,7 @@ pub(crate) fn replay(log: &[ApplyEntry], dice: &mut SeededRandom) -> TestEngine 
     node
 }
 
-/// Copies a folder that a store may be working in, as of one moment.
+/// Makes a consistent copy of a directory that a store may be writing to.
 pub(crate) fn copy_dir(from: &Path, to: &Path) {
     for _ in 0..100 {
         let before = listing(from);
@@ -132,7 +131,7 @@ fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Names and sizes, but for the store's own diary.
+/// File names and sizes, except for RocksDB's info log.
 fn listing(dir: &Path) -> Vec<(std::path::PathBuf, u64)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {

@@ -1,5 +1,5 @@
-//! Scenarios as text: one step a line, and what comes of it behind `=>`. Nothing in a step holds a
-//! space.
+//! Test scenarios as text. Each line is a step, with its expected result after `=>`. Arguments
+//! cannot contain spaces.
 //!
 //! ```text
 //! insert C BODY             put C ID BODY         patch C ID BODY        delete C ID

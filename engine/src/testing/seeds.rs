@@ -1,8 +1,8 @@
 //! How many seeds a random test runs. The usual run takes a sample; `deploy/soak tests` sets
 //! `AERODB_TEST_FULL=1` and runs all of them.
 
-/// The sample is every fifth seed: tests choose variants by `seed % 2`, `% 4` and the like, and a
-/// prime step meets them all.
+/// The sample is every fifth seed. Tests choose variants by `seed % 2`, `% 4` and so on, and a
+/// prime step covers them all.
 const SAMPLE_STEP: usize = 5;
 
 /// The seeds of a test that has `all` of them.
@@ -15,8 +15,8 @@ pub(crate) fn cases(all: u32) -> u32 {
     if is_full() { all } else { all.div_ceil(SAMPLE_STEP as u32) }
 }
 
-/// How often something must have happened in a run of which `all` seeds see it that often: half of
-/// the sample's share, since few seeds vary more.
+/// The minimum count to expect of an event that occurs `all` times with all seeds. For the sample
+/// it is half of the proportional share, because few seeds vary more.
 pub(crate) fn at_least(all: usize) -> usize {
     if is_full() { all } else { all / SAMPLE_STEP / 2 }
 }

@@ -1,4 +1,4 @@
-//! Operations of the naive model, as a node hands them to the leader.
+//! Converts operations of the naive model into commands.
 
 use aerodb_model::{
     DocumentAction, DocumentOperation, DocumentPrecondition, ModelOperation, pieces,
@@ -13,9 +13,8 @@ use super::{
     put, set_schema, transact, upsert, when,
 };
 
-/// The command that asks for `op`, in collections whose names begin with `prefix`. Nothing where no
-/// command can be made of it: a change of many documents is found before it is decided, and there
-/// is no such collection.
+/// The command for `op`, in collections whose names start with `prefix`. Returns `None` for a bulk
+/// write to a missing collection, which fails in its search, before there is a command.
 pub(crate) fn command_of(
     leader: &TestLeader,
     op: &ModelOperation,

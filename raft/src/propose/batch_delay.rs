@@ -1,40 +1,40 @@
-//! Whether an entry waits for commands that are about to come.
+//! Decides whether to delay an entry for commands that are about to arrive.
 //!
-//! Clients that were just answered often ask again at once. An entry that goes off before they do
-//! takes only those along that came while the one before it was on its way: from then on two halves
-//! take turns, and each costs every node what the whole would. So an entry waits for most of those
-//! that were answered to be back, as a disk waits for the next request of a reader rather than turn
-//! to another at once (anticipatory scheduling: Iyer and Druschel, 2001). It waits no longer than
-//! an entry takes, to the next tick of tokio's clock: up to two milliseconds more, when nothing
-//! comes meanwhile. Where they do not come back in time, for such clients do not wait for answers,
-//! it is tried now and then only.
+//! Clients often send their next request as soon as they get a response. An entry that is sent
+//! before they do contains only the commands that arrived while the previous entry was in flight.
+//! The clients then split into two groups that use alternate entries, which doubles the number of
+//! entries. So an entry waits until most of those clients are back (anticipatory scheduling: Iyer
+//! and Druschel, 2001). It waits no longer than the latency of an entry, rounded up to tokio's next
+//! timer tick, which adds up to 2 ms if nothing arrives. If clients do not come back in time
+//! because they do not wait for responses, the delay is only tried occasionally.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The part of all commands on their way, answered or new, that an entry waits for, rounded up:
-/// both of two. The last of many take long to come.
+/// The fraction of all expected commands, answered or new, that an entry waits for. It is rounded
+/// up, so of two it waits for both. The last few of many take too long to arrive.
 const PART: f64 = 0.75;
-/// An entry aims to wait no longer, however long entries take.
+/// The maximum delay, regardless of the latency of entries.
 const WAIT_MAX: Duration = Duration::from_millis(3);
-/// How much of what is known of waiting is the newest wait's.
+/// The weight of the latest wait in the moving average.
 const SMOOTHING: f64 = 1.0 / 16.0;
-/// Waits that pay are rarer than this: only one entry in [`TRIAL`] waits.
+/// If a smaller fraction of waits succeeds, only one entry in [`TRIAL`] waits.
 const PAYS_MIN: f64 = 0.5;
 const TRIAL: u32 = 16;
 
 pub(super) struct BatchDelay {
-    /// The part of the waits that were not in vain.
+    /// The fraction of recent waits that reached their target.
     pays: f64,
-    /// Entries that were answered since a wait last taught something.
+    /// The number of entries completed since a wait last updated `pays`.
     passed: u32,
     wait: Option<BatchWait>,
 }
 
 struct BatchWait {
     answered: usize,
-    /// Commands that the entry waits for; known once those are counted that have come meanwhile.
+    /// The number of commands to wait for. It is set once those that arrived in the meantime are
+    /// counted.
     target: Option<usize>,
     until: Instant,
 }
@@ -44,7 +44,8 @@ impl BatchDelay {
         Self { pays: 1.0, passed: 0, wait: None }
     }
 
-    /// Notes that so many commands are answered now, with an entry of a kind that takes `took`.
+    /// Records that `commands` have just got their responses. `took` is the latency of such an
+    /// entry.
     pub(super) fn answered(&mut self, commands: usize, took: Duration) {
         self.passed += 1;
         if self.pays >= PAYS_MIN || self.passed >= TRIAL {
@@ -56,7 +57,7 @@ impl BatchDelay {
         }
     }
 
-    /// Whether the entry under construction, of so many commands, goes off.
+    /// Whether to send the entry under construction, which has `commands` commands.
     pub(super) fn is_entry_ready(&mut self, commands: usize) -> bool {
         let Some(wait) = &mut self.wait else { return true };
         let is_first = wait.target.is_none();
@@ -67,8 +68,8 @@ impl BatchDelay {
             return false;
         }
         self.wait = None;
-        // Such as wait for one command, or for none, have nothing to learn. Waiting longer for more
-        // commands does not pay.
+        // Waiting for one command or none gives no information. A wait that timed out counts as a
+        // failure.
         if !is_first && target > 1 {
             self.pays += (f64::from(u8::from(!is_over)) - self.pays) * SMOOTHING;
             self.passed = 0;
@@ -76,12 +77,12 @@ impl BatchDelay {
         true
     }
 
-    /// Notes that the entry is gone, whatever it waited for.
+    /// Ends the wait, because the entry has been sent.
     pub(super) fn entry_sent(&mut self) {
         self.wait = None;
     }
 
-    /// When the wait is over at the latest, if there is one.
+    /// The deadline of the current wait, if there is one.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.wait.as_ref().map(|wait| wait.until)
     }
@@ -100,7 +101,7 @@ mod tests {
         let mut gather = BatchDelay::new();
         assert!(gather.is_entry_ready(1), "nobody was answered");
         gather.answered(28, TOOK);
-        // 36 came meanwhile: 48 of 64 are waited for.
+        // 36 arrived in the meantime, so the entry waits for 48 of 64.
         assert!(!gather.is_entry_ready(36));
         advance(Duration::from_millis(1)).await;
         assert!(!gather.is_entry_ready(47));
@@ -144,7 +145,7 @@ mod tests {
             }
         }
         assert!((20..=40).contains(&waits), "{waits}");
-        // All come back: before long every entry waits.
+        // If all clients come back, soon every entry waits.
         for _ in 0..320 {
             gather.answered(8, TOOK);
             let _ = gather.is_entry_ready(1) || gather.is_entry_ready(8);

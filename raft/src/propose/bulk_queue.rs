@@ -1,11 +1,11 @@
-//! Bulk commands that the leader holds back: batches of an import, steps of an index's build.
+//! Paces bulk commands on the leader, such as import batches and index build steps.
 //!
 //! Entries are applied in order, so a small write or a linearizable read waits for every bulk
-//! command that is in flight before it. While such requests arrive, few bulk commands are in
-//! flight, and small ones pass those that wait. Otherwise nothing is held.
+//! command in flight before it. While such requests arrive, few bulk commands are in flight, and
+//! small commands overtake the queued ones. Otherwise nothing is held back.
 //!
-//! Bulk commands also pause while the storage is behind with its compactions. Otherwise RocksDB
-//! would end up stopping all writes, for as long as a large compaction takes.
+//! Bulk commands also pause while compaction is behind. Otherwise RocksDB would eventually stall
+//! all writes for the duration of a large compaction.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,24 +18,24 @@ use crate::time::min_latency::MinLatency;
 
 /// A command of several documents with this weight is a bulk command.
 const BULK_WEIGHT_MIN: usize = 64 << 10;
-/// What a document weighs beside its bytes.
+/// The weight of a document in addition to its size.
 const DOCUMENT_WEIGHT: usize = 256;
-/// The weight that may be in flight beside other requests. One command may always be.
+/// The weight that can be in flight while other requests arrive. One command is always allowed.
 const WINDOW_WEIGHT_MIN: usize = 256 << 10;
-/// Where an entry travels long, the window holds a round trip at this rate.
+/// With high latency, the window grows to hold one round trip at this rate.
 const WINDOW_WEIGHT_PER_SECOND: f64 = 32e6;
-/// How long the window holds after another request.
+/// How long the window applies after another request.
 const WINDOW_HOLDS_FOR: Duration = Duration::from_secs(1);
-/// No command is held longer: after two seconds its node would send it again.
+/// The maximum time that a command is held. Its node would resend it after two seconds.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
-/// The work that a bulk command makes, in bytes; 0 for other commands. Transactions and writes by
-/// filter are none: commands that pass them would make them fail more often.
+/// The work of a bulk command in bytes, or 0 for other commands. Transactions and writes by filter
+/// never count as bulk, because commands that overtake them would make them fail more often.
 pub(super) fn bulk_weight(task: &PendingCommand) -> usize {
     let weight = |documents: usize| task.bytes + documents * DOCUMENT_WEIGHT;
     let documents = match &task.command.op {
         Some(Op::Insert(insert) | Op::Upsert(insert)) => insert.documents.len(),
-        // A small step must not pass its forerunner.
+        // Every step counts, so that a small one does not overtake its predecessor.
         Some(Op::BuildIndex(step)) => return 1 + weight(step.documents.len()),
         Some(Op::RestoreStep(step)) => step.documents.len(),
         Some(Op::RestoreDocuments(restore)) => restore.documents.len(),
@@ -45,15 +45,15 @@ pub(super) fn bulk_weight(task: &PendingCommand) -> usize {
     if documents > 1 && weight(documents) >= BULK_WEIGHT_MIN { weight(documents) } else { 0 }
 }
 
-/// Bulk commands in the order of their arrival, and when the next one may go.
+/// Bulk commands in arrival order, and when the next one can be decided.
 #[derive(Default)]
 pub(super) struct BulkQueue {
     held: VecDeque<PendingCommand>,
-    /// Until then the weight in flight is bounded.
+    /// The weight in flight is limited until this time.
     window_until: Option<Instant>,
-    /// Until then compactions have the machine.
+    /// Bulk commands pause for compaction until this time.
     paused_until: Option<Instant>,
-    /// Of entries that wait for no bulk command.
+    /// The minimum latency of entries that wait for no bulk command.
     shortest: MinLatency,
     round_trip_weight: usize,
 }
@@ -72,7 +72,7 @@ impl BulkQueue {
         self.held.pop_front()
     }
 
-    /// When the next command may go, behind bulk commands of the weight `in_flight`.
+    /// When the next command is due, given bulk commands of weight `in_flight`.
     pub(super) fn due(&self, in_flight: usize) -> Option<Instant> {
         let next = self.held.front()?;
         let window = self.round_trip_weight.max(WINDOW_WEIGHT_MIN);
@@ -86,20 +86,20 @@ impl BulkQueue {
         self.window_until = Some(now + WINDOW_HOLDS_FOR);
     }
 
-    /// Forgets how long entries have taken: in another term others follow.
+    /// Resets the latency measurements, because a new term has different followers.
     pub(super) fn forget_round_trips(&mut self) {
         (self.shortest, self.round_trip_weight) = (MinLatency::default(), 0);
     }
 
-    /// Notes that an entry is applied that went at `began`, with no bulk command in or before it.
+    /// Records that an entry sent at `began` is applied, with no bulk command in or before it.
     pub(super) fn small_entry_done(&mut self, began: Instant) {
         let now = Instant::now();
         let round_trip = self.shortest.note(now, now.duration_since(began).as_secs_f64());
         self.round_trip_weight = (round_trip * WINDOW_WEIGHT_PER_SECOND) as usize;
     }
 
-    /// Notes that an entry with bulk commands is applied. For each table of the storage's `backlog`
-    /// the next one waits half as long as this one took.
+    /// Records that an entry with bulk commands is applied. For each SST file in the compaction
+    /// `backlog`, the next one waits half as long as this one took.
     pub(super) fn bulk_entry_done(&mut self, began: Instant, backlog: u32) {
         if backlog > 0 {
             let now = Instant::now();

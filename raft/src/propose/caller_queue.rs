@@ -139,7 +139,7 @@ impl CallerQueue {
         !self.accounts.is_empty()
     }
 
-    /// Has `task` take the place of an earlier attempt that is held, or else gives it back.
+    /// Replaces a held earlier attempt with `task`. Returns `task` if there is none.
     pub(super) fn replace_attempt(&mut self, task: PendingCommand) -> Option<PendingCommand> {
         let id = |task: &PendingCommand| (task.attempt_id.session, task.attempt_id.number);
         if task.attempt_id.attempt > 1
@@ -151,7 +151,7 @@ impl CallerQueue {
         Some(task)
     }
 
-    /// Holds a new command of `caller`, or gives it back with the grant to decide it with now.
+    /// Holds a new command of `caller`, or returns it with a grant for deciding it now.
     pub(super) fn admit(
         &mut self,
         task: PendingCommand,
@@ -235,7 +235,7 @@ impl CallerQueue {
     /// Charges the time from `began` until now, during which other writes have waited.
     pub(super) fn charge_exclusive(&mut self, began: Instant) {
         self.worker.charge_exclusive(began);
-        // The waiting writers could not show that they are still there.
+        // Extend the contention, because blocked writers had no chance to renew it.
         if self.is_contended(began) {
             self.contended_until = Some(Instant::now() + CONTENTION_HOLDS_FOR);
         }
@@ -455,7 +455,7 @@ impl CallerQueue {
         self.open_account(caller).turn = self.turns;
     }
 
-    /// Gives up all held commands, oldest first, and cancels the run.
+    /// Removes all held commands, oldest first, and cancels the run.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = PendingCommand> + use<> {
         std::mem::take(self).held.into_iter().map(|(held, _)| held.task)
     }

@@ -1,5 +1,5 @@
-//! One epoch: decide, hand over, answer. It ends with the first entry that is refused or void (rule
-//! 3).
+//! An epoch decides commands, submits entries to Raft and sends responses. It ends with the first
+//! entry that is rejected or void (rule 3).
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -33,15 +33,16 @@ use crate::types::{CommittedLeaderId, EntryResult, Proposal, TypeConfig};
 pub(super) enum EpochEnd {
     /// The term is over, or may be.
     TermOver,
-    /// Leadership is being handed over: nothing more in this term.
+    /// Leadership is being transferred, so nothing more is proposed in this term.
     Barred,
-    /// openraft refused for lack of a lease: the term may go on once a ReadIndex says so.
+    /// openraft rejected an entry because the lease expired. The term can continue once a ReadIndex
+    /// succeeds.
     LeaseExpired,
 }
 
 type CommitReceiver = oneshot::Receiver<ClientWriteResult<TypeConfig>>;
 
-/// An entry that was handed to the log.
+/// An entry that was submitted to Raft.
 struct InFlightEntry {
     seq: u64,
     began: Instant,
@@ -82,18 +83,18 @@ pub(super) struct Epoch<'a> {
     /// The weight of the bulk commands among them.
     building_bulk: usize,
     in_flight: VecDeque<InFlightEntry>,
-    /// Numbers that are acknowledged, and the entry with whose application that is certain. Until
-    /// then an acknowledgement may be lost with its entry, and only the [`SeenAttempts`] keep a
-    /// late first attempt from being decided again.
+    /// Acknowledged numbers, each with the entry that makes the acknowledgement durable. Until that
+    /// is applied, the acknowledgement can be lost with its entry, and only the [`SeenAttempts`]
+    /// keep a late first attempt from being decided again.
     acknowledged: VecDeque<(u64, u64, NumberRange)>,
-    /// Answers that write nothing, and the entry that each rests on (rule 4).
+    /// Responses that write nothing, each with the entry that it depends on (rule 4).
     answers: VecDeque<(u64, PendingCommand, Outcome)>,
     /// Commands that had no effect in this epoch, in order.
     again: Vec<PendingCommand>,
     applied_seq: u64,
     gather: BatchDelay,
     draining: Option<oneshot::Sender<()>>,
-    /// True from a drain to its end: nothing is taken.
+    /// True during a drain, when no commands are accepted.
     paused: bool,
     end: Option<EpochEnd>,
 }
@@ -148,7 +149,7 @@ impl<'a> Epoch<'a> {
             if self.in_flight.is_empty()
                 && let Some(drained) = self.draining.take()
             {
-                // A promotion that gave up meanwhile says so by `Resume`.
+                // A promotion that has been abandoned in the meantime sends `Resume`.
                 let _ = drained.send(());
             }
             let (takes, bulk) = (self.takes(), self.bulk_in_flight());
@@ -164,8 +165,7 @@ impl<'a> Epoch<'a> {
                     self.take_turn().await?;
                 }
                 changed = leadership.changed() => if changed.is_err() {
-                    // Replication has ended here: it says nothing any more, also of what was handed
-                    // over.
+                    // Raft has stopped, so there will be no results for the entries in flight.
                     self.give_up();
                     return Ok(EpochEnd::TermOver);
                 },
@@ -197,7 +197,7 @@ impl<'a> Epoch<'a> {
         self.building_bulk + self.in_flight.iter().map(|entry| entry.bulk).sum::<usize>()
     }
 
-    /// Takes nothing more, and says so once all that was taken is applied.
+    /// Stops accepting commands, and signals `drained` once all accepted ones are applied.
     async fn drain(&mut self, drained: oneshot::Sender<()>) {
         if self.end.is_none() {
             self.hand_over().await;
@@ -205,8 +205,8 @@ impl<'a> Epoch<'a> {
         (self.paused, self.draining) = (true, Some(drained));
     }
 
-    /// Decides what waits, as long as the log has room, and hands it over, unless more is about to
-    /// come.
+    /// Decides waiting commands while the pipeline has capacity, and submits the entry unless more
+    /// commands are about to arrive.
     async fn fill(&mut self, tasks: &mut IntakeQueue) -> Result<(), Error> {
         while self.takes() {
             if self.callers.is_overdue() {
@@ -329,8 +329,8 @@ impl<'a> Epoch<'a> {
         );
     }
 
-    /// Decides or holds one command; gives it back when the entry under construction must be handed
-    /// over first.
+    /// Decides or holds one command. Returns it if the entry under construction must be submitted
+    /// first.
     fn decide(&mut self, task: PendingCommand) -> Result<Option<PendingCommand>, Error> {
         let place = task.attempt_id;
         if task.term != self.decider.term() {
@@ -403,7 +403,7 @@ impl<'a> Epoch<'a> {
         Ok(verdict)
     }
 
-    /// Acts on `verdict`. Gives the command back if the entry under construction is full.
+    /// Acts on `verdict`. Returns the command if the entry under construction is full.
     fn conclude(
         &mut self,
         task: PendingCommand,
@@ -449,7 +449,7 @@ impl<'a> Epoch<'a> {
         }
     }
 
-    /// Hands the entry under construction to the log, bound to this term.
+    /// Submits the entry under construction to Raft, bound to this term.
     async fn hand_over(&mut self) {
         let Some((seq, batch)) = self.decider.close() else { return };
         self.gather.entry_sent();
@@ -476,7 +476,7 @@ impl<'a> Epoch<'a> {
         self.parts.metrics.entries_in_flight.set(self.in_flight.len() as i64);
     }
 
-    /// Takes the result of the oldest entry in flight.
+    /// Handles the result of the oldest entry in flight.
     fn handed(&mut self, result: Option<ClientWriteResult<TypeConfig>>, held: &mut BulkQueue) {
         let in_flight = self.in_flight.len();
         let Some(entry) = self.in_flight.pop_front() else { return };
@@ -501,7 +501,8 @@ impl<'a> Epoch<'a> {
                     task.reply.send(ProposeResult::Outcome(outcome, Some(stages)));
                 }
             }
-            // Void: nothing happened, on any node. It is decided again, unseen by clients.
+            // The entry was void on every node. Its commands are decided again, transparently to
+            // clients.
             Some(Ok(_)) => {
                 if self.end.is_none() {
                     tracing::error!(
@@ -512,7 +513,7 @@ impl<'a> Epoch<'a> {
                 }
                 self.take_again(entry.tasks);
             }
-            // Refused: it was never appended.
+            // Raft rejected the entry without appending it.
             Some(Err(ClientWriteError::ForwardToLeader(refusal))) => {
                 self.end.get_or_insert(match refusal.reason {
                     ForwardReason::LeaseExpired => EpochEnd::LeaseExpired,
@@ -521,7 +522,7 @@ impl<'a> Epoch<'a> {
                 });
                 self.take_again(entry.tasks);
             }
-            // Whether it is applied is decided elsewhere: the sender finds out by asking again.
+            // The entry may still be committed. The sender finds out by resending the command.
             Some(Err(_)) | None => {
                 self.end = Some(EpochEnd::TermOver);
                 for (task, _) in entry.tasks {
@@ -531,7 +532,7 @@ impl<'a> Epoch<'a> {
         }
     }
 
-    /// Tells the bulk commands that wait how an entry has fared, and whether reads wait too.
+    /// Reports an entry's latency to the bulk queue, and whether reads are waiting.
     fn pace_bulk(&self, entry: &InFlightEntry, held: &mut BulkQueue) {
         if entry.is_unhindered {
             held.small_entry_done(entry.began);
@@ -550,8 +551,8 @@ impl<'a> Epoch<'a> {
         self.again.extend(tasks.into_iter().map(|(task, _)| task));
     }
 
-    /// Gives the answers that write nothing, once what they rest on is applied and a ReadIndex of
-    /// this term that begins now has succeeded (rule 4).
+    /// Sends the responses that write nothing, once their entries are applied and a ReadIndex that
+    /// starts now has succeeded in this term (rule 4).
     fn answer_reads(&mut self) {
         let applied = self.applied_seq;
         let ready = self.answers.iter().take_while(|(after, _, _)| *after <= applied).count();
@@ -574,7 +575,7 @@ impl<'a> Epoch<'a> {
         });
     }
 
-    /// At the end of an epoch: what has no answer yet is decided again.
+    /// At the end of an epoch, requeues all commands that have no response yet.
     fn take_back(&mut self) {
         let building = std::mem::take(&mut self.building);
         self.take_again(building);
@@ -586,7 +587,8 @@ impl<'a> Epoch<'a> {
         }
     }
 
-    /// At the end of the term: what was handed over has an unknown fate, the rest was never taken.
+    /// At the end of the term, reports the outcome of submitted commands as unknown. The others
+    /// were never accepted.
     fn give_up(&mut self) {
         for entry in self.in_flight.drain(..) {
             for (task, _) in entry.tasks {
@@ -602,7 +604,7 @@ fn is_large(grant: &WorkGrant) -> bool {
     matches!(grant, WorkGrant::Detached(run) if run.is_large())
 }
 
-/// The result of the oldest entry in flight; never, when there is none.
+/// The result of the oldest entry in flight. Never resolves if there is none.
 async fn front(in_flight: &mut VecDeque<InFlightEntry>) -> Option<ClientWriteResult<TypeConfig>> {
     match in_flight.front_mut() {
         Some(entry) => (&mut entry.result).await.ok(),

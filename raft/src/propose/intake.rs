@@ -1,10 +1,10 @@
-//! The queue of commands that wait for the leader's decision: bounded in number, in bytes, and in
-//! the time that it has waited.
+//! The queue of commands that wait for the leader's decision, bounded by count, size and queueing
+//! delay.
 //!
-//! A queue that is long for a moment absorbs a burst. A queue that stays long only adds latency,
-//! and a command that is refused early can be retried elsewhere or later. So commands are refused
-//! once for a whole [`INTERVAL`] every one of them had waited for [`TARGET`] or longer: the rule of
-//! CoDel (RFC 8289), without its slow start, because refused clients get an explicit error.
+//! A briefly long queue absorbs a burst. A standing queue only adds latency, whereas a command that
+//! is rejected early can be retried elsewhere or later. So commands are rejected once all of them
+//! have waited at least [`TARGET`] for a whole [`INTERVAL`]. This is the rule of CoDel (RFC 8289),
+//! without its slow start, because rejected clients get an explicit error.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,12 +17,12 @@ use super::bulk_queue::{BulkQueue, bulk_weight};
 use super::{PendingCommand, ProposeResult, at};
 use crate::metrics::Metrics;
 
-/// How long a command may wait while the queue stands.
+/// The acceptable queueing delay.
 const TARGET: Duration = Duration::from_millis(100);
-/// How long that may go on before anything is turned away.
+/// How long the delay can exceed the target before commands are rejected.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// The way in. Cheap to clone.
+/// The sending end of the intake. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct IntakeSender {
     tasks: mpsc::Sender<PendingCommand>,
@@ -31,7 +31,7 @@ pub(super) struct IntakeSender {
     metrics: Arc<Metrics>,
 }
 
-/// The other end.
+/// The receiving end of the intake.
 pub(super) struct IntakeQueue {
     tasks: mpsc::Receiver<PendingCommand>,
     /// Bulk commands that were admitted, and wait for their turn.
@@ -57,7 +57,7 @@ pub(super) fn intake(
 }
 
 impl IntakeSender {
-    /// Takes `task` in, or answers it at once when there is no room.
+    /// Queues `task`, or rejects it immediately if the intake is full.
     pub(super) fn submit(&self, task: PendingCommand) {
         let (bytes, before) = (task.bytes, self.bytes.fetch_add(task.bytes, Ordering::Relaxed));
         let refused = match before + bytes > self.bytes_max {
@@ -86,8 +86,8 @@ impl IntakeSender {
 }
 
 impl IntakeQueue {
-    /// The next task to decide, while bulk commands of the weight `in_flight` are on their way;
-    /// `None` once all senders are gone.
+    /// The next task to decide, given bulk commands of weight `in_flight`. Returns `None` once all
+    /// senders are dropped.
     pub(super) async fn recv(&mut self, in_flight: usize) -> Option<PendingCommand> {
         loop {
             if let Some(task) = self.due_bulk(in_flight) {
@@ -103,8 +103,8 @@ impl IntakeQueue {
         }
     }
 
-    /// Forgets how long tasks have waited: nothing was decided meanwhile, so it says nothing about
-    /// how much there is to do.
+    /// Resets the delay measurement after a period in which nothing was decided, because such a
+    /// delay does not indicate load.
     pub(super) fn reset_queue_age(&mut self) {
         self.standing_since = None;
     }
@@ -148,7 +148,7 @@ impl IntakeQueue {
         self.metrics.intake_depth.set((self.tasks.len() + self.bulk.len()) as i64);
     }
 
-    /// Gives the task back if it is to be decided now; otherwise it is held or answered.
+    /// Returns the task if it is to be decided now. Otherwise it is held or rejected.
     fn admit(&mut self, task: PendingCommand) -> Option<PendingCommand> {
         let now = Instant::now();
         let is_of_client = task.attempt_id.session != 0;
@@ -169,7 +169,8 @@ impl IntakeQueue {
         Some(PendingCommand { taken: now, ..task })
     }
 
-    /// Notes how long a command has waited, and says whether all have waited long for an interval.
+    /// Records a command's delay, and returns whether all delays have exceeded the target for an
+    /// interval.
     fn is_standing(&mut self, arrived: Instant, now: Instant) -> bool {
         if now.duration_since(arrived) < TARGET {
             self.standing_since = None;
@@ -218,7 +219,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn intake_admits_a_burst_and_refuses_a_standing_queue() {
         let (entrance, mut intake) = intake(1_000, 1_000, metrics());
-        // A burst that is worked off within the interval, though its last waits for long.
+        // A burst that drains within the interval, although its last command waits long.
         let burst: Vec<_> = (0..4).map(|number| task(number, 1)).collect();
         let answers: Vec<_> = burst
             .into_iter()
@@ -232,7 +233,7 @@ mod tests {
             assert!(intake.try_recv(0).is_some());
         }
         assert!(intake.try_recv(0).is_none());
-        // Each waits longer than the target, one after the other, without end.
+        // Every command waits longer than the target.
         let mut waiting = Vec::new();
         for number in 10..30 {
             let (task, answer) = task(number, 1);
@@ -247,7 +248,7 @@ mod tests {
         assert_eq!(decided, 5);
         advance(TARGET).await;
         assert!(intake.try_recv(0).is_none(), "the rest is turned away at once");
-        // Those that were decided are dropped here without an answer.
+        // The admitted commands are dropped here without a response.
         let answers: Vec<_> =
             waiting.iter_mut().filter_map(|answer| answer.try_recv().ok()).collect();
         assert_eq!(answers, [vec![ProposeResult::Unknown; 5], vec![TURNED_AWAY; 15]].concat());
@@ -294,7 +295,7 @@ mod tests {
         assert_eq!(taken(&mut intake), [0, 1, 3, 5]);
         assert_eq!(intake.bytes.load(Ordering::Relaxed), 2 * BATCH, "held commands take room");
         assert_eq!(taken(&mut intake), [2]);
-        // A node that no longer leads answers those that it holds.
+        // A node that no longer leads responds to the commands that it holds.
         assert_eq!(intake.recv_any().await.map(|task| task.attempt_id.number), Some(4));
         assert_eq!(intake.bytes.load(Ordering::Relaxed), 0);
     }

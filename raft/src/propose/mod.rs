@@ -1,5 +1,5 @@
-//! The leader's side of a write: one task decides, one command after the other, and hands entries
-//! to the log in order.
+//! The leader's side of a write: one task decides commands serially, and submits entries to Raft in
+//! order.
 //!
 //! ```text
 //! waiting ──first entry of my term applied──▶ epoch ──refused or void──▶ standstill ──confirmed──▶ epoch
@@ -7,8 +7,8 @@
 //!    └──────────────────────────────────────────┴────────────────────────────────────┘
 //! ```
 //!
-//! Commands that come while entries are in flight gather and travel together in the next one
-//! (natural batching), and with them those of clients that were answered a moment before.
+//! Commands that arrive while entries are in flight are batched into the next entry, together with
+//! those of clients that have just received a response.
 
 mod batch_delay;
 mod bulk_queue;
@@ -42,7 +42,7 @@ use pipeline_depth::PipelineDepth;
 pub(crate) use task::{AttemptId, PendingCommand, ProposeResult, ReplySender};
 pub use task::{CommandObserver, LeaderStages};
 
-/// Parts of the proposer.
+/// The dependencies and settings of the proposer.
 pub(crate) struct ProposerContext {
     pub(crate) node_id: u64,
     pub(crate) raft: Raft,
@@ -72,13 +72,13 @@ pub(crate) struct Proposer {
 
 /// Requests of a promotion to the proposer.
 pub(crate) enum ProposerControl {
-    /// Take no more commands; say when everything handed over is applied, or drop the sender when
-    /// not leading.
+    /// Stop accepting commands, and signal once all submitted entries are applied. The sender is
+    /// dropped if this node does not lead.
     Drain(oneshot::Sender<()>),
-    /// The promotion did not come about: go on.
+    /// The promotion did not happen, so resume.
     Resume,
-    /// Leadership is being handed over: propose nothing more in this term (openraft does not take a
-    /// transfer back).
+    /// Leadership is being transferred. Propose nothing more in this term, because openraft cannot
+    /// cancel a transfer.
     Bar,
 }
 
@@ -93,7 +93,7 @@ impl Proposer {
         Self { entrance, control }
     }
 
-    /// Hands over a command; answers at once when there is no room.
+    /// Submits a command. It is rejected immediately if the intake is full.
     pub(crate) fn submit(&self, task: PendingCommand) {
         self.entrance.submit(task);
     }
@@ -103,14 +103,14 @@ impl Proposer {
         self.entrance.closed().await;
     }
 
-    /// Stops deciding and waits until everything handed over is applied; false when this node does
-    /// not lead.
+    /// Stops deciding and waits until all submitted entries are applied. Returns false if this node
+    /// does not lead.
     pub(crate) async fn drain(&self) -> bool {
         let (tx, rx) = oneshot::channel();
         self.control.send(ProposerControl::Drain(tx)).await.is_ok() && rx.await.is_ok()
     }
 
-    /// Goes on after [`Proposer::drain`].
+    /// Resumes after [`Proposer::drain`].
     pub(crate) async fn resume(&self) {
         drop(self.control.send(ProposerControl::Resume).await);
     }
@@ -143,8 +143,8 @@ impl ProposerLoop {
         }
     }
 
-    /// Waits until this node leads and the first entry of its term is applied; turns commands away
-    /// meanwhile.
+    /// Waits until this node leads and the first entry of its term is applied. Rejects commands
+    /// while it does not lead.
     async fn wait_to_lead(&mut self) -> Option<u64> {
         loop {
             // An error means that Raft has stopped, and that the last known leader is out of date.
@@ -160,8 +160,7 @@ impl ProposerLoop {
                 changed = self.parts.leadership.changed() => changed.ok()?,
                 // On a follower, this would wake a worker thread for every entry.
                 changed = self.parts.applied.changed(), if leads => changed.ok()?,
-                // A node that has just been elected takes commands as soon as its first entry is
-                // applied.
+                // A newly elected leader keeps commands queued until its first entry is applied.
                 task = self.tasks.recv_any(), if !leads => task?.reply.send(ProposeResult::NotTaken { overloaded: false }),
                 // Dropping the sender says that this node does not lead.
                 control = self.controls.recv() => drop(control?),
@@ -172,7 +171,7 @@ impl ProposerLoop {
     async fn lead(&mut self, term: u64) -> Result<(), aerodb_engine::Error> {
         let mut waiting = VecDeque::new();
         let mut seen = HashMap::new();
-        // How long entries took in an earlier term says little: others follow now.
+        // Latencies from an earlier term do not apply, because the followers are different.
         self.depth =
             PipelineDepth::new(self.parts.entries_in_flight_min, self.parts.entries_in_flight_max);
         self.tasks.bulk.forget_round_trips();
@@ -206,8 +205,8 @@ impl ProposerLoop {
         Ok(())
     }
 
-    /// After a standstill: waits for a ReadIndex of this term, by heartbeats, since a lease that
-    /// has run out would end the next epoch at once; false when the term is over.
+    /// After a standstill, waits for a ReadIndex of this term. It uses heartbeats, because an
+    /// expired lease would end the next epoch immediately. Returns false if the term is over.
     async fn confirmed(&mut self, term: u64) -> bool {
         loop {
             let leadership = *self.parts.leadership.borrow_and_update();
@@ -218,8 +217,7 @@ impl ProposerLoop {
                 changed = self.parts.leadership.changed() => if changed.is_err() { return false },
                 point = self.parts.reads.confirm_by_heartbeats() => match point {
                     Ok(ReadPoint { term: confirmed, .. }) if confirmed == term => return true,
-                    // Not now: the heartbeats of the next moments decide whether this node still
-                    // leads.
+                    // Retry: the next heartbeats show whether this node still leads.
                     _ => tokio::time::sleep(std::time::Duration::from_millis(20)).await,
                 },
             }
@@ -227,7 +225,7 @@ impl ProposerLoop {
     }
 }
 
-/// At this moment; never, when there is none.
+/// Sleeps until `moment`, or forever if there is none.
 async fn at(moment: Option<Instant>) {
     match moment {
         Some(moment) => tokio::time::sleep_until(moment).await,

@@ -1,13 +1,12 @@
-//! How many entries the leader has in flight: as many as are on their way, and none that would only
-//! wait for others.
+//! Adapts the number of entries that the leader has in flight, so that they overlap in transit but
+//! do not queue behind each other.
 //!
-//! An entry costs every node some hundred microseconds, however many commands it carries. Where
-//! processors or disks are what is short, a further entry in flight makes nothing quicker, and
-//! takes commands from the next one, which then carries more of them for the same cost. Where the
-//! time goes with travel (disks and networks that are slow, and not busy), entries that are on
-//! their way together make commands wait less. The two are told apart as in TCP Vegas (Brakmo and
-//! Peterson, 1995): of a time that is `n` times the shortest one all but an `n`th is waiting, and
-//! so are as many of the entries.
+//! An entry costs every node a few hundred microseconds, regardless of its number of commands. If
+//! CPU or disk is the bottleneck, another entry in flight speeds up nothing and only makes batches
+//! smaller. If latency dominates (slow but idle disks and networks), overlapping entries reduce the
+//! wait. The two cases are distinguished as in TCP Vegas (Brakmo and Peterson, 1995): if the
+//! latency is `n` times the minimum, then `1 - 1/n` of it is queueing, and the same fraction of the
+//! entries is queued.
 
 use std::time::Duration;
 
@@ -15,31 +14,31 @@ use tokio::time::Instant;
 
 use crate::time::min_latency::MinLatency;
 
-/// Entries that may wait rather than travel.
+/// The depth shrinks if more entries than this are queued.
 const WAITING_MAX: f64 = 1.0;
-/// When fewer wait, there is room for another.
+/// The depth grows if fewer entries than this are queued.
 const WAITING_MIN: f64 = 0.5;
-/// By how much an entry that comes back changes what is allowed.
+/// The change of the depth for each completed entry.
 const STEP: f64 = 1.0 / 16.0;
-/// How much of what entries are like is the newest one's.
+/// The weight of the latest entry in the moving averages.
 const SMOOTHING: f64 = 1.0 / 16.0;
-/// Entries of this size are worth what an entry costs, and are decided, written and applied side by
-/// side.
+/// Entries of this size amortize their fixed cost, and benefit from being decided, written and
+/// applied in parallel.
 const LARGE_BYTES: f64 = 65_536.0;
 
 pub(super) struct PipelineDepth {
     min: f64,
     max: f64,
     allowed: f64,
-    /// Seconds from the hand-over to the result; 0 at first.
+    /// The average latency from submission to result, in seconds. Initially 0.
     took: f64,
-    /// Bytes of an entry.
+    /// The average size of an entry.
     bytes: f64,
     shortest: MinLatency,
 }
 
 impl PipelineDepth {
-    /// From `min` entries to `max`.
+    /// A depth that varies between `min` and `max` entries.
     pub(super) fn new(min: usize, max: usize) -> Self {
         let max = max.max(1) as f64;
         let min = (min as f64).clamp(1.0, max);
@@ -52,18 +51,17 @@ impl PipelineDepth {
         allowed as usize
     }
 
-    /// How long an entry takes, where entries go one after the other.
+    /// The latency of an entry, if the depth is one.
     pub(super) fn single_entry_latency(&self) -> Option<Duration> {
         (self.allowed() == 1).then(|| Duration::from_secs_f64(self.took))
     }
 
-    /// Notes that an entry of `bytes` is handed over.
+    /// Records that an entry of `bytes` was submitted.
     pub(super) fn handed_over(&mut self, bytes: usize) {
         self.bytes += (bytes as f64 - self.bytes) * SMOOTHING;
     }
 
-    /// Notes that an entry that was handed over at `began` is through; `in_flight` entries were,
-    /// with it.
+    /// Records that an entry submitted at `began` has completed. `in_flight` includes that entry.
     pub(super) fn done(&mut self, began: Instant, in_flight: usize) {
         let now = Instant::now();
         let took = now.duration_since(began).as_secs_f64();
@@ -74,7 +72,7 @@ impl PipelineDepth {
         if waiting > WAITING_MAX {
             self.allowed = (self.allowed - STEP).max(self.min);
         } else if waiting < WAITING_MIN && in_flight >= self.allowed as usize {
-            // Fewer than are allowed say nothing of how many could be.
+            // Grow only if the current depth is fully used.
             self.allowed = (self.allowed + STEP).min(self.max);
         }
     }
@@ -86,8 +84,8 @@ mod tests {
 
     use super::*;
 
-    /// Keeps as many entries in flight as are allowed, each of which takes as long as `took` says
-    /// for so many; gives how many there are in the end, in the mean.
+    /// Keeps the pipeline full, with the latency that `took` returns for each depth. Returns the
+    /// mean depth at the end.
     async fn settle(depth: &mut PipelineDepth, took: impl Fn(usize) -> Duration) -> f64 {
         let mut sum = 0;
         for round in 0..2_000 {
@@ -102,11 +100,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn pipeline_depth_grows_with_travel_and_shrinks_with_queueing() {
-        // The disk is slow, and the time is the same however many are on their way.
+        // A slow disk, whose latency does not depend on the depth.
         let mut depth = PipelineDepth::new(1, 4);
         assert_eq!(settle(&mut depth, |_| Duration::from_millis(5)).await, 4.0);
-        // One after the other, behind others that take their time, too: what it takes alone has
-        // been seen.
+        // Entries are processed serially, and the latency of a single one has been measured.
         let mut depth = PipelineDepth::new(1, 4);
         let began = Instant::now();
         advance(Duration::from_micros(500)).await;
@@ -115,7 +112,7 @@ mod tests {
             settle(&mut depth, |in_flight| Duration::from_millis(1 + in_flight as u64)).await,
             1.0
         );
-        // Two are no slower than one, and more wait for each other.
+        // Two entries are as fast as one, but more queue behind each other.
         let mut depth = PipelineDepth::new(1, 4);
         let settled = settle(&mut depth, |in_flight| {
             Duration::from_millis(1).max(Duration::from_micros(500 * in_flight as u64))

@@ -1,10 +1,9 @@
-//! What a leader refuses is logged with the id of the request behind it, which another node may
-//! have received.
+//! Logs the leader's refusals with the ID of their request, which another node may have received.
 
 use aerodb_proto::outcome::Result as CommandResult;
 use aerodb_proto::{Command, Outcome};
 
-/// Its own, so that it can be logged without all else of its level.
+/// A separate log target, so that it can be enabled without all other debug logs.
 const TARGET: &str = "aerodb_raft::refusals";
 
 /// Logs `outcome` if it is a refusal.

@@ -1,4 +1,4 @@
-//! A command that waits for a decision, with the channel for its answer.
+//! A command that waits for a decision, with the channel for its response.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use proto::{Command, ForwardedAnswer, NumberRange, Outcome, forwarded_answer};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-/// A command's place in its session, and which attempt this is.
+/// A command's session, sequence number and attempt number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AttemptId {
     /// 0 for commands of the nodes themselves, which are not numbered.
@@ -21,22 +21,23 @@ pub(crate) struct AttemptId {
 /// A command to decide.
 pub(crate) struct PendingCommand {
     pub(crate) attempt_id: AttemptId,
-    /// The term in which it may be decided, and in no other.
+    /// The only term in which it can be decided.
     pub(crate) term: u64,
     pub(crate) command: Arc<Command>,
-    /// The command's size as it travels.
+    /// The command's encoded size.
     pub(crate) bytes: usize,
-    /// When it came here.
+    /// When it arrived at the leader.
     pub(crate) arrived: Instant,
     /// When it left the queue.
     pub(crate) taken: Instant,
-    /// Numbers of the session whose answers have arrived.
+    /// The session's sequence numbers whose responses have arrived.
     pub(crate) acknowledged: Vec<NumberRange>,
     pub(crate) reply: ReplySender,
 }
 
 impl PendingCommand {
-    /// How long it took, as its entry went to the log at `proposed` and it is answered at `now`.
+    /// Its stage timings, if its entry was submitted at `proposed` and the response is sent at
+    /// `now`.
     pub(super) fn stages(&self, proposed: Instant, now: Instant) -> Box<LeaderStages> {
         Box::new(LeaderStages {
             leader: 0,
@@ -50,41 +51,40 @@ impl PendingCommand {
 /// How long a command took at the leader. Each stage begins where the one before it ends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaderStages {
-    /// The leader. The node that took the request knows whom it has asked.
+    /// The leader's ID, which the node that received the request fills in.
     pub leader: u64,
     /// Waiting to be decided.
     pub queue: Duration,
-    /// Deciding it, and gathering the entry that it shares with others.
+    /// Deciding it, and waiting for the other commands of its entry.
     pub decide: Duration,
-    /// From the log to the answer: a majority has the entry, and the leader has applied it. Without
-    /// an effect, a majority has confirmed the leader.
+    /// From submission to response, when a majority has the entry and the leader has applied it.
+    /// For a command without effects, until a majority has confirmed the leader.
     pub commit: Duration,
 }
 
-/// Is told, with the `traceparent` of the request, how long a command of another node took here. It
-/// is called between two decisions, and must return at once.
+/// Receives the `traceparent` and the stage timings of a command from another node. It is called
+/// between two decisions, and must return immediately.
 pub type CommandObserver = Arc<dyn Fn(&str, LeaderStages) + Send + Sync>;
 
 /// Outcome of a task.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ProposeResult {
-    /// It is decided, and the answer may be given. A leader of an older version does not tell how
-    /// long it took.
+    /// It is decided, and the response can be sent. An older leader reports no timings.
     Outcome(Outcome, Option<Box<LeaderStages>>),
-    /// This attempt was not handed to the log: it may be sent elsewhere.
+    /// This attempt was not submitted to the log, so it can be sent elsewhere.
     NotTaken {
-        /// There is no room; wait before sending again.
+        /// The leader is at capacity, so wait before resending.
         overloaded: bool,
     },
     /// The session has ended.
     SessionGone,
-    /// It was handed to the log and its fate is not known.
+    /// It was submitted to the log, and its outcome is unknown.
     Unknown,
-    /// The number was acknowledged, or a later attempt has come: no caller waits.
+    /// The number was acknowledged or a later attempt has arrived, so no caller is waiting.
     Stale,
 }
 
-/// The way back. Dropped without an answer it says that the fate is unknown.
+/// Sends a command's response. If dropped without one, it reports the outcome as unknown.
 pub(crate) struct ReplySender(Option<ReplyRoute>);
 
 enum ReplyRoute {
@@ -103,13 +103,13 @@ struct TracedReply {
 }
 
 impl ReplySender {
-    /// A way back within this node.
+    /// A reply to a caller on this node.
     pub(crate) fn here() -> (Self, oneshot::Receiver<ProposeResult>) {
         let (tx, rx) = oneshot::channel();
         (Self(Some(ReplyRoute::Here(tx))), rx)
     }
 
-    /// A way back over the stream that the command came on.
+    /// A reply over the stream that the command arrived on.
     pub(crate) fn stream(
         place: AttemptId,
         answers: mpsc::UnboundedSender<ForwardedAnswer>,
@@ -133,7 +133,7 @@ impl ReplySender {
         self
     }
 
-    /// Sends the answer. The caller may be gone, which is no error.
+    /// Sends the response. It is not an error if the caller is gone.
     pub(crate) fn send(mut self, answer: ProposeResult) {
         self.give(answer);
     }
@@ -200,9 +200,9 @@ fn stages_from_wire(stages: proto::LeaderStages) -> LeaderStages {
     }
 }
 
-/// Leaves out the body of a document that the answer carries already: an upsert may name one a
-/// thousand times. The node that took the request puts it back, and a released one reads it from
-/// its state.
+/// Omits the body of a document that the response already contains, because an upsert can name one
+/// a thousand times. The node that received the request copies it back, or on an older version
+/// reads it from its state.
 fn leave_out_repeats(outcome: &mut Outcome) {
     let mut carried = HashSet::new();
     for (collection, document) in outcome.documents_mut() {
@@ -214,7 +214,8 @@ fn leave_out_repeats(outcome: &mut Outcome) {
 }
 
 impl ProposeResult {
-    /// The answer that came over a stream; one of a newer version tells nothing.
+    /// Converts a response from a stream. An unknown kind from a newer version counts as an unknown
+    /// outcome.
     pub(crate) fn from_wire(answer: ForwardedAnswer) -> Self {
         use forwarded_answer::Result as Wire;
         match answer.result {
@@ -256,7 +257,7 @@ mod tests {
             assert_eq!(seen.lock().len(), told);
         }
         assert_eq!(*seen.lock(), [("00-1".to_owned(), stages)]);
-        // An older leader does not tell.
+        // An older leader sends no timings.
         let (answers, mut given) = mpsc::unbounded_channel();
         ReplySender::stream(PLACE, answers).send(answer);
         let older = ForwardedAnswer { stages: None, ..given.try_recv().unwrap() };

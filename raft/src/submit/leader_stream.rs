@@ -1,4 +1,4 @@
-//! The stream of commands to a leader on another node, and of their answers back.
+//! The stream that forwards commands to a leader on another node and returns their responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,18 +15,19 @@ use crate::members::peers::Peers;
 use crate::network::Lane;
 use crate::propose::{AttemptId, ProposeResult};
 
-/// Commands written to the stream ahead of the network.
+/// The maximum number of commands buffered for the stream.
 const AHEAD_MAX: usize = 1_024;
-/// Bytes that one message gathers. A command may be bigger and goes in a message that ends with it.
+/// The target size of a message. The command that reaches it is the message's last, however large
+/// it is.
 const MESSAGE_BYTES: usize = 64 << 10;
 
 type AttemptKey = (u64, u64, u32);
-/// Senders for the answers still to come, in the order of their keys, so that a broken stream wakes
-/// callers in the same order in every run. `None` once the answers have ended: nothing may be sent
-/// then.
+/// The senders for outstanding responses. They are sorted by key, so that a broken stream wakes
+/// callers in a deterministic order. `None` once the response stream has ended, after which nothing
+/// can be sent.
 type PendingAnswers = Arc<Mutex<Option<BTreeMap<AttemptKey, oneshot::Sender<ProposeResult>>>>>;
 
-/// A stream to one leader. When it breaks, the fate of everything on it is unknown.
+/// A stream to one leader. If it breaks, the outcome of every command on it is unknown.
 pub(super) struct LeaderStream {
     leader: u64,
     commands: mpsc::Sender<ForwardedCommand>,
@@ -39,8 +40,8 @@ impl LeaderStream {
         let mut client = peers.client(leader, Lane::Forward)?;
         let (commands, queued) = mpsc::channel(AHEAD_MAX);
         let answers_ended = CancellationToken::new();
-        // HTTP/2 closes each direction by itself: without this the leader would go on taking
-        // commands whose answers no longer reach a caller.
+        // HTTP/2 closes each direction separately. Without this, the leader would keep accepting
+        // commands whose responses can no longer be delivered.
         let requests = gathered(queued, peers.clone(), leader)
             .take_until(answers_ended.clone().cancelled_owned());
         let waiting: PendingAnswers = Arc::new(Mutex::new(Some(BTreeMap::new())));
@@ -58,7 +59,7 @@ impl LeaderStream {
                     drop(reply.send(ProposeResult::NotTaken { overloaded: false }));
                 }
             }
-            // Dropping a sender tells its caller that the fate of the command is unknown.
+            // Dropping a sender tells its caller that the outcome is unknown.
         });
         Some(Self { leader, commands, waiting })
     }
@@ -68,11 +69,10 @@ impl LeaderStream {
         self.leader == leader && !self.commands.is_closed() && self.waiting.lock().is_some()
     }
 
-    /// Sends a command; the answer comes on the receiver, or its sender is dropped when the stream
-    /// breaks.
+    /// Sends a command. The receiver gets the response, or fails if the stream breaks.
     pub(super) fn send(&self, place: AttemptId, command: ForwardedCommand) -> SendOutcome {
-        // Held while sending, so that the stream cannot end between the two and leave a caller
-        // behind.
+        // Hold the lock while sending, so that the stream cannot end before the caller is
+        // registered.
         let mut waiting = self.waiting.lock();
         let Some(waiting) = waiting.as_mut() else { return SendOutcome::Broken };
         match self.commands.try_send(command) {
@@ -87,7 +87,7 @@ impl LeaderStream {
     }
 }
 
-/// Gives each answer to its caller until the stream of answers ends.
+/// Delivers each response to its caller until the response stream ends.
 async fn hand_out(
     mut responses: Streaming<ForwardResponse>,
     waiting: &PendingAnswers,
@@ -105,8 +105,8 @@ async fn hand_out(
     Ok(())
 }
 
-/// Logs why a stream ended. It is an ordinary event when the leader changes or stops; with commands
-/// under way it explains why they are sent again.
+/// Logs why a stream ended. That is normal when the leader changes or stops, but if commands are in
+/// flight, it explains why they are resent.
 fn note_end(leader: u64, error: Option<&Status>, unanswered: usize) {
     let reason = error.map_or("closed by the leader", Status::message);
     if unanswered == 0 {
@@ -153,7 +153,7 @@ pub(super) enum SendOutcome {
     Broken,
 }
 
-/// Whether there was no connection at all: nothing can have been handed over then.
+/// Whether the connection was never established, so that no command can have been sent.
 fn never_connected(status: &tonic::Status) -> bool {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = std::error::Error::source(status);
     while let Some(error) = cause {
@@ -182,8 +182,8 @@ mod tests {
         }
     }
 
-    /// The leader still takes commands, and answers none: HTTP/2 leaves that direction of the
-    /// stream open.
+    /// The leader ends its responses but still accepts commands, because HTTP/2 leaves that
+    /// direction of the stream open.
     #[tokio::test]
     async fn leader_stream_without_answers_is_given_up() {
         let server = TestPeerServer::start(fake::FakeRaft::default()).await;

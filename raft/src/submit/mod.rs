@@ -1,6 +1,6 @@
-//! The side of a write that took the request, on any node: it finds the leader, sends the command,
-//! and sends it again under the same number when its fate is unknown, until the request's deadline.
-//! A change of leader stays unseen.
+//! The receiving node's side of a write. It finds the leader and sends the command. While the
+//! outcome is unknown, it resends the command with the same sequence number until the request's
+//! deadline, so leader changes are transparent.
 
 mod leader_stream;
 mod session;
@@ -31,10 +31,10 @@ use leader_stream::{LeaderStream, SendOutcome};
 use session::SessionNumbers;
 pub(crate) use window::SubmitWindow;
 
-/// How long to wait before a leader that had no room, or was not one, is asked again.
+/// The delay before retrying a node that was overloaded or not the leader.
 const PAUSE: Duration = Duration::from_millis(10);
-/// How long an answer of a leader may take before it is asked again. A lost answer is rare: streams
-/// say when they break.
+/// How long to wait for a response before resending. Lost responses are rare, because a broken
+/// stream reports an error.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Sends commands to the leader. Cheap to clone.
@@ -50,7 +50,7 @@ struct SubmitterState {
     peers: Peers,
     link: Mutex<Option<LeaderStream>>,
     session: Mutex<SessionNumbers>,
-    /// Held while a session is being made, so that one is made at a time.
+    /// Held while a session is being opened, so that only one is opened at a time.
     opening: tokio::sync::Mutex<()>,
     window: SubmitWindow,
     /// Numbers commands that have no session.
@@ -137,13 +137,13 @@ impl Submitter {
         &self.inner.quorum_probed_at
     }
 
-    /// True while a command would be taken on now.
+    /// Whether the window has capacity for a command.
     pub(crate) fn has_room(&self) -> bool {
         self.inner.window.has_room()
     }
 
-    /// Has a command of the node itself decided: it has no number, so it must do no harm when it is
-    /// decided twice.
+    /// Submits one of the node's own commands. It has no sequence number, so it must be safe to
+    /// decide twice.
     pub(crate) async fn submit_internal(
         &self,
         command: Command,
@@ -153,7 +153,7 @@ impl Submitter {
     }
 }
 
-/// A command's number; noted as answered when it is dropped, whatever became of the command.
+/// A command's sequence number. Dropping it marks the number as answered, whatever the outcome.
 struct NumberGuard<'a> {
     inner: &'a SubmitterState,
     session: u64,
@@ -180,7 +180,7 @@ impl SubmitterState {
         let command = Arc::new(command);
         let mut numbered = unless_quorum_lost(node, self.take_number(deadline)).await?;
         let mut attempt = 0;
-        // True once an attempt may have been handed to the log.
+        // True once an attempt may have reached the log.
         let mut unknown = false;
         loop {
             let leader = if unknown {
@@ -189,7 +189,7 @@ impl SubmitterState {
                 unless_quorum_lost(node, self.leader(deadline)).await?
             };
             attempt += 1;
-            // The time without a leader is no sign of too much work.
+            // Time without a leader does not indicate overload, so it is not measured.
             let began = Instant::now();
             let place = AttemptId { session: numbered.session, number: numbered.number, attempt };
             match self.attempt(place, leader, &command, bytes, deadline).await {
@@ -226,8 +226,7 @@ impl SubmitterState {
                         numbered = self.take_number(deadline).await?;
                         attempt = 0;
                     }
-                    // A leader that answers nothing is not asked again and again; another one is
-                    // asked at once.
+                    // Pause before retrying an unresponsive leader, but try a new one immediately.
                     self.pause(leader, deadline).await;
                 }
             }
@@ -259,7 +258,7 @@ impl SubmitterState {
         }
     }
 
-    /// Sends one attempt and waits for its answer, for a change of leader, or for the deadline.
+    /// Sends one attempt, and waits for its response, a leader change or the deadline.
     async fn attempt(
         &self,
         place: AttemptId,
@@ -292,8 +291,8 @@ impl SubmitterState {
                 ForwardedCommand { session, number, attempt, term, command, acknowledged };
             match self.send(leader, place, command) {
                 SendOutcome::Waiting(answer) => answer,
-                // Many wait for one leader, as after an election: the stream takes them one after
-                // the other.
+                // Many commands can wait for one leader, as after an election. Retry as the stream
+                // drains.
                 SendOutcome::Full | SendOutcome::Broken => return SubmitAttempt::NotSent,
             }
         };
@@ -307,7 +306,7 @@ impl SubmitterState {
         deadline: Instant,
     ) -> SubmitAttempt {
         let mut leadership = self.leadership.clone();
-        // Another leader of a later term: the former one may never answer.
+        // Stop waiting once a later term has a leader, because the former one may never respond.
         let replaced = async {
             let newer = |now: &Leadership| now.term > to.term && now.leader.is_some();
             drop(leadership.wait_for(newer).await);
@@ -343,14 +342,14 @@ impl SubmitterState {
         }
     }
 
-    /// Waits a moment, or until the leader has changed.
+    /// Waits briefly, or until the leader changes.
     async fn pause(&self, asked: Leadership, deadline: Instant) {
         let mut leadership = self.leadership.clone();
         let until = deadline.min(Instant::now() + PAUSE);
         let changed = leadership.wait_for(|now| *now != asked && now.leader.is_some());
         let ended = matches!(timeout_at(until, changed).await, Ok(Err(_)));
         if ended {
-            // Replication has ended here, so no new leader will be reported. The pause still holds.
+            // Raft has stopped, so no new leader will be reported. Still wait for the full pause.
             tokio::time::sleep_until(until).await;
         }
     }
@@ -387,7 +386,7 @@ impl SubmitterState {
         }
     }
 
-    /// The session has ended: the next command makes another.
+    /// Forgets a session that has ended. The next command opens a new one.
     fn forget_session(&self, id: u64) {
         let mut session = self.session.lock();
         if session.id == id {

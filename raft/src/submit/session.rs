@@ -1,9 +1,10 @@
-//! The session of this node: numbers for commands, and which of them are answered (rule 5).
+//! This node's session, which assigns sequence numbers to commands and tracks which are answered
+//! (rule 5).
 
 use aerodb_engine::RangeSet;
 use aerodb_proto::NumberRange;
 
-/// How many answers come before the leader is told of them.
+/// The number of responses after which they are acknowledged to the leader.
 const TELL_EVERY: u32 = 64;
 
 /// Numbers of one session.
@@ -17,7 +18,7 @@ pub(super) struct SessionNumbers {
 }
 
 impl SessionNumbers {
-    /// A session that has just been made.
+    /// A newly opened session.
     pub(super) fn new(id: u64) -> Self {
         Self { id, ..Self::default() }
     }
@@ -28,14 +29,14 @@ impl SessionNumbers {
         self.next
     }
 
-    /// Notes that `number` is answered, or given up: it will never be sent again.
+    /// Records that `number` is answered or abandoned, and so will never be sent again.
     pub(super) fn answered(&mut self, number: u64) {
         self.answered.insert(number, number);
         self.untold += 1;
     }
 
-    /// Now and then all answered numbers, to be told to the leader; else nothing. All of them each
-    /// time: a message that is lost costs nothing, and they are few ranges.
+    /// Periodically returns all answered numbers for acknowledgement, and otherwise nothing.
+    /// Sending all of them makes a lost message harmless, and takes only a few ranges.
     pub(super) fn take_unreported(&mut self) -> Vec<NumberRange> {
         if self.untold < TELL_EVERY {
             return Vec::new();

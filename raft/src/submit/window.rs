@@ -1,14 +1,14 @@
-//! How many commands a node has under way: as many as the leader works off.
+//! Limits a node's commands in flight to what the leader can process.
 //!
-//! The window shrinks when the leader turns commands away, and when too many of its commands wait
-//! somewhere rather than travel; it grows while neither is so (additive increase, multiplicative
-//! decrease, as TCP shares a link). Excess commands are refused at the node that received them,
-//! before they cost anything, and the nodes converge to a fair share of the cluster's capacity.
+//! The window shrinks when the leader rejects commands or too many are queued, and otherwise grows
+//! (additive increase, multiplicative decrease, as in TCP). Excess commands are rejected by the
+//! node that received them, before they cost anything, and the nodes converge to a fair share of
+//! the cluster's capacity.
 //!
-//! How many wait is told by time, as in TCP Vegas: of a time that is `n` times the shortest one,
-//! all but an `n`th is waiting, and so are as many of the commands. A shortest time that is none
-//! (the leader has moved far away) does little harm: the window never shrinks below [`WAITING_MAX`]
-//! for its sake.
+//! The queue length is estimated from latency, as in TCP Vegas: if the latency is `n` times the
+//! minimum, then `1 - 1/n` of the commands are queued. An outdated minimum, as after the leader has
+//! moved far away, does little harm, because latency alone never shrinks the window below
+//! [`WAITING_MAX`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,15 +20,16 @@ use crate::time::min_latency::MinLatency;
 
 /// The window never shrinks below this.
 const PLACES_MIN: f64 = 16.0;
-/// Places that a round trip of the whole window adds.
+/// The number of slots added per round trip of the whole window.
 const GROWTH: f64 = 16.0;
 /// Factor by which the window shrinks when the leader refuses a command.
 const SHRINK: f64 = 0.75;
-/// Commands that may wait rather than travel.
+/// The window shrinks if more commands than this are queued.
 const WAITING_MAX: f64 = 512.0;
-/// How much of the time that commands take is the newest one's.
+/// The weight of the latest command in the average latency.
 const SMOOTHING: f64 = 1.0 / 64.0;
-/// How long the window keeps its size then: what comes back in that time was under way before.
+/// How long the window does not shrink again, because results in that time belong to commands that
+/// were sent before.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The window of a node. Cheap to clone.
@@ -44,12 +45,12 @@ struct WindowState {
     bytes_max: usize,
     places: f64,
     shrunk: Option<Instant>,
-    /// How long commands take, seconds; 0 at first.
+    /// The average latency of commands in seconds. Initially 0.
     took: f64,
     shortest: MinLatency,
 }
 
-/// A command's place in the window, given back when it is dropped.
+/// A command's slot in the window, which is released on drop.
 pub(super) struct WindowPermit {
     window: SubmitWindow,
     bytes: usize,
@@ -71,12 +72,12 @@ impl SubmitWindow {
         Self { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// True while a command would find a place, however small it is.
+    /// Whether the window has a slot for a command of minimal size.
     pub(super) fn has_room(&self) -> bool {
         self.state.lock().has_room(0)
     }
 
-    /// A place for a command of `bytes`; `None` when there is none.
+    /// Takes a slot for a command of `bytes`, or returns `None` if the window is full.
     pub(super) fn enter(&self, bytes: usize) -> Option<WindowPermit> {
         let mut state = self.state.lock();
         if !state.has_room(bytes) {
@@ -88,7 +89,7 @@ impl SubmitWindow {
         Some(WindowPermit { window: self.clone(), bytes })
     }
 
-    /// Notes that the leader has decided a command that came at `began`.
+    /// Records that the leader has decided a command that was sent at `began`.
     pub(super) fn decided(&self, began: Instant) {
         let now = Instant::now();
         let took = now.duration_since(began).as_secs_f64();
@@ -98,19 +99,19 @@ impl SubmitWindow {
         if state.waiting(shortest) > WAITING_MAX {
             state.shrink(now, WAITING_MAX);
         } else if (state.open as f64) >= state.places / 2.0 {
-            // A window with few commands in it says nothing about how big it could be.
+            // Grow only if the window is at least half full.
             state.places = (state.places + GROWTH / state.places).min(state.open_max as f64);
         }
     }
 
-    /// Notes that the leader has turned a command away.
+    /// Records that the leader has rejected a command as overloaded.
     pub(super) fn turned_away(&self) {
         self.state.lock().shrink(Instant::now(), PLACES_MIN);
     }
 }
 
 impl WindowState {
-    /// How many of the open commands wait for others.
+    /// The estimated number of commands that are queued.
     fn waiting(&self, shortest: f64) -> f64 {
         self.open as f64 * (1.0 - shortest / self.took.max(shortest).max(f64::MIN_POSITIVE))
     }
@@ -124,7 +125,7 @@ impl WindowState {
     }
 
     fn has_room(&self, bytes: usize) -> bool {
-        // A command that is bigger than all the room goes alone.
+        // A command that exceeds the byte limit is allowed if it is the only one.
         (self.open as f64) < self.places
             && (self.bytes == 0 || self.bytes + bytes <= self.bytes_max)
     }
@@ -154,7 +155,7 @@ mod tests {
         let places = fill(&window);
         assert_eq!(places.len(), 100);
         assert!(!window.has_room());
-        // Many refusals of one moment are one sign.
+        // Simultaneous rejections shrink the window only once.
         (0..10).for_each(|_| window.turned_away());
         drop(places);
         assert_eq!(fill(&window).len(), 75);
@@ -173,8 +174,8 @@ mod tests {
         assert_eq!(fill(&window).len(), 100);
     }
 
-    /// Has a full window's commands take `took`, again and again, and gives how many there are in
-    /// the end.
+    /// Repeatedly fills the window with commands whose latency is `took`, and returns its final
+    /// size.
     async fn settle(window: &SubmitWindow, took: impl Fn(usize) -> Duration) -> usize {
         for _ in 0..400 {
             let places = fill(window);
@@ -187,10 +188,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn submit_window_shrinks_by_queueing_and_not_by_distance() {
-        // A leader far away: the time is all travel.
+        // A distant leader: all latency is transit time.
         let window = SubmitWindow::new(4_096, usize::MAX);
         assert_eq!(settle(&window, |_| Duration::from_millis(100)).await, 4_096);
-        // One that does ten commands a millisecond: all but the first ten wait.
+        // A leader that decides ten commands per millisecond: all but the first ten are queued.
         let window = SubmitWindow::new(4_096, usize::MAX);
         window.decided(Instant::now() - Duration::from_millis(1));
         let settled = settle(&window, |open| Duration::from_micros(100 * open as u64)).await;

@@ -1,4 +1,4 @@
-//! The interface of replication for the rest of the program.
+//! The interface to replication for the rest of the binary.
 
 mod applied_entries;
 mod maintenance;
@@ -36,17 +36,17 @@ pub struct Handle {
 /// Whether this node can serve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Readiness {
-    /// It can vouch for its data.
+    /// It can trust its data.
     pub live: bool,
     /// It has finished starting.
     pub started: bool,
     /// It serves reads and writes.
     pub ready: bool,
-    /// Why it is not ready, for a person.
+    /// A human-readable reason why it is not ready.
     pub reason: String,
 }
 
-/// Pauses between two attempts of a read while an election goes on.
+/// The delay between retries, such as during an election.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long the leader may take to say whether a member can be removed.
 const REMOVE_PATIENCE: Duration = Duration::from_secs(15);
@@ -81,7 +81,7 @@ impl Handle {
         self.node.network.peers.voters()
     }
 
-    /// Where clients reach the members (`host:port`), as far as this node has heard.
+    /// The last known client addresses (`host:port`) of the members.
     pub fn client_addresses(&self) -> Vec<String> {
         let node = &self.node;
         let members = node.network.peers.all();
@@ -100,12 +100,13 @@ impl Handle {
             .collect()
     }
 
-    /// Where this node keeps everything.
+    /// This node's data directory.
     pub fn data_dir(&self) -> &std::path::Path {
         &self.node.options.data_dir
     }
 
-    /// Says how this node's files are. While it fetches some it does not become a voter.
+    /// Reports the status of this node's file content. It does not become a voter while it is
+    /// fetching files.
     pub fn note_files(&self, files: FileStatus) {
         *self.node.storage.files.lock() = files;
     }
@@ -130,7 +131,7 @@ impl Handle {
         self.node.consensus.is_leader()
     }
 
-    /// Says when this node can no longer vouch for its data.
+    /// The fence, which reports when this node can no longer trust its data.
     pub fn fence(&self) -> Fence {
         self.node.storage.fence.clone()
     }
@@ -140,23 +141,23 @@ impl Handle {
         self.node.network.identity.cluster_id()
     }
 
-    /// Sends messages to other nodes, and takes theirs.
+    /// The channel for messages to and from other nodes.
     pub fn messages(&self) -> Messages {
         self.node.network.messages.clone()
     }
 
-    /// Has `command` decided by the leader, wherever it is, and gives the outcome once it may be
-    /// given. A change of leader meanwhile goes unseen.
+    /// Submits `command` to the leader, and returns the outcome once that is safe. A leader change
+    /// in the meantime is transparent.
     ///
     /// # Errors
-    /// When there is no answer within `timeout`; each error says whether the command may have taken
+    /// If there is no response within `timeout`. Each error says whether the command may have taken
     /// effect.
     pub async fn write(&self, command: Command, timeout: Duration) -> Result<Outcome, Error> {
         Ok(self.write_with_stages(command, timeout).await?.0)
     }
 
-    /// Does the same as [`Handle::write`], and tells how long the leader took for it; not if that
-    /// runs an older version.
+    /// Like [`Handle::write`], but also returns the leader's stage timings, unless the leader runs
+    /// an older version.
     ///
     /// # Errors
     /// As for [`Handle::write`].
@@ -178,20 +179,19 @@ impl Handle {
         Ok((self.fill_in(outcome, deadline).await?, stages))
     }
 
-    /// From now on `observer` is told how long commands of other nodes take while this one leads,
-    /// if their requests are traced. Only the first one is.
+    /// Reports to `observer` the timings of traced commands from other nodes while this node leads.
+    /// Only the first observer is kept.
     pub fn observe_commands(&self, observer: CommandObserver) {
         drop(self.node.consensus.observer.set(observer));
     }
 
-    /// True while this node would take a write on: asked before a request costs anything.
+    /// Whether this node has capacity for a write. Checked before any work is spent on a request.
     pub fn has_room(&self) -> bool {
         self.node.consensus.submitter.has_room()
     }
 
-    /// Completes the documents of an answer. One that is repeated comes with its first mention
-    /// only. The answer of an earlier attempt carries none: they are read at the revision that it
-    /// names.
+    /// Fills in the missing document bodies of a response. A repeated document has a body only the
+    /// first time. A replayed response has none, so they are read at the revisions that it names.
     async fn fill_in(&self, mut outcome: Outcome, deadline: Instant) -> Result<Outcome, Error> {
         if outcome.documents_mut().all(|(_, document)| !document.body.is_empty()) {
             return Ok(outcome);
@@ -218,7 +218,7 @@ impl Handle {
                 let written = latest.filter(|latest| latest.revision == document.revision);
                 let written = written
                     .or_else(|| view.get_at(&collection, &document.id, document.revision).ok()?);
-                // A version that history no longer keeps is answered without its content.
+                // A version that has been compacted is returned without its body.
                 written.map(|written| written.body).unwrap_or_default()
             });
             document.body.clone_from(body);
@@ -229,7 +229,7 @@ impl Handle {
     /// A view that is as fresh as `consistency` asks.
     ///
     /// # Errors
-    /// When that cannot be had within `timeout`.
+    /// If no such view is available within `timeout`.
     pub async fn read(
         &self,
         consistency: ReadConsistency,
@@ -238,7 +238,7 @@ impl Handle {
         self.node.read(consistency, timeout).await
     }
 
-    /// Whatever this node has.
+    /// A view of this node's current state, which may be stale.
     ///
     /// # Errors
     /// When the storage fails; the node is fenced then.
@@ -251,13 +251,13 @@ impl Handle {
         self.node.storage.engine.catalog()
     }
 
-    /// The cluster's feature level, as far as this node knows (A9): what a request may ask for.
+    /// The cluster's feature level as this node knows it (A9), which limits what a request can use.
     pub fn feature_level(&self) -> u32 {
         self.node.storage.engine.meta().level_in_force()
     }
 
-    /// True in a cluster that was restored or recovered until it is released: nothing may act on
-    /// the outside world, no mail, no webhook, no schedule.
+    /// Whether external side effects, such as email, webhooks and schedules, are suspended. They
+    /// are in a restored or recovered cluster until it is released.
     pub fn holds_outside_effects(&self) -> bool {
         self.node.storage.engine.meta().outside_effects_held
     }
@@ -270,7 +270,7 @@ impl Handle {
         self.node.storage.engine.last_backup().map_err(|error| Error::Fenced(error.to_string()))
     }
 
-    /// Follows the revision applied on this node.
+    /// Watches the revision that this node has applied.
     pub fn watch_revision(&self) -> watch::Receiver<u64> {
         let mut revision = self.node.storage.revision.clone();
         revision.mark_unchanged();
@@ -307,9 +307,9 @@ impl Handle {
         drop(recovered.wait_for(|recovered| *recovered).await);
     }
 
-    /// Waits until the cluster has an identity, which this node has noted on disk: one that forgets
-    /// it in a crash would follow another cluster. True when the cluster got it, and its service
-    /// key, from this node.
+    /// Waits until the cluster has an identity and this node has stored it on disk. A node that
+    /// lost it in a crash could follow another cluster. Returns true if this node gave the cluster
+    /// its identity and service key.
     pub async fn wait_cluster_id(&self) -> bool {
         while !self.node.network.identity.is_founded() {
             sleep(PAUSE).await;
@@ -436,7 +436,7 @@ impl Handle {
         Lag { entries, bytes, seconds: if entries == 0 { 0.0 } else { behind.as_secs_f64() } }
     }
 
-    /// The lag of the last hour.
+    /// The replication lag samples of the last hour.
     pub fn lag(&self) -> Vec<LagSample> {
         self.node.upkeep.lag_samples.lock().iter().cloned().collect()
     }
@@ -463,8 +463,8 @@ impl Handle {
     /// Makes `node` the leader.
     ///
     /// # Errors
-    /// When it is not fit, with the reasons; nothing has changed then. Or when it could not be
-    /// tried.
+    /// If the node is not eligible, with the reasons; nothing has changed then. Also if the
+    /// promotion could not be attempted.
     pub async fn promote(
         &self,
         node: u64,
@@ -492,16 +492,16 @@ impl Handle {
         })
     }
 
-    /// Removes a member. `Ok(true)`: it is none any more; `Ok(false)`: that takes longer than
-    /// `timeout`, and goes on. Asked again, it does no harm.
+    /// Removes a member. Returns true once it is removed, or false if the removal is still in
+    /// progress after `timeout`. It is safe to retry.
     ///
     /// # Errors
-    /// When there is no such member, or the cluster could not do without it.
+    /// If there is no such member, or the cluster needs it.
     pub async fn remove_node(&self, id: u64, timeout: Duration) -> Result<bool, RemoveError> {
         let deadline = Instant::now() + timeout;
         loop {
             match self.ask_to_remove(id).await {
-                // An election takes a moment.
+                // An election may be in progress.
                 Err(RemoveError::Failed(error)) if Instant::now() + PAUSE >= deadline => {
                     return Err(error.into());
                 }
@@ -510,7 +510,7 @@ impl Handle {
                 Ok(()) => break,
             }
         }
-        // The node itself may never hear of it.
+        // A removed node may never learn of its own removal.
         while id != self.node_id() && Instant::now() < deadline {
             if !self.node.network.peers.all().contains_key(&id) {
                 return Ok(true);
@@ -557,7 +557,7 @@ impl Handle {
         }
     }
 
-    /// Ends this node: takes no more requests, makes its state durable, and stops.
+    /// Shuts this node down: it stops accepting requests, makes its state durable, and stops.
     pub async fn shutdown(&self) {
         self.node.upkeep.stop.cancel();
         if let Err(error) = self.node.storage.log.sync().await {

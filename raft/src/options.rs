@@ -1,4 +1,4 @@
-//! How a node takes part in replication.
+//! The replication options of a node.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,13 +9,13 @@ use std::time::Duration;
 use crate::log::LogOptions;
 use crate::start::startup_status::StartupStatus;
 
-/// Options of a node. Times are those of openraft unless they say otherwise.
+/// Options of a node. Timeouts have the same meaning as in openraft unless noted otherwise.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// This node's id, 1 or more; never used again for another node. 0: the data folder knows it,
-    /// or the cluster gives it.
+    /// This node's ID, which is never reused for another node. With 0, it comes from the data
+    /// directory or the cluster assigns it.
     pub node_id: u64,
-    /// Where everything is kept.
+    /// The data directory.
     pub data_dir: PathBuf,
     /// Where clients reach this node: host:port.
     pub http_addr: String,
@@ -25,61 +25,62 @@ pub struct Options {
     pub listen_peer: String,
     /// The zone or rack of this node, for the topology.
     pub zone: String,
-    /// This program's version, for the topology.
+    /// This binary's version, for the topology.
     pub version: String,
     /// Whether this binary is fully optimized, for the topology.
     pub is_optimized: Option<bool>,
-    /// The members of a new cluster, by id: where the others reach them. This node is one of them.
+    /// The peer addresses of a new cluster's members, by ID, including this node.
     pub peers: BTreeMap<u64, String>,
-    /// Members of a cluster that this node is to join, if its data folder is empty: where they are
-    /// reached.
+    /// The addresses of members of a cluster to join if the data directory is empty.
     pub join: Vec<String>,
-    /// A node that joins is to stay a read replica.
+    /// Whether a joining node stays a read replica.
     pub learner: bool,
-    /// The member whose place a node that joins takes; 0: none.
+    /// The member that a joining node replaces, or 0 for none.
     pub replaces: u64,
-    /// Names in certificates of nodes that may join, where the CA signs for others, too.
+    /// The certificate names of nodes that may join, if the CA also signs other certificates.
     pub peer_names: Vec<String>,
-    /// What nodes that join such a cluster have to show; empty: none is set.
+    /// The token that nodes must present to join such a cluster. Empty if none is set.
     pub join_token: String,
     /// The secret of the first service key, for a new cluster.
     pub service_key: String,
-    /// How often a leader says that it is alive.
+    /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
-    /// The shortest silence after which a follower stands for election.
+    /// The minimum election timeout.
     pub election_min: Duration,
-    /// The longest, and the leader's lease.
+    /// The maximum election timeout, which is also the leader's lease.
     pub election_max: Duration,
-    /// Bytes of the log since the last snapshot after which a new one is made.
+    /// A new snapshot is taken once the log has grown by this many bytes since the last one.
     pub snapshot_log_bytes: u64,
-    /// Entries of the log since the last snapshot after which a new one is made.
+    /// A new snapshot is taken once the log has grown by this many entries since the last one.
     pub snapshot_log_entries: u64,
-    /// Entries kept behind a snapshot, so that a node that was away for a moment needs none.
+    /// The number of entries kept before a snapshot, so that a briefly absent node can catch up
+    /// without one.
     pub log_keep_entries: u64,
-    /// Bytes of such entries at most; fewer are kept then.
+    /// The maximum size of those entries. It takes precedence over their number.
     pub log_keep_bytes: u64,
-    /// The bounds of the log store.
+    /// The limits of the log store.
     pub log: LogOptions,
-    /// Bytes of one log entry at most.
+    /// The maximum size of a log entry.
     pub entry_bytes_max: usize,
-    /// Entries that the leader may always have handed to the log and not yet seen applied (see
-    /// `propose/pipeline_depth.rs`).
+    /// The minimum pipeline depth: the number of entries that the leader can always have submitted
+    /// but not yet applied (see `propose/pipeline_depth.rs`).
     pub entries_in_flight_min: usize,
-    /// Entries that the leader may have handed to the log and not yet seen applied, at most.
+    /// The maximum pipeline depth.
     pub entries_in_flight_max: usize,
-    /// Commands that wait for the leader's decision, at most.
+    /// The maximum number of commands that wait for the leader's decision.
     pub intake_max: usize,
-    /// Bytes of such commands, at most.
+    /// The maximum total size of those commands.
     pub intake_bytes_max: usize,
-    /// Commands of one node without an answer, at most; fewer while the leader has too much to do.
+    /// The maximum number of one node's commands in flight. The window shrinks while the leader is
+    /// overloaded.
     pub session_window_max: usize,
-    /// Bytes of such commands, at most.
+    /// The maximum total size of those commands.
     pub session_window_bytes_max: usize,
     /// How far a replica may be behind, in entries, to be made the leader.
     pub promotion_lag_max: u64,
     /// How long a promotion waits for a replica that is a little behind.
     pub promotion_catch_up: Duration,
-    /// Documents of one step of an index's build, at most: decided one after the other.
+    /// The maximum number of documents in one step of an index build. They are decided serially.
     pub build_step_documents_max: usize,
     /// How often all data is read and verified; zero disables scheduled scrubs.
     pub scrub_interval: Duration,
@@ -87,18 +88,18 @@ pub struct Options {
     pub scrub_bytes_per_second: u64,
     /// The maximum number of repairs in an hour. A node that needs more waits.
     pub repairs_per_hour_max: u32,
-    /// The highest feature level that this node says it supports. Below the program's own, a
-    /// cluster stays at the older level, and the older program can still be put back.
+    /// The highest feature level that this node advertises. A value below the binary's own keeps
+    /// the cluster at the older level, so that a downgrade remains possible.
     pub feature_level: u32,
-    /// When the certificate that clients are shown expires, milliseconds since the epoch; 0: they
-    /// are shown none. The program writes it, and the topology shows it.
+    /// When the HTTPS certificate expires, in milliseconds since the epoch, or 0 without HTTPS. The
+    /// server sets it, and the topology reports it.
     pub https_expires_ms: Arc<AtomicU64>,
-    /// Where the node says what it is at until it takes part.
+    /// Where the node reports its progress during startup.
     pub starting: StartupStatus,
 }
 
 impl Options {
-    /// Options with the usual times and bounds.
+    /// Options with the default timeouts and limits.
     pub fn new(node_id: u64, data_dir: impl Into<PathBuf>) -> Self {
         Self {
             node_id,
@@ -143,7 +144,7 @@ impl Options {
         }
     }
 
-    /// When the certificate that clients are shown expires; `None` without HTTPS.
+    /// When the HTTPS certificate expires, or `None` without HTTPS.
     pub(crate) fn https_certificate_expires_ms(&self) -> Option<u64> {
         Some(self.https_expires_ms.load(Ordering::Relaxed)).filter(|expires_ms| *expires_ms > 0)
     }

@@ -8,9 +8,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("cargo:rerun-if-changed={file}");
     }
     let descriptors = protox::compile(files, ["proto"])?;
-    // Maps in the order of their keys: equal messages have equal bytes, on every node.
+    // Use sorted maps, so that equal messages have equal bytes on every node.
     let mut config = tonic_prost_build::configure().bytes(".").btree_map(".");
-    // Rare and large: every effect and every outcome would carry room for them.
+    // Box these rare, large fields, which would otherwise enlarge every effect and outcome.
     for rare in
         ["schema", "next_schema", "defaults", "date_times", "past", "sql_table", "sql_definitions"]
     {

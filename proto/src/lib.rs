@@ -6,7 +6,7 @@
 
 mod api_settings;
 
-/// Version 1 of the formats. Fields are only ever added and numbers never used again.
+/// Version 1 of the formats. Fields are only ever added, and numbers are never reused.
 #[allow(missing_docs, unreachable_pub, clippy::all)]
 pub mod v1 {
     tonic::include_proto!("aerodb.v1");
@@ -14,16 +14,15 @@ pub mod v1 {
 
 pub use v1::*;
 
-/// The highest feature level that this program supports: what it can read in log entries and stored
-/// records. A node that meets a higher one stops (A9).
+/// The highest feature level that this binary can read in log entries and stored records. A node
+/// that encounters a higher one stops (A9).
 pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_9;
 /// The level of a cluster that has never raised it: that of the first release.
 pub const FEATURE_LEVEL_FIRST: u32 = 5;
-/// The first level of this release. From this level on, entries may have parts that the first
-/// release cannot apply identically.
+/// From this level on, entries may have parts that the first release cannot apply identically.
 pub const FEATURE_LEVEL_6: u32 = 6;
-/// From this level on, settings and accounts may have members that older programs refuse or would
-/// misread: roles of operators, for one.
+/// From this level on, settings and accounts may have members that older binaries reject or would
+/// misread, such as operator roles.
 pub const FEATURE_LEVEL_7: u32 = 7;
 /// From this level on, collections and settings may have fields that nodes at level 7 would drop or
 /// ignore, such as size quotas and rate limit rules.
@@ -36,16 +35,15 @@ pub const FEATURE_LEVEL_9: u32 = 9;
 pub const REPLACES_BY_NAME: u32 = u32::MAX;
 /// The SQLSTATE of a table in `SqlDefinitions::unavailable`. Its HTTP status is 503.
 pub const SQLSTATE_UNAVAILABLE: &str = "57P03";
-/// The level from which on events say how many bytes of history were written up to them: below it,
-/// no node writes that down.
+/// From this level on, events record the total bytes of history written before them.
 pub const FEATURE_LEVEL_HISTORY_BYTES: u32 = 4;
-/// The level from which on the roles of an index's entries are counted. Roles also say since then
-/// which numbers are floats, and where an entry does not tell its document's values; and schemas
-/// that only warn say what their check has found.
+/// From this level on, the roles of index entries are counted. Roles also record which numbers are
+/// floats and whether an entry holds exact values, and `warn` schemas record the result of their
+/// check.
 pub const FEATURE_LEVEL_ROLES: u32 = 5;
 
 impl StateMeta {
-    /// The cluster's feature level, which says what may be written (A9).
+    /// The cluster's feature level, which determines what can be written (A9).
     pub fn level_in_force(&self) -> u32 {
         self.feature_level.max(FEATURE_LEVEL_FIRST)
     }
@@ -57,7 +55,7 @@ impl StateMeta {
 }
 
 impl Collection {
-    /// The paths of the fields whose texts are compared as moments, sorted.
+    /// The sorted paths of the fields that are compared as timestamps.
     pub fn date_time_fields(&self) -> &[String] {
         self.date_times.as_ref().map_or(&[], |fields| &fields.paths)
     }
@@ -72,14 +70,14 @@ impl Collection {
         self.past.as_ref()?.restore.as_ref()
     }
 
-    /// Whether `revision` lies between a drop of the collection and its return.
+    /// Whether the collection was dropped at `revision`, and was restored later.
     pub fn was_absent(&self, revision: u64) -> bool {
         let mut absent = self.past.iter().flat_map(|past| &past.absent);
         absent.any(|range| (range.first..=range.last).contains(&revision))
     }
 
-    /// Changes what snapshots and restores do to the collection. Where nothing is left there is no
-    /// record of it, so that equal collections have equal bytes.
+    /// Changes the collection's snapshot and restore state. An empty state is removed, so that
+    /// equal collections have equal bytes.
     pub fn change_past(&mut self, change: impl FnOnce(&mut CollectionPast)) {
         let mut past = self.past.take().unwrap_or_default();
         change(&mut past);
@@ -88,7 +86,7 @@ impl Collection {
 }
 
 impl Schema {
-    /// Whether it only warns, and has not yet been held against all documents that are there.
+    /// Whether it is in `warn` mode and the existing documents have not been checked yet.
     pub fn awaits_check(&self) -> bool {
         self.validation() == Validation::Warn && self.checked_documents.is_none()
     }

@@ -10,18 +10,19 @@ pub const AREA_POINTS_MAX: usize = 10_000;
 /// which bounds the cost of computing index ranges.
 const BOUNDING_BOXES_MAX: usize = 64;
 
-/// More than the rounding of a cell's middle, degrees: places at the edge are asked one by one.
+/// A margin that exceeds the error of rounding a point to its cell's center. Points near an edge
+/// are then tested individually.
 const EDGE_DEGREES: f64 = 1e-7;
 
 /// An area on earth.
 #[derive(Clone, Debug, PartialEq)]
 pub enum PlaceArea {
-    /// All places up to so many metres from one.
+    /// All points within this many meters of a center.
     Circle(Place, f64),
-    /// Between two corners, the first in the south-west. West of the second one by its longitude,
-    /// it goes around the back of the earth.
+    /// The box between a southwest and a northeast corner. It crosses the antimeridian if the first
+    /// longitude is the greater one.
     Box(Place, Place),
-    /// Within the first ring and in none of the others, as GeoJSON has it.
+    /// The points inside the first ring and outside the others, as in GeoJSON.
     Polygon(Vec<Vec<Place>>),
     /// The union of several polygons.
     MultiPolygon(Vec<Vec<Vec<Place>>>),
@@ -51,7 +52,7 @@ impl PlaceArea {
         }
     }
 
-    /// Whether a place lies in it, by any of its longitudes.
+    /// Whether it contains `place`, under any of that point's equivalent longitudes.
     pub fn contains(&self, place: Place) -> bool {
         self.contains_as_named(place)
             || place.renamed().is_some_and(|place| self.contains_as_named(place))
@@ -75,7 +76,7 @@ impl PlaceArea {
         }
     }
 
-    /// Ranges of [`PlaceCell`](super::PlaceCell) numbers, both ends included, with all its places.
+    /// Inclusive ranges of [`PlaceCell`](super::PlaceCell) numbers that cover the area.
     pub fn cells(&self) -> Vec<(u64, u64)> {
         let wider = |[west, south, east, north]: PlaceBox| {
             [west - EDGE_DEGREES, south - EDGE_DEGREES, east + EDGE_DEGREES, north + EDGE_DEGREES]
@@ -86,7 +87,7 @@ impl PlaceArea {
             boxes.iter().flat_map(|area| renamed_edges(*area)).filter(is_missing).collect();
         let mut ranges = covering(&boxes);
         if !edges.is_empty() {
-            // By themselves, so that the area is still covered as closely.
+            // Cover these separately, so that the covering of the area itself stays tight.
             ranges.extend(covering(&edges));
             ranges = joined(ranges);
         }
@@ -129,7 +130,7 @@ fn around(center: Place, distance: f64) -> Vec<PlaceBox> {
     let angle = distance / EARTH_RADIUS;
     let (south, north) =
         (center.latitude - angle.to_degrees(), center.latitude + angle.to_degrees());
-    // With a pole in it, it has all longitudes.
+    // A circle that contains a pole spans all longitudes.
     if south <= -90.0 || north >= 90.0 || distance >= DISTANCE_MAX / 2.0 {
         return vec![[-180.0, south.max(-90.0), 180.0, north.min(90.0)]];
     }
@@ -147,7 +148,7 @@ fn around(center: Place, distance: f64) -> Vec<PlaceBox> {
     }
 }
 
-/// One box, or two where it crosses the back of the earth.
+/// One box, or two if it crosses the antimeridian.
 fn apart(west: f64, east: f64, south: f64, north: f64) -> Vec<PlaceBox> {
     match west <= east {
         true => vec![[west, south, east, north]],
@@ -155,8 +156,8 @@ fn apart(west: f64, east: f64, south: f64, north: f64) -> Vec<PlaceBox> {
     }
 }
 
-/// The edges of a box, made wider, that have other longitudes as well: those at the 180th meridian
-/// and at the poles.
+/// The equivalents of a widened box's edges at the antimeridian and at the poles, where points have
+/// several longitudes.
 fn renamed_edges([west, south, east, north]: PlaceBox) -> impl Iterator<Item = PlaceBox> {
     let edges = [
         (west < -180.0, [180.0 - EDGE_DEGREES, south, 180.0, north]),
@@ -167,13 +168,13 @@ fn renamed_edges([west, south, east, north]: PlaceBox) -> impl Iterator<Item = P
     edges.into_iter().filter_map(|(is_reached, edge)| is_reached.then_some(edge))
 }
 
-/// Whether all of another box lies in a box.
+/// Whether the first box contains all of `other`.
 fn has_box([west, south, east, north]: &PlaceBox, other: &PlaceBox) -> bool {
     *west <= other[0] && *south <= other[1] && *east >= other[2] && *north >= other[3]
 }
 
-/// Whether a place lies within a ring: a line from it to the east crosses the ring an odd number of
-/// times. A pole does if the ring goes along it.
+/// Whether a point is inside a ring, by ray casting: a ray to the east crosses the ring an odd
+/// number of times. A pole is inside if the ring has an edge along it.
 fn is_within(ring: &[Place], place: Place) -> bool {
     let mut ends = ring.iter().zip(ring.iter().cycle().skip(1));
     if place.is_pole() {
@@ -265,7 +266,7 @@ mod tests {
             (&west_of_it, place(20.0, 90.0), true),
             (&apart, south, false),
             (&apart, place(5.0, 90.0), false),
-            // Of two polygons that meet there, the eastern one has it, as everywhere.
+            // A point on the border of two polygons belongs to the eastern one, here as elsewhere.
             (&ring(-180.0, -170.0), place(180.0, -17.0), true),
             (&ring(-180.0, -170.0), south, true),
             (&ring(-180.0, -170.0), place(20.0, 90.0), true),

@@ -1,12 +1,12 @@
-//! Cells: the bits of longitude and latitude take turns, so that what lies in a square is a range
-//! of numbers. The smallest are a centimetre wide.
+//! Z-order (Morton) cells. The bits of longitude and latitude are interleaved, so that a square is
+//! a range of numbers. The smallest cells are a centimeter wide.
 
 use super::Place;
 
-/// Ranges that cover an area, about.
+/// The approximate maximum number of ranges that cover an area.
 const RANGES_MAX: usize = 32;
 
-/// The number of the smallest cell in which a place lies.
+/// The number of the smallest cell that contains a point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PlaceCell(pub u64);
 
@@ -23,7 +23,7 @@ impl From<Place> for PlaceCell {
 }
 
 impl PlaceCell {
-    /// The middle of the cell.
+    /// The center of the cell.
     pub fn place(self) -> Place {
         let degrees =
             |part: u32, all: f64| (f64::from(part) + 0.5) / 4_294_967_296.0 * all - all / 2.0;
@@ -32,7 +32,7 @@ impl PlaceCell {
     }
 }
 
-/// The bits of a number, with a zero before each.
+/// Spreads the bits of a number, inserting a zero before each.
 fn spread(number: u32) -> u64 {
     let mut bits = u64::from(number);
     bits = (bits | bits << 16) & 0x0000_ffff_0000_ffff;
@@ -52,11 +52,11 @@ fn gather(bits: u64) -> u32 {
     (bits | bits >> 16) as u32
 }
 
-/// A square of cells: all numbers that begin with the same bits.
+/// A square of cells, whose numbers have a common prefix.
 #[derive(Clone, Copy)]
 struct CellSquare {
     first: u64,
-    /// Bits that its numbers do not share.
+    /// The number of bits after the common prefix.
     bits: u32,
 }
 
@@ -88,7 +88,7 @@ impl CellSquare {
     }
 }
 
-/// Ranges of cells, both ends included, in which all places of some boxes lie, and few others.
+/// Inclusive ranges of cells that cover `boxes` with little excess.
 pub(super) fn covering(boxes: &[PlaceBox]) -> Vec<(u64, u64)> {
     let mut found: Vec<(u64, u64)> = Vec::new();
     // The squares that are divided further, all of one size.
@@ -111,7 +111,7 @@ pub(super) fn covering(boxes: &[PlaceBox]) -> Vec<(u64, u64)> {
     joined(found)
 }
 
-/// Ranges in order and apart from each other.
+/// Sorts ranges, and merges those that overlap or touch.
 pub(super) fn joined(mut ranges: Vec<(u64, u64)>) -> Vec<(u64, u64)> {
     ranges.sort_unstable();
     let mut apart: Vec<(u64, u64)> = Vec::with_capacity(ranges.len());

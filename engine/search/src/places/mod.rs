@@ -1,4 +1,4 @@
-//! Places on earth: distances, areas, and the cells in which an index finds them.
+//! Geospatial primitives: points, distances, areas, and the cells by which they are indexed.
 
 mod area;
 mod cells;
@@ -6,19 +6,19 @@ mod cells;
 pub use area::{AREA_POINTS_MAX, PlaceArea};
 pub use cells::PlaceCell;
 
-/// The mean radius of the earth, metres.
+/// The mean radius of the earth in meters.
 const EARTH_RADIUS: f64 = 6_371_008.8;
-/// Half of the way around it: no two places are farther apart.
+/// Half of the earth's circumference, which is the largest possible distance.
 pub const DISTANCE_MAX: f64 = EARTH_RADIUS * std::f64::consts::PI;
 
-/// A place, in degrees.
+/// A geo point, in degrees.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Place {
     longitude: f64,
     latitude: f64,
 }
 
-/// Why two numbers are no place.
+/// The error for coordinates that are out of range.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error(
     "invalid geo point [{0}, {1}]: expected a longitude from -180 to 180 followed by a latitude \
@@ -27,10 +27,10 @@ pub struct Place {
 pub struct PlaceError(f64, f64);
 
 impl Place {
-    /// The place with these coordinates.
+    /// The point with these coordinates.
     ///
     /// # Errors
-    /// When they are none, such as a latitude of 200.
+    /// If a coordinate is out of range, such as a latitude of 200.
     pub fn new(longitude: f64, latitude: f64) -> Result<Self, PlaceError> {
         match longitude.abs() <= 180.0 && latitude.abs() <= 90.0 {
             true => Ok(Self { longitude, latitude }),
@@ -65,17 +65,17 @@ impl Place {
         self.latitude.abs() == 90.0
     }
 
-    /// The same place by its other longitude, which the 180th meridian has.
+    /// The same point with its other longitude, if it is on the antimeridian.
     fn renamed(self) -> Option<Self> {
         let other = Self { longitude: -self.longitude, ..self };
         (self.longitude.abs() == 180.0).then_some(other)
     }
 
-    /// Metres to another place, along the earth taken for a ball.
+    /// The great-circle distance to another point, in meters.
     pub fn distance(self, other: Self) -> f64 {
         let is_same_pole = self.is_pole() && self.latitude == other.latitude;
         if is_same_pole || self.renamed() == Some(other) {
-            // Sines would leave a little.
+            // The formula would leave a small rounding error.
             return 0.0;
         }
         let half_sine = |degrees: f64| (degrees.to_radians() / 2.0).sin().powi(2);

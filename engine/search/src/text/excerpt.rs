@@ -1,22 +1,22 @@
-//! The part of a text that shows why a search found it.
+//! Excerpts: the part of a text that shows why it matches a search.
 
 use super::analysis::{Word, WordKind};
 use super::matching::{is_begun, is_found};
 use super::search::{SearchNode, TextSearch};
 
-/// Letters of an excerpt, about.
+/// The approximate length of an excerpt in characters.
 const EXCERPT_LETTERS: usize = 240;
-/// Letters in front of the first word that is marked, about.
+/// The approximate number of characters before the first highlighted word.
 const LETTERS_BEFORE: usize = 40;
-/// What stands where a text was cut.
+/// Marks where the text was truncated.
 const CUT: char = '…';
 
-/// A part of a text, in bytes.
+/// A byte range of a text.
 type TextSpan = (usize, usize);
 
 impl TextSearch {
-    /// The part of `text` with most of what is searched, as HTML: found words are in `<mark>`, and
-    /// signs of HTML that the text has are escaped. `None` if no word is found.
+    /// The part of `text` with the most matches, as HTML. Matching words are wrapped in `<mark>`,
+    /// and HTML special characters are escaped. Returns `None` if no word matches.
     pub fn excerpt(&self, text: &str) -> Option<String> {
         let marks = self.marks(text);
         let first = densest(text, &marks)?;
@@ -28,7 +28,7 @@ impl TextSearch {
         }
         let mut at = begin;
         for (from, to) in marks[first..].iter().copied().take_while(|(from, _)| *from < end) {
-            // One that is longer than an excerpt ends with it.
+            // Truncate a match that extends beyond the excerpt.
             let to = to.min(end);
             escape(&text[at..from], &mut html);
             html.push_str("<mark>");
@@ -43,7 +43,7 @@ impl TextSearch {
         Some(html)
     }
 
-    /// Where words of `text` stand that the search asks for, one after the other.
+    /// The spans of the words in `text` that match the search, in order.
     fn marks(&self, text: &str) -> Vec<TextSpan> {
         let mut wanted = Vec::new();
         if let Some(root) = &self.root {
@@ -53,7 +53,8 @@ impl TextSearch {
         self.analysis().each_word_at(text, &mut |at, slice, word| {
             let found = wanted.iter().filter(|wanted| wanted.finds(&word, self));
             if word.kind == WordKind::Run {
-                // Of a run, which may be the whole text, only what is searched.
+                // A run of unseparated script can be the whole text, so highlight only the matching
+                // parts.
                 let mut parts: Vec<TextSpan> =
                     found.flat_map(|wanted| parts_of(slice, &wanted.word.form)).collect();
                 parts.sort_unstable();
@@ -82,7 +83,7 @@ impl TextSearch {
     }
 }
 
-/// A word that speaks for a text.
+/// A search word to highlight.
 struct MarkedWord<'s> {
     word: &'s Word,
     is_beginning: bool,
@@ -120,15 +121,15 @@ impl SearchNode {
     }
 }
 
-/// Where `wanted` stands in a run. Letters that are written in another width are not found: then
-/// the whole run counts.
+/// The spans of `wanted` in a run. If none is found, as with characters of another width, the whole
+/// run is highlighted.
 fn parts_of(run: &str, wanted: &str) -> Vec<TextSpan> {
     let parts: Vec<TextSpan> =
         run.match_indices(wanted).map(|(at, part)| (at, at + part.len())).collect();
     if parts.is_empty() { vec![(0, run.len())] } else { parts }
 }
 
-/// The mark behind which most others follow within an excerpt.
+/// The mark that is followed by the most others within the length of an excerpt.
 fn densest(text: &str, marks: &[TextSpan]) -> Option<usize> {
     let mut best: Option<(usize, usize)> = None;
     let mut end = 0;
@@ -145,12 +146,12 @@ fn densest(text: &str, marks: &[TextSpan]) -> Option<usize> {
     best.map(|(at, _)| at)
 }
 
-/// The place so many letters behind `from`.
+/// The byte offset `letters` characters after `from`.
 fn skip_letters(text: &str, from: usize, letters: usize) -> usize {
     text[from..].char_indices().nth(letters).map_or(text.len(), |(at, _)| from + at)
 }
 
-/// Where an excerpt begins whose first mark is at `mark`: at a word, where there are spaces.
+/// The start of an excerpt whose first mark is at `mark`, at a word boundary if there are spaces.
 fn word_begin(text: &str, mark: usize) -> usize {
     let letters = text[..mark].char_indices().rev();
     let Some((begin, _)) = letters.take(LETTERS_BEFORE).last() else { return mark };
@@ -161,7 +162,7 @@ fn word_begin(text: &str, mark: usize) -> usize {
     space.map_or(begin, |(at, space)| begin + at + space.len_utf8())
 }
 
-/// Where an excerpt ends that begins there.
+/// The end of an excerpt that starts at `begin`.
 fn word_end(text: &str, begin: usize) -> usize {
     let end = skip_letters(text, begin, EXCERPT_LETTERS);
     if end == text.len() || text[end..].starts_with(char::is_whitespace) {
@@ -174,7 +175,7 @@ fn word_end(text: &str, begin: usize) -> usize {
     }
 }
 
-/// Adds `text` as text of HTML.
+/// Appends `text` with HTML escapes.
 fn escape(text: &str, html: &mut String) {
     for letter in text.chars() {
         match letter {
@@ -241,7 +242,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever the text, the excerpt is a part of it.
+        /// An excerpt is always a part of its text.
         #[test]
         fn excerpts_are_parts_of_texts(
             text in "([a-c]{1,3}|東京|é|<b>|&| |\u{301}){0,300}",

@@ -1,18 +1,18 @@
-//! Reads searches with operators.
+//! Parses searches with operators.
 
 use super::analysis::{TextAnalysis, Word, WordKind};
 use super::search::{SearchError, SearchNode};
 
-/// Parentheses and negations within each other, at most.
+/// The maximum nesting of parentheses and negations.
 const DEPTH_MAX: usize = 32;
 
-/// Reads a search as people type it. Nothing in it is an error.
+/// Parses the web search syntax, in which no input is an error.
 pub(crate) fn web(text: &str, analysis: &TextAnalysis) -> Option<SearchNode> {
     let (mut alternatives, mut all, mut rest) = (Vec::new(), Vec::new(), text);
     loop {
         rest = rest.trim_start();
         let Some(first) = rest.chars().next() else { break };
-        // A minus is one where a word begins.
+        // A minus sign negates only at the start of a word.
         let negated = first == '-'
             && rest[1..].starts_with(|next: char| next == '"' || next.is_alphanumeric());
         if negated {
@@ -78,7 +78,7 @@ fn without_clitics(token: &str, mut words: Vec<Word>) -> Vec<Word> {
     words
 }
 
-/// Reads an expression with the operators of PostgreSQL.
+/// Parses an expression with PostgreSQL's operators.
 pub(crate) fn operators(
     text: &str,
     analysis: &TextAnalysis,
@@ -96,7 +96,7 @@ pub(crate) fn operators(
 
 struct OperatorReader<'t> {
     text: &'t str,
-    /// What is yet to be read, without spaces at its beginning.
+    /// The remaining input, without leading whitespace.
     rest: &'t str,
     analysis: &'t TextAnalysis,
     depth: usize,
@@ -124,7 +124,7 @@ impl OperatorReader<'_> {
         Ok(SearchNode::all(nodes))
     }
 
-    /// Words one after the other.
+    /// Parses a sequence of adjacent words.
     fn following(&mut self) -> Result<Option<SearchNode>, SearchError> {
         let first = self.one()?;
         if !self.rest.starts_with('<') {
@@ -191,7 +191,7 @@ impl OperatorReader<'_> {
         };
         let mut begins = false;
         if let Some(marks) = self.rest.strip_prefix(':') {
-            // `A` to `D` are weights, which play no part here.
+            // `A` to `D` are weights, which are ignored here.
             let behind = marks.trim_start_matches(|mark: char| "*ABCDabcd".contains(mark));
             begins = marks[..marks.len() - behind.len()].contains('*');
             self.rest = behind;
@@ -210,7 +210,7 @@ impl OperatorReader<'_> {
     }
 }
 
-/// The text up to the closing quote, and what follows it. Two quotes stand for one.
+/// The text up to the closing quote, and the rest. A doubled quote is an escaped one.
 fn read_quoted(text: &str) -> Option<(String, &str)> {
     let (mut found, mut rest) = (String::new(), text);
     loop {

@@ -1,8 +1,8 @@
-//! Letters as they are compared: without case, accents and ligatures.
+//! Folds case, accents and ligatures for comparison.
 
 use unicode_normalization::UnicodeNormalization;
 
-/// The lower case of `text`, in one form of Unicode, with its accents.
+/// `text` in lower case and NFKC form, with its accents.
 pub(crate) fn lower_case(text: &str) -> String {
     if text.is_ascii() {
         return text.to_ascii_lowercase();
@@ -39,15 +39,15 @@ pub(crate) fn without_accents(text: &str) -> String {
     folded
 }
 
-/// Marks above and below letters of Latin, Greek, Cyrillic, Hebrew and Arabic, and those that
-/// choose the shape of a sign. Those of other scripts are vowels.
+/// Whether `letter` is a diacritic of Latin, Greek, Cyrillic, Hebrew or Arabic, or a variation
+/// selector. The marks of other scripts are vowels, and are kept.
 fn is_accent(letter: char) -> bool {
     matches!(letter, '\u{300}'..='\u{36f}' | '\u{591}'..='\u{5c7}' | '\u{610}'..='\u{61a}' | '\u{64b}'..='\u{65f}' | '\u{670}' | '\u{640}'
         | '\u{20d0}'..='\u{20ff}' | '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}')
 }
 
-/// Whether words of this letter's script stand together without spaces, or with endings that a
-/// reader takes for words.
+/// Whether this letter's script writes words without spaces, or attaches endings that readers treat
+/// as words.
 pub(crate) fn is_unseparated(letter: char) -> bool {
     matches!(letter,
         // Thai, Lao, Myanmar, Khmer.
@@ -55,7 +55,7 @@ pub(crate) fn is_unseparated(letter: char) -> bool {
         // Hiragana, Katakana, ideographs.
         | '\u{3005}'..='\u{3007}' | '\u{3041}'..='\u{30ff}' | '\u{31f0}'..='\u{31ff}' | '\u{3400}'..='\u{4dbf}'
         | '\u{4e00}'..='\u{9fff}' | '\u{f900}'..='\u{faff}' | '\u{ff66}'..='\u{ff9f}' | '\u{20000}'..='\u{3ffff}'
-        // Hangul, also as single letters, in which macOS writes the names of files.
+        // Hangul, including the decomposed letters that macOS uses in file names.
         | '\u{ac00}'..='\u{d7ff}' | '\u{1100}'..='\u{11ff}' | '\u{3131}'..='\u{318e}'
         | '\u{a960}'..='\u{a97c}' | '\u{ffa0}'..='\u{ffdc}')
 }

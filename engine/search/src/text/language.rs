@@ -1,15 +1,14 @@
-//! Languages of texts.
+//! The languages of text search.
 
 use rust_stemmers::Algorithm;
 
 use super::stop_words;
 
-/// The language of texts. It decides about the stems of words, about the words that are passed
-/// over, and whether words are written as one.
+/// The language of a text, which determines stemming, stop words and compound splitting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[expect(missing_docs, reason = "a language is what it is called")]
 pub enum TextLanguage {
-    /// Words as they are written, in any language.
+    /// No stemming, for any language.
     Simple,
     Arabic,
     Danish,
@@ -81,7 +80,7 @@ impl TextLanguage {
         }
     }
 
-    /// The language with this name, in any case, or with this code of two letters.
+    /// The language with this case-insensitive name or two-letter code.
     pub fn from_name(name: &str) -> Option<Self> {
         // pg_dump quotes the name and may qualify it: `"pg_catalog"."english"`.
         let name = name.trim().replace('"', "").to_ascii_lowercase();
@@ -110,12 +109,12 @@ impl TextLanguage {
         Self::ALL.into_iter().find(|language| language.name() == code)
     }
 
-    /// Words that say nothing about a text, without accents.
+    /// The default stop words, without accents.
     pub fn stop_words(self) -> impl Iterator<Item = &'static str> {
         stop_words::of(self).split_ascii_whitespace()
     }
 
-    /// Whether several words are written as one: `Dampfschifffahrt`.
+    /// Whether the language forms compound words, such as `Dampfschifffahrt`.
     pub(crate) const fn has_compounds(self) -> bool {
         matches!(
             self,

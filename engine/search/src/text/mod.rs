@@ -1,7 +1,6 @@
-//! How a text becomes words, what a search asks of them, which index terms lead to it, and how much
-//! a word says about a text.
+//! Full-text search: tokenization, query parsing and matching, index terms and relevance.
 //!
-//! Index entries follow from [`TextAnalysis`], and the entries to remove are computed again when a
+//! Index entries are derived from [`TextAnalysis`], and the entries to remove are recomputed when a
 //! document changes. The terms of a text must therefore never change: a new rule requires a new
 //! [`TokenizerVersion`].
 

@@ -5,28 +5,28 @@
 //! document counts that are kept anyway. The steps of the length are coarse, because an edit that
 //! crosses one rewrites all entries of the document.
 
-/// How fast more of the same word says less.
+/// BM25's `k1`, which controls how quickly the term frequency saturates.
 const SATURATION: f64 = 1.2;
-/// How much more a word says in a short text.
+/// BM25's `b`, which controls length normalization.
 const LENGTH_SHARE: f64 = 0.75;
-/// Least numbers of occurrences of each step.
+/// The lower bound of each term frequency bucket.
 const FREQUENCY_STEPS: [u32; 8] = [1, 2, 3, 4, 6, 9, 15, 30];
-/// Least numbers of words of each step but the first.
+/// The lower bound of each document length bucket except the first.
 const LENGTH_STEPS: [u32; 14] =
     [8, 13, 21, 34, 55, 89, 144, 233, 377, 610, 987, 1_597, 4_181, 10_946];
 const LENGTHS: u8 = LENGTH_STEPS.len() as u8 + 1;
-/// Steps of a relevance, by which documents are sorted. Rounded, it is the same on every machine.
+/// Scores are rounded to integers at this scale, which makes them the same on every machine.
 const STEPS_PER_UNIT: f64 = 1e6;
 
-/// What an entry knows of a word in a text.
+/// The quantized term frequency and document length in an index entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WordWeight(u8);
 
 impl WordWeight {
-    /// Weights that there are.
+    /// The number of possible weights.
     pub const COUNT: u8 = FREQUENCY_STEPS.len() as u8 * LENGTHS;
 
-    /// The weight of a word that stands `frequency` times in a text with `words` different ones.
+    /// The weight of a word that occurs `frequency` times in a text with `words` distinct words.
     pub fn new(frequency: u32, words: u32) -> Self {
         let step = |steps: &[u32], value: u32| steps.partition_point(|least| *least <= value) as u8;
         let frequency = step(&FREQUENCY_STEPS, frequency.max(1)) - 1;
@@ -43,12 +43,12 @@ impl WordWeight {
         (number < Self::COUNT).then_some(Self(number))
     }
 
-    /// A number of occurrences in the middle of its step.
+    /// The term frequency at the middle of its bucket.
     fn frequency(self) -> f64 {
         middle(&FREQUENCY_STEPS, usize::from(self.0 / LENGTHS))
     }
 
-    /// A number of words in the middle of its step.
+    /// The document length at the middle of its bucket.
     fn words(self) -> f64 {
         match usize::from(self.0 % LENGTHS) {
             0 => f64::from(LENGTH_STEPS[0]) / 2.0,
@@ -62,17 +62,17 @@ fn middle(steps: &[u32], step: usize) -> f64 {
     steps.get(step + 1).map_or(least, |next| (least + f64::from(*next) - 1.0) / 2.0)
 }
 
-/// What the texts of an index have in common.
+/// The statistics of an index that scores depend on.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RelevanceScale {
-    /// Texts.
+    /// The number of documents.
     pub documents: u64,
-    /// Different words of all texts together.
+    /// The sum of all documents' numbers of distinct words.
     pub entries: u64,
 }
 
 impl RelevanceScale {
-    /// What a word says about a text; `found`: the number of texts that have it.
+    /// The BM25 score of a word with this weight that occurs in `found` documents.
     pub fn of_word(&self, weight: WordWeight, found: u64) -> i64 {
         let documents = self.documents.max(found) as f64;
         let found = found as f64;
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn word_weights_keep_their_order() {
-        // The byte of an entry has other uses.
+        // The other values of an entry's role byte are used for other roles.
         const { assert!(WordWeight::COUNT <= 124) };
         let scale = RelevanceScale { documents: 1_000, entries: 100_000 };
         let of = |frequency, words, found| scale.of_word(WordWeight::new(frequency, words), found);

@@ -1,4 +1,4 @@
-//! Searches as people and programs write them.
+//! Text search queries.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,24 +10,26 @@ use super::postgres::{QueryNode, parse_query};
 use super::prefilter::WordPrefilter;
 use super::term::{INNER_LETTERS_MIN, TermGroup, TermRange, compound_part, whole_form};
 
-/// Words of a search, at most.
+/// The maximum number of words in a search.
 pub const SEARCH_WORDS_MAX: usize = 64;
-/// Bytes of a search, at most: each word takes some hundred bytes of memory before it is counted.
+/// The maximum length of a search. Each word takes a few hundred bytes of memory before the words
+/// are counted.
 pub const SEARCH_BYTES_MAX: usize = 16 << 10;
 
-/// Groups of terms that are looked up for one run of letters, at most. Longer runs are rare: these
-/// lead to few texts, which are then compared with all of it.
+/// The maximum number of term groups that are looked up for one run of unseparated script. Longer
+/// runs are rare, and these groups leave few candidates, which are then checked against the whole
+/// run.
 const RUN_GROUPS_MAX: usize = 32;
 
-/// How a search is written.
+/// The syntax of a search.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum SearchSyntax {
-    /// As in a search engine: all words, `"exact phrases"`, `-without`, `or`, and `begin*`.
+    /// As in a web search engine: all words, `"exact phrases"`, `-without`, `or`, and `begin*`.
     #[default]
     Web,
-    /// All words, whatever signs stand between them.
+    /// All words, ignoring punctuation.
     Plain,
-    /// The words one after the other.
+    /// The words as a phrase.
     Phrase,
     /// With the operators of PostgreSQL: `fat & (cat | rat) & !dog`, `super:*`, `a <-> b`.
     Expression,
@@ -62,7 +64,7 @@ impl SearchSyntax {
     }
 }
 
-/// Why a text is no search.
+/// Why a search is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SearchError {
     /// More than [`SEARCH_WORDS_MAX`], or than [`SEARCH_BYTES_MAX`].
@@ -71,7 +73,7 @@ pub enum SearchError {
          bytes"
     )]
     TooManyWords,
-    /// An expression that ends early, or has an operator in a wrong place.
+    /// An expression that is incomplete or has a misplaced operator.
     #[error("{0}")]
     Syntax(String),
     /// A language whose stems differ from PostgreSQL's.
@@ -96,13 +98,13 @@ impl SearchError {
     }
 }
 
-/// A search, ready to be asked of texts.
+/// A parsed search, which can be matched against texts.
 #[derive(Clone, Debug)]
 pub struct TextSearch {
     text: String,
     syntax: SearchSyntax,
     analysis: Arc<TextAnalysis>,
-    /// `None`: it has no words, and finds nothing.
+    /// `None` if the search has no words, and so matches nothing.
     pub(crate) root: Option<SearchNode>,
     /// `None` if any word of a text may match.
     pub(super) prefilter: Option<Arc<WordPrefilter>>,
@@ -115,11 +117,11 @@ pub struct TextSearch {
 pub(crate) enum SearchNode {
     /// A word in any of its forms.
     Word(Word),
-    /// A word that begins so, or another form of it.
+    /// A word with this prefix, or another form of it.
     Beginning(Word),
-    /// Words one after the other.
+    /// Consecutive words.
     Phrase(Vec<Word>),
-    /// A phrase whose last word may go on.
+    /// A phrase whose last word is a prefix.
     BegunPhrase(Vec<Word>),
     All(Vec<SearchNode>),
     Any(Vec<SearchNode>),
@@ -127,7 +129,7 @@ pub(crate) enum SearchNode {
 }
 
 impl TextSearch {
-    /// Reads a search for texts that `analysis` is made for.
+    /// Parses a search for texts that use `analysis`.
     ///
     /// # Errors
     /// See [`SearchError`].
@@ -165,12 +167,12 @@ impl TextSearch {
         &self.text
     }
 
-    /// How it is written.
+    /// Its syntax.
     pub fn syntax(&self) -> SearchSyntax {
         self.syntax
     }
 
-    /// The rules for its texts.
+    /// Its text analysis.
     pub fn analysis(&self) -> &Arc<TextAnalysis> {
         &self.analysis
     }
@@ -180,7 +182,7 @@ impl TextSearch {
         1 + self.postgres_query.as_ref().map_or(0, |query| query.estimate_work(false) / 16)
     }
 
-    /// The same search of texts with other rules.
+    /// The same search with another text analysis.
     #[must_use]
     pub fn with_analysis(self, analysis: &Arc<TextAnalysis>) -> Self {
         if *self.analysis == **analysis {
@@ -190,13 +192,13 @@ impl TextSearch {
         other.unwrap_or(Self { root: None, postgres_query: None, ..self })
     }
 
-    /// Groups of terms, of each of which every text has one that the search finds. None: no term
-    /// leads to its texts.
+    /// Groups of terms such that every matching text has a term of each group. Empty if no term can
+    /// narrow the search.
     pub fn groups(&self) -> Vec<TermGroup> {
         let mut groups = Vec::new();
         if let Some(root) = &self.root {
             root.add_groups(&self.analysis, &mut groups);
-            // Each of them alone leads to all texts.
+            // Each group alone finds all matches, so some can be dropped.
             groups.truncate(SEARCH_WORDS_MAX);
             if let (SearchNode::Word(word), [only]) = (root, &mut groups[..]) {
                 only.is_exact = word.kind == WordKind::Single
@@ -216,7 +218,7 @@ impl TextSearch {
         }
     }
 
-    /// The terms of each word that speaks for a text.
+    /// The terms of each word that contributes to relevance.
     pub fn words(&self) -> Vec<TermGroup> {
         let mut words = Vec::new();
         if let Some(root) = &self.root {
@@ -297,7 +299,7 @@ impl SearchNode {
         matches!(self, Self::Word(word) | Self::Beginning(word) if word.kind == WordKind::Stop)
     }
 
-    /// This without stop words beside others, which need not be there.
+    /// This node without the stop words that accompany other words, which a match need not contain.
     fn without_stop_words(self) -> Self {
         let each = |nodes: Vec<Self>| -> Vec<Self> {
             nodes.into_iter().map(Self::without_stop_words).collect()
@@ -364,8 +366,8 @@ impl SearchNode {
     }
 }
 
-/// Whether the `last` word of a begun phrase may also stand for a stop word, to which no term
-/// leads: where the words `before` it lead to the texts, or where it is one.
+/// Whether the `last` word of a prefix phrase can also match a stop word, which has no index term.
+/// It can if it is a stop word itself, or if the words `before` it provide the terms.
 pub(super) fn may_end_in_stop_word(last: &Word, before: &[Word]) -> bool {
     last.kind == WordKind::Stop || before.iter().any(|word| word.kind != WordKind::Stop)
 }
@@ -397,7 +399,7 @@ fn groups_of_phrase(
     groups
 }
 
-/// Groups of terms of which every text with `word` has one each.
+/// Groups of terms such that every text with `word` has a term of each group.
 fn groups_of(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
     match word.kind {
         WordKind::Stop => Vec::new(),
@@ -424,7 +426,8 @@ fn groups_of(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
     }
 }
 
-/// Groups of terms of which every text with a word that begins like `word` has one each.
+/// Groups of terms such that every text with a word that starts with `word` has a term of each
+/// group.
 fn groups_of_beginning(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
     if word.kind == WordKind::Run {
         return groups_of(word, analysis);
@@ -433,7 +436,8 @@ fn groups_of_beginning(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
         return vec![TermGroup::new(vec![TermRange::Beginning(word.stem.clone())])];
     }
     let form = &word.form;
-    // A stem may be shorter than what is asked for, and another word than the whole one.
+    // The stem of a matching word can be shorter than the prefix, or differ from the start of the
+    // word.
     let ends = form.char_indices().map(|(at, _)| at).skip(1);
     let mut ranges: Vec<TermRange> =
         ends.map(|end| TermRange::Exact(form[..end].to_owned())).collect();

@@ -1,14 +1,14 @@
-//! Words that differ by one letter, for searches that forgive a slip.
+//! Words that are one edit apart, for fuzzy search.
 
 use super::analysis::WordKind;
 use super::phrase::joined_at;
 use super::search::{SearchSyntax, TextSearch};
 
-/// Letters of a word that may be taken for another one, at least: shorter ones are near to many.
+/// The minimum length of a word that is corrected. Shorter ones are close to too many others.
 const LETTERS_MIN: usize = 4;
-/// The same, at most.
+/// The maximum length of a word that is corrected.
 const LETTERS_MAX: usize = 24;
-/// Scripts whose letters may stand in the place of each other.
+/// The alphabets within which letters are inserted and substituted.
 const ALPHABETS: [(char, char); 6] =
     [('a', 'z'), ('α', 'ω'), ('а', 'я'), ('א', 'ת'), ('ء', 'ي'), ('அ', 'ஹ')];
 
@@ -69,8 +69,8 @@ impl TextSearch {
     }
 }
 
-/// The words that `word` becomes with one letter more, less or other, or with two neighbours
-/// exchanged.
+/// The words that differ from `word` by one insertion, deletion, substitution or swap of adjacent
+/// letters.
 pub fn near_words(word: &str) -> Vec<String> {
     let letters: Vec<char> = word.chars().collect();
     let alphabet = ALPHABETS

@@ -1,9 +1,10 @@
-//! Words that nearly every text of a language has: articles, pronouns, prepositions, and the single
-//! letters that an apostrophe leaves. An index keeps the list that it was created with.
+//! Stop words, which nearly every text of a language contains: articles, pronouns, prepositions,
+//! and the single letters that remain after an apostrophe. An index keeps the list that it was
+//! created with.
 
 use super::language::TextLanguage;
 
-/// The stop words of a language, between spaces and without accents.
+/// The stop words of a language, separated by spaces and without accents.
 pub(crate) const fn of(language: TextLanguage) -> &'static str {
     match language {
         TextLanguage::English => {

@@ -1,19 +1,19 @@
-//! Terms: what an index has an entry for. A search names the terms that may lead to its texts.
+//! Terms are the keys of a text index. A search looks up the terms that its matches can have.
 
 use std::fmt;
 
-/// Letters of a word that may consist of several ones, at least.
+/// The minimum length of a word that may be a compound.
 pub(crate) const COMPOUND_LETTERS_MIN: usize = 7;
-/// Letters of what stands before or behind a word within another one, at least.
+/// The minimum length of what precedes or follows a word inside a compound.
 pub(crate) const PART_LETTERS_MIN: usize = 3;
-/// Letters of a word that is looked for within others, at least.
+/// The minimum length of a word that is searched for inside compounds.
 pub(crate) const INNER_LETTERS_MIN: usize = 4;
-/// Marks the end of a word that may begin with another one. No word has this sign.
+/// Marks a term that is a suffix of a possible compound. No word contains this character.
 const PART: char = '~';
 /// Marks a word that does not begin with its stem.
 const WHOLE: char = '^';
 
-/// The term for an end of a long word.
+/// The term for a suffix of a long word.
 pub(crate) fn compound_part(end: &str) -> String {
     format!("{PART}{end}")
 }
@@ -23,12 +23,12 @@ pub(crate) fn whole_form(form: &str) -> String {
     format!("{WHOLE}{form}")
 }
 
-/// Terms of an index.
+/// A set of index terms.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TermRange {
-    /// This one.
+    /// Exactly this term.
     Exact(String),
-    /// All that begin so.
+    /// All terms with this prefix.
     Beginning(String),
 }
 
@@ -43,7 +43,7 @@ impl TermRange {
 }
 
 impl fmt::Display for TermGroup {
-    /// The shortest term of which the others are forms, as a search has it.
+    /// Shows the shortest term, of which the others are forms, in search syntax.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let terms = self.ranges.iter().map(|range| match range {
             TermRange::Exact(term) | TermRange::Beginning(term) => {
@@ -56,12 +56,12 @@ impl fmt::Display for TermGroup {
     }
 }
 
-/// Each text that a search finds has one of these terms.
+/// A group of terms, at least one of which every matching text has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TermGroup {
-    /// The terms, in order and each once.
+    /// The terms, sorted and deduplicated.
     pub ranges: Vec<TermRange>,
-    /// Texts with one of the terms are all that the search finds.
+    /// Whether the matches are exactly the texts with one of the terms.
     pub is_exact: bool,
 }
 
@@ -73,7 +73,7 @@ impl TermGroup {
         Self { ranges, is_exact: false }
     }
 
-    /// Texts in this group or in another one.
+    /// The union of two groups.
     pub(crate) fn or(mut self, other: Self) -> Self {
         self.ranges.extend(other.ranges);
         Self::new(self.ranges)

@@ -1,14 +1,15 @@
-//! Centres of groups of similar vectors: a search looks into the nearest groups only.
+//! The centroids of an IVF index. A search reads only the lists (called groups in the code) of the
+//! nearest centroids.
 
 use super::{PackedVector, product};
 
-/// Rounds in which centres move to the middle of their vectors.
+/// The number of k-means iterations.
 const ROUNDS: usize = 5;
 
-/// Room for the centres of an index, bytes: its definition has them.
+/// The maximum size of an index's centroids, which its definition stores.
 const CENTERS_BYTES_MAX: usize = 512 << 10;
 
-/// The centres of an index, each of length 1 and one behind the other.
+/// The centroids of an index, as concatenated unit vectors.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct VectorCenters {
     dimensions: usize,
@@ -16,7 +17,7 @@ pub struct VectorCenters {
 }
 
 impl VectorCenters {
-    /// Centres as [`VectorCenters::to_bytes`] has written them.
+    /// Decodes the output of [`VectorCenters::to_bytes`].
     pub fn from_bytes(dimensions: usize, bytes: &[u8]) -> Option<Self> {
         let packed = bytes.chunks_exact(PackedVector::bytes_of(dimensions));
         if dimensions == 0 || !packed.remainder().is_empty() {
@@ -26,22 +27,23 @@ impl VectorCenters {
         Some(Self { dimensions, numbers: centers.concat() })
     }
 
-    /// The centres as bytes: packed, since every change of the collection carries them.
+    /// Encodes the centroids. They are quantized, because every change of the collection includes
+    /// them.
     pub fn to_bytes(&self) -> Vec<u8> {
         self.numbers.chunks_exact(self.dimensions.max(1)).flat_map(PackedVector::pack).collect()
     }
 
-    /// How many there are.
+    /// The number of centroids.
     pub fn len(&self) -> usize {
         self.numbers.len() / self.dimensions.max(1)
     }
 
-    /// Whether there are none: all vectors are one group.
+    /// Whether there are none, so that all vectors are in one list.
     pub fn is_empty(&self) -> bool {
         self.numbers.is_empty()
     }
 
-    /// The group of a vector: that of the centre with the most similar direction.
+    /// The list of a vector, which is that of the centroid with the most similar direction.
     pub fn group_of(&self, vector: &[f32]) -> u16 {
         let mut best = (0, f32::NEG_INFINITY);
         for (group, center) in self.numbers.chunks_exact(self.dimensions.max(1)).enumerate() {
@@ -53,7 +55,7 @@ impl VectorCenters {
         best.0 as u16
     }
 
-    /// All groups, the most similar to a vector first.
+    /// All lists, starting with the most similar to `vector`.
     pub fn nearest(&self, vector: &[f32]) -> Vec<u16> {
         let centers = self.numbers.chunks_exact(self.dimensions.max(1)).enumerate();
         let mut groups: Vec<(f32, u16)> =
@@ -66,17 +68,18 @@ impl VectorCenters {
     }
 }
 
-/// Groups of an index with so many vectors: a search looks at about as many centres as vectors.
+/// The number of lists for an index of `vectors` vectors, chosen so that a search compares about as
+/// many centroids as vectors.
 pub fn groups_for(vectors: u64, dimensions: usize) -> usize {
     let room = CENTERS_BYTES_MAX / PackedVector::bytes_of(dimensions);
     (2 * vectors.isqrt() as usize).min(room).clamp(1, usize::from(u16::MAX))
 }
 
-/// Centres of so many groups for vectors like those of a `sample`.
+/// Trains `groups` centroids on `sample` with k-means.
 pub fn train(dimensions: usize, sample: &[Vec<f32>], groups: usize) -> VectorCenters {
     let sample: Vec<Vec<f32>> = sample.iter().map(|vector| unit(vector)).collect();
     let groups = groups.min(sample.len());
-    // They begin evenly among the vectors.
+    // Start with evenly spaced vectors of the sample.
     let first = (0..groups).flat_map(|group| sample[group * sample.len() / groups].iter().copied());
     let mut centers = VectorCenters { dimensions, numbers: first.collect() };
     for _ in 0..ROUNDS {
@@ -89,7 +92,7 @@ pub fn train(dimensions: usize, sample: &[Vec<f32>], groups: usize) -> VectorCen
         for (center, sum) in
             centers.numbers.chunks_exact_mut(dimensions).zip(sums.chunks_exact(dimensions))
         {
-            // A centre without vectors stays where it is.
+            // A centroid without vectors is unchanged.
             if product(sum, sum) > 0.0 {
                 center.copy_from_slice(&unit(sum));
             }

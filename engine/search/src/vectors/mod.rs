@@ -10,20 +10,21 @@ mod packed;
 pub use centers::{VectorCenters, groups_for, train};
 pub use packed::{DistanceBounds, PackedVector, QuantizedQuery};
 
-/// Numbers of a vector, at most.
+/// The maximum number of dimensions.
 pub const DIMENSIONS_MAX: usize = 4_096;
-/// Sums of an inner product that are added up side by side.
+/// The number of independent partial sums in an inner product.
 const LANES: usize = 8;
 
-/// How near two vectors are.
+/// A distance metric for vectors.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum VectorDistance {
-    /// By their direction: 0 for the same, 1 for a right angle, 2 for the opposite.
+    /// Cosine distance: 0 for the same direction, 1 for a right angle, and 2 for the opposite
+    /// direction.
     #[default]
     Cosine,
-    /// The inner product, with its sign changed: less is nearer.
+    /// The negated inner product, so that less is nearer.
     Product,
-    /// The length of the line between them.
+    /// Euclidean (L2) distance.
     Euclidean,
 }
 
@@ -42,7 +43,7 @@ impl VectorDistance {
         [Self::Cosine, Self::Product, Self::Euclidean].into_iter().find(|it| it.name() == name)
     }
 
-    /// The distance between two vectors of one length.
+    /// The distance between two vectors of the same length.
     pub fn between(self, a: &[f32], b: &[f32]) -> f32 {
         match self {
             Self::Cosine => self.of(product(a, b), (product(a, a), product(b, b))),
@@ -54,7 +55,7 @@ impl VectorDistance {
         }
     }
 
-    /// The distance of two vectors with this inner product, and these squares of their lengths.
+    /// The distance of two vectors with this inner product and these squared norms.
     #[inline]
     fn of(self, product: f32, (a, b): (f32, f32)) -> f32 {
         match self {
@@ -68,7 +69,7 @@ impl VectorDistance {
     }
 }
 
-/// Whether the numbers are small enough for all distances: the squares of greater ones have no end.
+/// Whether the components are small enough that no distance overflows.
 pub fn is_measurable(vector: &[f32]) -> bool {
     product(vector, vector) < f32::MAX / 8.0
 }
@@ -76,7 +77,7 @@ pub fn is_measurable(vector: &[f32]) -> bool {
 /// The inner product, in eight partial sums that the compiler vectorizes without reordering.
 pub(crate) fn product(a: &[f32], b: &[f32]) -> f32 {
     let mut sums = [0.0_f32; LANES];
-    // Only chunks whose length is known become vector instructions.
+    // The compiler vectorizes only chunks of a known length.
     let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
     for (a, b) in a.iter().zip(b) {
         for (sum, (a, b)) in sums.iter_mut().zip(a.iter().zip(b)) {
@@ -93,7 +94,7 @@ pub(crate) fn product(a: &[f32], b: &[f32]) -> f32 {
 mod tests {
     use super::*;
 
-    /// Index entries and groups follow from these bits.
+    /// Index entries and IVF lists depend on these exact bits.
     #[test]
     fn inner_product_is_added_in_one_order() {
         for length in [0, 1, 7, 8, 9, 16, 383, 384] {

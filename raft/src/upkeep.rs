@@ -95,7 +95,7 @@ pub(crate) fn every<F>(
 }
 
 /// Waits until this node has applied what the cluster had committed. Until then, its state may be
-/// older than it was before the restart (hazard 1).
+/// older than it was before the restart, because the state has no write-ahead log.
 async fn recover(node: Arc<RaftNode>) {
     loop {
         tokio::select! {
@@ -332,7 +332,7 @@ async fn tend_log(node: &RaftNode) {
 }
 
 fn tend_storage(engine: &Engine, metrics: &Metrics) -> Result<(), aerodb_engine::Error> {
-    // Without a write-ahead log, a failed flush is not reported to any writer (hazard 9).
+    // Without a write-ahead log, a failed flush is not reported to any writer.
     let errors = engine.background_errors();
     if errors > 0 {
         let problem = format!("the storage engine reported {errors} background errors");

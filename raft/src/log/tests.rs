@@ -1,4 +1,4 @@
-//! Tests of the requirements in `notes/openraft.md`, by number, and of this store's further
+//! Tests of the durability that openraft requires of a log store, and of this store's further
 //! guarantees.
 
 use std::io::ErrorKind;
@@ -38,7 +38,7 @@ fn small_ring() -> LogOptions {
     LogOptions { ring_bytes_max: 300, ..LogOptions::default() }
 }
 
-/// Contract 1.
+/// Votes and log writes are one ordered stream.
 #[tokio::test]
 async fn contract_1_votes_and_entries_are_one_ordered_stream() {
     let mut rig = LogFixture::new();
@@ -68,7 +68,7 @@ fn put_key(write: &StoreWrite) -> Vec<u8> {
     }
 }
 
-/// Contract 2, first half.
+/// Entries are readable as soon as `append` returns.
 #[tokio::test]
 async fn contract_2_entries_are_readable_when_append_returns() {
     let mut rig = LogFixture::with(small_ring());
@@ -87,7 +87,7 @@ async fn contract_2_entries_are_readable_when_append_returns() {
     assert_eq!(all(&rig).await, entries(1, 0..50));
 }
 
-/// Contract 2, second half.
+/// The callback of `append` runs only after the fsync.
 #[tokio::test]
 async fn contract_2_callback_comes_after_a_synced_write() {
     let mut rig = LogFixture::new();
@@ -103,8 +103,7 @@ async fn contract_2_callback_comes_after_a_synced_write() {
     assert_eq!((written[0].0.writes().len(), written[0].1), (3, true));
 }
 
-/// Contract 3: after a power failure, an unsynced truncation could contradict entries applied
-/// since.
+/// After a power failure, an unsynced truncation could contradict entries applied since.
 #[tokio::test]
 async fn contract_3_truncation_is_synced_before_it_returns() {
     let mut rig = LogFixture::new();
@@ -124,8 +123,8 @@ async fn contract_3_truncation_is_synced_before_it_returns() {
     assert_eq!(rig.log.get_log_state().await.unwrap().last_log_id, Some(id(1, 4)));
 }
 
-/// Contract 3: a node whose state is ahead of its log can start, because purging beyond the log's
-/// end closes the gap.
+/// A node whose state is ahead of its log can start, because purging beyond the log's end closes
+/// the gap.
 #[tokio::test]
 async fn contract_3_purging_beyond_the_end_leaves_an_empty_log_that_goes_on_behind_it() {
     for reopened in [false, true] {
@@ -145,7 +144,7 @@ async fn contract_3_purging_beyond_the_end_leaves_an_empty_log_that_goes_on_behi
     }
 }
 
-/// Contract 3: a purge is one synced record, without a range tombstone.
+/// A purge is one synced record, without a range tombstone.
 #[tokio::test]
 async fn contract_3_purge_is_one_batch_and_does_not_wait() {
     let mut rig = LogFixture::new();
@@ -165,7 +164,7 @@ async fn contract_3_purge_is_one_batch_and_does_not_wait() {
     assert_eq!(all(&rig).await, entries(1, 4..10));
 }
 
-/// Contract 6: purging follows a snapshot at once, so the log asserts that the state is durable.
+/// Purging follows a snapshot at once, so the log asserts that the state is durable.
 #[tokio::test]
 async fn contract_6_purging_beyond_the_durable_state_ends_the_node() {
     let mut rig = LogFixture::new();
@@ -270,8 +269,8 @@ async fn truncation_and_replacing_entries_share_one_log_write() {
     assert_eq!(all(&rig).await, expected);
 }
 
-/// Hazard 1: the committed position is persisted without a write of its own, and is never ahead of
-/// the durable log.
+/// The committed position is persisted without a write of its own, and is never ahead of the
+/// durable log.
 #[tokio::test]
 async fn hazard_1_committed_travels_with_the_next_job() {
     let mut rig = LogFixture::new();

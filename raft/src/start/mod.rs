@@ -564,15 +564,16 @@ fn raft_config(options: &Options) -> Config {
         heartbeat_interval: ms(options.heartbeat),
         election_timeout_min: ms(options.election_min),
         election_timeout_max: ms(options.election_max),
-        // The default is only 200 ms (hazard 5). The transfer has its own idle timeout.
+        // The default is only 200 ms, which is too short to transfer a snapshot. The transfer has
+        // its own idle timeout.
         install_snapshot_timeout: 10 * 60 * 1_000,
-        // Upkeep triggers snapshots itself, by bytes and entries (hazard 4).
+        // Upkeep triggers snapshots itself, by bytes and entries, to bound the size of the log.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: options.log_keep_entries,
         max_payload_entries: 64,
-        // Off by default (hazard 5).
+        // Off by default. It keeps a node that cannot win an election from disrupting the leader.
         enable_pre_vote: Some(true),
-        // A restarted leader must not assume that it still leads (hazard 1).
+        // A restarted leader must not assume that it still leads, or it could serve stale reads.
         enable_leader_restore: Some(false),
         // A member that lost its data starts over (see `bootstrap`). Without this, the leader would
         // keep its old match index and never send it anything again.

@@ -1,5 +1,5 @@
-//! Tests that this crate guards against openraft's numbered hazards. The log's tests also cover
-//! hazard 1, and the network's cover hazard 5.
+//! Tests that this crate guards against openraft's pitfalls. The log's tests also cover the
+//! committed position after a restart, and the network's cover pre-votes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,7 +12,7 @@ use crate::{Error, PromoteError};
 /// Shorter than a leader's lease, so it still believes that it leads.
 const WITHIN_THE_LEASE: Duration = Duration::from_millis(150);
 
-/// Hazard 1: a restarted leader that still considered itself the leader would serve stale state.
+/// A restarted leader that still considered itself the leader would serve stale state.
 #[tokio::test(flavor = "multi_thread")]
 async fn hazard_1_a_restarted_leader_stands_for_election() {
     let node = SingleNode::start().await;
@@ -26,7 +26,7 @@ async fn hazard_1_a_restarted_leader_stands_for_election() {
     node.end().await;
 }
 
-/// Hazard 2: a lease can outlive a majority's restart, so every read confirms a quorum.
+/// A lease can outlive a majority's restart, so every read confirms a quorum.
 #[tokio::test(flavor = "multi_thread")]
 async fn hazard_2_a_lease_is_not_enough_for_a_read() {
     let group = RaftGroup::start(3, |_| ()).await;
@@ -37,8 +37,8 @@ async fn hazard_2_a_lease_is_not_enough_for_a_read() {
     assert!(matches!(read, Err(Error::NoLeader | Error::QuorumLost)), "{read:?}");
 }
 
-/// Hazard 3: a transfer to an unresponsive replica leaves the cluster without a leader until the
-/// next election.
+/// A transfer to an unresponsive replica leaves the cluster without a leader until the next
+/// election.
 #[tokio::test(flavor = "multi_thread")]
 async fn hazard_3_leadership_is_handed_only_to_a_replica_that_answers() {
     let group = RaftGroup::start(3, |_| ()).await;
@@ -58,7 +58,7 @@ async fn hazard_3_leadership_is_handed_only_to_a_replica_that_answers() {
     assert_eq!(*leader.node.consensus.leadership.borrow(), before, "nothing has changed");
 }
 
-/// Hazard 4: the log retained before a snapshot is bounded by bytes as well as by entries.
+/// The log retained before a snapshot is bounded by bytes as well as by entries.
 #[tokio::test(flavor = "multi_thread")]
 async fn hazard_4_the_log_behind_a_snapshot_is_bounded_by_bytes() {
     const KEEP_BYTES: u64 = 8 << 10;
@@ -87,8 +87,8 @@ async fn hazard_4_the_log_behind_a_snapshot_is_bounded_by_bytes() {
     assert!(kept > 0 && kept <= KEEP_BYTES, "{kept} bytes are kept behind the snapshot");
 }
 
-/// Hazard 6: at a leader change, only some in-flight writes have been appended. Each takes effect
-/// exactly once, and its client notices no difference.
+/// At a leader change, only some in-flight writes have been appended. Each takes effect exactly
+/// once, and its client notices no difference.
 #[tokio::test(flavor = "multi_thread")]
 async fn hazard_6_a_write_under_way_at_a_change_of_leader_happens_once() {
     let group = Arc::new(RaftGroup::start(3, |_| ()).await);
@@ -128,7 +128,7 @@ async fn hazard_6_a_write_under_way_at_a_change_of_leader_happens_once() {
     assert_eq!(view.stats(&notes).unwrap().documents, 1_000);
 }
 
-/// Hazard 7: heartbeats never wait for an fsync, however long it takes.
+/// Heartbeats never wait for an fsync, however long it takes.
 #[tokio::test(flavor = "multi_thread")]
 async fn hazard_7_heartbeats_do_not_wait_behind_fsync() {
     let group = RaftGroup::start(3, |_| ()).await;
@@ -148,8 +148,8 @@ async fn hazard_7_heartbeats_do_not_wait_behind_fsync() {
     }
 }
 
-/// Hazard 9: without a write-ahead log, a failed flush is not reported to any writer. The node
-/// polls for such errors and fences itself.
+/// Without a write-ahead log, a failed flush is not reported to any writer. The node polls for such
+/// errors and fences itself.
 #[tokio::test(flavor = "multi_thread")]
 async fn hazard_9_an_error_in_the_background_fences_the_node() {
     let group = RaftGroup::start(1, |_| ()).await;

@@ -15,7 +15,7 @@ fn ballot() -> Ballot {
     ballot
 }
 
-/// Hazard 5: openraft's own `pre_vote` grants without asking the other node.
+/// openraft's own `pre_vote` grants without asking the other node.
 #[tokio::test]
 async fn hazard_5_a_pre_vote_is_forwarded_and_not_granted_by_itself() {
     let server = TestPeerServer::start(FakeRaft::default()).await;

@@ -167,7 +167,7 @@ impl Engine {
     /// Opens the state in `dir`, creating it when missing.
     ///
     /// # Errors
-    /// When the folder cannot be used or its content is damaged.
+    /// When the directory cannot be used or its content is damaged.
     pub fn open(env: Arc<dyn StoreEnv>, dir: &Path, limits: Limits) -> Result<Self, Error> {
         let home = StateDir::open(dir)?;
         let current = open_store(&*env, home.current()?, &limits)?;

@@ -1,7 +1,7 @@
 //! The state directory, which holds generations of the store and a pointer to the current one.
 //!
 //! ```text
-//! state/CURRENT     the name of the generation in force, and advice for older programs; replaced
+//! state/CURRENT     the name of the current generation, and advice for older binaries; replaced
 //!                   by rename
 //! state/g-7/        one store
 //! ```

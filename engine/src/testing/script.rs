@@ -3,18 +3,18 @@
 //!
 //! ```text
 //! insert C BODY             put C ID BODY         patch C ID BODY        delete C ID
-//! upsert C BODY             what is there is replaced
-//! upsert C ID BODY          a patch that makes what is not there
+//! upsert C BODY             replaces existing documents
+//! upsert C ID BODY          a patch that creates a missing document
 //! transact BODY
-//! change C FILTER BODY      remove C FILTER       … max=COUNT           what matches is looked for in what is applied
-//! index C BODY              unindex C NAME        build [COUNT]          one step of a build, of so many documents
+//! change C FILTER BODY      remove C FILTER       … max=COUNT           searches the applied state
+//! index C BODY              unindex C NAME        build [COUNT]          one build step
 //! schema C JSON|none [warn|off]        validation C warn
-//! check [COUNT]             one step of the check of a schema, of so many documents
-//! schemas C                 what is in force, and what is to be
-//! expire                    what has come to its end is looked for in what is applied, and goes
+//! check [COUNT]             one step of a schema check, of COUNT documents
+//! schemas C                 the active schema and the next one
+//! expire                    deletes the expired documents of the applied state
 //! indexes C                 their states
 //! list C FILTER [ORDER]     the ids that a reader finds, and through which index
-//! create C [REFERENCES]     relate C REFERENCES   what refers to what
+//! create C [REFERENCES]     relate C REFERENCES   sets the references
 //! number C                  creates a collection with integer ids
 //! drop C                    session NODE           bootstrap
 //! policy C BODY             unpolicy C NAME       defaults C BODY
@@ -22,11 +22,11 @@
 //!     … if=REVISION any=R/R exists absent key=KEY scope=SCOPE as=SESSION.NUMBER again by=SECRET
 //!     … by=@ID by=@         the user, or an anonymous caller
 //! ack SESSION FIRST LAST
-//! append                    the entry under construction goes to the log
-//! lose                      … and the log refuses it
+//! append                    appends the entry under construction to the log
+//! lose                      discards it, as if Raft had rejected it
 //! apply [COUNT]             the next entries, or all
-//! grant SECRET              an API key becomes known, as if by a pending command
-//! revoke SECRET             … and is no longer
+//! grant SECRET              adds an API key, as a pending command would
+//! revoke SECRET             removes it
 //! clock MS                  what the leader's clock shows, counted from the start
 //! epoch                     a new epoch of the same term
 //! term                      a new term
@@ -34,7 +34,7 @@
 //! times C ID                when it was created and written, counted from the start
 //! state                     the counters
 //! mark C REVISION           raises a watermark
-//! collect                   everything that the watermarks allow
+//! collect                   collects all garbage below the watermarks
 //! ```
 
 use std::fmt::Write;

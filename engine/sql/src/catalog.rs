@@ -397,12 +397,23 @@ impl SqlCatalog {
         let path = function.syntax.options.search_path.as_deref();
         let calls = summarize(&function.syntax).flat_map(|summary| &summary.calls);
         let missing = calls.filter(|name| {
-            !builtins::is_function(name) && self.find_functions(name, path).is_empty()
+            !builtins::is_function(name)
+                && self.find_functions(name, path).is_empty()
+                && !self.is_field(name)
         });
         let verbs = function.syntax.program.summary.refused_verbs.iter();
         let statements = verbs.map(|verb| format!("{} in a function", verb.to_uppercase()));
         let tables = &function.syntax.program.summary.vault_tables;
         missing.chain(tables).map(ToString::to_string).chain(statements).collect()
+    }
+
+    /// Whether a call of `name` can read a field of a composite type.
+    fn is_field(&self, name: &QualifiedName) -> bool {
+        name.schema.is_none()
+            && self.types.iter().any(|(key, named)| {
+                matches!(named, SqlType::Row(row) if row.find(&name.name).is_some())
+                    && !self.tables.contains_key(key)
+            })
     }
 
     /// Follows calls by name alone, to every overload in every schema, so it never misses a write.

@@ -22,7 +22,7 @@ use super::table_changes::{
     CollectionOrigins, TableComparison, WantedTable, list_renamed, remove_notes,
 };
 use super::translate::translate_model;
-use super::validate::{bind_expressions, check_storage, run_probe};
+use super::validate::{bind_expressions, check_storage, refuse_level_9_forms, run_probe};
 use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog};
 use crate::{NoteKind, PlanNote, ProjectPlan};
 
@@ -192,6 +192,9 @@ fn describe_wanted(
         |revalidates_all: bool, table: &ModelTable| revalidates_all || table.origin.is_some();
     for table in reader.model.tables.values().filter(|it| is_affected(reader.revalidates_all, it)) {
         check_storage(&reader.model, table).map_err(attribute(table.origin))?;
+    }
+    if old.stored.is_below_level_9 {
+        refuse_level_9_forms(&reader.model)?;
     }
     // A statement about one table can remove what the key of another needs.
     for (key, table) in &reader.model.tables {

@@ -272,6 +272,8 @@ impl DefinitionReader {
         self.model.enums.remove(key);
         self.model.domains.remove(key);
         self.model.composite_types.remove(key);
+        let fields = self.remove_typed_fields(key);
+        self.report_dependents(&object, fields, cascades)?;
         (self.is_stale, self.revalidates_all) = (true, true);
         let mut dependents = self.remove_broken_views(&key.1)?;
         dependents.extend(self.remove_broken_functions(&key.1)?);

@@ -10,6 +10,7 @@ mod catalog_views;
 mod changes;
 mod column_edits;
 mod column_grants;
+mod composite_types;
 mod constraints;
 mod cursor;
 pub(crate) mod database_settings;

@@ -82,7 +82,7 @@ pub(super) struct ColumnType {
 pub(super) enum ElementType {
     /// As PostgreSQL prints it.
     BuiltIn(String),
-    /// An enum or a domain.
+    /// An enum, a domain or, in a composite type, another one.
     Named(ObjectKey),
 }
 

@@ -113,7 +113,7 @@ fn describe_domains(model: &DefinitionModel) -> Vec<SqlDomain> {
 }
 
 fn describe_composite_types(model: &DefinitionModel) -> Vec<SqlCompositeType> {
-    let types = model.composite_types.iter().map(|((schema, name), fields)| {
+    let types = model.order_composite_types().into_iter().map(|((schema, name), fields)| {
         let fields = fields.iter().map(|(name, field_type)| SqlColumn {
             name: name.clone(),
             sql_type: render_type(field_type),

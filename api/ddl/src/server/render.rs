@@ -312,7 +312,7 @@ pub(super) fn render_definitions(model: &DefinitionModel) -> String {
         statements.push(format!("create type {} as enum ({labels})", quote_key(key)));
     }
     statements.extend(super::timeouts::render_timeouts(model));
-    for (key, fields) in &model.composite_types {
+    for (key, fields) in model.order_composite_types() {
         let render =
             |(name, it): &(String, ColumnType)| format!("{} {}", quote_name(name), render_type(it));
         let fields = fields.iter().map(render).collect::<Vec<_>>().join(", ");

@@ -1,4 +1,4 @@
-//! Column types, enums, domains and composite types.
+//! Column types, enums and domains.
 
 use std::collections::BTreeSet;
 
@@ -32,6 +32,15 @@ const COMMON_TYPES: [&str; 9] = [
 
 impl DefinitionReader {
     pub(super) fn read_type(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<ColumnType> {
+        self.read_any_type(cursor, false)
+    }
+
+    /// Only the field of a composite type can itself be composite.
+    pub(super) fn read_any_type(
+        &self,
+        cursor: &mut StatementCursor<'_>,
+        is_field: bool,
+    ) -> SqlResult<ColumnType> {
         let (mut element, start) = (*cursor, *cursor);
         let written = cursor.take_until(&COLUMN_OPTIONS);
         if COMMON_TYPES.contains(&written) {
@@ -66,8 +75,8 @@ impl DefinitionReader {
             Ok(printed) if !printed.contains('.') && is_built_in(&printed) => {
                 ElementType::BuiltIn(printed)
             }
-            _ if self.model.composite_types.contains_key(&key) => {
-                let what = "a composite type in a column or in another type";
+            _ if self.model.composite_types.contains_key(&key) && !is_field => {
+                let what = "a composite type in a column or a domain";
                 return Err(start.locate(refuse(what, "Use jsonb.")));
             }
             _ if is_array && self.model.domains.contains_key(&key) => {
@@ -117,33 +126,15 @@ impl DefinitionReader {
         Ok(())
     }
 
-    fn create_composite_type(
-        &mut self,
-        cursor: &mut StatementCursor<'_>,
-        key: ObjectKey,
-    ) -> SqlResult<()> {
-        cursor.expect("as")?;
-        let fields =
-            cursor.read_group(|cursor| Ok((cursor.read_name()?, self.read_type(cursor)?)))?;
-        let mut names = BTreeSet::new();
-        for (name, field_type) in &fields {
-            if !names.insert(name) {
-                let message = format!("column \"{name}\" specified more than once");
-                return Err(SqlError::new("42701", message));
-            }
-            if self.model.find_domain(field_type).is_some() {
-                return Err(refuse("a domain in a composite type", "Use its base type."));
-            }
-        }
-        self.model.composite_types.insert(key, fields);
-        self.is_stale = true;
-        Ok(())
-    }
-
     pub(super) fn alter_type(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let key = cursor.read_key()?;
         if !self.model.has_type(&key) {
             return Err(report_missing_type(&key));
+        }
+        if self.model.composite_types.contains_key(&key)
+            && cursor.tokens.0.get(1).is_some_and(|it| it.is("attribute"))
+        {
+            return self.alter_composite_type(cursor, key);
         }
         let labels = self.model.enums.get_mut(&key).filter(|_| cursor.eat("add value"));
         let Some(labels) = labels else { return self.change_type(cursor, &key) };

@@ -52,6 +52,20 @@ pub(super) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlR
     check_foreign_keys(model, table)
 }
 
+/// Refuses the definitions that nodes below feature level 9 cannot read back.
+pub(super) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
+    let fields = model.composite_types.values().flatten().map(|field| &field.1);
+    let mut named = fields.clone().filter_map(|it| it.named());
+    let what = if named.any(|key| model.composite_types.contains_key(key)) {
+        "a nested composite type"
+    } else if model.schemas.contains(super::routines::TEMPORARY_SCHEMA) {
+        "a temporary function"
+    } else {
+        return Ok(());
+    };
+    Err(refuse(&format!("{what} below feature level 9"), "Finish the upgrade of all nodes."))
+}
+
 fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {
     for key in &table.foreign_keys {
         let target = model.tables.get(&key.table);

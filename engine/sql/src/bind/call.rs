@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::QueryBinder;
-use super::expr::{build_row, compare, convert, make_array_type, share, unify};
+use super::expr::{build_row, compare, convert, make_array_type, read_field, share, unify};
 use crate::builtins::{self, BuiltInFunction, FunctionBody, TypePattern};
 use crate::plan::*;
 use crate::syntax::rewrite::VARIADIC_ARGUMENT;
@@ -414,12 +414,22 @@ impl QueryBinder<'_> {
             .find_functions(&call.name, self.path)
             .into_iter()
             .filter_map(|it| match_defined(it, types.len(), names));
-        let candidate = choose_candidate(
+        let chosen = choose_candidate(
             built_in.chain(defined).collect(),
             &types,
             false,
             &call.name.to_string(),
-        )?;
+        );
+        // Without such a function, `field(row)` means `(row).field`.
+        let names_field = schema.is_none()
+            && names.is_empty()
+            && matches!(&types[..], [SqlType::Row(row)] if row.find(name).is_some());
+        let candidate = match chosen {
+            Err(error) if error.code == "42883" && names_field => {
+                return Ok((read_field(arguments.remove(0), name)?, false));
+            }
+            other => other?,
+        };
         if let CallTarget::Defined(function) = &candidate.target {
             self.calls_writer = self.calls_writer || self.catalog.can_call_write(function);
         }

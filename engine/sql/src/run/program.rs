@@ -644,16 +644,17 @@ impl SqlSession<'_> {
                 fields.resize(row_type.fields.len(), SqlValue::Null);
                 match (row_type.find(name), row_type.find(UNDECLARED_FIELDS)) {
                     (Some(at), _) => {
-                        fields[at] = self.merge_element(
+                        fields[at] = self.merge_field(
                             run,
-                            target,
-                            &fields[at],
-                            &row_type.fields[at].1,
+                            (target, &target.inner_fields[..]),
+                            (&fields[at], &row_type.fields[at].1),
                             value,
                             source,
                         )?
                     }
-                    (None, Some(rest)) if target.index.is_none() => {
+                    (None, Some(rest))
+                        if target.index.is_none() && target.inner_fields.is_empty() =>
+                    {
                         let member =
                             value.cast(source, &SqlType::Dynamic, &mut self.meter)?.to_json()?;
                         fields[rest] =
@@ -679,6 +680,32 @@ impl SqlSession<'_> {
             self.meter.function_bytes + bytes - run.values[slot].measure().0;
         run.values[slot] = value;
         self.meter.reserve(0)
+    }
+
+    /// `current` with the field that `path` leads to, or its element, replaced by `value`.
+    fn merge_field(
+        &mut self,
+        run: &ProgramRun<'_>,
+        (target, path): (&AssignTarget, &[String]),
+        (current, wanted): (&SqlValue, &SqlType),
+        value: SqlValue,
+        source: &SqlType,
+    ) -> SqlResult<SqlValue> {
+        let Some((name, rest)) = path.split_first() else {
+            return self.merge_element(run, target, current, wanted, value, source);
+        };
+        let SqlType::Row(row_type) = wanted else {
+            bail!("42804", "cannot assign to the field \"{name}\" of the type {wanted}")
+        };
+        let Some(at) = row_type.find(name) else {
+            bail!("42703", "the record has no field \"{name}\"")
+        };
+        self.meter.spend(row_type.fields.len())?;
+        let mut fields = current.items().to_vec();
+        fields.resize(row_type.fields.len(), SqlValue::Null);
+        let inner = (&fields[at], &row_type.fields[at].1);
+        fields[at] = self.merge_field(run, (target, rest), inner, value, source)?;
+        Ok(SqlValue::row(row_type, fields))
     }
 
     /// `value` as a value of `wanted`, or `current` with the element that `target` names replaced.

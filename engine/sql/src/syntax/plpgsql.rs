@@ -451,13 +451,14 @@ impl<'a> ProgramParser<'a> {
         if index.is_some() {
             self.cursor.expect("]")?;
         }
-        if fields.len() > 1 || self.cursor.is_at("[") || self.cursor.is_at(".") {
+        if self.cursor.is_at("[") || self.cursor.is_at(".") {
             refuse!(
                 "a nested assignment target",
                 "Assign the outer value, for example with jsonb_set."
             );
         }
-        Ok(AssignTarget { variable, field: fields.first().cloned(), index })
+        let inner_fields = fields.iter().skip(1).cloned().collect();
+        Ok(AssignTarget { variable, field: fields.first().cloned(), inner_fields, index })
     }
 
     fn read_targets(&mut self) -> SqlResult<Vec<AssignTarget>> {

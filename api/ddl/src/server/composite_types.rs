@@ -1,0 +1,141 @@
+//! Composite types, whose fields can have other composite types.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::{SqlError, SqlResult};
+
+use super::cursor::{StatementCursor, refuse};
+use super::model::{ColumnType, DefinitionModel, ObjectKey, describe_key};
+use super::reader::DefinitionReader;
+
+type CompositeField = (String, ColumnType);
+
+impl DefinitionModel {
+    /// The composite types, each after those that it contains. One that contains itself is missing.
+    pub(super) fn order_composite_types(&self) -> Vec<(&ObjectKey, &Vec<CompositeField>)> {
+        let (mut ordered, mut listed) = (Vec::new(), BTreeSet::<&ObjectKey>::new());
+        loop {
+            let count = ordered.len();
+            for (key, fields) in &self.composite_types {
+                let is_ready = fields
+                    .iter()
+                    .filter_map(|field| field.1.named())
+                    .all(|it| listed.contains(it) || !self.composite_types.contains_key(it));
+                if is_ready && listed.insert(key) {
+                    ordered.push((key, fields));
+                }
+            }
+            if ordered.len() == count {
+                return ordered;
+            }
+        }
+    }
+}
+
+fn find_field(fields: &[CompositeField], name: &str) -> SqlResult<usize> {
+    let at = fields.iter().position(|field| field.0 == name);
+    at.ok_or_else(|| SqlError::new("42703", format!("column \"{name}\" does not exist")))
+}
+
+impl DefinitionReader {
+    fn read_field(&self, cursor: &mut StatementCursor<'_>) -> SqlResult<CompositeField> {
+        Ok((cursor.read_name()?, self.read_any_type(cursor, true)?))
+    }
+
+    /// Reads what follows the name in `CREATE TYPE name AS (...)`.
+    pub(super) fn create_composite_type(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: ObjectKey,
+    ) -> SqlResult<()> {
+        cursor.expect("as")?;
+        let fields = cursor.read_group(|cursor| self.read_field(cursor))?;
+        self.store_composite_type(key, fields)
+    }
+
+    /// Reads the actions of `ALTER TYPE` on attributes. No row stores such a value, so they change
+    /// only definitions.
+    pub(super) fn alter_composite_type(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: ObjectKey,
+    ) -> SqlResult<()> {
+        let mut fields = self.model.composite_types.get(&key).cloned().unwrap_or_default();
+        cursor.read_list(|cursor| self.change_field(cursor, &mut fields))?;
+        self.revalidates_all = true;
+        self.store_composite_type(key, fields)
+    }
+
+    fn change_field(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        fields: &mut Vec<CompositeField>,
+    ) -> SqlResult<()> {
+        let actions = ["add attribute", "drop attribute", "alter attribute", "rename attribute"];
+        match cursor.eat_any(&actions) {
+            Some("add attribute") => fields.push(self.read_field(cursor)?),
+            Some("drop attribute") => {
+                let (is_optional, name) = (cursor.eat("if exists"), cursor.read_name()?);
+                match find_field(fields, &name) {
+                    Ok(at) => drop(fields.remove(at)),
+                    Err(error) => self.fail_unless(is_optional, error)?,
+                }
+            }
+            Some("alter attribute") => {
+                let at = find_field(fields, &cursor.read_name()?)?;
+                cursor.eat("set data");
+                cursor.expect("type")?;
+                fields[at].1 = self.read_any_type(cursor, true)?;
+            }
+            Some(_) => {
+                let at = find_field(fields, &cursor.read_name()?)?;
+                cursor.expect("to")?;
+                fields[at].0 = cursor.read_name()?;
+            }
+            None => return Err(cursor.reject("ADD, DROP, ALTER or RENAME ATTRIBUTE")),
+        }
+        cursor.read_cascade();
+        Ok(())
+    }
+
+    fn store_composite_type(
+        &mut self,
+        key: ObjectKey,
+        fields: Vec<CompositeField>,
+    ) -> SqlResult<()> {
+        let mut names = BTreeSet::new();
+        for (name, field_type) in &fields {
+            if !names.insert(name) {
+                let message = format!("column \"{name}\" specified more than once");
+                return Err(SqlError::new("42701", message));
+            }
+            if self.model.find_domain(field_type).is_some() {
+                return Err(refuse("a domain in a composite type", "Use its base type."));
+            }
+        }
+        if fields.is_empty() {
+            return Err(refuse("a composite type without fields", "Drop the type."));
+        }
+        // Only an existing type can be among the types of its own fields.
+        let is_changed = self.model.composite_types.insert(key.clone(), fields).is_some();
+        self.is_stale = true;
+        if is_changed {
+            self.spend(self.model.composite_types.len())?;
+            if self.model.order_composite_types().len() < self.model.composite_types.len() {
+                let message = format!("type {} cannot contain itself", describe_key(&key));
+                return Err(SqlError::new("42P16", message));
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the fields that have a dropped type, and describes them.
+    pub(super) fn remove_typed_fields(&mut self, dropped: &ObjectKey) -> Vec<String> {
+        let mut removed = Vec::new();
+        for (key, fields) in &mut self.model.composite_types {
+            let typed = fields.extract_if(.., |field| field.1.named() == Some(dropped));
+            removed.extend(typed.map(|it| format!("column {} of composite type {}", it.0, key.1)));
+        }
+        removed
+    }
+}

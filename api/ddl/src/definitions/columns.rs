@@ -96,7 +96,7 @@ pub(super) fn kind_of(sql_type: &str, schema: &DatabaseSchema) -> ColumnKind {
     }
     match base.split('(').next().unwrap_or_default() {
         "integer" | "bigint" | "smallint" => ColumnKind::Integer,
-        "oid" => ColumnKind::Integer,
+
         "numeric" | "real" | "double precision" => ColumnKind::Number,
         "boolean" => ColumnKind::Boolean,
         "json" | "jsonb" => ColumnKind::Json,

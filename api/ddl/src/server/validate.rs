@@ -8,7 +8,9 @@ use aerodb_sql::{
 };
 
 use super::cursor::refuse;
-use super::model::{DefinitionModel, ModelTable, ObjectKey, ValueSource, describe_key, is_key};
+use super::model::{
+    DefinitionModel, ElementType, ModelTable, ObjectKey, ValueSource, describe_key, is_key,
+};
 use super::reader::report_missing_relation;
 use super::records::{ID_COLUMN_FIELD, has_integer_ids};
 use super::render::quote_key;
@@ -56,8 +58,12 @@ pub(super) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlR
 pub(super) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
     let fields = model.composite_types.values().flatten().map(|field| &field.1);
     let mut named = fields.clone().filter_map(|it| it.named());
+    let columns = model.tables.values().flat_map(|it| &it.columns).map(|it| &it.column_type);
+    let mut types = fields.chain(columns).chain(model.domains.values().map(|it| &it.base));
     let what = if named.any(|key| model.composite_types.contains_key(key)) {
         "a nested composite type"
+    } else if types.any(|it| matches!(&it.element, ElementType::BuiltIn(name) if name == "oid")) {
+        "the type oid"
     } else if model.schemas.contains(super::routines::TEMPORARY_SCHEMA) {
         "a temporary function"
     } else {

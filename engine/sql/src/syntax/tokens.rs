@@ -430,7 +430,7 @@ impl<'a> TokenCursor<'a> {
                     "xml" => "Use text.",
                     "money" => "Use numeric.",
                     "refcursor" => "Use FOR ... IN query LOOP.",
-                    "regclass" | "oid" => "Use text or jsonb.",
+                    "regclass" => "Use text.",
                     "jsonpath" => "Use text, and cast it in the call of a jsonb_path function.",
                     "anyelement" | "anyarray" => "Define one overload for each type.",
                     _ if modifiers.is_empty() => return Ok(TypeSyntax::Named(name)),

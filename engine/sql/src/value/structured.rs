@@ -36,6 +36,8 @@ pub enum StructuredType {
     TimeTz,
     /// `point`.
     Point,
+    /// `oid`, an unsigned integer that JSON has as a string.
+    ObjectId,
     /// `tsvector`.
     TextVector,
     /// `int4range`.
@@ -61,7 +63,7 @@ pub struct StructuredValue {
     pub(crate) parts: Vec<SqlValue>,
 }
 
-const TYPE_NAMES: [(&str, StructuredType); 17] = [
+const TYPE_NAMES: [(&str, StructuredType); 18] = [
     ("bit", StructuredType::Bits(1)),
     ("character", StructuredType::Char(Some(1))),
     ("char", StructuredType::Char(Some(1))),
@@ -72,6 +74,7 @@ const TYPE_NAMES: [(&str, StructuredType); 17] = [
     ("time with time zone", StructuredType::TimeTz),
     ("timetz", StructuredType::TimeTz),
     ("point", StructuredType::Point),
+    ("oid", StructuredType::ObjectId),
     ("tsvector", StructuredType::TextVector),
     ("int4range", StructuredType::Int4Range),
     ("int8range", StructuredType::Int8Range),
@@ -115,6 +118,7 @@ impl StructuredType {
                 .map(|it| it.into_value(self)),
             Self::MacAddress => parse_mac_address(trimmed),
             Self::Point => parse_point(trimmed),
+            Self::ObjectId => return parse_object_id(text),
             range => return ValueRange::parse(trimmed, range)?.into_value(range),
         };
         parsed.ok_or_else(|| {
@@ -191,6 +195,17 @@ fn parse_point(text: &str) -> Option<SqlValue> {
     let (x, y) = inner.split_once(',')?;
     let read = |text| Some(SqlValue::parse(text, &SqlType::Float8).ok()?.float());
     Some(build_point(read(x)?, read(y)?))
+}
+
+fn parse_object_id(text: &str) -> SqlResult<SqlValue> {
+    let number = SqlValue::parse(text, &SqlType::Int8)?.int();
+    if number < 0 {
+        refuse!("a negative oid", "Add 4294967296.");
+    }
+    if number > i64::from(u32::MAX) {
+        bail!("22003", "OID out of range");
+    }
+    Ok(StructuredType::ObjectId.build(number.to_string(), vec![SqlValue::Int(number)]))
 }
 
 fn parse_mac_address(text: &str) -> Option<SqlValue> {

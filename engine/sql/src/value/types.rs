@@ -255,6 +255,8 @@ impl SqlType {
             (Structured(StructuredType::Inet), Structured(StructuredType::Cidr))
             | (TimestampTz, Structured(StructuredType::TimeTz))
             | (Structured(StructuredType::TimeTz), Time) => Assignment,
+            (Int2 | Int4 | Int8, Structured(StructuredType::ObjectId)) => Implicit,
+            (Structured(StructuredType::ObjectId), Int4 | Int8) => Assignment,
             (Record, Row(_)) | (_, Dynamic) => Assignment,
             (Row(a), Row(b)) => {
                 let mut pairs = a.fields.iter().zip(&b.fields);

@@ -21,11 +21,13 @@ const PLANNER_SCHEMA: &str = "aerodb_planner";
 const FIRST_VIEW_ID: u32 = 1 << 31;
 
 /// Each view with its columns. A column without a type is `text`.
-const VIEWS: [(&str, &str); 38] = [
+const VIEWS: [(&str, &str); 39] = [
     ("pg_namespace", "oid nspname"),
     ("pg_roles", "oid rolname"),
     ("pg_extension", "oid extname"),
     ("pg_available_extensions", "name"),
+    // Only for the members of extensions, of which the other views list none.
+    ("pg_depend", "classid objid objsubid:int refclassid refobjid refobjsubid:int deptype"),
     ("pg_publication", "oid pubname puballtables:bool"),
     ("pg_publication_tables", "pubname schemaname tablename"),
     ("pg_publication_rel", "prpubid prrelid"),
@@ -225,6 +227,17 @@ pub(super) fn uses_catalog(tokens: TokenCursor<'_>) -> bool {
             || is_at_buckets(at)
             || is_catalog_call(at)
     })
+}
+
+/// Refuses a query of `pg_depend` unless it is about extensions, because other rows are missing.
+pub(super) fn check_dependency_query(tokens: TokenCursor<'_>) -> SqlResult<()> {
+    let count = |name: &str| tokens.0.iter().filter(|it| it.name() == Some(name)).count();
+    let kinds = tokens.after_each("deptype =").filter_map(|rest| rest.0.first());
+    if count("pg_depend") <= count("pg_extension") + kinds.filter(|it| it.text == "e").count() {
+        return Ok(());
+    }
+    let alternative = "Use it only to leave out the members of extensions, with deptype = 'e'.";
+    Err(super::cursor::refuse("this query of pg_depend", alternative))
 }
 
 /// Whether a variable of this type holds a name here.

@@ -14,8 +14,8 @@ use aerodb_sql::{
 use sha2::{Digest, Sha256};
 
 use super::super::catalog_views::{
-    BUCKETS, add_catalog_objects, is_catalog_table, load_bare_catalog, replace_catalog_names,
-    uses_catalog,
+    BUCKETS, add_catalog_objects, check_dependency_query, is_catalog_table, load_bare_catalog,
+    replace_catalog_names, uses_catalog,
 };
 use super::super::cursor::{advise, exceed, refuse};
 use super::super::migration::{buckets, check_statement, list_write_targets};
@@ -310,6 +310,7 @@ impl SqlHost for BlockHost<'_> {
             return build_result(Some(false));
         }
         let (tokens, effect_count) = (TokenCursor(&tokens), self.effects.len());
+        check_dependency_query(tokens)?;
         let is_write = !tokens.starts_with("select") && !list_write_targets(source).is_empty();
         if is_write && !uses_catalog(tokens) {
             self.defer_write(query, tokens)?;

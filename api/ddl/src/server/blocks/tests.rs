@@ -254,3 +254,20 @@ fn temporary_functions_last_until_the_end_of_their_file() {
     let failure = plan_statements(&cluster.0, &classify_script(script).unwrap()[..1]);
     assert_eq!(failure.unwrap_err().error.code, "55000");
 }
+
+#[test]
+fn pg_depend_serves_only_to_leave_out_the_members_of_extensions() {
+    let build = |condition: &str| {
+        format!(
+            "do $$ declare f text; begin
+               for f in select p.oid::regprocedure::text from pg_proc p where not exists (
+                 select 1 from pg_depend d where d.objid = p.oid and {condition})
+               loop execute format('revoke all on function %s from authenticated', f); end loop;
+             end $$"
+        )
+    };
+    let mut cluster = TestCluster::create();
+    let statements = cluster.list_statements(&build("d.deptype = 'e'"));
+    assert_eq!(statements, ["revoke all on function add_up(integer,text) from authenticated"]);
+    assert_eq!(cluster.migrate(&build("d.deptype = 'n'")).unwrap_err().code, "0A000");
+}

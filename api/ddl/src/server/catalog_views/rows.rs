@@ -177,6 +177,10 @@ impl ViewRows<'_> {
             self.add("pg_available_extensions", &[name]);
         }
         self.add("pg_publication", &[PUBLICATION, PUBLICATION, "false"]);
+        // Queries of `pg_depend` look these up.
+        for name in ["pg_class", "pg_extension", "pg_proc", "pg_type"] {
+            self.add_object("relation", name, NULL);
+        }
         for (printed, internal) in TYPE_NAMES {
             self.add("pg_type", &[printed, internal, "pg_catalog", "b"]);
             self.add("objects", &["type", internal, printed]);

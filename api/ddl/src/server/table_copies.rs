@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use aerodb_sql::{SqlResult, SqlType};
 
 use super::cursor::{StatementCursor, refuse};
-use super::model::{ModelColumn, ObjectKey, ValueSource};
+use super::model::{ModelColumn, ObjectKey, ValueSource, is_key};
 use super::query_names::apply_edits;
 use super::reader::{DefinitionReader, report_missing_relation};
 use super::render::{quote_key, quote_name, quote_string};
@@ -149,6 +149,7 @@ pub(super) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
         let expanded = match statement.command.as_str() {
             "CREATE TABLE" => expand_table(statement.text, &mut temporary),
             "ALTER SEQUENCE" => expand_restart(statement.text),
+            "DELETE" => expand_file_deletion(statement.text),
             "CREATE FUNCTION" | "CREATE PROCEDURE" if is_temporary_function(statement.text) => {
                 has_temporary_functions = true;
                 Some(format!("create schema if not exists {TEMPORARY_SCHEMA}; {}", statement.text))
@@ -272,4 +273,21 @@ fn expand_restart(text: &str) -> Option<String> {
     cursor.eat_any(&["restart with", "restart"])?;
     let value = cursor.read_integer().ok()?;
     cursor.is_done().then(|| format!("select setval({name}, {value}, false)"))
+}
+
+/// Only the storage API can delete a file with its content, so the statement must match none.
+fn expand_file_deletion(text: &str) -> Option<String> {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    cursor.expect("delete from").ok()?;
+    let start = cursor.offset();
+    let is_plain = !cursor.tokens.contains("using") && !cursor.tokens.contains("returning");
+    (is_plain && is_key(&cursor.read_key().ok()?, "storage", "objects")).then_some(())?;
+    let body = format!(
+        "begin if exists (select 1 from {}) then raise exception \
+         'deleting existing files with SQL is not supported' using errcode = '0A000', \
+         hint = 'Delete them through the storage API first.'; end if; end",
+        spell_query(&text[start..])
+    );
+    Some(format!("do {}", quote_string(&body)))
 }

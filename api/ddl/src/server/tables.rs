@@ -282,6 +282,17 @@ impl DefinitionReader {
         if cursor.is_at("owner to") {
             return read_owner(cursor);
         }
+        let mut ahead = *cursor;
+        if !is_app_schema(&key.0)
+            && ahead.eat_any(&["add column if not exists", "add if not exists"]).is_some()
+        {
+            let name = ahead.read_name()?;
+            let known = self.compile()?.catalog().table(&key.0, &key.1);
+            if known.is_some_and(|it| it.row_type.find(&name).is_some()) {
+                cursor.take_until(&[","]);
+                return self.fail_unless(true, report_duplicate_column(&name, key));
+            }
+        }
         let table = self.edit_table(key, USE_COLLECTION_API)?;
         if let Some(switch) =
             cursor.eat_any(&["enable row level security", "disable row level security"])

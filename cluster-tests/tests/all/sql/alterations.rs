@@ -31,6 +31,8 @@ alter table drafts rename to kept;
 create function pg_temp.halve(n int) returns int language sql as 'select n / 2';
 insert into kept values (2);
 update kept set id = pg_temp.halve(id);
+alter table storage.buckets add column if not exists owner_id text;
+delete from storage.objects where bucket_id = 'retired';
 ";
 
 #[tokio::test(flavor = "multi_thread")]

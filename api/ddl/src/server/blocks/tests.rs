@@ -271,3 +271,11 @@ fn pg_depend_serves_only_to_leave_out_the_members_of_extensions() {
     assert_eq!(statements, ["revoke all on function add_up(integer,text) from authenticated"]);
     assert_eq!(cluster.migrate(&build("d.deptype = 'n'")).unwrap_err().code, "0A000");
 }
+
+#[test]
+fn a_deletion_of_files_becomes_a_check_that_there_are_none() {
+    let statements =
+        TestCluster::default().list_statements("delete from storage.objects o where o.name = 'a'");
+    let check = "if exists (select 1 from storage.objects o where o.name = ''a'') then raise";
+    assert!(matches!(&statements[..], [only] if only.contains(check)), "{statements:?}");
+}

@@ -182,9 +182,8 @@ impl DefinitionReader {
             let key = routine.read_key()?;
             // Dumps also grant each function that an extension has created in `public`. Every role
             // can execute those that are built in.
-            let is_foreign = !is_app_schema(&key.0)
-                || !self.model.extensions.is_empty()
-                    && !self.compile()?.has_function(&key.0, &key.1);
+            let is_foreign = (!is_app_schema(&key.0) || !self.model.extensions.is_empty())
+                && !self.compile()?.has_function(&key.0, &key.1);
             if is_granted && is_foreign && !routine.tokens.contains(") ,") {
                 cursor.take_until(&[]);
                 let message = "grants on functions that no statement has defined are skipped";

@@ -91,7 +91,9 @@ impl DefinitionReader {
 
     pub(super) fn create_function(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         let (schema, _) = cursor.read_key()?;
-        if schema != TEMPORARY_SCHEMA {
+        if matches!(schema.as_str(), "auth" | "storage") && !returns_trigger(*cursor) {
+            // Older projects keep the helpers of their policies there. The API never exposes them.
+        } else if schema != TEMPORARY_SCHEMA {
             self.require_own_schema(&schema)?;
         } else if !self.model.schemas.contains(&schema) {
             // `aerodb sql` runs a script as a migration when it fails with this SQLSTATE.
@@ -203,6 +205,14 @@ impl DefinitionReader {
         let source = sources.find(|source| !kept.contains(source)).map(str::to_owned);
         source.ok_or_else(|| SqlError::new("42883", format!("function {signature} does not exist")))
     }
+}
+
+/// Triggers that call a function of `storage` are taken for Supabase's own, and are skipped.
+fn returns_trigger(cursor: StatementCursor<'_>) -> bool {
+    cursor
+        .tokens
+        .after_each("returns")
+        .any(|mut rest| rest.qualified_name().is_some_and(|it| it.name == "trigger"))
 }
 
 fn read_signature<'t>(cursor: &mut StatementCursor<'t>) -> SqlResult<&'t str> {

@@ -17,6 +17,7 @@ pub(crate) mod database_settings;
 mod dependents;
 mod drops;
 mod foreign_keys;
+mod foreign_tables;
 mod grants;
 mod index_forms;
 mod load;

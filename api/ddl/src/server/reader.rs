@@ -154,6 +154,9 @@ impl DefinitionReader {
         if clears_search_path(cursor.tokens) {
             return Ok(());
         }
+        if self.apply_foreign_statement(cursor)? {
+            return cursor.expect_end();
+        }
         let verbs = [
             "create",
             "alter",

@@ -135,6 +135,10 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     let mut add_volatile = |names, signatures, body: ScalarBody| {
         r.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_volatile = true)
     };
+    // The stored form of a definition that is accepted, but fails when it is used.
+    add_volatile("aerodb_guards.refuse", "text -> bool", |_, a| {
+        Err(error!("0A000", "{} is not supported", a[0].str()))
+    });
     add_volatile("random", "-> float8", |c, _| {
         Ok(Float((u64::from_le_bytes(draw_bytes(c)) >> 11) as f64 / (1_u64 << 53) as f64))
     });

@@ -33,7 +33,7 @@ const INERT_SETTINGS: [&str; 6] = [
 const ABSENT_EXTENSIONS: &str = "autoinc cube dblink earthdistance fuzzystrmatch hstore hypopg \
     index_advisor insert_username intarray ltree pg_hashids pg_jsonschema pg_prewarm pg_repack \
     pg_stat_monitor pg_tle pgaudit pgmq pgroonga pgtap plpgsql_check postgis postgres_fdw rum \
-    tablefunc tsm_system_rows wrappers";
+    tablefunc timescaledb tsm_system_rows wrappers";
 const BUILT_IN_EXTENSIONS: [&str; 11] = [
     "citext",
     "fuzzystrmatch",

@@ -149,6 +149,7 @@ pub(super) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
         let expanded = match statement.command.as_str() {
             "CREATE TABLE" => expand_table(statement.text, &mut temporary),
             "ALTER SEQUENCE" => expand_restart(statement.text),
+            "SELECT" => expand_hypertable(statement.text),
             "DELETE" => expand_file_deletion(statement.text),
             "CREATE FUNCTION" | "CREATE PROCEDURE" if is_temporary_function(statement.text) => {
                 has_temporary_functions = true;
@@ -290,4 +291,20 @@ fn expand_file_deletion(text: &str) -> Option<String> {
         spell_query(&text[start..])
     );
     Some(format!("do {}", quote_string(&body)))
+}
+
+/// A hypertable stays one table. All that a query can notice is that its time cannot be null.
+fn expand_hypertable(text: &str) -> Option<String> {
+    let tokens = tokenize(text);
+    let mut cursor = StatementCursor::new(text, &tokens);
+    cursor.eat_any(&["select * from", "select"])?;
+    (cursor.read_key().ok()?.1 == "create_hypertable" && cursor.eat("(")).then_some(())?;
+    let table = cursor.read_string().ok()?;
+    cursor.eat_any(&[", by_range (", ","])?;
+    let column = quote_name(&cursor.read_string().ok()?);
+    cursor.take_until(&[]);
+    while cursor.eat(")") {}
+    let parts = tokenize(&table);
+    let table = quote_key(&StatementCursor::new(&table, &parts).read_key().ok()?);
+    cursor.is_done().then(|| format!("alter table {table} alter column {column} set not null"))
 }

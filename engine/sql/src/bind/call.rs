@@ -428,6 +428,9 @@ impl QueryBinder<'_> {
             Err(error) if error.code == "42883" && names_field => {
                 return Ok((read_field(arguments.remove(0), name)?, false));
             }
+            Err(error) if error.code == "42883" && builtins::is_timescale_function(&call.name) => {
+                bail!("0A000", "the function {name} of TimescaleDB is not supported")
+            }
             other => other?,
         };
         if let CallTarget::Defined(function) = &candidate.target {

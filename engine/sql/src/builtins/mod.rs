@@ -386,6 +386,13 @@ pub(crate) fn is_operator(symbol: &str) -> bool {
     ValueComparison::from_symbol(symbol).is_some() || !find_overloads(symbol).is_empty()
 }
 
+/// Whether a function belongs to TimescaleDB, which is not installed.
+pub(crate) fn is_timescale_function(name: &QualifiedName) -> bool {
+    const NAMES: &str = "add_compression_policy add_continuous_aggregate_policy \
+        add_retention_policy create_hypertable drop_chunks time_bucket time_bucket_gapfill";
+    NAMES.split(' ').any(|known| known == name.name)
+}
+
 /// Whether a table or function belongs to Vault or pgsodium, which are not installed.
 pub(crate) fn is_vault_object(name: &QualifiedName) -> bool {
     matches!(name.schema.as_deref(), Some("vault" | "pgsodium"))

@@ -279,3 +279,13 @@ fn a_deletion_of_files_becomes_a_check_that_there_are_none() {
     let check = "if exists (select 1 from storage.objects o where o.name = ''a'') then raise";
     assert!(matches!(&statements[..], [only] if only.contains(check)), "{statements:?}");
 }
+
+#[test]
+fn a_hypertable_is_an_ordinary_table_whose_time_is_not_null() {
+    let mut cluster = TestCluster::create();
+    let statements = cluster.list_statements(
+        "create extension timescaledb;
+         select create_hypertable('teams', 'edited_at', chunk_time_interval => interval '1 day')",
+    );
+    assert_eq!(statements[1], "alter table public.teams alter column edited_at set not null");
+}

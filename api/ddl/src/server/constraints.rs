@@ -297,6 +297,11 @@ impl DefinitionReader {
         while let Some(event) = cursor.eat_any(&["on delete", "on update"]) {
             let action = cursor.eat_any(&["no action", "restrict", "cascade", "set null"]);
             let action = action.ok_or_else(|| cursor.refuse_next("Use SET NULL or a trigger."))?;
+            if cursor.is_at("(") {
+                let error =
+                    super::cursor::refuse("SET NULL with a list of columns", "Use a trigger.");
+                return Err(cursor.locate(error));
+            }
             if event == "on delete" {
                 on_delete = action;
             } else {
@@ -308,14 +313,17 @@ impl DefinitionReader {
         let name = name
             .unwrap_or_else(|| choose_name(&key.1, &stem, "fkey", |it| table.has_constraint(it)));
         let (on_delete, on_update) = (on_delete.to_owned(), on_update.to_owned());
-        table.foreign_keys.push(ForeignKey {
-            name,
-            columns,
-            table: target,
-            referred,
-            on_delete,
-            on_update,
+        let added = ForeignKey { name, columns, table: target, referred, on_delete, on_update };
+        let warning = super::foreign_keys::is_storage_key(&added).then(|| {
+            format!(
+                "foreign key {} to storage allows only null; drop it to store values",
+                added.name
+            )
         });
+        table.foreign_keys.push(added);
+        if let Some(message) = warning {
+            self.notify("warning", message);
+        }
         Ok(())
     }
 

@@ -1,16 +1,32 @@
 //! The foreign keys that SQL enforces: those of several columns or to unique columns, and the
 //! `ON UPDATE` actions of all others.
 
-use aerodb_proto::{SqlForeignKey, SqlKeyAction};
+use aerodb_proto::{SqlCheck, SqlForeignKey, SqlKeyAction};
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{advise, refuse};
+use super::foreign_tables::render_refusal;
 use super::model::{
     ColumnType, DefinitionModel, ElementType, ModelTable, ObjectKey, ValueSource, describe_key,
-    name_collection,
+    is_key, name_collection,
 };
 use super::render::{quote_always, quote_key};
 use crate::ForeignKey;
+
+/// Whether the key references a file or a bucket. The storage service would not check it, so a
+/// check keeps its column null instead.
+pub(super) fn is_storage_key(key: &ForeignKey) -> bool {
+    is_key(&key.table, "storage", "objects") || is_key(&key.table, "storage", "buckets")
+}
+
+/// The check that stands for a key to storage.
+pub(super) fn describe_storage_key(key: &ForeignKey) -> SqlCheck {
+    let nulls = key.columns.iter().map(|column| format!("{} is null", quote_always(column)));
+    let nulls = nulls.collect::<Vec<_>>().join(" or ");
+    let refusal = render_refusal(&format!("a value for {}, a foreign key to storage,", key.name));
+    let expression = format!("case when {nulls} then true else {refusal} end");
+    SqlCheck { name: key.name.clone(), expression }
+}
 
 /// Whether a native reference checks the key.
 pub(super) fn has_reference(model: &DefinitionModel, key: &ForeignKey) -> bool {

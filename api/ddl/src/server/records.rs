@@ -7,7 +7,9 @@ use aerodb_proto::{
     SqlEnum, SqlSchemaUsage, SqlSequence, SqlTableSchema,
 };
 
-use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};
+use super::foreign_keys::{
+    describe_foreign_key, describe_storage_key, has_reference, is_storage_key, list_referrers,
+};
 use super::model::{
     DefinitionModel, ModelColumn, ModelTable, ObjectKey, ValueSource, name_collection,
 };
@@ -158,6 +160,8 @@ pub(super) fn describe_table(
     let mut checks: Vec<_> = checks
         .map(|it| SqlCheck { name: it.name.clone(), expression: it.expression.clone() })
         .collect();
+    let storage_keys = table.foreign_keys.iter().filter(|it| is_storage_key(it));
+    checks.extend(storage_keys.map(describe_storage_key));
     for column in &table.columns {
         let domain = model.find_domain(&column.column_type);
         checks.extend(domain.iter().flat_map(|domain| &domain.checks).map(|check| SqlCheck {

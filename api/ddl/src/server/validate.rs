@@ -8,6 +8,7 @@ use aerodb_sql::{
 };
 
 use super::cursor::refuse;
+use super::foreign_keys::is_storage_key;
 use super::model::{
     DefinitionModel, ElementType, ModelTable, ObjectKey, ValueSource, describe_key, is_key,
 };
@@ -64,6 +65,8 @@ pub(super) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
         "a nested composite type"
     } else if types.any(|it| matches!(&it.element, ElementType::BuiltIn(name) if name == "oid")) {
         "the type oid"
+    } else if model.tables.values().flat_map(|it| &it.foreign_keys).any(is_storage_key) {
+        "a foreign key to storage"
     } else if model.schemas.contains(super::routines::TEMPORARY_SCHEMA) {
         "a temporary function"
     } else {
@@ -75,8 +78,8 @@ pub(super) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
 fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {
     for key in &table.foreign_keys {
         let target = model.tables.get(&key.table);
-        if is_key(&key.table, "storage", "objects") || is_key(&key.table, "storage", "buckets") {
-            return Err(refuse("a foreign key to storage", "Store the file's bucket and name."));
+        if is_storage_key(key) {
+            continue;
         }
         if target.is_none() && !model.is_native(&key.table) && !is_key(&key.table, "auth", "users")
         {

@@ -74,12 +74,13 @@ impl DefinitionReader {
     }
 }
 
-/// Reads a list of storage parameters to set or reset. PostgreSQL's own only tune it.
+/// Reads a list of storage parameters to set or reset. Returns the names of PostgreSQL's own, which
+/// only tune it.
 pub(super) fn read_storage_parameters(
     cursor: &mut StatementCursor<'_>,
     table: &mut ModelTable,
     is_set: bool,
-) -> SqlResult<()> {
+) -> SqlResult<Vec<String>> {
     let parameters = cursor.read_group(|cursor| {
         let (name, has_value) = (read_setting_name(cursor)?, cursor.eat("="));
         if name == CLIENT_HISTORY {
@@ -89,7 +90,7 @@ pub(super) fn read_storage_parameters(
         } else if has_value {
             cursor.take_until(&[","]);
         }
-        Ok(())
+        Ok(name)
     });
-    parameters.map(drop)
+    Ok(parameters?.into_iter().filter(|name| name != CLIENT_HISTORY).collect())
 }

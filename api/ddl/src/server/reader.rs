@@ -178,7 +178,10 @@ impl DefinitionReader {
             Some("drop") => self.drop_objects(cursor)?,
             Some("comment on") => self.accept_comment(cursor)?,
             Some("reindex") => self.reindex(cursor)?,
-            Some("set") => accept_setting(cursor)?,
+            Some("set") => {
+                self.report_planner_setting(*cursor);
+                accept_setting(cursor)?;
+            }
             Some(verb @ ("grant" | "revoke")) => self.change_privileges(cursor, verb == "grant")?,
             Some(_) => drop(cursor.take_until(&[])),
             // PostgREST reloads its schema cache on this signal. Definitions apply at once here.
@@ -345,6 +348,15 @@ impl DefinitionReader {
         let table = self.model.tables.get_mut(key).ok_or_else(|| report_missing_relation(key))?;
         table.origin = self.origin;
         Ok(table)
+    }
+
+    /// Every dump sets timeouts and the level of messages, so those get no notice.
+    fn report_planner_setting(&mut self, mut cursor: StatementCursor<'_>) {
+        cursor.eat_any(&["local", "session"]);
+        let name = read_setting_name(&mut cursor).unwrap_or_default();
+        if is_tuning_setting(&name) && !name.ends_with("timeout") && !name.ends_with("messages") {
+            self.notify("notice", format!("the setting {name} has no effect"));
+        }
     }
 
     /// Comments are not stored.

@@ -97,9 +97,22 @@ impl DefinitionReader {
             }
         }
         if cursor.eat("with") {
-            read_storage_parameters(cursor, self.edit_table(&key, USE_COLLECTION_API)?, true)?;
+            self.apply_storage_parameters(cursor, &key, true)?;
         }
         cursor.eat("tablespace pg_default");
+        Ok(())
+    }
+
+    fn apply_storage_parameters(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        key: &ObjectKey,
+        is_set: bool,
+    ) -> SqlResult<()> {
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        for name in read_storage_parameters(cursor, table, is_set)? {
+            self.notify("notice", format!("the storage parameter {name} has no effect"));
+        }
         Ok(())
     }
 
@@ -302,7 +315,7 @@ impl DefinitionReader {
         }
         if cursor.is_at("set (") || cursor.is_at("reset (") {
             let is_set = cursor.read_name()? == "set";
-            return read_storage_parameters(cursor, table, is_set);
+            return self.apply_storage_parameters(cursor, key, is_set);
         }
         match cursor.eat_any(&["add", "drop constraint", "drop", "alter", "validate constraint"]) {
             Some("add") if TABLE_CONSTRAINTS.iter().any(|word| cursor.is_at(word)) => {

@@ -16,7 +16,7 @@ use super::model::{
 use super::render::quote_key;
 use super::routines::list_search_path;
 use super::row_constraints::{adapt_constraints, lacks_native_form};
-use crate::definitions::tokens::tokenize;
+use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::{
     DatabaseSchema, ProjectPlan, Routine, SchemaGrant, SqlStatement, TableColumn, TableGrant,
     TableIndex, TableSchema, plan_project,
@@ -140,6 +140,9 @@ fn can_inline(function: &SqlFunction, names: &BTreeSet<(&str, &str)>) -> bool {
     let body: Vec<_> = tokens.iter().filter(|token| token.name().is_none()).collect();
     let body = body.into_iter().flat_map(|literal| tokenize(&literal.text));
     let all: Vec<_> = tokens.iter().cloned().chain(body).collect();
+    if TokenCursor(&all).contains("set local search_path") {
+        return false;
+    }
     let mut unqualified = all.windows(2).filter(|pair| !pair[0].is(".")).map(|pair| &pair[1].text);
     !unqualified.any(|name| {
         let mut earlier = path.iter().take_while(|schema| *schema != "public");

@@ -14,14 +14,23 @@ use crate::{RowOperation, SessionZone, SqlResult, SqlType};
 const STATEMENT_PARAMETERS_MAX: usize = 100;
 
 /// The starts of the names of the settings that only tune PostgreSQL.
-const TUNING_SETTINGS: [&str; 19] = [
+const TUNING_SETTINGS: [&str; 29] = [
     "application_name",
     "client_min_messages",
+    "cpu_",
+    "deadlock_timeout",
+    "default_statistics_target",
+    "effective_",
     "enable_",
+    "from_collapse_limit",
+    "geqo",
+    "hash_mem_multiplier",
     "hnsw.",
     "idle_in_transaction_session_timeout",
+    "idle_session_timeout",
     "ivfflat.",
     "jit",
+    "join_collapse_limit",
     "lock_timeout",
     "log_",
     "maintenance_work_mem",
@@ -29,6 +38,7 @@ const TUNING_SETTINGS: [&str; 19] = [
     "pgaudit.",
     "plan_cache_mode",
     "random_page_cost",
+    "seq_page_cost",
     "statement_timeout",
     "synchronous_commit",
     "temp_buffers",
@@ -441,7 +451,8 @@ fn read_function(
     let is_void = matches!(returns, Some(TypeSyntax::BuiltIn(SqlType::Void)));
     let rules =
         ReturnRules { returns_set: options.returns_set, has_value: !has_outputs && !is_void };
-    let is_visible = |parameter: &ParameterSyntax| parameter.is_input || !options.is_sql;
+    let is_sql = options.is_sql;
+    let is_visible = |parameter: &ParameterSyntax| parameter.is_input || !is_sql;
     let names: Vec<_> =
         parameters.iter().map(|it| if is_visible(it) { it.name.as_str() } else { "" }).collect();
     let mut parser = ProgramParser::new(&body, &name.name, &names, rules)?;
@@ -451,6 +462,7 @@ fn read_function(
     } else {
         parser.parse_plpgsql(options.is_trigger)?
     };
+    options.search_path = program.search_path.take().or(options.search_path);
     program.positional.retain(|&slot| is_visible(&parameters[slot]));
     Ok(FunctionSyntax { source: source.to_owned(), name, parameters, returns, options, program })
 }

@@ -473,6 +473,9 @@ impl<'a> ProgramParser<'a> {
     fn read_local_setting(&mut self) -> SqlResult<StatementKind> {
         self.cursor.expect("set local")?;
         let name = self.cursor.read_list(".", TokenCursor::read_name)?.join(".");
+        if name == "search_path" {
+            return self.read_local_search_path();
+        }
         if !name.contains('.') || self.cursor.eat_any(&["=", "to"]).is_none() {
             refuse!(format!("SET LOCAL {name}"), "Set only names with a prefix, such as app.mode.");
         }
@@ -483,6 +486,21 @@ impl<'a> ProgramParser<'a> {
         // Unlike `PERFORM`, a condition leaves `FOUND` as it is.
         let arms = vec![(self.add_expression(&call)?, Vec::new())];
         Ok(StatementKind::Branch { selector: None, arms, otherwise: Some(Vec::new()) })
+    }
+
+    /// Names are resolved with one path in a function, so it can be set only before any query.
+    fn read_local_search_path(&mut self) -> SqlResult<StatementKind> {
+        let initial = self.program.variables.iter().filter(|it| it.initial.is_some()).count();
+        if !self.is_function || self.depth > 1 || self.program.queries.len() > initial {
+            refuse!("SET LOCAL search_path here", "Put it first in a function, or in its options.");
+        }
+        self.cursor.eat_any(&["=", "to"]).ok_or_else(|| self.cursor.reject("TO"))?;
+        if self.cursor.is_at("default") {
+            refuse!("SET LOCAL search_path TO DEFAULT", "List the schemas.");
+        }
+        let path = self.cursor.read_list(",", |it| it.read_string().or_else(|_| it.read_name()))?;
+        self.program.search_path = Some(path);
+        Ok(StatementKind::Block(Box::default()))
     }
 
     fn read_sql(&mut self) -> SqlResult<StatementKind> {

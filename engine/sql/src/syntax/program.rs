@@ -52,6 +52,8 @@ pub(crate) struct ProgramSyntax {
     pub(crate) delegated: Vec<(String, Option<usize>)>,
     /// Whether PostgreSQL resolves the names at definition, as in `RETURN expression`.
     pub(crate) is_resolved_early: bool,
+    /// The value of a leading `SET LOCAL search_path`.
+    pub(crate) search_path: Option<Vec<String>>,
 }
 
 impl ProgramSyntax {

@@ -140,7 +140,7 @@ fn can_inline(function: &SqlFunction, names: &BTreeSet<(&str, &str)>) -> bool {
     let body: Vec<_> = tokens.iter().filter(|token| token.name().is_none()).collect();
     let body = body.into_iter().flat_map(|literal| tokenize(&literal.text));
     let all: Vec<_> = tokens.iter().cloned().chain(body).collect();
-    if TokenCursor(&all).contains("set local search_path") {
+    if ["set local search_path", "begin atomic"].iter().any(|it| TokenCursor(&all).contains(it)) {
         return false;
     }
     let mut unqualified = all.windows(2).filter(|pair| !pair[0].is(".")).map(|pair| &pair[1].text);

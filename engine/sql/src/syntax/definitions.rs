@@ -345,6 +345,17 @@ fn read_body(cursor: &mut TokenCursor<'_>) -> SqlResult<Vec<TokenWithSpan>> {
     tokenize_at(&cursor.read_string()?, origin).map(separate_ranges)
 }
 
+/// The tokens between `BEGIN ATOMIC` and its `END`.
+fn read_atomic_body(cursor: &mut TokenCursor<'_>) -> SqlResult<Vec<TokenWithSpan>> {
+    let start = cursor.rest;
+    while !cursor.is_at("end") {
+        cursor.take_until(&[]);
+        cursor.expect(";")?;
+    }
+    let body = start[..start.len() - cursor.rest.len()].to_vec();
+    cursor.expect("end").map(|()| body)
+}
+
 fn read_word_or_string(cursor: &mut TokenCursor<'_>) -> SqlResult<String> {
     cursor
         .read_string()
@@ -360,7 +371,7 @@ fn read_function(
     let (name, mut parameters) = (cursor.read_qualified()?, cursor.read_group(read_parameter)?);
     let (mut options, mut returns, mut language, mut body) =
         (FunctionOptions::default(), None, None, None);
-    let (mut is_for_events, mut requires_definer) = (false, false);
+    let (mut is_for_events, mut requires_definer, mut is_atomic) = (false, false, false);
     while !cursor.is_done() && !cursor.is_at(";") {
         if cursor.eat_any(&["strict", "returns null on null input"]).is_some() {
             options.is_strict = true;
@@ -388,6 +399,9 @@ fn read_function(
             }
         } else if cursor.eat("as") {
             body = Some(read_body(cursor)?);
+        } else if cursor.eat("begin atomic") {
+            (body, language) = (Some(read_atomic_body(cursor)?), Some("sql".to_owned()));
+            is_atomic = true;
         } else if cursor.is_at("return") {
             (body, language) = (Some(cursor.take_until(&[]).to_vec()), Some("sql".to_owned()));
         } else if let Some(volatility) = cursor.eat_any(&["immutable", "stable", "volatile"]) {
@@ -463,6 +477,7 @@ fn read_function(
         parser.parse_plpgsql(options.is_trigger)?
     };
     options.search_path = program.search_path.take().or(options.search_path);
+    program.is_resolved_early |= is_atomic;
     program.positional.retain(|&slot| is_visible(&parameters[slot]));
     Ok(FunctionSyntax { source: source.to_owned(), name, parameters, returns, options, program })
 }

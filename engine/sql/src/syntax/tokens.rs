@@ -94,7 +94,23 @@ pub fn split_script(source: &str) -> SqlResult<Vec<&str>> {
         source.len() - characters.as_str().len()
     };
     let tokens = tokenize_at(source, SourcePosition { line: 1, column: 1 })?;
-    let statements = tokens.split(|token| token.token == Token::SemiColon);
+    let (mut previous, mut is_definition, mut depth) = (Token::SemiColon, false, 0_usize);
+    // The statements of a `BEGIN ATOMIC` body belong to their function.
+    let statements = tokens.split(|TokenWithSpan { token, .. }| {
+        let is_label = previous == Token::Period || is_token(&previous, "as");
+        if depth == 0 && previous == Token::SemiColon {
+            is_definition = is_token(token, "create");
+        } else if depth == 0 {
+            depth = usize::from(
+                is_definition && is_token(&previous, "begin") && is_token(token, "atomic"),
+            );
+        } else if !is_label {
+            depth =
+                depth + usize::from(is_token(token, "case")) - usize::from(is_token(token, "end"));
+        }
+        previous.clone_from(token);
+        depth == 0 && *token == Token::SemiColon
+    });
     let bounds = statements.filter_map(|tokens| tokens.first().zip(tokens.last()));
     Ok(bounds
         .map(|(first, last)| &source[find_offset(first.span.start)..find_offset(last.span.end)])

@@ -69,6 +69,8 @@ pub struct SqlFunction {
     pub(crate) inputs: Vec<usize>,
     pub(crate) outputs: Vec<usize>,
     pub(crate) result: SqlType,
+    /// Whether an input is declared as `anyelement` or `anyarray`.
+    pub(crate) is_polymorphic: bool,
     pub(crate) grantees: BTreeSet<String>,
 }
 
@@ -167,7 +169,11 @@ impl SqlFunction {
     pub fn has_rpc_inputs(&self) -> bool {
         use SqlType::{Bytea, Json, Jsonb, Text};
         let mut unnamed = self.inputs().filter(|input| input.0.is_empty()).map(|input| input.1);
-        matches!((unnamed.next(), unnamed.next()), (None | Some(Bytea | Json | Jsonb | Text), None))
+        !self.is_polymorphic
+            && matches!(
+                (unnamed.next(), unnamed.next()),
+                (None | Some(Bytea | Json | Jsonb | Text), None)
+            )
     }
 
     /// Whether it returns `trigger`.
@@ -345,6 +351,7 @@ impl SqlCatalog {
         let matching = self.list_overloads(schema, name).iter().filter(|function| {
             !function.syntax.options.is_trigger
                 && !function.syntax.options.is_procedure
+                && !function.is_polymorphic
                 && function
                     .inputs()
                     .all(|(name, _, has_default)| has_default || arguments.contains(&name))
@@ -731,6 +738,11 @@ impl SqlCatalog {
         };
         let input_types: Vec<_> =
             inputs.iter().map(|&slot| parameter_types[slot].clone()).collect();
+        let is_generic = |it: &SqlType| *it.element().unwrap_or(it) == SqlType::Unknown;
+        let is_polymorphic = input_types.iter().any(is_generic);
+        if !is_polymorphic && parameter_types.iter().chain([&result]).any(is_generic) {
+            bail!("42P13", "a polymorphic result needs a polymorphic input");
+        }
         let grantees = match &self.default_grantees {
             Some(roles) => roles.iter().cloned().collect(),
             None => DEFAULT_GRANTEES.map(str::to_owned).into(),
@@ -741,6 +753,7 @@ impl SqlCatalog {
             inputs,
             outputs,
             result,
+            is_polymorphic,
             grantees,
         };
         let (schema, name) = function.name();

@@ -140,7 +140,9 @@ fn can_inline(function: &SqlFunction, names: &BTreeSet<(&str, &str)>) -> bool {
     let body: Vec<_> = tokens.iter().filter(|token| token.name().is_none()).collect();
     let body = body.into_iter().flat_map(|literal| tokenize(&literal.text));
     let all: Vec<_> = tokens.iter().cloned().chain(body).collect();
-    if ["set local search_path", "begin atomic"].iter().any(|it| TokenCursor(&all).contains(it)) {
+    let is_polymorphic = function.inputs().any(|it| it.1.to_string().starts_with("unknown"));
+    let phrases = ["set local search_path", "begin atomic"];
+    if is_polymorphic || phrases.iter().any(|it| TokenCursor(&all).contains(it)) {
         return false;
     }
     let mut unqualified = all.windows(2).filter(|pair| !pair[0].is(".")).map(|pair| &pair[1].text);

@@ -115,6 +115,26 @@ fn match_defined(
     })
 }
 
+/// Like [`match_defined`], which it calls with the instance of a polymorphic function.
+fn match_polymorphic(
+    function: &Arc<SqlFunction>,
+    types: &[&SqlType],
+    names: &[String],
+) -> Option<CallCandidate> {
+    let generic = match_defined(function, types.len(), names)?;
+    if !function.is_polymorphic {
+        return Some(generic);
+    }
+    let arguments = generic.parameters.iter().map(|it| it.0).zip(types.iter().copied());
+    let instance = Arc::new(super::polymorphic::instantiate(function, arguments)?);
+    let mut candidate = match_defined(&instance, types.len(), names)?;
+    // An overload that declares the type of an argument is the better match.
+    for (parameter, declared) in candidate.parameters.iter_mut().zip(&generic.parameters) {
+        parameter.2 = parameter.1 == declared.1;
+    }
+    Some(candidate)
+}
+
 fn keep_best(candidates: &mut Vec<CallCandidate>, score: impl Fn(&CallCandidate) -> usize) {
     let best = candidates.iter().map(&score).max();
     candidates.retain(|candidate| Some(score(candidate)) == best);
@@ -413,7 +433,7 @@ impl QueryBinder<'_> {
             .catalog
             .find_functions(&call.name, self.path)
             .into_iter()
-            .filter_map(|it| match_defined(it, types.len(), names));
+            .filter_map(|it| match_polymorphic(it, &types, names));
         let chosen = choose_candidate(
             built_in.chain(defined).collect(),
             &types,

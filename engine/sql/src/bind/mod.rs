@@ -11,6 +11,7 @@ mod narrow;
 mod optimize;
 mod order;
 mod pinning;
+pub(crate) mod polymorphic;
 mod query;
 mod search;
 mod semi_join;

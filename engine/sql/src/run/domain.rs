@@ -54,6 +54,9 @@ impl SqlCatalog {
     /// Resolves a type in a signature, where a domain stands for its base type. PostgreSQL ignores
     /// lengths and precisions there.
     pub(crate) fn resolve_signature_type(&self, syntax: &TypeSyntax) -> SqlResult<SqlType> {
+        if let Some(placeholder) = crate::bind::polymorphic::find_placeholder(syntax) {
+            return Ok(placeholder);
+        }
         match self.find_domain(syntax, None) {
             Some(domain) => Ok(domain.field_types[0].base()),
             None => Ok(self.resolve_type(syntax, None)?.base()),

@@ -88,8 +88,15 @@ impl SqlSession<'_> {
         let syntax = &function.syntax;
         let owner = self.find_path_owner(function);
         let path = owner.as_ref().and_then(|owner| owner.options.search_path.as_deref());
-        let cache =
-            self.catalog.load_program(&syntax.program, None, &function.parameter_types, path)?;
+        let cache = if function.is_polymorphic {
+            // Its calls differ in their types, so each one binds its own plans and is charged.
+            let cache =
+                self.catalog.prepare_program(&syntax.program, &function.parameter_types, path)?;
+            self.meter.spend(4 * (cache.plans.len() + cache.variable_types.len()))?;
+            Arc::new(crate::catalog::ProgramCache { plans: Vec::new(), ..cache })
+        } else {
+            self.catalog.load_program(&syntax.program, None, &function.parameter_types, path)?
+        };
         let mut run = ProgramRun::new(&syntax.program, &cache, Some(function), &function.result);
         run.path = path;
         for (&slot, input) in function.inputs.iter().zip(inputs) {

@@ -448,7 +448,8 @@ impl<'a> TokenCursor<'a> {
                     "refcursor" => "Use FOR ... IN query LOOP.",
                     "regclass" => "Use text.",
                     "jsonpath" => "Use text, and cast it in the call of a jsonb_path function.",
-                    "anyelement" | "anyarray" => "Define one overload for each type.",
+                    "anycompatible" | "anycompatiblearray" | "anyenum" | "anynonarray"
+                    | "anyrange" => "Use anyelement or anyarray.",
                     _ if modifiers.is_empty() => return Ok(TypeSyntax::Named(name)),
                     _ => "Use a built-in type.",
                 };

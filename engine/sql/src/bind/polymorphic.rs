@@ -1,0 +1,59 @@
+//! Functions with `anyelement` or `anyarray` in their signatures. The catalog has such a type as
+//! [`SqlType::Unknown`], and each call binds a copy of the function that has the call's types.
+
+use crate::syntax::tree::TypeSyntax;
+use crate::{RowType, SqlFunction, SqlType};
+
+/// The placeholder for a type of a signature, if that is polymorphic.
+pub(crate) fn find_placeholder(syntax: &TypeSyntax) -> Option<SqlType> {
+    let TypeSyntax::Named(name) = syntax else { return None };
+    match (name.schema.as_deref(), name.name.as_str()) {
+        (None | Some("pg_catalog"), "anyelement") => Some(SqlType::Unknown),
+        (None | Some("pg_catalog"), "anyarray") => Some(SqlType::Unknown.to_array()),
+        _ => None,
+    }
+}
+
+fn substitute(declared: &SqlType, element: &SqlType) -> SqlType {
+    match declared {
+        SqlType::Unknown => element.clone(),
+        SqlType::Array(inner) if **inner == SqlType::Unknown => element.to_array(),
+        other => other.clone(),
+    }
+}
+
+/// `function` for one call. `arguments` are the position of each input and its type. `None` if
+/// they do not determine one type.
+pub(super) fn instantiate<'t>(
+    function: &SqlFunction,
+    arguments: impl Iterator<Item = (usize, &'t SqlType)>,
+) -> Option<SqlFunction> {
+    let mut element: Option<SqlType> = None;
+    for (at, given) in arguments.filter(|(_, given)| **given != SqlType::Unknown) {
+        let found = match &function.parameter_types[function.inputs[at]] {
+            SqlType::Unknown => given.base(),
+            SqlType::Array(inner) if **inner == SqlType::Unknown => given.element()?.base(),
+            _ => continue,
+        };
+        if *element.get_or_insert_with(|| found.clone()) != found {
+            return None;
+        }
+    }
+    let (element, mut instance) = (element?, function.clone());
+    for declared in &mut instance.parameter_types {
+        *declared = substitute(declared, &element);
+    }
+    instance.result = match &function.result {
+        SqlType::Row(row) if function.outputs.len() > 1 => {
+            let fields = row.fields.iter().map(|it| (it.0.clone(), substitute(&it.1, &element)));
+            SqlType::Row(RowType::new(fields.collect()).ok()?)
+        }
+        other => substitute(other, &element),
+    };
+    let has_nested_arrays = instance
+        .parameter_types
+        .iter()
+        .chain([&instance.result])
+        .any(|it| it.element().is_some_and(|inner| inner.element().is_some()));
+    (!has_nested_arrays).then_some(instance)
+}

@@ -199,6 +199,9 @@ impl DefinitionReader {
         if cursor.eat("view") {
             return self.create_view(cursor, replaces);
         }
+        if cursor.eat("recursive view") {
+            return self.create_recursive_view(cursor, replaces);
+        }
         if cursor.is_at("trigger") || cursor.is_at("constraint trigger") {
             return self.create_trigger(cursor);
         }
@@ -410,8 +413,6 @@ pub(super) fn refuse_object(cursor: &StatementCursor<'_>) -> SqlError {
     let is_any = |kinds: &[&str]| kinds.iter().any(|kind| cursor.is_at(kind));
     cursor.refuse_next(if is_any(&["materialized"]) {
         "Use a view, or a table that triggers maintain."
-    } else if is_any(&["recursive"]) {
-        "Use a view with WITH RECURSIVE."
     } else if is_any(&["aggregate", "operator", "cast"]) {
         "Use a function."
     } else if is_any(&["rule"]) {

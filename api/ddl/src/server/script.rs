@@ -101,7 +101,7 @@ pub(super) fn classify_statement(text: &str) -> (StatementKind, String) {
     let (kind, command) = match verb {
         "create" | "alter" | "drop" => {
             cursor.eat("or replace");
-            cursor.eat_any(&["unique", "unlogged", "temporary", "temp"]);
+            cursor.eat_any(&["unique", "recursive", "unlogged", "temporary", "temp"]);
             let object = if cursor.eat("default privileges") {
                 "default privileges"
             } else {

@@ -8,6 +8,7 @@ use super::model::{ObjectKey, describe_key, mentions};
 use super::reader::{
     DefinitionReader, read_owner, report_duplicate_relation, report_missing_relation,
 };
+use super::render::{quote_key, quote_name};
 use super::script::{START, advance_position, shift_error};
 use super::type_changes::read_new_key;
 
@@ -100,6 +101,29 @@ impl DefinitionReader {
         }
         self.model.views.insert(key, view);
         Ok(())
+    }
+
+    /// Reads what follows `CREATE [OR REPLACE] RECURSIVE VIEW`, which is short for a recursive CTE.
+    pub(super) fn create_recursive_view(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        replaces: bool,
+    ) -> SqlResult<()> {
+        let (key, columns) = (cursor.read_key()?, cursor.take_group()?);
+        let options = cursor.eat("with").then(|| cursor.take_group()).transpose()?;
+        let options = options.map(|it| format!("with ({it})")).unwrap_or_default();
+        cursor.expect("as")?;
+        let (name, query) = (quote_name(&key.1), cursor.take_until(&[]));
+        let statement = format!(
+            "create {}view {} {options} as with recursive {name} ({columns}) as ({query}) \
+             select {columns} from {name}",
+            if replaces { "or replace " } else { "" },
+            quote_key(&key)
+        );
+        self.apply_plain(&statement).map_err(|mut error| {
+            error.position = None;
+            error
+        })
     }
 
     /// As in PostgreSQL, a replacement can only add columns at the end.

@@ -53,6 +53,22 @@ pub enum JobSchedule {
     Calendar(Box<CronSchedule>),
 }
 
+/// In `pg_cron`, a step that exceeds the range of its field matches only the first value.
+fn shorten_steps(expression: &str) -> String {
+    // The first and last value of each field.
+    let mut ranges = [(0, 59), (0, 23), (1, 31), (1, 12), (0, 7)].into_iter();
+    let fields = expression.split_whitespace().map(|field| {
+        let step = field.strip_prefix("*/").and_then(|step| step.parse::<u32>().ok());
+        match (step, ranges.next()) {
+            // The asterisk stays, because it decides how the two kinds of days combine.
+            (Some(step), Some((1, last))) if step > last => format!("*/{last}"),
+            (Some(step), Some((first, last))) if step > last && last > 7 => first.to_string(),
+            _ => field.to_owned(),
+        }
+    });
+    fields.collect::<Vec<_>>().join(" ")
+}
+
 impl JobSchedule {
     /// Reads a cron expression, or an interval such as `30 seconds`.
     ///
@@ -66,8 +82,11 @@ impl JobSchedule {
             return Ok(Self::Interval(seconds * 1_000));
         }
         // `$` is the last day of the month.
-        let expression =
-            if source.starts_with('@') { source } else { source.to_uppercase().replace('$', "L") };
+        let expression = if source.starts_with('@') {
+            source
+        } else {
+            shorten_steps(&source).to_uppercase().replace('$', "L")
+        };
         let schedule = CronSchedule::parse(&expression, "UTC").map_err(|it| it.to_string())?;
         Ok(Self::Calendar(Box::new(schedule)))
     }
@@ -100,6 +119,8 @@ mod tests {
             ("0 0 $ * *", 0, 0, 30 * DAY_MS),
             ("0 0 * * sun", 0, 0, 3 * DAY_MS),
             ("@daily", 0, 0, DAY_MS),
+            ("0 0 */100 * *", 0, 0, 31 * DAY_MS),
+            ("*/90 * * * *", 0, 0, 60 * MINUTE_MS),
             ("10 seconds", 1_000, 1_500, 11_000),
             ("1 second", 1_000, 9_000, 10_000),
         ] {

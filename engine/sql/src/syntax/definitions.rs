@@ -318,8 +318,9 @@ fn read_parameter(cursor: &mut TokenCursor<'_>) -> SqlResult<ParameterSyntax> {
     const MODES: [&str; 5] = ["in out", "inout", "in", "out", "variadic"];
     let mut mode = cursor.eat_any(&MODES);
     let mut ahead = cursor.clone();
-    let is_unnamed =
-        ahead.read_type().is_ok() && ahead.eat_any(&[",", ")", "default", "="]).is_some();
+    // A refused type is a type too, and its refusal is the better error.
+    let is_type = ahead.read_type().err().is_none_or(|it| it.kind == crate::ErrorKind::Unsupported);
+    let is_unnamed = is_type && ahead.eat_any(&[",", ")", "default", "="]).is_some();
     let name = if is_unnamed { String::new() } else { cursor.read_name()? };
     mode = mode.or_else(|| cursor.eat_any(&MODES));
     let is_text = cursor.clone().read_name().is_ok_and(|name| name == "text");

@@ -400,6 +400,11 @@ impl<'a> TokenCursor<'a> {
         if self.eat("% rowtype") {
             return QualifiedName::from_parts(parts).map(TypeSyntax::Named);
         }
+        if parts.last().is_some_and(|name| matches!(name.as_str(), "geometry" | "geography"))
+            && self.is_at("(")
+        {
+            refuse!("a type of PostGIS", "Store GeoJSON in a jsonb column.");
+        }
         let modifiers =
             if self.is_at("(") { self.read_group(Self::read_number)? } else { Vec::new() };
         if let (Some(zone), Some(last)) =

@@ -103,6 +103,10 @@ pub(crate) fn decide_access(
                 "Use cron.schedule, cron.alter_job or cron.unschedule.",
             ))
         }
+        (TableKind::AuthFactors, _) if operation != Select => Err(unsupported(
+            "SQL cannot change auth.mfa_factors",
+            "Use the admin API at /auth/v1/admin/users.",
+        )),
         (MigrationHistory, _) if operation != Select => Err(unsupported(
             "SQL cannot change supabase_migrations.schema_migrations",
             "Use `aerodb migration mark`.",

@@ -20,7 +20,7 @@ use crate::json::Value;
 use crate::policy::AUTHENTICATED;
 
 /// Each view with its schema, its name and its collection.
-pub(super) const SERVICE_VIEWS: [(TableKind, &str, &str, &str); 7] = [
+pub(super) const SERVICE_VIEWS: [(TableKind, &str, &str, &str); 8] = [
     (TableKind::AuthUsers, "auth", "users", USERS.name),
     (TableKind::StorageObjects, "storage", "objects", OBJECTS_COLLECTION),
     (TableKind::AuthIdentities, "auth", "identities", USERS.name),
@@ -28,6 +28,7 @@ pub(super) const SERVICE_VIEWS: [(TableKind, &str, &str, &str); 7] = [
     (TableKind::CronJobs, "cron", "job", CRON_JOBS.name),
     (TableKind::CronRuns, "cron", "job_run_details", CRON_RUNS.name),
     (TableKind::MigrationHistory, "supabase_migrations", "schema_migrations", MIGRATIONS.name),
+    (TableKind::AuthFactors, "auth", "mfa_factors", USERS.name),
 ];
 
 /// The end of the year 9999, which is the latest timestamp of SQL.
@@ -88,6 +89,16 @@ fn list_columns(kind: TableKind) -> Vec<ViewColumn> {
             ("updated_at", TimestampTz, None),
             ("email", Text, None),
             ("id", Uuid, None),
+        ],
+        // `user_rows` reads these by position.
+        TableKind::AuthFactors => vec![
+            ("id", Uuid, None),
+            ("user_id", Uuid, Some(ID_FIELD)),
+            ("friendly_name", Text, None),
+            ("factor_type", Text, None),
+            ("status", Text, None),
+            ("created_at", TimestampTz, None),
+            ("updated_at", TimestampTz, None),
         ],
         TableKind::StorageObjects => vec![
             ("id", Uuid, Some("object_id")),
@@ -171,6 +182,14 @@ pub(super) fn describe_view(position: usize, collection: Option<&Collection>) ->
     draft.add_indexes(collection.map_or(&[], |collection| &collection.indexes));
     if kind == TableKind::AuthIdentities {
         constrain_identities(&mut draft);
+    }
+    if kind == TableKind::AuthFactors {
+        draft.definition.indexes.push(IndexDefinition {
+            name: "mfa_factors_user_id_idx".to_owned(),
+            fields: vec![TableField::Column(1)],
+            kind: IndexKind::Plain,
+            is_partial: false,
+        });
     }
     draft
 }

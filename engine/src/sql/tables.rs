@@ -31,6 +31,8 @@ pub enum TableKind {
     StorageObjects,
     /// `auth.identities`, a view of the identities inside the documents of `_users`.
     AuthIdentities,
+    /// `auth.mfa_factors`, a view of the public part of the factors in the documents of `_users`.
+    AuthFactors,
     /// `storage.buckets`, a view of `_buckets`.
     StorageBuckets,
     /// `cron.job`, a view of `_cron_jobs`.

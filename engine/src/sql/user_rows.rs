@@ -48,7 +48,7 @@ pub(super) fn is_token_column(column: &str) -> bool {
     column.contains("_token") && column != "path_tokens" || column == "phone_change"
 }
 
-/// The rows that the document of a user gives to one of the two views. As in Supabase, operators
+/// The rows that the document of a user gives to a view of `auth`. As in Supabase, operators
 /// are not users of the application. Neither is a user whose ID is not a UUID.
 pub(super) fn read_user_rows(view: &MappedTable, body: &[u8]) -> SqlResult<Vec<StoredRow>> {
     let user = parse_document(body)?;
@@ -58,6 +58,9 @@ pub(super) fn read_user_rows(view: &MappedTable, body: &[u8]) -> SqlResult<Vec<S
     }
     if view.kind == TableKind::AuthIdentities {
         return read_identities(&user);
+    }
+    if view.kind == TableKind::AuthFactors {
+        return Ok(read_factors(&user));
     }
     Ok(vec![StoredRow { key: id.into(), values: view.read_values(Some(id), &user)? }])
 }
@@ -238,6 +241,28 @@ pub(crate) fn read_identities(user: &Value) -> SqlResult<Vec<StoredRow>> {
     list_linked(user).iter().map(read_row).collect()
 }
 
+/// The rows of `auth.mfa_factors` in the document of a user, which has no secrets.
+fn read_factors(user: &Value) -> Vec<StoredRow> {
+    let user_id = read_text(user, ID_FIELD);
+    let read_row = |factor: &Value| {
+        let read = |name: &str, column_type: SqlType| {
+            let text = factor.get(name).and_then(Value::as_str);
+            text.and_then(|it| SqlValue::parse(it, &column_type).ok()).unwrap_or_default()
+        };
+        let values = vec![
+            read("id", SqlType::Uuid),
+            SqlValue::parse(user_id, &SqlType::Uuid).unwrap_or_default(),
+            read("friendly_name", SqlType::Text),
+            read("factor_type", SqlType::Text),
+            read("status", SqlType::Text),
+            read("created_at", SqlType::TimestampTz),
+            read("updated_at", SqlType::TimestampTz),
+        ];
+        StoredRow { key: format!("{user_id}/{}", read_text(factor, "id")).into(), values }
+    };
+    user.get("factors").and_then(Value::as_array).unwrap_or_default().iter().map(read_row).collect()
+}
+
 fn store_identity(values: &mut [SqlValue], now_ms: u64) -> SqlResult<Value> {
     let (subject, provider) = (values[0].to_string(), values[3].to_string());
     if subject.len().max(provider.len()) > NAME_BYTES_MAX || provider.contains(':') {
@@ -295,4 +320,20 @@ pub(crate) fn write_identities(
     fields.set("identity_keys", if is_linked { Value::Array(keys) } else { Value::Null });
     fields.set("identities", Value::Array(identities));
     Ok(Value::Object(fields.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_factor_of_a_user_is_a_row() {
+        let id = "00000000-0000-4000-8000-00000000000a";
+        let factor = format!(r#"{{"id":"{id}","factor_type":"totp","status":"verified"}}"#);
+        let user = format!(r#"{{"id":"{id}","factors":[{factor},{{"status":"unverified"}}]}}"#);
+        let rows = read_factors(&parse_document(user.as_bytes()).unwrap());
+        let shown = [0, 1, 3, 4].map(|at| rows[0].values[at].to_string());
+        assert_eq!(shown, [id, id, "totp", "verified"]);
+        assert_eq!((rows.len(), rows[1].values[4].to_string().as_str()), (2, "unverified"));
+    }
 }

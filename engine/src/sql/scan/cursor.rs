@@ -105,8 +105,10 @@ impl TableScan {
             is_index_only: access.is_index_only(),
             path,
             ordered_keys: match table.kind {
-                // A user's document has several identities, which the ID does not order.
-                crate::sql::TableKind::AuthIdentities => ordered_keys.min(1),
+                // A user's document has several identities and factors, which the ID does not order.
+                crate::sql::TableKind::AuthIdentities | crate::sql::TableKind::AuthFactors => {
+                    ordered_keys.min(1)
+                }
                 _ if is_unique => wanted_keys,
                 _ => ordered_keys,
             },

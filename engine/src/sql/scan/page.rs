@@ -198,7 +198,10 @@ impl<'a> PageReader<'a> {
             }
         }
         let table = self.scanned.table;
-        if matches!(table.kind, TableKind::AuthUsers | TableKind::AuthIdentities) {
+        if matches!(
+            table.kind,
+            TableKind::AuthUsers | TableKind::AuthIdentities | TableKind::AuthFactors
+        ) {
             let steps_min = table.layout.columns.len() + body.len() / DECODED_BYTES_PER_STEP;
             let rows = read_user_rows(table, body)?;
             let bytes = rows.iter().map(|it| SqlValue::count_bytes(&it.values)).sum::<usize>();

@@ -155,10 +155,10 @@ pub(in crate::server) fn check_statement(compiled: &SqlSchema, text: &str) -> Sq
     SqlStatement::parse(text)?;
     if cursor.eat_any(&["insert into", "delete from"]).is_some()
         && let Ok((schema, name)) = cursor.read_key()
-        && schema == "storage"
+        && (schema == "storage" || (schema == "auth" && name == "mfa_factors"))
     {
         let what = format!("this write to {schema}.{name}");
-        return Err(refuse(&what, "Use the storage API."));
+        return Err(refuse(&what, &format!("Use the {schema} API.")));
     }
     match run_probe(compiled, text) {
         Err(error) if UNKNOWN_NAME_CODES.contains(&error.code.as_str()) => Err(error),

@@ -61,6 +61,7 @@ mod sockets;
 pub(crate) mod sources;
 mod sql;
 mod sql_columns;
+mod sql_confirmation;
 mod sql_inspection;
 mod starting;
 mod storage;

@@ -48,7 +48,7 @@ impl OverlayWriter<'_> {
         let created_ms = existing.as_ref().map_or(self.stamp.time_ms, |it| it.created_ms);
         let (time_ms, revision) = (self.stamp.time_ms, self.stamp.revision);
         let render = |document: &NewDocument| body::render(document, created_ms, time_ms, revision);
-        let (write, document, verdict) = if table.kind == TableKind::Collection {
+        let (mut write, document, verdict) = if table.kind == TableKind::Collection {
             let mut fields = parse_fields(sent)?;
             table.resolve_relative_times(&mut fields, time_ms);
             let mut write = self.describe_write((to, table), (&sent.id, &fields), old, origin)?;
@@ -112,8 +112,38 @@ impl OverlayWriter<'_> {
             return Ok(written);
         }
         self.queue_key_change(table, &write, is_moved.then_some(sent.id.as_str()))?;
+        let confirmation = self.split_confirmation(table, &mut write, &document.id);
         self.queue_after_triggers(write);
+        if let Some(confirmation) = confirmation {
+            self.queue_after_triggers(confirmation);
+        }
         Ok(WrittenDocument { created: is_created, ..written })
+    }
+
+    /// Supabase inserts every user unconfirmed, and projects react to the update that confirms it.
+    /// So this removes the confirmation from the insert of a confirmed user, and returns that update.
+    fn split_confirmation(
+        &self,
+        table: &MappedTable,
+        write: &mut HostWrite,
+        id: &str,
+    ) -> Option<HostWrite> {
+        let is_new_user = table.kind == TableKind::AuthUsers && write.old.is_none();
+        (is_new_user && self.overlay.catalog().has_postgres_rules()).then_some(())?;
+        let find = |name: &str| table.table.row_type.find(name);
+        let (email, either) = (find("email_confirmed_at")?, find("confirmed_at")?);
+        let phone = find("phone_confirmed_at")?;
+        let inserted = write.new.as_mut().filter(|values| !values[email].is_null())?;
+        let confirmed = inserted.clone();
+        inserted[email] = SqlValue::Null;
+        inserted[either] = confirmed[phone].clone();
+        let old = StoredRow { key: id.into(), values: inserted.clone() };
+        Some(HostWrite {
+            table: write.table.clone(),
+            old: Some(old),
+            new: Some(confirmed),
+            assigned: vec![TableField::Column(email)],
+        })
     }
 
     /// Deletes `existing`. Returns false if a BEFORE trigger keeps it.

@@ -24,6 +24,7 @@ pub mod access;
 pub mod audit;
 pub mod caller;
 pub mod catalog_change;
+pub mod channel_policies;
 pub mod feed;
 pub mod outbox;
 pub mod postgrest_query;

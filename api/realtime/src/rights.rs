@@ -1,6 +1,7 @@
 //! Authorizes private channels with the policies on `_messages`, which can test `topic`, `event`
 //! and `extension` (`broadcast` or `presence`). Joining requires `select`. Sending and tracking
-//! presence require `insert`.
+//! presence require `insert`. SQL policies on `realtime.messages` apply in the same way. If both
+//! kinds exist, both must allow a message.
 
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::filter::{Filter, FilterCondition};
@@ -10,13 +11,14 @@ use aerodb_engine::policy::DocumentAccess;
 use super::hub::ChannelId;
 use aerodb_api_core::access::{system_access, system_access_may_change};
 use aerodb_api_core::caller::Caller;
+use aerodb_api_core::channel_policies::{ChannelVerdict, evaluate_channel_policies};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
 /// The collection whose policies apply.
 const MESSAGES: &str = "_messages";
 
-/// The values of `extension` in policies.
+/// The values of `extension` in policies, in the order of a [`ChannelVerdict`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MessageKind {
     Broadcast,
@@ -37,6 +39,8 @@ impl MessageKind {
 pub(super) struct ChannelRights {
     hears: DocumentAccess,
     sends: DocumentAccess,
+    /// What the SQL policies allow, if any apply.
+    verdict: Option<ChannelVerdict>,
     /// Whether the permissions depend on other documents, such as a membership list, or on the
     /// time.
     pub(super) may_change: bool,
@@ -53,13 +57,20 @@ impl ChannelRights {
             return Ok(Self {
                 hears: DocumentAccess::Open,
                 sends: DocumentAccess::Open,
+                verdict: None,
                 may_change: false,
             });
+        }
+        let verdict = evaluate_channel_policies(state, caller, &channel.topic).await?;
+        let native = state.local()?.system_collection(MESSAGES);
+        if verdict.is_some() && native.is_none_or(|collection| collection.policies.is_empty()) {
+            let (hears, sends) = (DocumentAccess::Open, DocumentAccess::Open);
+            return Ok(Self { hears, sends, verdict, may_change: false });
         }
         let may_change = system_access_may_change(state, caller, MESSAGES)?;
         let hears = system_access(state, caller, MESSAGES, AccessOperation::Select).await?;
         let sends = system_access(state, caller, MESSAGES, AccessOperation::Insert).await?;
-        Ok(Self { hears, sends, may_change })
+        Ok(Self { hears, sends, verdict, may_change })
     }
 
     /// Evaluates the permissions for a join. Fails if the caller could not receive any messages.
@@ -89,7 +100,8 @@ impl ChannelRights {
         event: Option<&str>,
         extension: MessageKind,
     ) -> bool {
-        admits(&self.hears, channel, event, extension)
+        self.verdict.is_none_or(|it| it.receives[extension as usize])
+            && admits(&self.hears, channel, event, extension)
     }
 
     /// Checks that the caller can send this message.
@@ -99,7 +111,9 @@ impl ChannelRights {
         event: Option<&str>,
         extension: MessageKind,
     ) -> Result<(), Problem> {
-        if admits(&self.sends, channel, event, extension) {
+        if self.verdict.is_none_or(|it| it.sends[extension as usize])
+            && admits(&self.sends, channel, event, extension)
+        {
             return Ok(());
         }
         let detail = format!(

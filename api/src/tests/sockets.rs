@@ -583,3 +583,43 @@ async fn sockets_never_receive_what_policies_forbid() {
     drop(clients);
     served.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sql_policies_authorize_private_channels() {
+    let served = SocketServer::start(ApiOptions::default()).await;
+    let api = &served.api;
+    api.run_sql(
+        "alter database postgres set aerodb.postgres_rules = on;
+         create schema hidden;
+         create function hidden.is_room() returns boolean language sql
+           as $$ select realtime.topic() like 'room%' $$;
+         create policy hear on realtime.messages for select to anon using (hidden.is_room());
+         create policy users on realtime.messages to authenticated using (true);
+         create policy speak on realtime.messages for insert
+           with check (realtime.messages.topic = 'room' and extension = 'broadcast');
+         create policy shut on realtime.messages as restrictive using (topic <> 'room''s end')",
+    )
+    .await;
+    let mut client = served.client("").await;
+    let private = json!({ "config": { "private": true } });
+    for (topic, status) in
+        [("room", "ok"), ("room2", "ok"), ("hall", "error"), ("room's end", "error")]
+    {
+        assert_eq!(client.join(topic, private.clone()).await["status"], status, "{topic}");
+    }
+    let send = async |topic: &str| {
+        let path = format!("/realtime/v1/api/broadcast/{topic}/events/e?private=true");
+        api.ask("POST", &path, None, "{}").await.status
+    };
+    assert_eq!(send("room2").await, 403);
+    assert_eq!(send("room").await, 202);
+    assert_eq!(client.event("broadcast").await["event"], "e");
+    drop(client);
+
+    // A native policy and the SQL policies must both allow a message.
+    let native = json!({ "name": "two", "operation": "all", "roles": ["anon"], "using": { "topic": "room2" } });
+    api.done("POST", "/admin/collections/_messages/policies", Some(KEY), &native).await;
+    assert_eq!(send("room").await, 403);
+    assert_eq!(send("room2").await, 403);
+    served.end().await;
+}

@@ -64,6 +64,10 @@ pub use crate::view::{SqlReadContext, SqlReadOutcome};
 /// value of each sequence.
 pub const SQL_COLLECTION: &str = "_sql";
 
+/// The schema and name of the generated function that has the policies of `realtime.messages`. It
+/// takes a topic, an extension and `select` or `insert`, and returns whether they allow that.
+pub const CHANNEL_POLICY_FUNCTION: (&str, &str) = ("pg_constraints", "allows_channel");
+
 /// The system collection that `storage.objects` shows.
 pub(crate) const OBJECTS_COLLECTION: &str = "_objects";
 

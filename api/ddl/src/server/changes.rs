@@ -70,6 +70,12 @@ pub(super) fn plan_changes(
     let mut wanted = describe_wanted(old, &mut reader)?;
     let plan = translate_model(&reader.model, &wanted.compiled);
     review_notes(&old.plan, &plan, &mut reader)?;
+    let channels =
+        super::channel_policies::render_channel_function(&reader.model, &wanted.compiled);
+    if let Some((function, warning)) = channels {
+        wanted.definitions.functions.push(function);
+        warning.into_iter().for_each(|message| reader.notify("warning", message));
+    }
     let unverified = add_row_constraints(old, &reader.model, &plan, &mut wanted)?;
     wanted.definitions.closed_access.clone_from(&plan.closed_access);
     let (model, no_origins) = (&reader.model, CollectionOrigins::new());

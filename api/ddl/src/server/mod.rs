@@ -8,6 +8,7 @@ pub(crate) mod api_settings;
 mod blocks;
 mod catalog_views;
 mod changes;
+mod channel_policies;
 mod column_edits;
 mod column_grants;
 mod composite_types;

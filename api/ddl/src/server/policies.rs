@@ -47,9 +47,11 @@ impl DefinitionReader {
             return Err(exceed("table_policies_max", TABLE_POLICIES_MAX));
         }
         policies.push(policy);
-        if self.model.service_policies.contains_key(&key) {
-            let alternative = if is_key(&key, "realtime", "messages") {
-                "control private channels with policies on the collection _messages"
+        let is_for_channels = is_key(&key, "realtime", "messages");
+        let is_applied = is_for_channels && self.model.postgres_rules;
+        if self.model.service_policies.contains_key(&key) && !is_applied {
+            let alternative = if is_for_channels {
+                "turn on aerodb.postgres_rules, or use policies on the collection _messages"
             } else {
                 "only operators and the service key can use that table"
             };

@@ -1,4 +1,5 @@
-//! Broadcasts from the database: `realtime.send` and `realtime.broadcast_changes`.
+//! Broadcasts from the database: `realtime.send`, `realtime.broadcast_changes` and
+//! `realtime.topic`.
 
 use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, *};
@@ -45,6 +46,11 @@ fn send_change(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<S
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
+    // The realtime service sets it before it evaluates the policies of a channel.
+    r.add("realtime.topic", "-> text", |c, _| {
+        let topic = c.session.settings.get("realtime.topic").filter(|it| !it.is_empty());
+        Ok(topic.cloned().map_or(Null, Text))
+    });
     for (name, signature, body) in [
         (
             "realtime.send",

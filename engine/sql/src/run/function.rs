@@ -210,7 +210,9 @@ impl SqlSession<'_> {
         self.meter.spend(16 + run.values.len())?;
         self.meter.function_bytes += SqlValue::count_bytes(&run.values);
         let was_definer = self.set_definer(self.is_definer || options.is_definer);
-        let was_stored = std::mem::take(&mut self.is_in_stored_expression);
+        // PostgreSQL checks `USAGE` on a schema only when it resolves a name.
+        let is_stored = function.syntax.program.is_resolved_early;
+        let was_stored = std::mem::replace(&mut self.is_in_stored_expression, is_stored);
         let owner = self.find_path_owner(function);
         let outer_owner = std::mem::replace(&mut self.path_owner, owner);
         let was_volatile = (!options.is_stable).then(|| self.host.set_volatile(true));

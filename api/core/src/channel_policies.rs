@@ -1,0 +1,55 @@
+//! Evaluates the SQL policies on `realtime.messages` for one caller and topic.
+
+use aerodb_engine::sql::{CHANNEL_POLICY_FUNCTION, SqlReadContext, quote_string};
+use aerodb_proto::RunSql;
+
+use crate::caller::Caller;
+use crate::state::ApiState;
+use aerodb_api_http::error::Problem;
+
+/// What the policies allow. Each pair is for broadcasts and for presence.
+#[derive(Clone, Copy, Debug)]
+pub struct ChannelVerdict {
+    /// Whether the caller can receive them.
+    pub receives: [bool; 2],
+    /// Whether the caller can send them.
+    pub sends: [bool; 2],
+}
+
+/// `None` if no such policy exists, or policies do not bind the caller. A policy that raises an
+/// error allows nothing.
+///
+/// # Errors
+/// If the node cannot run the query.
+pub async fn evaluate_channel_policies(
+    state: &ApiState,
+    caller: &Caller,
+    topic: &str,
+) -> Result<Option<ChannelVerdict>, Problem> {
+    let (view, (schema, name)) = (state.local()?, CHANNEL_POLICY_FUNCTION);
+    if !caller.is_bound_by_policies()
+        || !view.has_postgres_rules()
+        || !view.sql_schema().has_function(schema, name)
+    {
+        return Ok(None);
+    }
+    let (who, now_ms, topic) = (caller.who(&view)?, state.now_ms(), quote_string(topic));
+    let run = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
+        let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
+        let evaluate = |operation: &str| {
+            let test = |kind: &str| {
+                format!("select 1 where {schema}.{name}({topic}, '{kind}', '{operation}')")
+            };
+            let setting = format!("select pg_catalog.set_config('realtime.topic', {topic}, true)");
+            let statements = vec![setting, test("broadcast"), test("presence")];
+            let sql = RunSql { statements, is_generated: true, ..RunSql::default() };
+            view.run_sql(&sql, &context).map(|outcome| {
+                let results = outcome.result.map(|it| it.results).unwrap_or_default();
+                [1_usize, 2].map(|at| results.get(at).is_some_and(|result| result.row_count == 1))
+            })
+        };
+        evaluate("select")
+            .and_then(|receives| evaluate("insert").map(|sends| ChannelVerdict { receives, sends }))
+    };
+    state.blocking_of(Some(caller), run).await.map(Some)
+}

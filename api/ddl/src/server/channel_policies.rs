@@ -1,0 +1,81 @@
+//! The policies of `realtime.messages`, as one generated function that the realtime service calls.
+
+use aerodb_engine::sql::{CHANNEL_POLICY_FUNCTION, SqlSchema};
+use aerodb_proto::SqlFunctionSource;
+use aerodb_sql::SqlStatement;
+
+use super::model::DefinitionModel;
+use super::query_names::apply_edits;
+use super::validate::run_probe;
+use crate::PolicyStatement;
+use crate::definitions::tokens::{TokenCursor, tokenize};
+
+/// The columns of the row that Supabase tests, besides `topic` and `extension`.
+const OTHER_COLUMNS: &str = "null::text as event, null::jsonb as payload, false as private";
+
+/// A condition in which `realtime.messages.column` has lost its schema.
+fn remove_schema(condition: &str) -> String {
+    let tokens = tokenize(condition);
+    let edits = TokenCursor(&tokens).positions().filter_map(|at| {
+        let [schema, dot, table, next, ..] = at.0 else { return None };
+        let is_own = schema.name() == Some("realtime") && table.name() == Some("messages");
+        (is_own && dot.is(".") && next.is("."))
+            .then(|| (schema.offset..table.offset, String::new()))
+    });
+    apply_edits(condition, edits.collect())
+}
+
+/// The condition under which the policies allow `operation`.
+fn combine_policies(policies: &[PolicyStatement], operation: &str) -> String {
+    // Only these roles have privileges on the table.
+    let mut restrictive = vec!["current_user in ('anon', 'authenticated')".to_owned()];
+    let mut permissive = vec!["false".to_owned()];
+    for policy in policies.iter().filter(|it| it.operation == "all" || it.operation == operation) {
+        let check = policy.check.as_ref().filter(|_| operation == "insert");
+        let Some(condition) = check.or(policy.using.as_ref()) else { continue };
+        let is_named = |role: &str| policy.roles.iter().any(|it| it == role || it == "public");
+        let holds = ["anon", "authenticated"].map(|role| {
+            if policy.roles.is_empty() || is_named(role) {
+                format!("current_user = '{role}'")
+            } else {
+                "false".to_owned()
+            }
+        });
+        let (applies, condition) = (holds.join(" or "), remove_schema(condition));
+        let list = if policy.restrictive { &mut restrictive } else { &mut permissive };
+        list.push(format!(
+            "case when {applies} then ({condition}) else {} end",
+            policy.restrictive
+        ));
+    }
+    format!("{} and ({})", restrictive.join(" and "), permissive.join(" or "))
+}
+
+/// The function, if policies apply to channels. It comes with a warning if they cannot be
+/// evaluated, in which case it allows nothing.
+pub(super) fn render_channel_function(
+    model: &DefinitionModel,
+    compiled: &SqlSchema,
+) -> Option<(SqlFunctionSource, Option<String>)> {
+    let policies = model.service_policies.get(&("realtime".to_owned(), "messages".to_owned()));
+    let policies = policies.filter(|all| model.postgres_rules && !all.is_empty())?;
+    let [receives, sends] = ["select", "insert"].map(|it| combine_policies(policies, it));
+    let (schema, name) = CHANNEL_POLICY_FUNCTION;
+    let head = format!("create function {schema}.{name}(text, text, text) returns boolean return");
+    let mut source = format!(
+        "{head} exists (select 1 from (select $1 as topic, $2 as extension, {OTHER_COLUMNS}) \
+         messages where case $3 when 'select' then {receives} else {sends} end)"
+    );
+    let probe = format!(
+        "select {receives}, {sends} from (select ''::text as topic, ''::text as extension, \
+         {OTHER_COLUMNS}) messages where false"
+    );
+    let failure = SqlStatement::parse(&source).and_then(|_| run_probe(compiled, &probe)).err();
+    if failure.is_some() {
+        source = format!("{head} false");
+    }
+    let warning = failure.map(|error| {
+        format!("the policies on realtime.messages close all private channels: {}", error.message)
+    });
+    Some((SqlFunctionSource { source, grantees: vec!["public".to_owned()] }, warning))
+}

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use sqlparser::ast::{self, Expr, Spanned};
 
-use super::rewrite::{ALL_FIELDS, ALL_PATTERNS, VARIADIC_ARGUMENT};
+use super::rewrite::{ALL_FIELDS, ALL_PATTERNS, ANY_ELEMENT, VARIADIC_ARGUMENT};
 use super::tokens::{TokenCursor, locate, tokenize, with_parser_stack};
 use super::tree::*;
 use crate::limits::{COLUMNS_MAX, PLAN_NODES_MAX, check_syntax_depth, too_complex, with_stack};
@@ -417,7 +417,16 @@ impl<'a> TreeLowering<'a> {
             Expr::BinaryOp { left, op, right } => {
                 let left = self.lower_expr(left)?;
                 let (symbol, right) = (self.lower_symbol(op)?, self.lower_expr(right)?);
-                self.apply(&symbol, vec![left, right])
+                match right {
+                    SyntaxExpr::Call(mut call)
+                        if call.name.name == ANY_ELEMENT && call.arguments.len() == 1 =>
+                    {
+                        self.summary.calls.remove(&call.name);
+                        let (left, right) = (Box::new(left), Box::new(call.arguments.remove(0)));
+                        SyntaxExpr::Quantified { left, operator: symbol, is_all: false, right }
+                    }
+                    right => self.apply(&symbol, vec![left, right]),
+                }
             }
             Expr::Like { negated, any: false, expr, pattern, escape_char } => self.lower_like(
                 if *negated { "!~~" } else { "~~" },

@@ -9,6 +9,8 @@ use super::tokens::TokenCursor;
 pub(crate) const VARIADIC_ARGUMENT: &str = "variadic argument";
 /// The function that marks the operand of `LIKE ALL`.
 pub(super) const ALL_PATTERNS: &str = "all patterns";
+/// The function that marks the operand of `% ANY`.
+pub(super) const ANY_ELEMENT: &str = "any element";
 /// The field that stands for the `*` of `(row).*`.
 pub(crate) const ALL_FIELDS: &str = "all fields";
 const LOCK_STRENGTHS: [&str; 4] = ["for update", "for share", "for no key update", "for key share"];
@@ -55,6 +57,10 @@ pub(super) fn rewrite_query(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
         if is_word && !follows_period {
             if let Some(lock) = read_lock(&mut cursor) {
                 locks.push((depth, lock));
+                continue;
+            }
+            if output.last().is_some_and(|last| last.token == Token::Mod) && cursor.eat("any") {
+                append(&mut output, vec![quote_name(ANY_ELEMENT)], next.span);
                 continue;
             }
             if let Some(replacement) = read_replacement(&mut cursor) {

@@ -534,7 +534,7 @@ impl SqlCatalog {
                 element => Ok(element.to_array()),
             },
             TypeSyntax::Named(name) if self.find_domain(syntax, path).is_some() => {
-                let what = format!("the domain {name} outside a column or a function's signature");
+                let what = format!("the domain {name} in a variable or an array");
                 refuse!(what, "Use its base type.")
             }
             TypeSyntax::Named(name) => {

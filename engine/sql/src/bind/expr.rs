@@ -1,10 +1,11 @@
 //! Binds expressions: conversions, comparisons, conditionals and subqueries.
 
 use super::{QueryBinder, describe_columns, read_member};
+use crate::catalog::list_keys;
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::rewrite::ALL_FIELDS;
-use crate::syntax::tree::{QuerySyntax, SubqueryKind, SyntaxExpr};
+use crate::syntax::tree::{QuerySyntax, SubqueryKind, SyntaxExpr, TypeSyntax};
 use crate::value::types::{CastContext, TypeCategory};
 use crate::value::zone::is_local_literal;
 use crate::{RowType, SqlResult, SqlType, SqlValue, UNDECLARED_FIELDS};
@@ -224,6 +225,7 @@ impl QueryBinder<'_> {
     }
 
     fn bind_node(&mut self, expr: &SyntaxExpr) -> SqlResult<BoundExpr> {
+        let catalog = self.catalog;
         match expr {
             SyntaxExpr::Constant(value, result) => {
                 let mut constant = BoundExpr::constant(value.clone(), result.clone());
@@ -264,6 +266,17 @@ impl QueryBinder<'_> {
                     operands.push(self.bind_operator("+", index)?);
                 }
                 self.bind_operator(symbol, operands).map_err(|error| error.at(*position))
+            }
+            SyntaxExpr::Cast(operand, TypeSyntax::Named(name))
+                if let Some((key, domain)) = list_keys(name, self.path)
+                    .find_map(|key| catalog.domains.get_key_value(&key)) =>
+            {
+                let text = |it: &str| BoundExpr::constant(SqlValue::text(it), SqlType::Text);
+                let value = self.bind_cast(operand, &domain.field_types[0])?;
+                self.call_built_in(
+                    "aerodb_guards.check_domain",
+                    vec![value, text(&key.0), text(&key.1)],
+                )
             }
             SyntaxExpr::Cast(operand, target) => {
                 let target = self.catalog.resolve_type(target, self.path)?;

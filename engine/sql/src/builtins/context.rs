@@ -2,6 +2,7 @@
 
 use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, *};
+use crate::syntax::tree::{QualifiedName, TypeSyntax};
 use crate::value::time::DAY;
 use crate::{HttpRequest, SqlResult, SqlType};
 
@@ -116,6 +117,11 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         }
         (Text(channel), _) if !channel.is_empty() => Ok(Null),
         _ => bail!("22023", "channel name cannot be empty"),
+    });
+    // A cast to a domain that has constraints.
+    r.add_lenient("aerodb_guards.check_domain", "T, text, text -> T", |c, a| {
+        let name = QualifiedName { schema: Some(a[1].to_string()), name: a[2].to_string() };
+        c.session.check_domain(&TypeSyntax::Named(name), &a[0]).map(|()| a[0].clone())
     });
     r.add("pg_trigger_depth", "-> int4", |c, _| Ok(Int(c.session.trigger_depth as i64)));
     // Writes are serial and every lock ends with its call, so a lock is always free.

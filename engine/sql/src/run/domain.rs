@@ -93,7 +93,7 @@ impl SqlSession<'_> {
     }
 
     /// Fails if `declared` is a domain that does not allow `value`.
-    pub(super) fn check_domain(
+    pub(crate) fn check_domain(
         &mut self,
         declared: &TypeSyntax,
         value: &SqlValue,

@@ -3,6 +3,7 @@
 //! Reads and decide ask the same function. So a key that was revoked, a session that has ended, a
 //! ban and a changed role count for both, on every node, from the revision that wrote them.
 
+mod assumed;
 mod third_party;
 
 use std::sync::LazyLock;
@@ -322,13 +323,15 @@ pub(crate) fn identify<E: From<Error>>(
     find: impl Fn(&str, &str) -> Result<Option<Bytes>, E>,
 ) -> Result<Result<Principal, CredentialError>, E> {
     let proto::Caller { key_id, session_id, client_key_id, external_claims, operates: _ } = caller;
+    if !key_id.is_empty() {
+        return Ok(match find(SERVICE_KEYS.name, key_id)? {
+            None => Err(CredentialError::Key),
+            Some(_) if external_claims.is_empty() => Ok(Principal::Service),
+            Some(_) => assumed::assume_claims(external_claims),
+        });
+    }
     if !external_claims.is_empty() {
         return third_party::identify_third_party(external_claims, has_postgres_rules, find);
-    }
-    if !key_id.is_empty() {
-        return Ok(find(SERVICE_KEYS.name, key_id)?
-            .map(|_| Principal::Service)
-            .ok_or(CredentialError::Key));
     }
     if !client_key_id.is_empty() {
         let Some(key) = find(CLIENT_KEYS.name, client_key_id)? else {

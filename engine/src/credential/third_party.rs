@@ -56,15 +56,20 @@ pub(super) fn identify_third_party<E: From<Error>>(
             Some(_) => return Ok(Err(CredentialError::Role)),
         }
     }
-    Ok(Ok(Principal::User(SessionUser {
+    Ok(Ok(build_claims_user(subject, role.unwrap_or(AUTHENTICATED), &claims)))
+}
+
+/// A user who has only claims, and neither an account nor a session.
+pub(super) fn build_claims_user(subject: &str, role: &str, claims: &Value) -> Principal {
+    Principal::User(SessionUser {
         id: subject.to_owned(),
         session_id: String::new(),
-        role: role.unwrap_or(AUTHENTICATED).to_owned(),
+        role: role.to_owned(),
         operator: None,
         factor: SecondFactor::Absent,
-        user: build_user(&claims),
-        session: build_session(&claims),
-    })))
+        user: build_user(claims),
+        session: build_session(claims),
+    })
 }
 
 fn find_issuer<'a>(settings: &'a Value, iss: &str) -> Option<&'a Value> {

@@ -93,7 +93,7 @@ impl<'a> PolicyVariables<'a> {
             Some(value.clone())
         };
         match (top, rest) {
-            ("uid" | "sub", None) => Some(Value::from(user.id.as_str())),
+            ("uid" | "sub", None) => (!user.id.is_empty()).then(|| Value::from(user.id.as_str())),
             ("role", None) => Some(Value::from(user.role.as_str())),
             ("session_id", None) => Some(Value::from(user.session_id.as_str())),
             ("aal" | "amr", None) => of(self.session.get_or_init(|| read(&user.session))),

@@ -33,6 +33,11 @@ pub use server::{
     BlockContext, MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer,
     RowSampler, RowSelection, StepAction, TemporaryColumn, list_write_targets, plan_migration,
 };
+pub use server::{
+    DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, SchemaDiff, TableRelationship,
+    TestAction, TestLibrary, TestStatement, diff_catalogs, list_relationships, plan_dump,
+    read_test_script, render_attempt,
+};
 pub use tables::SourceView;
 pub use tables::{
     AccessRestriction, DatabaseSchema, DomainType, ForeignKey, PolicyStatement, ROW_OPERATIONS,

@@ -17,6 +17,7 @@ mod cursor;
 pub(crate) mod database_settings;
 mod dependents;
 mod drops;
+mod export;
 mod foreign_keys;
 mod foreign_tables;
 mod grants;
@@ -48,6 +49,7 @@ mod table_changes;
 mod table_copies;
 mod table_renames;
 mod tables;
+mod test_script;
 #[cfg(test)]
 mod tests;
 mod timeouts;
@@ -65,6 +67,10 @@ use aerodb_sql::{SqlError, SqlResult, contain_panics};
 use serde_json::Value;
 
 pub use blocks::{BlockContext, RowSampler};
+pub use export::{
+    DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, SchemaDiff, TableRelationship,
+    diff_catalogs, list_relationships, plan_dump, render_attempt,
+};
 pub use migration::{
     MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer, RowSelection,
     StepAction, TemporaryColumn, list_write_targets, plan_migration,
@@ -75,6 +81,7 @@ pub use restrictions::{AccessSnapshot, EarlyRestrictions, list_early_restriction
 pub(crate) use rules::lower_rule;
 pub use script::{ScriptStatement, StatementKind, classify_script};
 pub use table_changes::CollectionOrigins;
+pub use test_script::{TestAction, TestLibrary, TestStatement, read_test_script};
 
 use crate::CollectionPlan;
 use changes::{StoredState, plan_changes};

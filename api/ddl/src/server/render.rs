@@ -49,7 +49,7 @@ pub(super) fn quote_string(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
-fn list_names<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
+pub(super) fn list_names<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
     names.into_iter().map(|name| quote_name(name)).collect::<Vec<_>>().join(", ")
 }
 
@@ -183,13 +183,13 @@ fn group_grants<'g>(
     by_privileges.into_iter().map(|(privileges, roles)| (privileges, list_names(roles)))
 }
 
-fn render_steps(sequence: &ModelSequence) -> String {
+pub(super) fn render_steps(sequence: &ModelSequence) -> String {
     let options = [("start with", sequence.start), ("increment by", sequence.increment)];
     let options = options.into_iter().filter(|(_, value)| *value != 1);
     options.map(|(option, value)| format!(" {option} {value}")).collect::<Vec<_>>().concat()
 }
 
-fn render_column(model: &DefinitionModel, column: &ModelColumn) -> String {
+pub(super) fn render_column(model: &DefinitionModel, column: &ModelColumn) -> String {
     let source = match &column.source {
         ValueSource::Plain => String::new(),
         ValueSource::Default(expression) => format!(" default {expression}"),
@@ -206,7 +206,7 @@ fn render_column(model: &DefinitionModel, column: &ModelColumn) -> String {
     format!("{} {}{not_null}{source}", quote_name(&column.name), render_type(&column.column_type))
 }
 
-fn render_constraints(table: &ModelTable) -> Vec<String> {
+pub(super) fn render_constraints(table: &ModelTable) -> Vec<String> {
     let mut constraints = Vec::new();
     let mut add = |name: &str, definition: String| {
         constraints.push(format!("constraint {} {definition}", quote_name(name)));
@@ -249,7 +249,7 @@ fn render_exclusion(index: &ModelIndex) -> String {
     definition
 }
 
-fn render_check(check: &ModelCheck) -> String {
+pub(super) fn render_check(check: &ModelCheck) -> String {
     let validity = if check.is_unvalidated { " not valid" } else { "" };
     format!("constraint {} check ({}){validity}", quote_name(&check.name), check.expression)
 }
@@ -269,7 +269,7 @@ fn render_keys(keys: &[IndexKey]) -> String {
     keys.iter().map(render).collect::<Vec<_>>().join(", ")
 }
 
-fn render_index(index: &ModelIndex, table: &str) -> String {
+pub(super) fn render_index(index: &ModelIndex, table: &str) -> String {
     let kind = if index.is_unique { "unique index" } else { "index" };
     let mut statement = format!("create {kind} {} on {table}", quote_name(&index.name));
     if index.method != "btree" {

@@ -91,6 +91,22 @@ fn switch_trigger(source: &str, parts: &TriggerParts, is_enabled: bool) -> SqlRe
     Ok(apply_edits(source, vec![(parts.condition_bytes.clone(), clause)]))
 }
 
+/// A trigger as PostgreSQL keeps it.
+pub(super) struct PlainTrigger {
+    pub(super) name: String,
+    pub(super) table: ObjectKey,
+    /// Its statement, without the condition that disables it.
+    pub(super) source: String,
+    pub(super) is_disabled: bool,
+}
+
+pub(super) fn read_plain_trigger(stored: &str) -> SqlResult<PlainTrigger> {
+    let parts = TriggerParts::read(stored)?;
+    let (source, is_disabled) =
+        (switch_trigger(stored, &parts, true)?, is_disabled(stored, &parts));
+    Ok(PlainTrigger { name: parts.name, table: parts.table, source, is_disabled })
+}
+
 fn report_missing_trigger(name: &str, table: &ObjectKey) -> SqlError {
     SqlError::new("42704", format!("trigger \"{name}\" for table \"{}\" does not exist", table.1))
 }

@@ -51,7 +51,7 @@ impl TestCluster {
         let list = steps.into_iter().flat_map(|step| match step.action {
             StepAction::Define { statements, .. } | StepAction::Run(statements) => statements,
             StepAction::Write { head, .. } => vec![head.trim().to_owned()],
-            StepAction::Verify { .. } => Vec::new(),
+            StepAction::Verify { .. } | StepAction::Load(_) => Vec::new(),
         });
         list.collect()
     }

@@ -1,0 +1,181 @@
+//! The migration that turns one catalog into another. Objects are matched by name, so a rename
+//! becomes a drop and a creation.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aerodb_sql::SqlResult;
+
+use super::super::StoredCatalog;
+use super::super::model::{DefinitionModel, ObjectKey, describe_key, mentions};
+use super::super::render::{quote_key, quote_name, quote_string};
+use super::column_diff::{ColumnDiff, diff_columns};
+use super::objects::{ObjectKind, SchemaObject, list_objects};
+use super::order::ObjectNeeds;
+use super::routines::list_fixed_parts;
+use super::{join_statements, load_model};
+
+/// A migration, and what its author has to check.
+#[derive(Debug, Default)]
+pub struct SchemaDiff {
+    /// Empty if the catalogs have the same objects.
+    pub script: String,
+    /// Lost data, and changes that the script does not make.
+    pub warnings: Vec<String>,
+}
+
+type ObjectIdentity<'o> = (ObjectKind, &'o ObjectKey, &'o str);
+
+/// What happens to an object that both catalogs have.
+enum ObjectChange {
+    /// These statements take the place of its creation.
+    Alter(Vec<String>),
+    Replace,
+}
+
+struct CatalogPair<'m> {
+    old: &'m DefinitionModel,
+    new: &'m DefinitionModel,
+    /// The tables that both have.
+    tables: BTreeMap<&'m ObjectKey, ColumnDiff>,
+    warnings: Vec<String>,
+}
+
+/// The statements that change the definitions of `from` to those of `to`. Settings and default
+/// privileges are not compared.
+pub fn diff_catalogs(from: &StoredCatalog, to: &StoredCatalog) -> SqlResult<SchemaDiff> {
+    let (old, new) = (&load_model(from)?, &load_model(to)?);
+    let tables = old.tables.iter().filter_map(|(key, table)| {
+        Some((key, diff_columns(new, key, table, new.tables.get(key)?)))
+    });
+    let mut pair = CatalogPair { old, new, tables: tables.collect(), warnings: Vec::new() };
+    let extensions = new.extensions.difference(&old.extensions);
+    let mut statements: Vec<_> = extensions
+        .map(|name| format!("create extension if not exists {}", quote_name(name)))
+        .collect();
+    statements.extend(pair.list_statements(&list_objects(old)?, &list_objects(new)?));
+    if statements.iter().any(|statement| statement.starts_with("create or replace")) {
+        statements.insert(0, "set check_function_bodies = off".to_owned());
+    }
+    Ok(SchemaDiff { script: join_statements(&statements), warnings: pair.warnings })
+}
+
+impl CatalogPair<'_> {
+    fn list_statements(&mut self, old: &[SchemaObject], new: &[SchemaObject]) -> Vec<String> {
+        let wanted: BTreeMap<_, _> = new.iter().map(|it| (it.identity(), it)).collect();
+        let mut alterations = BTreeMap::<ObjectIdentity<'_>, _>::new();
+        let mut dropped: Vec<&SchemaObject> = Vec::new();
+        for object in old {
+            let change = wanted.get(&object.identity()).map(|new| self.compare(object, new));
+            match change.filter(|_| !self.is_dependent(object, &dropped)) {
+                Some(ObjectChange::Alter(statements)) => {
+                    alterations.insert(object.identity(), statements);
+                }
+                Some(ObjectChange::Replace) | None => dropped.push(object),
+            }
+        }
+        let (mut statements, mut last) = (Vec::new(), Vec::new());
+        let gone = dropped.iter().filter(|it| matches!(it.kind, ObjectKind::Table));
+        let gone: BTreeSet<_> = gone.map(|table| &table.key).collect();
+        for object in old.iter().rev() {
+            if alterations.contains_key(&object.identity()) {
+                let table =
+                    self.tables.get(&object.key).filter(|_| object.kind == ObjectKind::Table);
+                statements.extend(table.into_iter().flat_map(|table| table.removals.clone()));
+            } else if object.kind <= ObjectKind::Sequence
+                && !wanted.contains_key(&object.identity())
+            {
+                // Columns can use these until they are altered.
+                last.extend(object.drop.clone());
+            } else if !gone.contains(&object.key) || !is_dropped_with_table(object) {
+                statements.extend(object.drop.clone());
+            }
+        }
+        for object in new {
+            let altered = alterations.remove(&object.identity());
+            statements.extend(altered.unwrap_or_else(|| object.create.clone()));
+        }
+        statements.extend(last);
+        let columns = self.tables.iter().flat_map(|(key, table)| {
+            table.dropped.iter().map(move |name| format!("column {name} of {}", describe_key(key)))
+        });
+        let lost = gone.iter().map(|key| format!("table {}", describe_key(key))).chain(columns);
+        self.warnings.extend(lost.map(|what| {
+            format!("{what} is dropped with its data; if it was renamed, use RENAME instead")
+        }));
+        statements
+    }
+
+    fn compare(&mut self, old: &SchemaObject, new: &SchemaObject) -> ObjectChange {
+        let key = &new.key;
+        let statements = match new.kind {
+            ObjectKind::Table => self.tables.get(key).map(|table| table.changes.clone()),
+            _ if old.create == new.create => Some(Vec::new()),
+            ObjectKind::Function => {
+                let is_alike = list_fixed_parts(&old.create[0]) == list_fixed_parts(&new.create[0]);
+                is_alike.then(|| new.create.clone())
+            }
+            ObjectKind::Role => {
+                let is_inheriting = !self.new.non_inheriting_roles.contains(&key.1);
+                let option = if is_inheriting { "inherit" } else { "noinherit" };
+                Some(vec![format!("alter role {} {option}", quote_name(&key.1))])
+            }
+            ObjectKind::Sequence => self.new.sequences.get(key).map(|it| {
+                let (name, start, step) = (quote_key(key), it.start, it.increment);
+                vec![format!("alter sequence {name} start with {start} increment by {step}")]
+            }),
+            ObjectKind::Type if self.old.composite_types.contains_key(key) => None,
+            // Dropping it would drop columns.
+            ObjectKind::Type => Some(self.add_labels(key).unwrap_or_else(|| {
+                let what = new.describe();
+                self.warnings.push(format!("{what} has changed; add the statements for it"));
+                Vec::new()
+            })),
+            _ => None,
+        };
+        statements.map_or(ObjectChange::Replace, ObjectChange::Alter)
+    }
+
+    /// `None` unless the type is an enum that has only gained labels.
+    fn add_labels(&self, key: &ObjectKey) -> Option<Vec<String>> {
+        let (old, new) = self.old.enums.get(key).zip(self.new.enums.get(key))?;
+        new.iter().filter(|label| old.contains(label)).eq(old).then_some(())?;
+        let added = new.iter().enumerate().filter(|(_, label)| !old.contains(label));
+        let render = |(at, label): (usize, &String)| {
+            let next = new[at..].iter().find(|next| old.contains(next));
+            let position = next.map(|next| format!(" before {}", quote_string(next)));
+            let (name, label) = (quote_key(key), quote_string(label));
+            format!("alter type {name} add value {label}{}", position.unwrap_or_default())
+        };
+        Some(added.map(render).collect())
+    }
+
+    /// Whether `object` has to be created again, because something that it needs is.
+    fn is_dependent(&self, object: &SchemaObject, dropped: &[&SchemaObject]) -> bool {
+        if object.kind <= ObjectKind::Table {
+            return false;
+        }
+        let needs = ObjectNeeds::of(object);
+        let needs_dropped = |other: &&SchemaObject| match (object.kind, other.kind) {
+            (ObjectKind::Privileges, kind) => kind <= ObjectKind::View && other.key == object.key,
+            // It may rely on that unique constraint.
+            (ObjectKind::ForeignKey, ObjectKind::Constraint | ObjectKind::Index) => {
+                other.key != object.key && needs.mentions.contains(&other.key)
+            }
+            _ => needs.contains(object.kind, other),
+        };
+        let needs_columns = |(key, table): (&&ObjectKey, &ColumnDiff)| {
+            let is_referenced =
+                object.kind == ObjectKind::ForeignKey && needs.mentions.contains(*key);
+            let is_used = is_referenced || object.key == **key || needs.relations.contains(*key);
+            let is_named = |name: &String| object.create.iter().any(|sql| mentions(sql, name));
+            is_referenced && table.changes_key || is_used && table.replaced.iter().any(is_named)
+        };
+        dropped.iter().any(needs_dropped) || self.tables.iter().any(needs_columns)
+    }
+}
+
+/// Foreign keys and policies go first, because they can depend on another table that is dropped.
+fn is_dropped_with_table(object: &SchemaObject) -> bool {
+    object.kind > ObjectKind::SequenceOwner
+        && !matches!(object.kind, ObjectKind::ForeignKey | ObjectKind::Policy | ObjectKind::Trigger)
+}

@@ -1,0 +1,278 @@
+//! Plans a dump: the statements before and after the rows, and where the rows go.
+//!
+//! As in `pg_dump`, constraints, triggers and policies follow the rows. So tables can be filled in
+//! any order, and no trigger fires.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::SqlResult;
+
+use super::super::StoredCatalog;
+use super::super::model::{
+    DefinitionModel, ObjectKey, ValueSource, describe_key, is_key, name_collection,
+};
+use super::super::publications::PUBLICATION;
+use super::super::records::is_id_counter;
+use super::super::render::{quote_key, quote_name, quote_string};
+use super::objects::{ObjectKind, SchemaObject, describe_policy, list_objects, list_policies};
+use super::order::ObjectNeeds;
+use super::platform::{self, render_attempt};
+use super::{extensions, join_statements, load_model, privileges};
+use crate::PolicyStatement;
+use crate::definitions::tokens::{TokenCursor, tokenize};
+
+/// The definitions of a dump.
+#[derive(Debug, Default)]
+pub struct DumpPlan {
+    /// The statements that precede the rows.
+    pub before_rows: String,
+    /// The statements that follow them.
+    pub after_rows: String,
+    /// The table of each user collection.
+    pub tables: Vec<DumpedTable>,
+    /// The sequences, whose values follow the rows.
+    pub sequences: Vec<DumpedSequence>,
+    /// The definitions that have no equivalent.
+    pub omissions: Vec<String>,
+}
+
+/// The table that gets the rows of a collection.
+#[derive(Clone, Debug)]
+pub struct DumpedTable {
+    /// The collection.
+    pub collection: String,
+    /// The table's quoted name, with its schema.
+    pub name: String,
+    /// SQL did not create it. Its columns are `id`, `data`, `created_at` and `updated_at`.
+    pub is_schemaless: bool,
+}
+
+/// A sequence, and what holds its value.
+#[derive(Clone, Debug)]
+pub struct DumpedSequence {
+    /// The expression that names it in `setval`.
+    pub expression: String,
+    /// `schema.name`, without quotes.
+    pub stored_name: String,
+    /// The collection whose counter of IDs stands for it.
+    pub counter: Option<String>,
+    /// The difference between two values.
+    pub increment: i64,
+}
+
+/// A restrictive policy or a field policy that SQL did not define.
+#[derive(Clone, Debug)]
+pub struct NativeRestriction {
+    /// A user collection, or `_objects`.
+    pub collection: String,
+    /// The policy's name.
+    pub name: String,
+    /// `all`, `select`, `insert`, `update` or `delete`.
+    pub operation: &'static str,
+}
+
+/// Plans the dump of `stored`. The operations that `restrictions` limit are closed to clients.
+pub fn plan_dump(
+    stored: &StoredCatalog,
+    restrictions: &[NativeRestriction],
+) -> SqlResult<DumpPlan> {
+    let mut model = load_model(stored)?;
+    let mut plan = DumpPlan::default();
+    add_data_sources(&model, &mut plan);
+    let (mut before, mut after) = (Vec::new(), detach_calling_defaults(&mut model));
+    for (name, has_integer_ids) in &model.native_collections {
+        before.extend(platform::render_document_table(name, *has_integer_ids));
+        after.push(format!("alter table public.{} enable row level security", quote_name(name)));
+    }
+    let mut has_publication = false;
+    for object in select_objects(&model, &mut plan.omissions)? {
+        if object.detail == PUBLICATION && !std::mem::replace(&mut has_publication, true) {
+            after.push(format!(
+                "do $$ begin\n  if not exists (select from pg_publication where pubname = \
+                 '{PUBLICATION}') then\n    create publication {PUBLICATION};\n  end if;\nend $$"
+            ));
+        }
+        let statements = if object.kind <= ObjectKind::View { &mut before } else { &mut after };
+        if is_optional(&model, &object) {
+            let attempt = render_attempt(&object.describe(), &join_statements(&object.create));
+            statements.push(attempt);
+        } else if object.kind != ObjectKind::Role {
+            statements.extend(object.create);
+        }
+    }
+    after.extend(close_restricted(&model, restrictions));
+    after.extend(privileges::render_default_privileges(&model));
+    after.extend(platform::render_settings(&model));
+    let (before, after) = (join_statements(&before), join_statements(&after));
+    let mut setup = platform::render_roles(&model, &privileges::list_named_roles(&model));
+    let script = format!("{before}{after}");
+    setup.extend(extensions::render_extensions(&model.extensions, &script));
+    let guard = if script.contains("aerodb_guards.") { platform::GUARD_FUNCTIONS } else { "" };
+    plan.before_rows =
+        format!("{}\n{}{guard}\n{before}", platform::PLATFORM, join_statements(&setup));
+    plan.after_rows = after;
+    plan.omissions.extend(list_lost_settings(&model));
+    Ok(plan)
+}
+
+fn add_data_sources(model: &DefinitionModel, plan: &mut DumpPlan) {
+    plan.tables.extend(model.tables.keys().map(|key| DumpedTable {
+        collection: name_collection(key),
+        name: quote_key(key),
+        is_schemaless: false,
+    }));
+    for (key, sequence) in &model.sequences {
+        let owner = sequence.owner.as_ref().filter(|_| is_id_counter(model, key));
+        plan.sequences.push(DumpedSequence {
+            expression: quote_string(&quote_key(key)),
+            stored_name: format!("{}.{}", key.0, key.1),
+            counter: owner.map(|(table, _)| name_collection(table)),
+            increment: sequence.increment,
+        });
+    }
+    for (collection, has_integer_ids) in &model.native_collections {
+        let name = format!("public.{}", quote_name(collection));
+        plan.sequences.extend(has_integer_ids.then(|| DumpedSequence {
+            expression: format!("pg_get_serial_sequence({}, 'id')", quote_string(&name)),
+            stored_name: String::new(),
+            counter: Some(collection.clone()),
+            increment: 1,
+        }));
+        plan.tables.push(DumpedTable { collection: collection.clone(), name, is_schemaless: true });
+    }
+}
+
+/// Removes the defaults that call functions, which can in turn need the table. Returns the
+/// statements that set them.
+fn detach_calling_defaults(model: &mut DefinitionModel) -> Vec<String> {
+    let sources = model.functions.iter().map(|function| tokenize(&function.source));
+    let names = sources.filter_map(|tokens| Some(TokenCursor(&tokens).calls().next()?.resolve()));
+    let (functions, mut statements) = (names.collect::<BTreeSet<_>>(), Vec::new());
+    for (key, table) in &mut model.tables {
+        for column in &mut table.columns {
+            if let ValueSource::Default(expression) = &column.source
+                && !ObjectNeeds::read(expression).calls.is_disjoint(&functions)
+            {
+                let (table, name) = (quote_key(key), quote_name(&column.name));
+                statements
+                    .push(format!("alter table {table} alter {name} set default {expression}"));
+                column.source = ValueSource::Plain;
+            }
+        }
+    }
+    statements
+}
+
+/// The objects without those that use a schemaless collection, whose fields are not columns in the
+/// dump. A restrictive policy among these is replaced by one that admits nothing.
+fn select_objects(
+    model: &DefinitionModel,
+    omissions: &mut Vec<String>,
+) -> SqlResult<Vec<SchemaObject>> {
+    let is_native = |needs: &ObjectNeeds| needs.relations.iter().any(|key| model.is_native(key));
+    let (mut selected, mut lost) = (Vec::new(), Vec::<SchemaObject>::new());
+    for object in list_objects(model)? {
+        let (needs, what) = (ObjectNeeds::of(&object), object.describe());
+        if object.kind == ObjectKind::Privileges {
+            let is_target = |it: &SchemaObject| {
+                it.kind <= ObjectKind::View
+                    && it.key == object.key
+                    && object.detail.ends_with(&it.detail)
+            };
+            selected.extend((!lost.iter().any(is_target)).then_some(object));
+        } else if object.kind >= ObjectKind::Function
+            && (is_native(&needs)
+                || object.kind == ObjectKind::Trigger && model.is_native(&object.key)
+                || lost.iter().any(|other| needs.contains(object.kind, other)))
+        {
+            let closed = close_policy(model, &object);
+            let effect = if closed.is_some() { ", and now admits no row" } else { "" };
+            omissions.push(format!("{what}: it uses a schemaless collection{effect}"));
+            selected.extend(closed);
+            lost.push(object);
+        } else {
+            let tokens = tokenize(&object.create[0]);
+            let bodies = TokenCursor(&tokens).literals();
+            for needs in
+                bodies.filter(|_| object.kind == ObjectKind::Function).map(ObjectNeeds::read)
+            {
+                if is_native(&needs) {
+                    omissions
+                        .push(format!("{what} needs changes: it reads a schemaless collection"));
+                } else if needs.calls.iter().any(|(schema, _)| schema == "jobs") {
+                    omissions.push(format!("{what} needs changes: it uses delayed jobs"));
+                }
+            }
+            selected.push(object);
+        }
+    }
+    Ok(selected)
+}
+
+fn close_policy(model: &DefinitionModel, object: &SchemaObject) -> Option<SchemaObject> {
+    let mut policies = list_policies(model).filter(|_| object.kind == ObjectKind::Policy);
+    let (key, policy) =
+        policies.find(|(key, it)| *key == object.key && it.name == object.detail)?;
+    policy.restrictive.then(|| describe_policy(&key, &admit_nothing(policy.clone())))
+}
+
+fn admit_nothing(policy: PolicyStatement) -> PolicyStatement {
+    let (condition, is_insert) = (Some("false".to_owned()), policy.operation == "insert");
+    let (using, check) = if is_insert { (None, condition) } else { (condition, None) };
+    PolicyStatement { using, check, restrictive: true, ..policy }
+}
+
+/// Without these statements, clients would have more access in PostgreSQL than they have here.
+fn close_restricted(model: &DefinitionModel, restrictions: &[NativeRestriction]) -> Vec<String> {
+    let files: ObjectKey = ("storage".to_owned(), "objects".to_owned());
+    let mut statements = Vec::new();
+    for (NativeRestriction { collection, name, operation }, number) in restrictions.iter().zip(1..)
+    {
+        let table = model.tables.keys().find(|key| name_collection(key) == *collection);
+        let Some(key) = table.or((collection == "_objects").then_some(&files)) else { continue };
+        let (name, operation) = (format!("closed {number}: {name}"), (*operation).to_owned());
+        let policy = admit_nothing(PolicyStatement { name, operation, ..Default::default() });
+        statements.extend(describe_policy(key, &policy).create);
+        statements.extend(
+            table.map(|key| format!("alter table {} enable row level security", quote_key(key))),
+        );
+    }
+    statements
+}
+
+/// Whether the object needs something that not every PostgreSQL server has.
+fn is_optional(model: &DefinitionModel, object: &SchemaObject) -> bool {
+    let table = model.tables.get(&object.key);
+    match object.kind {
+        // Other methods need extensions, and operator classes that are not stored.
+        ObjectKind::Index => table.into_iter().flat_map(|table| &table.indexes).any(|index| {
+            index.name == object.detail && index.method != "btree" && !index.restricts_rows()
+        }),
+        // The IDs of a schemaless collection are `text`, whatever the column's type is.
+        ObjectKind::ForeignKey => (table.into_iter().flat_map(|table| &table.foreign_keys))
+            .any(|key| key.name == object.detail && model.is_native(&key.table)),
+        ObjectKind::Trigger => {
+            ObjectNeeds::of(object).calls.iter().any(|it| it.0 == "supabase_functions")
+        }
+        // These open nothing here.
+        ObjectKind::Policy => table.is_none() && !is_key(&object.key, "storage", "objects"),
+        ObjectKind::Replication => object.detail == PUBLICATION,
+        _ => false,
+    }
+}
+
+fn list_lost_settings(model: &DefinitionModel) -> Vec<String> {
+    let settings = model.database_settings.iter();
+    let mut omissions: Vec<_> =
+        settings.map(|name| format!("setting {name}: its value is not stored")).collect();
+    if !model.postgres_rules {
+        omissions.extend(model.roles.iter().map(|role| {
+            format!(
+                "the rights that role {role} has from authenticated: grant them if it needs them"
+            )
+        }));
+    }
+    let tables = model.tables.iter().filter(|(_, table)| table.has_client_history);
+    omissions.extend(tables.map(|(key, _)| format!("the history of {}", describe_key(key))));
+    omissions
+}

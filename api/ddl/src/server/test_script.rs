@@ -1,0 +1,280 @@
+//! Translates a pgTAP test file into statements that `aerodb test db` can run one by one.
+//!
+//! The assertions are functions in the schema `tap`. A session's role and settings are rows of a
+//! table there, because each statement is a request of its own.
+
+use aerodb_sql::SqlResult;
+
+use super::catalog_views::uses_catalog;
+use super::cursor::{StatementCursor, refuse};
+use super::query_names::apply_edits;
+use super::render::quote_string;
+use super::script::{ScriptStatement, StatementKind, classify_script, find_block_body};
+use crate::definitions::tokens::{SqlToken, TokenCursor, TokenKind, tokenize};
+
+/// The words after which a name with a parenthesis is not a call.
+const DECLARING_WORDS: [&str; 7] =
+    ["into", "table", "references", "function", "on", "with", "view"];
+/// The names in statements that only install the test tools on PostgreSQL.
+const INSTALLERS: [&str; 5] = ["pgtap", "pgtle", "pg_tle", "dbdev", "supabase-dbdev"];
+/// The assertions whose second argument can be an array of the expected values.
+const SET_ASSERTIONS: [&str; 4] = ["results_eq", "results_ne", "set_eq", "bag_eq"];
+
+/// The names of the functions in the schema `tap`.
+#[derive(Clone, Debug, Default)]
+pub struct TestLibrary {
+    /// Those that do not read the catalog.
+    pub functions: Vec<String>,
+    /// Those that do. They take all arguments as `text`.
+    pub catalog_functions: Vec<String>,
+}
+
+/// One statement of a test file.
+#[derive(Clone, Debug)]
+pub struct TestStatement {
+    /// Its first line in the file.
+    pub line: u64,
+    /// What to do for it.
+    pub action: TestAction,
+}
+
+/// What a statement of a test file does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TestAction {
+    /// `BEGIN`.
+    Begin,
+    /// `COMMIT`.
+    Commit,
+    /// `ROLLBACK`.
+    Rollback,
+    /// `CREATE EXTENSION` of the helpers in the schema `tests`.
+    InstallHelpers,
+    /// A definition, which needs the owner's role.
+    Define(String),
+    /// A query or a write, which runs as the current role.
+    Run(String),
+    /// A `DO` block, which runs as the current role.
+    RunBlock {
+        /// Its body, without quotes.
+        body: String,
+        /// Whether it does more than call functions with `PERFORM`.
+        has_queries: bool,
+    },
+    /// A query that reads the catalog.
+    Inspect(String),
+}
+
+/// The statements of `script`, with the calls of `library` qualified.
+pub fn read_test_script(script: &str, library: &TestLibrary) -> SqlResult<Vec<TestStatement>> {
+    let mut statements = Vec::new();
+    for statement in classify_script(script)? {
+        let action = read_action(&statement, library).map_err(|it| statement.locate_error(it))?;
+        let line = statement.position.line;
+        statements.extend(action.map(|action| TestStatement { line, action }));
+    }
+    Ok(statements)
+}
+
+fn read_action(
+    statement: &ScriptStatement<'_>,
+    library: &TestLibrary,
+) -> SqlResult<Option<TestAction>> {
+    let (text, tokens) = (statement.text, tokenize(statement.text));
+    let mut cursor = StatementCursor::new(text, &tokens);
+    let names = || tokens.iter().filter_map(SqlToken::name);
+    if tokens.iter().any(|token| token.is("\\")) {
+        return Err(refuse("a psql command in a test", "Use only SQL statements."));
+    }
+    if cursor.eat_any(&["savepoint", "release", "rollback to"]).is_some() {
+        return Err(refuse("a savepoint in a test", "Use a separate transaction or file."));
+    }
+    if statement.command.ends_with("EXTENSION") && names().any(|it| it.ends_with("test_helpers")) {
+        return Ok(cursor.is_at("create").then_some(TestAction::InstallHelpers));
+    }
+    if names().any(|name| INSTALLERS.contains(&name)) || cursor.is_at("deallocate") {
+        return Ok(None);
+    }
+    if let Some(call) = read_setting(&mut { cursor }) {
+        return Ok(Some(TestAction::Run(format!("select {call}"))));
+    }
+    if cursor.eat("prepare") {
+        let name = quote_string(&format!("prepared {}", cursor.read_name()?));
+        cursor.expect("as")?;
+        let query = quote_string(&text[cursor.offset()..]);
+        return Ok(Some(TestAction::Run(format!("select tap.store({name}, {query})"))));
+    }
+    let sql = rewrite_statement(text, library);
+    Ok(Some(match statement.kind {
+        StatementKind::Begin => TestAction::Begin,
+        StatementKind::Commit => TestAction::Commit,
+        StatementKind::Rollback => TestAction::Rollback,
+        // The settings of `psql` sessions only affect its output and its search for pgTAP.
+        _ if cursor.is_at("set") && names().any(|it| it == "search_path") => return Ok(None),
+        StatementKind::Definition => TestAction::Define(sql),
+        StatementKind::Data => match find_block_body(&sql) {
+            Some(range) => {
+                let body = tokenize(&sql[range.clone()]);
+                let words = ["select", "insert", "update", "delete", "execute", "assert", "if"];
+                let has_queries = body.iter().any(|token| words.iter().any(|word| token.is(word)));
+                TestAction::RunBlock { body: sql[range].to_owned(), has_queries }
+            }
+            None if reads_catalog(&tokens, library) => TestAction::Inspect(sql),
+            None => TestAction::Run(sql),
+        },
+    }))
+}
+
+fn reads_catalog(tokens: &[SqlToken], library: &TestLibrary) -> bool {
+    let cursor = TokenCursor(tokens);
+    let is_query = |sql: &[SqlToken]| sql.first().is_some_and(|first| first.is("select"));
+    // The planner's catalog has a table for `storage.buckets` too, but only with its settings.
+    let is_catalog =
+        |sql: &[SqlToken]| uses_catalog(TokenCursor(sql)) && !TokenCursor(sql).contains("buckets");
+    is_catalog(tokens)
+        || cursor.literals().map(tokenize).any(|sql| is_query(&sql) && is_catalog(&sql))
+        || (0..tokens.len())
+            .filter_map(|at| find_call(tokens, at))
+            .any(|(_, name)| library.catalog_functions.iter().any(|known| known == name))
+}
+
+/// Reads a `SET` or `RESET` of the role or of a custom setting, and returns the call for it.
+fn read_setting(cursor: &mut StatementCursor<'_>) -> Option<String> {
+    let is_reset = cursor.eat_any(&["set", "reset"])? == "reset";
+    cursor.eat_any(&["local", "session"]);
+    let mut name = cursor.read_name().ok()?;
+    while cursor.eat(".") {
+        name = format!("{name}.{}", cursor.read_name().ok()?);
+    }
+    (name == "role" || name.contains('.')).then_some(())?;
+    cursor.eat_any(&["to", "="]);
+    let value = match cursor.tokens.0 {
+        _ if is_reset => String::new(),
+        [value, rest @ ..] => {
+            cursor.tokens.0 = rest;
+            if value.is("default") { String::new() } else { value.text.clone() }
+        }
+        [] => return None,
+    };
+    let call = format!("tap.set_config({}, {}, true)", quote_string(&name), quote_string(&value));
+    (cursor.is_done() || cursor.is_at(";")).then_some(call)
+}
+
+/// If `tokens[at]` names a function that is called without a schema, or with one that pgTAP or the
+/// helpers can have: the offset of the call, and the name.
+fn find_call(tokens: &[SqlToken], at: usize) -> Option<(usize, &str)> {
+    let name = tokens[at].name().filter(|_| tokens.get(at + 1).is_some_and(|it| it.is("(")))?;
+    let start = match &tokens[..at] {
+        [.., schema, dot] if dot.is(".") => {
+            let is_known = matches!(schema.name(), Some("extensions" | "pg_catalog"));
+            (is_known || schema.name() == Some("tests") && name == "rls_enabled")
+                .then_some(at - 2)?
+        }
+        _ => at,
+    };
+    let before = tokens[..start].last();
+    let is_declared = before.is_some_and(|it| DECLARING_WORDS.iter().any(|word| it.is(word)));
+    (!is_declared).then_some((tokens[start].offset, name))
+}
+
+/// Also rewrites the body of a block or a function.
+fn rewrite_statement(sql: &str, library: &TestLibrary) -> String {
+    let tokens = tokenize(sql);
+    let has_body = TokenCursor(&tokens).eat_any(&["do", "create function", "create or replace"]);
+    let bodies = tokens.iter().filter(|it| has_body && it.kind == TokenKind::Literal);
+    let edits = bodies.filter(|body| sql[body.offset..].starts_with('$')).map(|body| {
+        let tag_bytes = (body.end - body.offset - body.text.len()) / 2;
+        (body.offset + tag_bytes..body.end - tag_bytes, rewrite_calls(&body.text, library))
+    });
+    rewrite_calls(&apply_edits(sql, edits.collect()), library)
+}
+
+fn rewrite_calls(sql: &str, library: &TestLibrary) -> String {
+    let tokens = tokenize(sql);
+    let mut insertions = Vec::new();
+    for (at, token) in tokens.iter().enumerate() {
+        let mut cursor = StatementCursor::new(sql, &tokens[at..]);
+        let before = tokens[..at].last();
+        let follows = |words: &[&str]| before.is_some_and(|it| words.iter().any(|w| it.is(w)));
+        // The copy of the cluster is discarded anyway.
+        if follows(&["create"]) && cursor.eat_any(&["temp", "temporary"]).is_some()
+            || cursor.eat("on commit drop")
+        {
+            insertions.push((token.offset..cursor.offset(), String::new()));
+        } else if token.is("pg_temp") {
+            insertions.push((token.offset..token.end, "public".to_owned()));
+        } else if follows(&[";", "begin", "then", "else", "loop"])
+            && let Some(call) = read_setting(&mut cursor)
+        {
+            insertions.push((token.offset..cursor.offset(), format!("perform {call}")));
+        } else if let Some((start, name)) = find_call(&tokens, at) {
+            let reads_catalog = library.catalog_functions.iter().any(|known| known == name);
+            if !reads_catalog && !library.functions.iter().any(|known| known == name) {
+                continue;
+            }
+            insertions.push((start..token.end, format!("tap.\"{name}\"")));
+            let mut cursor = StatementCursor::new(sql, &tokens[at + 1..]);
+            let arguments = cursor.read_group(|cursor| {
+                let (start, is_array) = (cursor.offset(), cursor.is_at("array"));
+                Ok((start, start + cursor.take_until(&[","]).len(), is_array))
+            });
+            for (position, (start, end, is_array)) in (0..).zip(arguments.unwrap_or_default()) {
+                let (open, close) = match (name, position) {
+                    _ if start == end => continue,
+                    ("row_eq" | "throws_ok", 1) => ("(", ")::text"),
+                    (_, 1) if is_array && SET_ASSERTIONS.contains(&name) => {
+                        ("array(select row(item)::text from unnest(", ") item)")
+                    }
+                    _ if reads_catalog => ("(", ")::text"),
+                    _ => continue,
+                };
+                insertions.extend([(start..start, open.to_owned()), (end..end, close.to_owned())]);
+            }
+        }
+    }
+    // The sort is stable, so an argument's parenthesis precedes a call at its start.
+    insertions.sort_by_key(|(range, _)| range.start);
+    let (mut rewritten, mut copied) = (String::new(), 0);
+    for (range, text) in insertions {
+        rewritten.extend([sql.get(copied..range.start).unwrap_or_default(), &text]);
+        copied = copied.max(range.end);
+    }
+    rewritten + &sql[copied..]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn statements_are_translated() {
+        let names = |list: &str| list.split(' ').map(str::to_owned).collect();
+        let library = TestLibrary {
+            functions: names("is matches row_eq"),
+            catalog_functions: names("has_pk"),
+        };
+        let run = |sql: &str| TestAction::Run(sql.to_owned());
+        for (source, expected) in [
+            ("select is(a is null, true)", run("select tap.\"is\"(a is null, true)")),
+            ("insert into matches (a) values (1)", run("insert into matches (a) values (1)")),
+            ("select row_eq('q', row(1, 2))", run("select tap.\"row_eq\"('q', (row(1, 2))::text)")),
+            ("set local role anon", run("select tap.set_config('role', 'anon', true)")),
+            ("set \"a.b\" to 'it''s'", run("select tap.set_config('a.b', 'it''s', true)")),
+            (
+                "select extensions.has_pk('t')",
+                TestAction::Inspect("select tap.\"has_pk\"(('t')::text)".to_owned()),
+            ),
+            (
+                "do $x$ begin reset role; end $x$",
+                TestAction::RunBlock {
+                    body: " begin perform tap.set_config('role', '', true); end ".to_owned(),
+                    has_queries: false,
+                },
+            ),
+        ] {
+            assert_eq!(read_test_script(source, &library).unwrap()[0].action, expected);
+        }
+        for refused in ["savepoint a", "select 1 as a \\gset"] {
+            assert!(read_test_script(refused, &library).is_err(), "{refused}");
+        }
+    }
+}

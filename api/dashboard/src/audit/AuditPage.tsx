@@ -57,6 +57,7 @@ const ACTIONS = [
   'node_replaced',
   'scrub_started',
   'backup_downloaded',
+  'database_dumped',
   'alert_rule_changed',
   'alert_receiver_changed',
   'alert_silenced',

@@ -70,6 +70,8 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(sql::migrations::list, sql::migrations::change))
         .routes(routes!(sql::restore::restore))
         .routes(routes!(sql::adopt::adopt))
+        .routes(routes!(sql::assumed_calls::call))
+        .routes(routes!(sql::dump::dump))
         .routes(routes!(digest))
 }
 

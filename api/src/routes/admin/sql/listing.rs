@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use aerodb_ddl::{TableRelationship, list_relationships};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::SqlSchema;
-use aerodb_engine::sql::interpreter::{SqlFunction, SqlType};
+use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType};
 use aerodb_proto as proto;
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -14,6 +15,7 @@ use utoipa::ToSchema;
 
 use super::super::only_freshness;
 use super::redaction::{RedactedValues, redact_literals};
+use super::stored::read_catalog;
 use super::{SqlTypedName, run_planner};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::described::FreshnessParams;
@@ -36,7 +38,10 @@ pub(crate) struct SqlDefinitionList {
     max_rows: Option<u64>,
     /// The setting `aerodb.file_size_limit`, in bytes.
     file_size_limit: Option<u64>,
+    /// The foreign keys between tables.
+    relationships: Vec<SqlRelationshipDescription>,
     enums: Vec<SqlEnumDescription>,
+    composite_types: Vec<SqlCompositeDescription>,
     sequences: Vec<SqlSequenceDescription>,
     functions: Vec<SqlFunctionDescription>,
     triggers: Vec<SqlTriggerDescription>,
@@ -64,6 +69,26 @@ struct SqlForeignKeyDescription {
     columns: Vec<String>,
     /// The referenced collection.
     collection: String,
+}
+
+/// A foreign key.
+#[derive(Serialize, ToSchema)]
+struct SqlRelationshipDescription {
+    name: String,
+    collection: String,
+    columns: Vec<String>,
+    referenced_collection: String,
+    referenced_columns: Vec<String>,
+    /// Whether `columns` are the primary key, or those of a unique constraint.
+    is_one_to_one: bool,
+}
+
+/// A composite type.
+#[derive(Serialize, ToSchema)]
+struct SqlCompositeDescription {
+    schema: String,
+    name: String,
+    fields: Vec<SqlTypedName>,
 }
 
 /// A view.
@@ -138,7 +163,8 @@ struct SqlFunctionDescription {
     schema: String,
     name: String,
     arguments: Vec<SqlArgumentDescription>,
-    /// The type of the result, or of each of its rows.
+    /// The type of the result, or of each of its rows. It is `record` for any row that is not of a
+    /// composite type.
     result: String,
     returns_set: bool,
     /// Empty unless the function returns rows.
@@ -179,6 +205,8 @@ struct SqlTriggerDescription {
 
 /// Converts SQL text for the caller.
 type SourceFormatter = fn(&str) -> String;
+/// A composite type and its name.
+type NamedRowType = (Arc<RowType>, String);
 
 /// Lists the SQL definitions.
 ///
@@ -219,6 +247,12 @@ fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionLis
         start: found.start,
         increment: found.increment,
     });
+    let row_types = list_row_types(&definitions.composite_types, schema);
+    let composite_types = definitions.composite_types.into_iter().map(|found| {
+        let convert = |it: proto::SqlColumn| SqlTypedName { name: it.name, sql_type: it.sql_type };
+        let fields = found.fields.into_iter().map(convert).collect();
+        SqlCompositeDescription { schema: found.schema, name: found.name, fields }
+    });
     let functions = schema.catalog().functions();
     let triggers = schema.tables().flat_map(|mapped| {
         schema.catalog().triggers(&mapped.table).iter().map(|trigger| SqlTriggerDescription {
@@ -237,12 +271,50 @@ fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionLis
         exposed_schemas: exposed.into_iter().map(str::to_owned).collect(),
         max_rows: settings.rows_max,
         file_size_limit: settings.file_bytes_max,
+        relationships: describe_relationships(view),
         enums: enums.collect(),
+        composite_types: composite_types.collect(),
         sequences: sequences.collect(),
-        functions: functions.map(|function| describe_function(function, schema, show)).collect(),
+        functions: functions.map(|it| describe_function(it, schema, &row_types, show)).collect(),
         triggers: triggers.collect(),
         revision: view.revision(),
     }
+}
+
+/// Empty if a stored definition cannot be read, so that the rest can still be listed.
+fn describe_relationships(view: &StateView) -> Vec<SqlRelationshipDescription> {
+    let relationships = list_relationships(&read_catalog(view)).unwrap_or_default().into_iter();
+    let describe = |found: TableRelationship| SqlRelationshipDescription {
+        name: found.name,
+        collection: found.collection,
+        columns: found.columns,
+        referenced_collection: found.referenced_collection,
+        referenced_columns: found.referenced_columns,
+        is_one_to_one: found.is_one_to_one,
+    };
+    relationships.map(describe).collect()
+}
+
+/// The composite types with their qualified names, which the interpreter's types do not have.
+fn list_row_types(types: &[proto::SqlCompositeType], schema: &SqlSchema) -> Vec<NamedRowType> {
+    let quote = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
+    let resolve = |found: &proto::SqlCompositeType| {
+        let quoted = format!("{}.{}", quote(&found.schema), quote(&found.name));
+        let Ok(SqlType::Row(row)) = schema.catalog().parse_type(&quoted) else { return None };
+        Some((row, format!("{}.{}", found.schema, found.name)))
+    };
+    types.iter().filter_map(resolve).collect()
+}
+
+fn name_type(sql_type: &SqlType, row_types: &[NamedRowType]) -> String {
+    let name = match sql_type {
+        SqlType::Array(element) => Some(name_type(element, row_types) + "[]"),
+        SqlType::Row(row) => {
+            row_types.iter().find(|(known, _)| Arc::ptr_eq(known, row)).map(|it| it.1.clone())
+        }
+        _ => None,
+    };
+    name.unwrap_or_else(|| sql_type.to_string())
 }
 
 fn describe_view(
@@ -314,11 +386,12 @@ fn describe_table(
 fn describe_function(
     function: &SqlFunction,
     schema: &SqlSchema,
+    row_types: &[NamedRowType],
     show: SourceFormatter,
 ) -> SqlFunctionDescription {
     let arguments = function.inputs().map(|(name, sql_type, has_default)| SqlArgumentDescription {
         name: name.to_owned(),
-        sql_type: sql_type.to_string(),
+        sql_type: name_type(sql_type, row_types),
         has_default,
     });
     let result_type = function.rpc_result_type();
@@ -328,7 +401,7 @@ fn describe_function(
     };
     let columns = row.iter().flat_map(|row| row.fields()).map(|(name, sql_type)| SqlTypedName {
         name: name.clone(),
-        sql_type: sql_type.to_string(),
+        sql_type: name_type(sql_type, row_types),
     });
     let table =
         row.and_then(|row| schema.tables().find(|found| Arc::ptr_eq(&found.table.row_type, row)));
@@ -336,7 +409,7 @@ fn describe_function(
         schema: function.name().0.to_owned(),
         name: function.name().1.to_owned(),
         arguments: arguments.collect(),
-        result: function.result_type().to_string(),
+        result: name_type(function.result_type(), row_types),
         returns_set: function.returns_set(),
         result_columns: columns.collect(),
         result_collection: table.map(|table| table.collection.clone()),

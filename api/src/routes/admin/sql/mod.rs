@@ -4,9 +4,11 @@
 //! Definitions become one catalog change ([`changes`]); data statements run in the interpreter.
 
 pub(super) mod adopt;
+pub(super) mod assumed_calls;
 mod builds;
 pub(super) mod changes;
 mod columns;
+pub(super) mod dump;
 mod errors;
 pub(super) mod guard;
 mod inspection;

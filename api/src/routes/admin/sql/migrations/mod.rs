@@ -10,6 +10,7 @@
 mod abandonment;
 mod atomic;
 mod definitions;
+mod diff;
 mod planning;
 mod records;
 mod runner;
@@ -59,6 +60,8 @@ pub(crate) struct SqlMigrationFile {
 pub(crate) enum SqlMigrationRequest {
     /// Plans the files in order, and changes nothing.
     Check { files: Vec<SqlMigrationFile> },
+    /// Returns the statements that turn the result of the files into the current definitions.
+    Diff { files: Vec<SqlMigrationFile> },
     /// Records the files as applied without running them.
     Mark { files: Vec<SqlMigrationFile> },
     /// Applies an atomic file, or makes another one the current migration. `snapshot` has the rows
@@ -83,6 +86,7 @@ pub(crate) struct SqlMigrationStatus {
     /// The migration that has started and not finished.
     current: Option<MigrationProgress>,
     /// For `check`, the notices about the definitions. For `start`, why an atomic file needs steps.
+    /// For `diff`, what to check in `script`.
     notices: Vec<String>,
     /// For `check`, whether a file rewrites a table, changes buckets or has a planned block.
     needs_migration: bool,
@@ -96,6 +100,8 @@ pub(crate) struct SqlMigrationStatus {
     buckets: Vec<Value>,
     /// For `revert`, the collections to restore from the snapshot.
     restores: Vec<String>,
+    /// For `diff`, the statements.
+    script: String,
 }
 
 /// Refuses other definitions during a migration, whose stored steps assume its own.
@@ -151,6 +157,10 @@ pub(in crate::routes::admin) async fn change(
             let (planning, reader) = (state.clone(), caller.clone());
             let check = move || planning::check_files(&planning, &reader, &view, &files);
             status = run_planner(&state, &caller, check).await?;
+        }
+        SqlMigrationRequest::Diff { files } => {
+            check_idle(&view)?;
+            status = run_planner(&state, &caller, move || diff::diff_files(&view, &files)).await?;
         }
         SqlMigrationRequest::Mark { files } => {
             check_idle(&view)?;

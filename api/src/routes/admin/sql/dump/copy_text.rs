@@ -1,0 +1,73 @@
+//! Rows in the text format of PostgreSQL's `COPY`.
+
+use aerodb_engine::sql::interpreter::{SqlType, SqlValue};
+
+/// A page of rows.
+#[derive(Default)]
+pub(super) struct CopyText {
+    pub(super) text: String,
+    /// The NUL characters, which PostgreSQL cannot store. Each has become U+FFFD.
+    pub(super) replaced_nuls: u64,
+}
+
+impl CopyText {
+    pub(super) fn push_row<'v>(&mut self, row: impl Iterator<Item = (&'v SqlValue, &'v SqlType)>) {
+        for (at, (value, column_type)) in row.enumerate() {
+            self.text.extend((at > 0).then_some('\t'));
+            if value.is_null() {
+                self.text.push_str("\\N");
+            } else {
+                let is_json = match column_type {
+                    SqlType::Array(element) => **element == SqlType::Json,
+                    scalar => *scalar == SqlType::Json,
+                };
+                let text = self.spell_json(value, is_json).to_string();
+                self.push_escaped(&text);
+            }
+        }
+        self.text.push('\n');
+    }
+
+    /// `value`, with the JSON in it as text. The type `json` keeps the order of its keys.
+    fn spell_json(&mut self, value: &SqlValue, keeps_order: bool) -> SqlValue {
+        match value {
+            SqlValue::Json(json) => {
+                let text = if keeps_order { format!("{json:#}") } else { json.to_string() };
+                SqlValue::text(self.replace_nul_escapes(text))
+            }
+            SqlValue::Array(items) => {
+                SqlValue::array(items.iter().map(|it| self.spell_json(it, keeps_order)).collect())
+            }
+            other => other.clone(),
+        }
+    }
+
+    fn replace_nul_escapes(&mut self, json: String) -> String {
+        const NUL: &str = "\\u0000";
+        if !json.contains(NUL) {
+            return json;
+        }
+        // After an escaped backslash, `u0000` is ordinary text.
+        let parts = json.split("\\\\").map(|part| {
+            self.replaced_nuls += part.matches(NUL).count() as u64;
+            part.replace(NUL, "\u{fffd}")
+        });
+        parts.collect::<Vec<_>>().join("\\\\")
+    }
+
+    fn push_escaped(&mut self, text: &str) {
+        for character in text.chars() {
+            match character {
+                '\\' => self.text.push_str("\\\\"),
+                '\n' => self.text.push_str("\\n"),
+                '\r' => self.text.push_str("\\r"),
+                '\t' => self.text.push_str("\\t"),
+                '\0' => {
+                    self.replaced_nuls += 1;
+                    self.text.push('\u{fffd}');
+                }
+                other => self.text.push(other),
+            }
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! What a cluster has besides its SQL definitions and rows, and a dump therefore lacks.
+
+use aerodb_ddl::{CollectionPlan, NativeRestriction, StoredCatalog};
+use aerodb_engine::StateView;
+use aerodb_engine::delayed_jobs::PENDING_JOBS;
+use aerodb_proto::{Collection, Policy, PolicyOperation};
+use serde_json::Value;
+
+use super::super::changes::OBJECTS;
+use super::super::stored::translate_catalog;
+use super::rows::{OTHER_USERS, RowFindings};
+use aerodb_api_http::error::Problem;
+
+/// System collections, with what their documents are.
+const SERVICE_DATA: [(&str, &str); 7] = [
+    (OBJECTS, "the contents of files"),
+    ("_functions", "deployed functions"),
+    ("_webhooks", "webhooks that SQL did not define"),
+    ("_stored_queries", "stored queries"),
+    ("_rate_limits", "rate limit rules"),
+    ("_topics", "persistent realtime topics"),
+    (PENDING_JOBS.name, "delayed jobs"),
+];
+/// What every cluster has.
+const CLUSTER_DATA: &str =
+    "settings, API keys, admins, sessions, history, snapshots and the audit log";
+
+#[derive(Default)]
+pub(super) struct NativeDefinitions {
+    pub(super) omissions: Vec<String>,
+    pub(super) restrictions: Vec<NativeRestriction>,
+}
+
+impl NativeDefinitions {
+    pub(super) fn find(view: &StateView, catalog: &StoredCatalog) -> Result<Self, Problem> {
+        let (mut found, translated) = (Self::default(), translate_catalog(catalog)?);
+        let services = [OBJECTS, "_messages"].map(|name| view.system_collection(name));
+        for collection in view.collections().into_iter().chain(services.into_iter().flatten()) {
+            found.add_collection(&collection, translated.get(&collection.name));
+        }
+        for (name, what) in SERVICE_DATA {
+            if let Some(collection) = view.system_collection(name) {
+                let count = view.stats(&collection)?.documents;
+                found.omissions.extend((count > 0).then(|| format!("{what} ({count})")));
+            }
+        }
+        found.omissions.push(CLUSTER_DATA.to_owned());
+        Ok(found)
+    }
+
+    /// `plan` is what SQL defines in `collection`.
+    fn add_collection(&mut self, collection: &Collection, plan: Option<&CollectionPlan>) {
+        let name = &collection.name;
+        let lists = |entries: Option<&Vec<Value>>, key: &str, value: &str| {
+            entries.is_some_and(|entries| entries.iter().any(|entry| entry[key] == value))
+        };
+        for policy in collection.policies.iter().filter(|policy| !policy.disabled) {
+            if lists(plan.map(|plan| &plan.policies), "name", &policy.name) {
+                continue;
+            }
+            let effect =
+                if policy.restrictive { "; its operations are closed to clients" } else { "" };
+            self.omissions.push(format!("native policy {} on {name}{effect}", policy.name));
+            self.restrictions.extend(policy.restrictive.then(|| NativeRestriction {
+                collection: name.clone(),
+                name: policy.name.clone(),
+                operation: name_operation(policy),
+            }));
+        }
+        if name.starts_with('_') {
+            return;
+        }
+        for index in collection.indexes.iter().filter(|index| index.replaces == 0) {
+            let field = index.fields.first().map_or("", |field| field.path.as_str());
+            if index.reference.is_none() {
+                let is_native = !lists(plan.map(|plan| &plan.indexes), "name", &index.name);
+                self.omissions.extend(is_native.then(|| format!("index {} on {name}", index.name)));
+            } else if !lists(plan.map(|plan| &plan.references), "field", field) {
+                self.omissions.push(format!("reference {field} of {name}"));
+            }
+        }
+        if plan.is_none() {
+            let parts = [
+                ("JSON Schema", collection.schema.is_some()),
+                ("defaults", collection.defaults.is_some()),
+            ];
+            let present = parts.into_iter().filter(|(_, is_present)| *is_present);
+            self.omissions.extend(present.map(|(what, _)| format!("the {what} of {name}")));
+        }
+    }
+}
+
+fn name_operation(policy: &Policy) -> &'static str {
+    match policy.operation() {
+        PolicyOperation::Select => "select",
+        PolicyOperation::Insert => "insert",
+        PolicyOperation::Update => "update",
+        PolicyOperation::Delete => "delete",
+        PolicyOperation::All | PolicyOperation::Unknown => "all",
+    }
+}
+
+pub(super) fn describe_findings(findings: &RowFindings) -> impl Iterator<Item = String> {
+    let other_users = format!("users whose IDs are not UUIDs, who are in {OTHER_USERS} instead");
+    let counts = [
+        (findings.users_with_factors, "the MFA factors and passkeys of users".to_owned()),
+        (findings.other_users, other_users),
+        (findings.replaced_nuls, "NUL characters, which have become U+FFFD".to_owned()),
+    ];
+    counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, it)| format!("{it} ({count})"))
+}

@@ -16,7 +16,7 @@ use crate::shared::{os, version};
 use crate::tools::commands::{
     admin, api_key, audit, bulk, cert, cluster, collection, dashboard, db, explain, function,
     index, job, logs as node_logs, policy, project, query, rate_limit, snapshot, sql,
-    sql_migration, transaction, types,
+    sql_migration, test_db, transaction, types,
 };
 use crate::tools::{backup, bench, export, fork, import, local, mcp, migration};
 
@@ -132,11 +132,17 @@ enum AerodbCommand {
     /// Apply a directory of SQL migrations, and resume or revert one that failed
     #[command(subcommand)]
     Migration(sql_migration::MigrationCommand),
-    /// Reset the local database
+    /// Dump, compare and reset the database
     #[command(subcommand)]
     Db(db::DbCommand),
+    /// Run database tests
+    #[command(subcommand)]
+    Test(test_db::TestCommand),
     /// Generate type definitions from collection schemas and SQL definitions
     #[command(subcommand)]
+    Gen(types::GenCommand),
+    /// The earlier name of `gen types`
+    #[command(hide = true)]
     Types(types::TypesCommand),
     /// Run a Model Context Protocol (MCP) server for coding agents
     Mcp(mcp::McpCommand),
@@ -317,7 +323,10 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
         AerodbCommand::Sql(command) => on_one_core(sql::run(command, output)),
         AerodbCommand::Migration(command) => on_one_core(sql_migration::run(command, output)),
         AerodbCommand::Db(command) => on_one_core(db::run(command, output)),
-        AerodbCommand::Types(command) => on_one_core(types::run(command, output)),
+        AerodbCommand::Test(command) => on_one_core(test_db::run(command, output)),
+        AerodbCommand::Gen(types::GenCommand::Types(command)) | AerodbCommand::Types(command) => {
+            on_one_core(types::run(command, output))
+        }
         AerodbCommand::Mcp(command) => on_one_core(mcp::run(command)),
         AerodbCommand::Admin(command) => on_one_core(admin::run(command, output)),
         AerodbCommand::ApiKey(command) => on_one_core(api_key::run(command, output)),

@@ -28,12 +28,21 @@ pub(crate) mod sql;
 pub(crate) mod sql_migration;
 mod stats;
 mod status;
+pub(crate) mod test_db;
 mod text;
 pub(crate) mod transaction;
 pub(crate) mod types;
 mod wait_ready;
 
 use serde_json::Value;
+
+/// Scripts for the Supabase CLI pass this flag.
+#[derive(Debug, clap::Args)]
+struct LocalFlag {
+    /// Use the node of `aerodb start`, which is the default
+    #[arg(long = "local", hide = true)]
+    _is_set: bool,
+}
 
 /// The list in an answer: the answer itself, or its member `items` (or the other name that is
 /// given).

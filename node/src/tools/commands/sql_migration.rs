@@ -1,5 +1,6 @@
-//! `aerodb migration up | status | resume | revert | mark`.
+//! `aerodb migration new | up | status | resume | revert | mark`.
 
+mod authoring;
 mod deployment;
 mod development;
 mod directory;
@@ -14,12 +15,14 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+pub(super) use self::authoring::{DiffCommand, diff_database};
 pub(super) use self::deployment::{deploy_migrations, preview_migrations};
 pub(super) use self::development::DevMigrator;
 use self::files::{FileState, MigrationFile, MigrationStatus, UNKNOWN_HISTORY, compare_files};
 use self::project::MigrationProject;
 use self::session::MigrationSession;
 pub(crate) use self::single::CheckedMigration;
+pub(super) use self::single::apply_script;
 use crate::shared::client::{ClusterClient, ConnectArgs};
 use crate::shared::exit::UserError;
 use crate::shared::output::{Align, CommandOutput, TextTable};
@@ -32,6 +35,14 @@ const CHECK_TIME: std::time::Duration = std::time::Duration::from_secs(600);
 /// Commands for SQL migrations.
 #[derive(Debug, Subcommand)]
 pub(crate) enum MigrationCommand {
+    /// Create an empty migration file, with the current time as its version
+    New {
+        /// Name of the migration, such as add_tags
+        name: String,
+        /// Directory of the migration files
+        #[arg(long, value_name = "DIRECTORY", default_value = "supabase/migrations")]
+        dir: PathBuf,
+    },
     /// Check all pending migration files, take a snapshot, and apply them in order
     Up {
         /// Also apply the seed files that have not run, and create the buckets of config.toml
@@ -89,6 +100,9 @@ pub(crate) struct DirectoryArgs {
 /// Runs the command.
 pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> anyhow::Result<()> {
     let connect = match &command {
+        MigrationCommand::New { name, dir } => {
+            return authoring::create_migration(dir, name, output);
+        }
         MigrationCommand::Up { source, .. }
         | MigrationCommand::Status(source)
         | MigrationCommand::Mark { source, .. } => &source.connect,
@@ -97,6 +111,8 @@ pub(crate) async fn run(command: MigrationCommand, output: CommandOutput) -> any
     let client = connect.query_client(Some(CHECK_TIME))?;
     let session = MigrationSession { client: &client, output };
     match command {
+        // It needs no cluster, and has returned above.
+        MigrationCommand::New { .. } => Ok(()),
         MigrationCommand::Up { include_seed, include_all, dry_run, rehearse, source } => {
             let mut project = MigrationProject::read(&session, &source.dir).await?;
             if include_seed {

@@ -1,44 +1,66 @@
-//! `aerodb types typescript`: collections and SQL definitions as supabase-js's `Database` type.
+//! `aerodb gen types`: collections and SQL definitions as supabase-js's `Database` type.
 
 mod native_calls;
+mod relationships;
 mod sql_definitions;
-mod sql_views;
 mod typescript;
 
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use serde_json::Value;
 
 use self::native_calls::NativeCalls;
-use self::sql_definitions::SqlDefinitions;
-use super::items;
+use self::sql_definitions::{PUBLIC, SqlDefinitions, list};
+use super::{LocalFlag, items};
 use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs};
 use crate::shared::output::CommandOutput;
 
-/// The languages that types are written in.
+/// What can be generated.
 #[derive(Debug, Subcommand)]
-pub(crate) enum TypesCommand {
+pub(crate) enum GenCommand {
     /// Print the `Database` type for `createClient<Database>(…)`
-    #[command(after_help = "Example:
-  aerodb types typescript > src/database.types.ts
+    Types(TypesCommand),
+}
 
-Types are generated from collection schemas, from SQL tables, views, functions and enums, and from
+/// The flags of `aerodb gen types`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:
+  aerodb gen types > src/database.types.ts
+
+Types are generated from collection schemas, from SQL tables, views, functions and types, and from
 stored queries and deployed functions. A collection without a schema allows any field.")]
-    Typescript {
-        #[command(flatten)]
-        connect: ConnectArgs,
-    },
+pub(crate) struct TypesCommand {
+    /// Language of the types
+    #[arg(value_name = "LANGUAGE", value_parser = ["typescript"])]
+    _language: Option<String>,
+    /// Language of the types
+    #[arg(long = "lang", value_name = "LANGUAGE", value_parser = ["typescript"], hide = true)]
+    _lang: Option<String>,
+    /// Schemas to include besides public [default: those that the API exposes]
+    #[arg(long, short, value_name = "NAME", value_delimiter = ',')]
+    schema: Vec<String>,
+    #[command(flatten)]
+    _local: LocalFlag,
+    #[command(flatten)]
+    connect: ConnectArgs,
 }
 
 /// Prints the types of all collections.
 pub(crate) async fn run(command: TypesCommand, output: CommandOutput) -> anyhow::Result<()> {
-    let TypesCommand::Typescript { connect } = command;
-    let text = generate_typescript(&connect.client()?, output).await?;
+    let text = generate_module(&command.connect.client()?, &command.schema, output).await?;
     Ok(output.result(&serde_json::json!({ "typescript": text }), || text.trim_end().to_owned())?)
 }
 
 /// Returns the TypeScript module for the cluster's current definitions.
 pub(super) async fn generate_typescript(
     client: &ClusterClient,
+    output: CommandOutput,
+) -> anyhow::Result<String> {
+    generate_module(client, &[], output).await
+}
+
+async fn generate_module(
+    client: &ClusterClient,
+    schemas: &[String],
     output: CommandOutput,
 ) -> anyhow::Result<String> {
     let collections: Value = client.send(&ApiRequest::get("/admin/collections")).await?.json()?;
@@ -49,7 +71,14 @@ pub(super) async fn generate_typescript(
         queries: items(&queries, "queries").to_vec(),
         functions: items(&functions, "functions").to_vec(),
     };
-    Ok(typescript::database(items(&collections, "collections"), &SqlDefinitions(sql), &calls))
+    let kinds = ["tables", "views", "functions", "enums", "composite_types"];
+    for schema in schemas.iter().filter(|schema| *schema != PUBLIC) {
+        if kinds.iter().all(|kind| list(&sql[kind]).all(|it| it["schema"] != **schema)) {
+            output.note(format!("warning: the project defines nothing in the schema {schema}"));
+        }
+    }
+    let sql = SqlDefinitions::new(sql, schemas);
+    Ok(typescript::database(items(&collections, "collections"), &sql, &calls))
 }
 
 /// Returns null if the node lacks the route, or the token cannot use it.

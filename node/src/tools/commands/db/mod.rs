@@ -1,7 +1,10 @@
 //! `aerodb db`: commands about the database as a whole.
 
+mod dump;
+
 use clap::Subcommand;
 
+use super::sql_migration::{DiffCommand, diff_database};
 use crate::shared::output::CommandOutput;
 use crate::tools::local;
 
@@ -10,11 +13,17 @@ use crate::tools::local;
 pub(crate) enum DbCommand {
     /// Recreate the database of `aerodb start` from the migrations and seed files
     Reset(local::ResetCommand),
+    /// Write the definitions, rows and users as SQL that PostgreSQL loads
+    Dump(dump::DumpCommand),
+    /// Write the changes that no migration file contains as a migration
+    Diff(DiffCommand),
 }
 
 /// Runs the command.
 pub(crate) async fn run(command: DbCommand, output: CommandOutput) -> anyhow::Result<()> {
     match command {
         DbCommand::Reset(command) => local::reset(command, output).await,
+        DbCommand::Dump(command) => dump::dump_database(command, output).await,
+        DbCommand::Diff(command) => diff_database(command, output).await,
     }
 }

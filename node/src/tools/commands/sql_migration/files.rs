@@ -53,6 +53,7 @@ pub(super) struct MigrationStatus {
     pub(super) atomicity: Vec<FileAtomicity>,
     pub(super) buckets: Vec<Value>,
     pub(super) restores: Vec<String>,
+    pub(super) script: String,
 }
 
 #[derive(Deserialize)]

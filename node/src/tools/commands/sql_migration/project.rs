@@ -11,7 +11,9 @@ use super::{apply_pending, list_pending};
 use crate::shared::output::CommandOutput;
 use crate::tools::commands::project::wants_postgres_rules;
 use crate::tools::postgres_rules::{PostgresRules, read_json};
-use crate::tools::supabase_config::{AUTH_SETTINGS, CONFIG_FILE, ConfigChanges, SupabaseConfig};
+use crate::tools::supabase_config::{
+    AUTH_SETTINGS, CONFIG_FILE, ConfigChanges, REVOKE_DEFAULT_GRANTS, SupabaseConfig,
+};
 
 /// From this day on, no Supabase project grants new tables to the app's callers by default.
 const LAST_DEFAULT_GRANTS: &str = "20261030";
@@ -148,6 +150,26 @@ impl MigrationProject {
         after.open_api().await?;
         after.apply(is_dry_run, output).await?;
         Ok(versions)
+    }
+
+    /// The files as they run in a new project, each with the statements that `config.toml` adds.
+    pub(super) fn list_replayed_files(
+        mut self,
+        output: CommandOutput,
+    ) -> anyhow::Result<Vec<MigrationFile>> {
+        let config = SupabaseConfig::read_for(self.rules, &self.directory.join(".."), output)?;
+        if let Some(mut config) = config.filter(|_| self.rules != PostgresRules::Off) {
+            self.reconcile(&mut config);
+            if let Some(first) = self.files.first_mut() {
+                first.ends_default_grants |= config.exposes_new_tables == Some(false);
+            }
+        }
+        for file in self.files.iter_mut().filter(|file| file.ends_default_grants) {
+            // One line, so that the positions of errors stay.
+            let revoke = REVOKE_DEFAULT_GRANTS.replace('\n', "");
+            file.sql = format!("{revoke};{}", file.sql.trim_start_matches('\u{feff}'));
+        }
+        Ok(self.files)
     }
 
     /// Resolves the keys whose effect depends on the files. As in PostgREST, a setting that SQL

@@ -1,16 +1,21 @@
-//! SQL tables, functions and enums as TypeScript, in the form of Supabase's generator.
+//! SQL tables, views, functions and types as TypeScript, in the form of Supabase's generator.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
+use super::relationships::Relationships;
 use super::typescript::{RowTypeKind, key};
 
-/// The only schema that `/rest/v1` exposes.
+/// The schema of all collections that SQL did not create.
 pub(super) const PUBLIC: &str = "public";
 
-/// The response of `GET /admin/sql/definitions`; null if the cluster does not support SQL.
-pub(super) struct SqlDefinitions(pub(super) Value);
+pub(super) struct SqlDefinitions {
+    /// The response of `GET /admin/sql/definitions`; null if the cluster does not support SQL.
+    pub(super) listing: Value,
+    /// The schemas that get types, in order. One of them is `public`.
+    pub(super) schemas: Vec<String>,
+}
 
 pub(super) fn list(array: &Value) -> impl Iterator<Item = &Value> {
     array.as_array().into_iter().flatten()
@@ -34,27 +39,68 @@ pub(super) fn render_section(entries: impl Iterator<Item = String>) -> String {
     }
 }
 
+fn read_key(definition: &Value) -> (&str, &str) {
+    (read_string(&definition["schema"]), read_string(&definition["name"]))
+}
+
 fn render_labels(definition: &Value) -> String {
     let labels: Vec<String> = list(&definition["labels"]).map(Value::to_string).collect();
     if labels.is_empty() { "never".to_owned() } else { labels.join(" | ") }
 }
 
-/// Names the table whose rows a function returns, so that `select()` can embed related tables.
-fn render_row_source(function: &Value) -> String {
-    let (collection, is_set) = (&function["result_collection"], function["returns_set"] == true);
-    if collection.as_str().is_none_or(|name| name.starts_with('_')) {
-        return String::new();
-    }
-    format!(
-        r#"; SetofOptions: {{ from: "*"; to: {collection}; isOneToOne: {}; isSetofReturn: {is_set} }}"#,
-        !is_set
-    )
-}
-
 impl SqlDefinitions {
+    /// Without `requested` schemas, those that the API exposes get types.
+    pub(super) fn new(listing: Value, requested: &[String]) -> Self {
+        let exposed = list(&listing["exposed_schemas"]).filter(|_| requested.is_empty());
+        let names = exposed.map(read_string).chain(requested.iter().map(String::as_str));
+        let schemas: BTreeSet<_> = names.chain([PUBLIC]).map(str::to_owned).collect();
+        Self { listing, schemas: schemas.into_iter().collect() }
+    }
+
+    fn list_members<'a>(
+        &'a self,
+        kind: &str,
+        schema: &'a str,
+    ) -> impl Iterator<Item = &'a Value> + use<'a> {
+        list(&self.listing[kind]).filter(move |it| it["schema"] == schema)
+    }
+
+    /// The schema and the name under which the API serves a user collection.
+    pub(super) fn locate_collection<'a>(
+        &'a self,
+        collection: &'a str,
+    ) -> Option<(&'a str, &'a str)> {
+        let table = list(&self.listing["tables"]).find(|table| table["collection"] == collection);
+        match table.and_then(|table| table["schema"].as_str().zip(table["name"].as_str())) {
+            _ if collection.is_empty() || collection.starts_with('_') => None,
+            Some((schema, name)) if schema != PUBLIC => Some((schema, name)),
+            _ => Some((PUBLIC, collection)),
+        }
+    }
+
+    /// Refers to a member of `Database`, unless its schema has no types.
+    fn refer_to(&self, section: &str, (schema, name): (&str, &str)) -> Option<String> {
+        let is_generated = self.schemas.iter().any(|known| known == schema);
+        let (schema, name) = (Value::from(schema), Value::from(name));
+        is_generated.then(|| format!(r#"Database[{schema}]["{section}"][{name}]"#))
+    }
+
+    /// Names the table whose rows a function returns, so that `select()` can embed related tables.
+    fn render_row_source(&self, function: &Value) -> String {
+        let table = self.locate_collection(read_string(&function["result_collection"]));
+        let composite = self.find_type("composite_types", read_string(&function["result"]));
+        let Some((_, name)) = table.or(composite.map(read_key)) else { return String::new() };
+        let (name, is_set) = (Value::from(name), function["returns_set"] == true);
+        format!(
+            r#"; SetofOptions: {{ from: "*"; to: {name}; isOneToOne: {}; isSetofReturn: {is_set} }}"#,
+            !is_set
+        )
+    }
+
     /// The row type of a collection; `None` unless SQL declared its columns.
     pub(super) fn render_columns(&self, collection: &str, kind: RowTypeKind) -> Option<String> {
-        let table = list(&self.0["tables"]).find(|table| table["collection"] == collection)?;
+        let table =
+            list(&self.listing["tables"]).find(|table| table["collection"] == collection)?;
         list(&table["columns"]).next()?;
         Some(render_object(list(&table["columns"]).map(|column| {
             let (name, source) =
@@ -74,32 +120,68 @@ impl SqlDefinitions {
         })))
     }
 
-    pub(super) fn render_enums(&self) -> String {
-        let enums = list(&self.0["enums"]).filter(|it| it["schema"] == PUBLIC);
+    /// Every column of a view can be null, as in Supabase's types. `others` are stored queries.
+    pub(super) fn render_views(
+        &self,
+        schema: &str,
+        relationships: &Relationships,
+        mut others: BTreeMap<&str, String>,
+    ) -> String {
+        others.retain(|name, _| self.list_members("views", schema).all(|it| it["name"] != *name));
+        let others = others.iter().map(|(name, shape)| format!("{}: {shape}", key(name)));
+        let views = self.list_members("views", schema).map(|view| {
+            let (name, row) = (read_string(&view["name"]), self.render_nullable(&view["columns"]));
+            let relationships = relationships.render(schema, name);
+            format!("{}: {{ Row: {row}; Relationships: {relationships} }}", key(name))
+        });
+        render_section(views.chain(others))
+    }
+
+    pub(super) fn render_composite_types(&self, schema: &str) -> String {
+        render_section(self.list_members("composite_types", schema).map(|it| {
+            format!("{}: {}", key(read_string(&it["name"])), self.render_nullable(&it["fields"]))
+        }))
+    }
+
+    fn render_nullable(&self, members: &Value) -> String {
+        render_object(list(members).map(|member| {
+            let shape = self.render_type(read_string(&member["type"]));
+            match read_string(&member["name"]) {
+                "*" => "[column: string]: any".to_owned(),
+                name => format!("{}: {shape} | null", key(name)),
+            }
+        }))
+    }
+
+    pub(super) fn render_enums(&self, schema: &str) -> String {
+        let enums = self.list_members("enums", schema);
         render_section(
             enums.map(|it| format!("{}: {}", key(read_string(&it["name"])), render_labels(it))),
         )
     }
 
-    /// The members of `Constants.public.Enums`, each after a line break.
-    pub(super) fn render_enum_values(&self) -> String {
-        let enums = list(&self.0["enums"]).filter(|it| it["schema"] == PUBLIC);
+    /// The members of a schema's `Enums` in `Constants`, each after a line break.
+    pub(super) fn render_enum_values(&self, schema: &str) -> String {
         let render =
             |it: &Value| format!("\n      {}: {},", key(read_string(&it["name"])), it["labels"]);
-        enums.map(render).collect::<Vec<_>>().concat()
+        self.list_members("enums", schema).map(render).collect::<Vec<_>>().concat()
     }
 
     /// The functions that `rpc()` can call, including `others`. Overloads form a union.
-    pub(super) fn render_functions<'a>(&'a self, others: BTreeMap<&'a str, String>) -> String {
+    pub(super) fn render_functions<'a>(
+        &'a self,
+        schema: &'a str,
+        others: BTreeMap<&'a str, String>,
+    ) -> String {
         let mut overloads: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for function in list(&self.0["functions"]) {
+        for function in self.list_members("functions", schema) {
             let arguments = &function["arguments"];
             let is_callable = list(arguments).count() == 1
                 || list(arguments).all(|it| !read_string(&it["name"]).is_empty());
-            if function["schema"] == PUBLIC && function["is_trigger"] != true && is_callable {
+            if function["is_trigger"] != true && is_callable {
                 let (arguments, result) =
                     (self.render_arguments(arguments), self.render_result(function));
-                let source = render_row_source(function);
+                let source = self.render_row_source(function);
                 let signature = format!("{{ Args: {arguments}; Returns: {result}{source} }}");
                 overloads.entry(read_string(&function["name"])).or_default().push(signature);
             }
@@ -132,15 +214,28 @@ impl SqlDefinitions {
     }
 
     fn render_result(&self, function: &Value) -> String {
-        let (collection, columns) = (&function["result_collection"], &function["result_columns"]);
-        let row = if collection.as_str().is_some_and(|name| !name.starts_with('_')) {
-            format!(r#"Database["public"]["Tables"][{collection}]["Row"]"#)
+        let (result, columns) = (read_string(&function["result"]), &function["result_columns"]);
+        let table = self.locate_collection(read_string(&function["result_collection"]));
+        let composite = self.find_type("composite_types", result).map(read_key);
+        let row = if let Some(table) = table.and_then(|table| self.refer_to("Tables", table)) {
+            format!(r#"{table}["Row"]"#)
+        } else if let Some(named) = composite.and_then(|it| self.refer_to("CompositeTypes", it)) {
+            named
         } else if list(columns).next().is_some() {
             self.render_members(columns)
         } else {
-            self.render_type(read_string(&function["result"]))
+            self.render_type(result)
         };
         if function["returns_set"] == true { format!("{row}[]") } else { row }
+    }
+
+    fn find_type(&self, kind: &str, sql_type: &str) -> Option<&Value> {
+        let unquoted = sql_type.replace('"', "");
+        let is_named = |it: &&Value| {
+            let (schema, name) = read_key(it);
+            unquoted == name || unquoted == format!("{schema}.{name}")
+        };
+        list(&self.listing[kind]).filter(is_named).max_by_key(|it| it["schema"] == PUBLIC)
     }
 
     /// The type of the JSON that represents a value of a SQL type.
@@ -148,17 +243,13 @@ impl SqlDefinitions {
         if let Some(element) = sql_type.strip_suffix("[]") {
             return format!("{}[]", self.render_type(element));
         }
-        let unquoted = sql_type.replace('"', "");
-        let is_named = |it: &&Value| {
-            let (schema, name) = (read_string(&it["schema"]), read_string(&it["name"]));
-            unquoted == name || unquoted == format!("{schema}.{name}")
-        };
-        match list(&self.0["enums"]).filter(is_named).max_by_key(|it| it["schema"] == PUBLIC) {
-            Some(it) if it["schema"] == PUBLIC => {
-                return format!(r#"Database["public"]["Enums"][{}]"#, it["name"]);
-            }
-            Some(it) => return format!("({})", render_labels(it)),
-            None => {}
+        if let Some(found) = self.find_type("enums", sql_type) {
+            let named = self.refer_to("Enums", read_key(found));
+            return named.unwrap_or_else(|| format!("({})", render_labels(found)));
+        }
+        let composite = self.find_type("composite_types", sql_type).map(read_key);
+        if let Some(named) = composite.and_then(|it| self.refer_to("CompositeTypes", it)) {
+            return named;
         }
         // The first word identifies a built-in type.
         let lowercase = sql_type.to_ascii_lowercase();
@@ -186,7 +277,7 @@ mod tests {
     use super::*;
 
     fn define() -> SqlDefinitions {
-        SqlDefinitions(json!({
+        let listing = json!({
             "enums": [{"schema": "public", "name": "mood", "labels": ["sad", "ok"]}],
             "tables": [{"collection": "notes", "primary_key": ["id"], "columns": [
                 {"name": "id", "type": "bigint", "source": "identity"},
@@ -201,7 +292,8 @@ mod tests {
                 {"schema": "public", "name": "touch", "is_trigger": true, "arguments": []},
                 {"schema": "private", "name": "hidden", "result": "void", "arguments": []},
             ],
-        }))
+        });
+        SqlDefinitions::new(listing, &[])
     }
 
     #[test]
@@ -217,7 +309,7 @@ mod tests {
             format!("{{ id?: never; price: number; moods?: {moods} }}")
         );
         assert_eq!(define().render_columns("other", RowTypeKind::Row), None);
-        assert_eq!(define().render_enums(), "{\n      mood: \"sad\" | \"ok\"\n    }");
+        assert_eq!(define().render_enums(PUBLIC), "{\n      mood: \"sad\" | \"ok\"\n    }");
     }
 
     #[test]
@@ -228,9 +320,9 @@ mod tests {
             "      ping: { Args: Record<PropertyKey, never>; Returns: undefined }",
             "    }",
         ];
-        assert_eq!(define().render_functions(BTreeMap::new()), expected.join("\n"));
+        assert_eq!(define().render_functions(PUBLIC, BTreeMap::new()), expected.join("\n"));
         assert_eq!(
-            SqlDefinitions(Value::Null).render_functions(BTreeMap::new()),
+            SqlDefinitions::new(Value::Null, &[]).render_functions(PUBLIC, BTreeMap::new()),
             "{ [_ in never]: never }"
         );
     }

@@ -1,0 +1,140 @@
+//! `aerodb migration new` and `aerodb db diff`: the commands that write migration files.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use clap::Args;
+use serde_json::json;
+
+use super::files::{FileState, MigrationFile, SEPARATORS, TIMESTAMP_DIGITS};
+use super::project::MigrationProject;
+use super::session::MigrationSession;
+use super::{CHECK_TIME, DirectoryArgs, list_pending};
+use crate::shared::exit::UserError;
+use crate::shared::output::CommandOutput;
+use crate::tools::commands::LocalFlag;
+use crate::tools::commands::sql::has_statements;
+
+/// The length of a migration's name. With the version, it fits into a file name.
+const NAME_BYTES_MAX: usize = 200;
+
+/// The flags of `aerodb db diff`.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:
+  aerodb db diff --file add_tags
+
+Compares the SQL definitions with those that the migration files produce. Review the result: a
+renamed table or column appears as dropped and created.")]
+pub(crate) struct DiffCommand {
+    /// Save the changes as a migration with this name, and record it as applied [default: print
+    /// them]
+    #[arg(long, short, value_name = "NAME")]
+    file: Option<String>,
+    #[command(flatten)]
+    _local: LocalFlag,
+    #[command(flatten)]
+    source: DirectoryArgs,
+}
+
+/// Creates an empty file.
+pub(super) fn create_migration(
+    directory: &Path,
+    name: &str,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
+    check_name(name)?;
+    let path = directory.join(format!("{}_{name}.sql", choose_version(directory)?));
+    std::fs::File::create_new(&path)
+        .with_context(|| format!("cannot create {}", path.display()))?;
+    let result = json!({ "file": path.to_string_lossy() });
+    Ok(output.result(&result, || format!("created {}", path.display()))?)
+}
+
+fn check_name(name: &str) -> Result<(), UserError> {
+    let is_allowed = |it: char| it.is_alphanumeric() || matches!(it, '_' | '-');
+    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_allowed) {
+        return Ok(());
+    }
+    Err(UserError::usage(format!("invalid migration name {name:?}"))
+        .remedy(format!("use up to {NAME_BYTES_MAX} letters, digits, `_` and `-`, as in add_tags")))
+}
+
+/// The current time in UTC, unless a file's version is not older. Creates `directory`.
+fn choose_version(directory: &Path) -> anyhow::Result<String> {
+    let unusable = || format!("cannot use the directory {}", directory.display());
+    std::fs::create_dir_all(directory).with_context(unusable)?;
+    let mut version: u64 = jiff::Timestamp::now().strftime("%Y%m%d%H%M%S").to_string().parse()?;
+    for entry in std::fs::read_dir(directory).with_context(unusable)? {
+        let name = entry.with_context(unusable)?.file_name().to_string_lossy().into_owned();
+        let digits = name.split(SEPARATORS).next().filter(|it| it.len() >= TIMESTAMP_DIGITS);
+        let taken = digits.and_then(|digits| digits.parse::<u64>().ok());
+        version = version.max(taken.map_or(0, |taken| taken.saturating_add(1)));
+    }
+    Ok(version.to_string())
+}
+
+/// Prints or saves the changes that no file contains.
+pub(crate) async fn diff_database(
+    command: DiffCommand,
+    output: CommandOutput,
+) -> anyhow::Result<()> {
+    let DiffCommand { file: name, source, .. } = command;
+    name.as_deref().map_or(Ok(()), check_name)?;
+    let client = source.connect.query_client(Some(CHECK_TIME))?;
+    let session = MigrationSession { client: &client, output };
+    // A new project has no migrations yet.
+    if source.dir.parent().is_some_and(Path::is_dir) && !source.dir.exists() {
+        std::fs::create_dir(&source.dir)
+            .with_context(|| format!("cannot create {}", source.dir.display()))?;
+    }
+    let mut project = MigrationProject::read(&session, &source.dir).await?;
+    let status = session.read().await?;
+    project
+        .files
+        .retain(|it| has_statements(&it.sql) || status.find_state(it) == FileState::Applied);
+    if let Some(file) = list_pending(&session, &project.files, true).await?.first() {
+        return Err(UserError::failed(format!("{} has not been applied", file.label()))
+            .why("the difference would undo it")
+            .remedy("run `aerodb migration up` first")
+            .into());
+    }
+    let files = project.list_replayed_files(output)?;
+    let diff = session.send(&json!({ "action": "diff", "files": files }), &files).await?;
+    diff.notices.iter().for_each(|warning| output.note(format!("warning: {warning}")));
+    let path = match name.filter(|_| !diff.script.is_empty()) {
+        Some(name) => Some(save_applied(&session, &source.dir, name, &diff.script).await?),
+        None => None,
+    };
+    let file = path.as_ref().map(|path| path.to_string_lossy());
+    if diff.script.is_empty() && !output.is_json() {
+        // Standard output stays empty, so that a script can test it.
+        output.note("no changes");
+        return Ok(());
+    }
+    let result = json!({ "sql": diff.script, "file": file, "warnings": diff.notices });
+    Ok(output.result(&result, || match &file {
+        Some(file) => format!("created {file}, and recorded it as applied"),
+        None => diff.script.trim_end().to_owned(),
+    })?)
+}
+
+async fn save_applied(
+    session: &MigrationSession<'_>,
+    directory: &Path,
+    name: String,
+    sql: &str,
+) -> anyhow::Result<PathBuf> {
+    let version = choose_version(directory)?;
+    let path = directory.join(format!("{version}_{name}.sql"));
+    let unwritable = || format!("cannot write {}", path.display());
+    // The file is hidden until it is recorded, or `aerodb start` would apply it again.
+    let create = |path: &Path| std::fs::File::create_new(path);
+    let mut hidden =
+        tempfile::Builder::new().make_in(directory, create).with_context(unwritable)?;
+    hidden.write_all(sql.as_bytes()).with_context(unwritable)?;
+    let files = [MigrationFile { version, name, sql: sql.to_owned(), ..Default::default() }];
+    session.send(&json!({ "action": "mark", "files": files }), &files).await?;
+    hidden.persist_noclobber(&path).with_context(unwritable)?;
+    Ok(path)
+}

@@ -1,0 +1,75 @@
+//! The functions in the schema `tap`, which stand for pgTAP's.
+
+use aerodb_ddl::TestLibrary;
+use aerodb_engine::sql::quote_string;
+use serde_json::Value;
+
+/// The functions of the extension `supabase_test_helpers`.
+pub(super) const HELPERS: &str = include_str!("helpers.sql");
+/// The functions that tests do not call.
+const RUNTIME: &str = include_str!("runtime.sql");
+const ASSERTIONS: &str = include_str!("assertions.sql");
+/// The assertions that pgTAP defines for any type. They are repeated for each `$type`.
+const COMPARISONS: &str = include_str!("comparisons.sql");
+const CATALOG_ASSERTIONS: &str = include_str!("catalog_assertions.txt");
+const COMPARED_TYPES: &str = "text citext boolean integer bigint numeric float8 uuid jsonb bytea \
+    date time timestamp timestamptz interval text[] integer[] bigint[] uuid[]";
+
+/// An entry of `catalog_assertions.txt`.
+struct CatalogAssertion {
+    /// The name, and that of the opposite assertion.
+    names: Vec<&'static str>,
+    /// The words of its parameters.
+    parameters: Vec<&'static str>,
+    condition: &'static str,
+}
+
+fn list_catalog_assertions() -> impl Iterator<Item = CatalogAssertion> {
+    let entries = CATALOG_ASSERTIONS.split("\n\n").filter(|entry| !entry.starts_with('#'));
+    entries.filter_map(|entry| {
+        let (head, condition) = entry.split_once('\n')?;
+        let (names, parameters) = head.split_once(": ")?;
+        let (names, parameters) = (names.split(' ').collect(), parameters.split(' ').collect());
+        Some(CatalogAssertion { names, parameters, condition })
+    })
+}
+
+impl CatalogAssertion {
+    fn render(&self) -> impl Iterator<Item = String> {
+        let parameters = quote_string(&self.parameters.join(" "));
+        let (condition, count) = (self.condition, self.parameters.len());
+        self.names.iter().zip(["", "not "]).map(move |(name, negation)| {
+            format!(
+                "create function tap.{name}(variadic given text[]) returns text language plpgsql \
+                 as $$\ndeclare a text[] := tap.complete_arguments({parameters}, given);\nbegin\n  \
+                 return tap.report({negation}coalesce(({condition}), false),\n    coalesce(a[{}], \
+                 '{name} ' || array_to_string(a[1:{count}], ' ')), null);\nend $$;\n",
+                count + 1
+            )
+        })
+    }
+}
+
+pub(super) fn list_names() -> TestLibrary {
+    let heads = [ASSERTIONS, COMPARISONS].into_iter();
+    let heads = heads.flat_map(|script| script.split("create function tap.").skip(1));
+    let functions = heads.filter_map(|head| Some(head.split_once('(')?.0.replace('"', "")));
+    let catalog_functions = list_catalog_assertions().flat_map(|it| it.names).map(str::to_owned);
+    TestLibrary { functions: functions.collect(), catalog_functions: catalog_functions.collect() }
+}
+
+/// The script that creates the schema. `definitions` lists the enums that tests can compare.
+pub(super) fn render_script(definitions: &Value) -> String {
+    let quote =
+        |name: &Value| format!("\"{}\"", name.as_str().unwrap_or_default().replace('"', "\"\""));
+    let enums = definitions["enums"].as_array().into_iter().flatten();
+    let enums = enums.map(|it| format!("{}.{}", quote(&it["schema"]), quote(&it["name"])));
+    let mut script = [RUNTIME, ASSERTIONS].concat();
+    for name in COMPARED_TYPES.split(' ').map(str::to_owned).chain(enums) {
+        script += &COMPARISONS.replace("$type", &name);
+    }
+    for assertion in list_catalog_assertions() {
+        script.extend(assertion.render());
+    }
+    script + "grant execute on all functions in schema tap to public;\n"
+}

@@ -1,0 +1,159 @@
+//! `aerodb test db`: runs pgTAP tests.
+//!
+//! AeroDB has no transactions that span requests. So each file runs on a temporary fork of the
+//! cluster, which `ROLLBACK` discards.
+
+mod library;
+mod report;
+mod session;
+
+use std::path::{Path, PathBuf};
+
+use aerodb_ddl::{TestAction, read_test_script};
+use anyhow::Context;
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use super::LocalFlag;
+use super::sql::read_script;
+use crate::shared::client::{ClusterClient, ConnectArgs};
+use crate::shared::exit::UserError;
+use crate::shared::output::CommandOutput;
+use crate::tools::fork::until_stopped;
+use report::FileReport;
+use session::TestSession;
+
+/// The nesting of directories of tests, which symbolic links could make endless.
+const DIRECTORY_DEPTH_MAX: usize = 16;
+
+/// The kinds of tests.
+#[derive(Debug, Subcommand)]
+pub(crate) enum TestCommand {
+    /// Run pgTAP tests on temporary copies of the database
+    Db(TestDbCommand),
+}
+
+/// The flags of `aerodb test db`.
+#[derive(Debug, Args)]
+pub(crate) struct TestDbCommand {
+    /// Files, or directories with *.sql and *.pg files
+    #[arg(value_name = "PATH", default_value = "supabase/tests")]
+    paths: Vec<PathBuf>,
+    /// Also print the assertions that pass
+    #[arg(long, short)]
+    verbose: bool,
+    #[command(flatten)]
+    _local: LocalFlag,
+    #[command(flatten)]
+    connect: ConnectArgs,
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: TestCommand, output: CommandOutput) -> anyhow::Result<()> {
+    let TestCommand::Db(command) = command;
+    let finished = until_stopped(run_tests(command, output)).await?;
+    Ok(finished.ok_or_else(|| UserError::failed("the tests were interrupted"))?)
+}
+
+async fn run_tests(command: TestDbCommand, output: CommandOutput) -> anyhow::Result<()> {
+    let mut files = Vec::new();
+    for path in &command.paths {
+        collect_files(path, 0, &mut files)?;
+    }
+    if files.is_empty() {
+        let error = UserError::usage("no tests were found");
+        return Err(error.remedy("add a file such as supabase/tests/notes.sql").into());
+    }
+    let source = command.connect.client()?;
+    let mut suite = TestSuite { source: &source, committed: Vec::new(), output };
+    let mut reports = Vec::new();
+    for path in &files {
+        let report = suite.run_file(path).await?;
+        if !output.is_json() {
+            output.line(report.render(command.verbose))?;
+        }
+        reports.push(report);
+    }
+    let assertions: usize = reports.iter().map(|report| report.assertions.len()).sum();
+    let failed = reports.iter().filter(|report| !report.has_passed()).count();
+    let summary = format!("{} files, {assertions} assertions", reports.len());
+    output.result(&json!({ "passed": failed == 0, "files": reports }), || summary)?;
+    if failed > 0 {
+        return Err(UserError::failed(format!("{failed} of {} files failed", files.len())).into());
+    }
+    Ok(())
+}
+
+/// Adds the files in the order of their names, so that `000-setup.sql` runs first.
+fn collect_files(path: &Path, depth: usize, files: &mut Vec<PathBuf>) -> anyhow::Result<()> {
+    let unreadable = |error: std::io::Error| {
+        UserError::usage(format!("cannot read {}", path.display())).why(error.to_string())
+    };
+    if !std::fs::metadata(path).map_err(unreadable)?.is_dir() {
+        let is_test = path.extension().is_some_and(|it| it == "sql" || it == "pg");
+        files.extend((is_test || depth == 0).then(|| path.to_owned()));
+        return Ok(());
+    }
+    anyhow::ensure!(depth < DIRECTORY_DEPTH_MAX, "{} is nested too deeply", path.display());
+    let entries = std::fs::read_dir(path).map_err(unreadable)?.map(|it| it.map(|it| it.path()));
+    let mut entries = entries.collect::<Result<Vec<_>, _>>().map_err(unreadable)?;
+    entries.retain(|it| !it.file_name().unwrap_or_default().to_string_lossy().starts_with('.'));
+    entries.sort();
+    entries.iter().try_for_each(|entry| collect_files(entry, depth + 1, files))
+}
+
+struct TestSuite<'a> {
+    source: &'a ClusterClient,
+    /// What earlier statements did outside a transaction that was rolled back. Each fork repeats it.
+    committed: Vec<TestAction>,
+    output: CommandOutput,
+}
+
+impl TestSuite<'_> {
+    /// Fails only if no fork can be prepared. Any other error is part of the report.
+    async fn run_file(&mut self, path: &Path) -> anyhow::Result<FileReport> {
+        let (mut report, script) = (FileReport::new(path), read_script(path)?);
+        let statements = match read_test_script(&script, &library::list_names()) {
+            Ok(statements) => statements,
+            Err(error) => {
+                let hint =
+                    error.hint.as_ref().map(|hint| format!("\nHINT:  {hint}")).unwrap_or_default();
+                return Ok(report.abort(
+                    error.position.map_or(1, |it| it.line),
+                    format!("{}{hint}", error.message),
+                ));
+            }
+        };
+        let (mut running, mut transaction) = (None, None);
+        for statement in statements {
+            match statement.action {
+                TestAction::Begin => drop(transaction.get_or_insert_with(Vec::new)),
+                TestAction::Commit => self.committed.extend(transaction.take().unwrap_or_default()),
+                TestAction::Rollback => (running, transaction) = (None, None),
+                action => {
+                    let session = match &mut running {
+                        Some(session) => session,
+                        None => running.insert(self.start_session().await?),
+                    };
+                    match session.run(&action).await {
+                        Ok(results) => report.add_results(statement.line, &results),
+                        Err(error) => return Ok(report.abort(statement.line, format!("{error:#}"))),
+                    }
+                    if !matches!(action, TestAction::Inspect(_)) {
+                        transaction.as_mut().unwrap_or(&mut self.committed).push(action);
+                    }
+                }
+            }
+        }
+        Ok(report.finish())
+    }
+
+    async fn start_session(&self) -> anyhow::Result<TestSession> {
+        let mut session = TestSession::start(self.source, self.output).await?;
+        for action in &self.committed {
+            session.run(action).await.context("cannot repeat a statement that a test committed")?;
+        }
+        session.reset().await?;
+        Ok(session)
+    }
+}

@@ -1,4 +1,4 @@
-"""Compares one project on both routes."""
+"""Compares one project on each route."""
 
 import re
 import time
@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from .baseline import ProjectBaseline, prepare_baseline
+from .dump_route import compare_round_trip
 from .exercise import replay_recording
 from .findings import NOT_COMPARED, REFUSED, ProjectResult, RouteFinding, RouteResult
 from .migration_route import apply_migrations, apply_skipping_failures
@@ -16,7 +17,7 @@ from .postgres import PostgresTemplate
 from .project import SupabaseProject
 from .table_rows import compare_rows
 
-ROUTES = ("up", "move")
+ROUTES = ("up", "move", "dump")
 
 
 @dataclass(frozen=True)
@@ -41,9 +42,12 @@ def compare_project(settings: ComparisonSettings, project: SupabaseProject) -> P
         result.notes.append(f"PostgreSQL refuses the seed, so it is left out: {seed_error}")
     for name, route in result.routes.items():
         started = time.monotonic()
-        compare_route = _compare_migration_up if name == "up" else _compare_move
         try:
-            compare_route(settings.binary, project, baseline, route)
+            if name == "dump":
+                compare_round_trip(settings.binary, settings.template, project, route)
+            else:
+                compare_route = _compare_migration_up if name == "up" else _compare_move
+                compare_route(settings.binary, project, baseline, route)
         except Exception as error:
             route.findings.append(_report_exception(error))
         route.seconds = round(time.monotonic() - started, 1)

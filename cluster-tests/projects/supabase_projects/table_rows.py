@@ -1,7 +1,8 @@
-"""Compares the stored rows of all tables after `aerodb move`."""
+"""Compares the stored rows of all tables after `aerodb move`, and after a round trip."""
 
 import json
 from collections import Counter
+from collections.abc import Sequence
 from typing import Any
 
 import psycopg
@@ -21,17 +22,25 @@ _LIST_TABLES = """
 """
 # Missing and empty metadata are the same to an application.
 _USERS = "(select id, email, coalesce(raw_user_meta_data, '{}') as metadata from auth.users)"
+# What a round trip must also preserve.
+_ROUND_TRIP_QUERIES = [
+    "(select id, encrypted_password, email_confirmed_at is null as pending from auth.users)",
+    "(select user_id, provider, provider_id from auth.identities where provider <> 'email')",
+    "(select id, public, file_size_limit, allowed_mime_types from storage.buckets)",
+    """(select schemaname, sequencename, last_value from pg_sequences
+        where sequenceowner = 'postgres' and schemaname <> 'cron' and last_value is not null)""",
+]
 
 # The rows that each query returns on PostgreSQL, as JSON objects.
 ExpectedRows = dict[str, list[Any]]
 
 
-def read_expected_rows(dsn: str) -> ExpectedRows:
+def read_expected_rows(dsn: str, queries: Sequence[str] = ()) -> ExpectedRows:
     with psycopg.connect(dsn) as connection:
         tables = [sql.Identifier(*row).as_string() for row in connection.execute(_LIST_TABLES)]
         return {
             table: [row for (row,) in connection.execute(_make_query(table).encode())]
-            for table in [*tables, _USERS]
+            for table in [*tables, _USERS, *queries]
         }
 
 
@@ -44,13 +53,32 @@ def compare_rows(node: AeroNode, expected: ExpectedRows) -> list[RouteFinding]:
             cause = generalize_message(str(error))
             findings.append(RouteFinding(DIFFERENT_ROWS, cause, f"{table}: {error}"))
             continue
-        wanted, found = Counter(map(_normalize_row, rows)), Counter(map(_normalize_row, actual))
-        if wanted != found:
-            cause = "values change" if len(rows) == len(actual) else "the number of rows changes"
-            detail = f"{table}: {len(rows)} rows on PostgreSQL, {len(actual)} on AeroDB\n"
-            detail += _describe_mismatch(list(wanted - found), list(found - wanted))
-            findings.append(RouteFinding(DIFFERENT_ROWS, cause, detail))
+        findings += _compare_table(table, rows, actual, "on AeroDB")
     return findings
+
+
+def compare_servers(original_dsn: str, restored_dsn: str) -> list[RouteFinding]:
+    expected = read_expected_rows(original_dsn, _ROUND_TRIP_QUERIES)
+    actual = read_expected_rows(restored_dsn, _ROUND_TRIP_QUERIES)
+    findings = []
+    for table, rows in expected.items():
+        if table in actual:
+            findings += _compare_table(table, rows, actual[table], "after the round trip")
+        else:
+            findings.append(RouteFinding(DIFFERENT_ROWS, "a table is missing", table))
+    return findings
+
+
+def _compare_table(
+    table: str, rows: list[Any], actual: list[Any], where: str
+) -> list[RouteFinding]:
+    wanted, found = Counter(map(_normalize_row, rows)), Counter(map(_normalize_row, actual))
+    if wanted == found:
+        return []
+    cause = "values change" if len(rows) == len(actual) else "the number of rows changes"
+    detail = f"{table}: {len(rows)} rows on PostgreSQL, {len(actual)} {where}\n"
+    detail += _describe_mismatch(list(wanted - found), list(found - wanted))
+    return [RouteFinding(DIFFERENT_ROWS, cause, detail)]
 
 
 def _make_query(table: str) -> str:

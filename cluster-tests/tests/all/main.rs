@@ -20,6 +20,7 @@ mod commands;
 mod connections;
 mod corruption;
 mod data;
+mod db_commands;
 mod delayed_jobs;
 mod dev_projects;
 mod disk_full;

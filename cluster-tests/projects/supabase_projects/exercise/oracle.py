@@ -94,13 +94,13 @@ class PostgresOracle:
         index = len(self.recording.steps)
         table = self.catalog.tables.get(request.target)
         is_repeatable = request.action in READ_ACTIONS and not (table and table.is_view)
-        result = self._run(request, commit=False)
+        result = self.run(request, commit=False)
         has_values = result.tables or result.outcome.body or result.outcome.is_raised
         if (has_values and not is_repeatable) or request.action == "create_bucket":
             runs = [result.collect_values()]
             for _ in range(EXTRA_RANDOM_RUNS if self._graph.can_call_random(request) else 0):
-                runs.append(self._run(request, commit=False).collect_values())
-            result = self._run(request, commit=True)
+                runs.append(self.run(request, commit=False).collect_values())
+            result = self.run(request, commit=True)
             for value in find_fresh_values(runs, result.collect_values()):
                 if self.recording.fresh_values.setdefault(value, index) != index:
                     self.recording.recurring_values.add(value)
@@ -113,7 +113,7 @@ class PostgresOracle:
         step = RecordedStep(request, result.outcome, result.period, _encode_tables(changed))
         is_sign_in = request.action == "sign_in"
         if USERS_TABLE in changed or (self._token_hook and (changed or is_sign_in)):
-            step.token_hooks = self._refresh_claims(request.target if is_sign_in else None)
+            step.token_hooks = self.refresh_claims(request.target if is_sign_in else None)
         step.reads, step.writes = self._graph.find_tables(request)
         if request.action in TABLE_WRITES:
             step.other_codes = self._find_other_codes(request, result.outcome)
@@ -143,7 +143,7 @@ class PostgresOracle:
                 codes.add(outcome.code)
         return codes
 
-    def _run(self, request: ApiRequest, commit: bool) -> TrialResult:
+    def run(self, request: ApiRequest, commit: bool) -> TrialResult:
         start = time.time()
         is_read = request.action in READ_ACTIONS
         before = None if is_read else self._read_counters("begin;")
@@ -184,7 +184,7 @@ class PostgresOracle:
                 {"set transaction read only" if is_read_only else ""}"""
         )
 
-    def _refresh_claims(self, signed_in: str | None) -> dict[str, str | None]:
+    def refresh_claims(self, signed_in: str | None) -> dict[str, str | None]:
         """Users always call with a token that reflects their current account.
 
         Returns the users who need a new token from AeroDB, and the hook that applies to each.

@@ -73,7 +73,7 @@ class Recording:
 def recorder_digest() -> str:
     """Returns a cache key for the recording code and the date, which `current_date` exposes."""
     digest = hashlib.sha256(datetime.now(UTC).date().isoformat().encode())
-    replay_only = {"client", "matching", "mirror", "replay", "report", "selftest"}
+    replay_only = {"client", "decisions", "matching", "mirror", "replay", "report", "selftest"}
     for path in sorted(Path(__file__).parent.glob("*.py")):
         if path.stem not in replay_only:
             digest.update(path.read_bytes())

@@ -15,8 +15,11 @@ from .tables import TableScenario
 from .users import change_user, delete_users, sign_up_users
 
 
-def record_project(dsn: str, supabase_dir: Path) -> Recording:
-    """Exercises the project that is loaded in the database `dsn`, and changes its rows."""
+def record_project(dsn: str, supabase_dir: Path, keeps_rows: bool = False) -> Recording:
+    """Exercises the project that is loaded in the database `dsn`, and changes its rows.
+
+    With `keeps_rows`, it stops before the requests that delete rows and users.
+    """
     schemas = _read_exposed_schemas(supabase_dir)
     sources = "\n".join(
         p.read_text(errors="replace") for p in supabase_dir.rglob("*.sql") if p.is_file()
@@ -43,11 +46,12 @@ def record_project(dsn: str, supabase_dir: Path) -> Recording:
         tables.update_rows()
         change_user(builder)
         tables.read_tables(is_thorough=False)
-        for function in filter(is_destructive, functions):
-            call_function(builder, function)
-        tables.delete_rows()
-        tables.escalate_privileges()
-        delete_users(builder)
+        if not keeps_rows:
+            for function in filter(is_destructive, functions):
+                call_function(builder, function)
+            tables.delete_rows()
+            tables.escalate_privileges()
+            delete_users(builder)
 
     recording = oracle.recording
     recording.coverage = oracle.coverage.summarize(schemas)

@@ -1,0 +1,16 @@
+begin;
+select plan(13);
+select is((select count(*) from teams), 2::bigint, 'the previous file was rolled back');
+select is(1, 2, 'wrong value');
+select ok(null);
+select has_table('public', 'nothing', null);
+select hasnt_table('players');
+select col_not_null('players', 'age');
+select has_index('public', 'teams', 'teams_name_key', 'rank');
+select policies_are('players', array['young']);
+select throws_ok('select 1');
+select throws_ok('select 1 / 0', '23505');
+select lives_ok('select 1 / 0');
+select results_eq('select name from teams order by id', array['blue', 'red']);
+select is_empty('select 1');
+rollback;

@@ -8,9 +8,7 @@ use std::collections::BTreeSet;
 use aerodb_sql::SqlResult;
 
 use super::super::StoredCatalog;
-use super::super::model::{
-    DefinitionModel, ObjectKey, ValueSource, describe_key, is_key, name_collection,
-};
+use super::super::model::{DefinitionModel, ObjectKey, ValueSource, describe_key, name_collection};
 use super::super::publications::PUBLICATION;
 use super::super::records::is_id_counter;
 use super::super::render::{quote_key, quote_name, quote_string};
@@ -96,6 +94,10 @@ pub fn plan_dump(
         if is_optional(&model, &object) {
             let attempt = render_attempt(&object.describe(), &join_statements(&object.create));
             statements.push(attempt);
+        } else if object.kind == ObjectKind::Policy
+            && model.service_policies.contains_key(&object.key)
+        {
+            statements.push(platform::render_for_service_table(&object));
         } else if object.kind != ObjectKind::Role {
             statements.extend(object.create);
         }
@@ -254,8 +256,6 @@ fn is_optional(model: &DefinitionModel, object: &SchemaObject) -> bool {
         ObjectKind::Trigger => {
             ObjectNeeds::of(object).calls.iter().any(|it| it.0 == "supabase_functions")
         }
-        // These open nothing here.
-        ObjectKind::Policy => table.is_none() && !is_key(&object.key, "storage", "objects"),
         ObjectKind::Replication => object.detail == PUBLICATION,
         _ => false,
     }

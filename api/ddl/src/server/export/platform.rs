@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 
 use super::super::api_settings::render_api_settings;
 use super::super::model::DefinitionModel;
-use super::super::render::{quote_name, quote_string};
+use super::super::render::{quote_key, quote_name, quote_string};
 use super::super::timeouts::render_timeouts;
+use super::join_statements;
+use super::objects::SchemaObject;
 
 /// Creates what a Supabase project has, unless the database has it.
 pub(super) const PLATFORM: &str = include_str!("platform.sql");
@@ -27,6 +29,17 @@ end $$;
 /// extensions or on the rights of the user. It must not be one that restricts access.
 pub fn render_attempt(description: &str, statement: &str) -> String {
     format!("call pg_temp.attempt({}, {})", quote_string(description), quote_string(statement))
+}
+
+/// Creates an object of one of Supabase's tables, if the database has that table.
+pub(super) fn render_for_service_table(object: &SchemaObject) -> String {
+    let (table, what) = (quote_string(&quote_key(&object.key)), quote_string(&object.describe()));
+    let body = format!(
+        "begin\n  if to_regclass({table}) is null then\n    raise warning 'skipped %: the table \
+         does not exist', {what};\n  else\n    {}  end if;\nend",
+        join_statements(&object.create)
+    );
+    format!("do {}", quote_string(&body))
 }
 
 /// Roles belong to the server, so they can exist already.

@@ -8,7 +8,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::files::{FileState, MigrationFile, SEPARATORS, TIMESTAMP_DIGITS};
-use super::project::MigrationProject;
+use super::project::{ConfigScope, MigrationProject};
 use super::session::MigrationSession;
 use super::{CHECK_TIME, DirectoryArgs, list_pending};
 use crate::shared::exit::UserError;
@@ -83,12 +83,11 @@ pub(crate) async fn diff_database(
     name.as_deref().map_or(Ok(()), check_name)?;
     let client = source.connect.query_client(Some(CHECK_TIME))?;
     let session = MigrationSession { client: &client, output };
-    // A new project has no migrations yet.
-    if source.dir.parent().is_some_and(Path::is_dir) && !source.dir.exists() {
-        std::fs::create_dir(&source.dir)
-            .with_context(|| format!("cannot create {}", source.dir.display()))?;
-    }
-    let mut project = MigrationProject::read(&session, &source.dir).await?;
+    let root = source.dir.parent().filter(|it| it.is_dir());
+    let mut project = match root.filter(|_| source.dir.ends_with("supabase/migrations")) {
+        Some(root) => MigrationProject::read_supabase(&session, root, ConfigScope::Local).await?,
+        None => MigrationProject::read(&session, &source.dir).await?,
+    };
     let status = session.read().await?;
     project
         .files

@@ -102,11 +102,7 @@ impl MigrationProject {
         is_dry_run: bool,
     ) -> anyhow::Result<Vec<String>> {
         let MigrationSession { client, output } = *session;
-        let config = if self.has_defaults {
-            Some(SupabaseConfig::read_or_default(&self.root, output)?)
-        } else {
-            SupabaseConfig::read_for(self.rules, &self.root, output)?
-        };
+        let config = self.read_config(output)?;
         let is_cluster = self.scope != ConfigScope::Local;
         list_pending(session, &self.files, include_all).await?;
         if config.is_some() && self.rules != PostgresRules::Off {
@@ -152,12 +148,19 @@ impl MigrationProject {
         Ok(versions)
     }
 
+    fn read_config(&self, output: CommandOutput) -> anyhow::Result<Option<SupabaseConfig>> {
+        if self.has_defaults {
+            return Ok(Some(SupabaseConfig::read_or_default(&self.root, output)?));
+        }
+        Ok(SupabaseConfig::read_for(self.rules, &self.root, output)?)
+    }
+
     /// The files as they run in a new project, each with the statements that `config.toml` adds.
     pub(super) fn list_replayed_files(
         mut self,
         output: CommandOutput,
     ) -> anyhow::Result<Vec<MigrationFile>> {
-        let config = SupabaseConfig::read_for(self.rules, &self.directory.join(".."), output)?;
+        let config = self.read_config(output)?;
         if let Some(mut config) = config.filter(|_| self.rules != PostgresRules::Off) {
             self.reconcile(&mut config);
             if let Some(first) = self.files.first_mut() {

@@ -31,6 +31,7 @@ mod file_clients;
 mod file_content;
 mod files;
 mod folders;
+mod forks;
 mod function_images;
 mod functions;
 mod https_domain;

@@ -148,6 +148,12 @@ async fn edge_functions_run_with_their_packages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn functions_get_the_package_versions_that_they_name() {
+    run_at(&Cluster::start(1, Options::unproxied()).await.unwrap(), &["package_versions.cjs"])
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn all_services_work_below_a_path_of_a_proxy() {
     let args = vec!["--path-prefix=/db".to_owned()];
     let options = Options { proxy: false, args, ..Options::default() };

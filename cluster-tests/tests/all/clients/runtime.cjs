@@ -144,7 +144,7 @@ async function writesAsPeopleDo() {
   WRITTEN.forEach((call, at) => assert.equal(found[at], expected[at], call))
 }
 
-/** A file as `aerodb function deploy` bundles it; nothing where esbuild is not installed. */
+/** A file as `aerodb function deploy` bundles it. */
 function bundled(code) {
   const commands = join(__dirname, "../../../../node/src/tools/commands/function")
   const folder = mkdtempSync(join(tmpdir(), "function-"))
@@ -153,7 +153,6 @@ function bundled(code) {
   const input = ["packages", "imports", "builtins", "unicode", "source-map", "bundle"].map((name) => readFileSync(join(commands, `${name}.cjs`), "utf8"))
   const { status, stdout, stderr } = spawnSync(process.execPath, ["-", file], { input: input.join(""), encoding: "utf8" })
   rmSync(folder, { recursive: true })
-  if (status === 3) return undefined
   assert.equal(status, 0, stderr)
   return JSON.parse(stdout).code
 }
@@ -175,7 +174,6 @@ async function bundlesModulesOfNode() {
       Buffer.from("hi").toString("base64"), createHmac("sha256", "k").update("x").digest("hex"), path.join("a", "../b"),
       "Ærø 1".match(/[\\p{L}_]+/u)?.[0], /^\\P{L}$/u.test("é"), failure(),
     ]))`)
-  if (!code) return
   assert.ok(!code.includes("p{L}"))
   const mac = createHmac("sha256", "k").update("x").digest("hex")
   const [failure, ...others] = (await called(code)).toReversed()

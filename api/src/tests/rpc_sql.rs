@@ -75,7 +75,7 @@ async fn postgres_rules_show_sql_only_the_authorization_of_apps() {
         assert_eq!(written, json!([{ "seen": expected }]));
     }
     // The next write does not inherit the settings.
-    api.done("POST", "/api/notes", Some(KEY), &json!({ "id": 9 })).await;
+    api.done("POST", "/api/notes", Some(KEY), &json!({ "id": "9" })).await;
     let written = api.get("/rest/v1/notes?select=seen&id=eq.9").await.json();
     assert_eq!(written, json!([{ "seen": null }]));
     api.end().await;

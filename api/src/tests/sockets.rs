@@ -617,7 +617,8 @@ async fn sql_policies_authorize_private_channels() {
     drop(client);
 
     // A native policy and the SQL policies must both allow a message.
-    let native = json!({ "name": "two", "operation": "all", "roles": ["anon"], "using": { "topic": "room2" } });
+    let using = json!({ "topic": "room2" });
+    let native = json!({ "name": "two", "operation": "all", "roles": ["anon"], "using": using });
     api.done("POST", "/admin/collections/_messages/policies", Some(KEY), &native).await;
     assert_eq!(send("room").await, 403);
     assert_eq!(send("room2").await, 403);

@@ -64,7 +64,7 @@ pub(super) struct DefinitionModel {
     pub(super) native_collections: BTreeMap<String, bool>,
     /// The policies of `storage.objects`.
     pub(super) file_policies: Vec<PolicyStatement>,
-    /// The policies of Supabase's other tables. Only those of `realtime.messages` can open anything.
+    /// The policies of Supabase's other tables. Only those of `realtime.messages` apply.
     pub(super) service_policies: BTreeMap<ObjectKey, Vec<PolicyStatement>>,
     pub(super) functions: Vec<SqlFunctionSource>,
     /// `CREATE TRIGGER` statements by collection.

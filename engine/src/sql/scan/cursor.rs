@@ -105,7 +105,7 @@ impl TableScan {
             is_index_only: access.is_index_only(),
             path,
             ordered_keys: match table.kind {
-                // A user's document has several identities and factors, which the ID does not order.
+                // A user has several identities and factors, which the ID does not order.
                 crate::sql::TableKind::AuthIdentities | crate::sql::TableKind::AuthFactors => {
                     ordered_keys.min(1)
                 }

@@ -121,7 +121,7 @@ impl OverlayWriter<'_> {
     }
 
     /// Supabase inserts every user unconfirmed, and projects react to the update that confirms it.
-    /// So this removes the confirmation from the insert of a confirmed user, and returns that update.
+    /// This removes the confirmation from the insert of a confirmed user, and returns that update.
     fn split_confirmation(
         &self,
         table: &MappedTable,

@@ -145,7 +145,13 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         self.collect_routines();
         let mut dropped = Vec::new();
+        let mut tables = Vec::new();
         for key in keys {
+            if !self.drop_partition(key)? {
+                tables.push(key);
+            }
+        }
+        for key in tables {
             if !self.has_table(key) {
                 self.fail_unless(is_optional, report_missing_relation(key))?;
                 continue;

@@ -229,6 +229,7 @@ impl DefinitionReader {
             "table" => {
                 self.change_sequence_privileges(&change, |key| objects.contains(key))?;
                 objects.retain(|key| !self.model.sequences.contains_key(key));
+                objects.retain(|key| self.model.find_parent(key).is_none());
             }
             "sequence" => {
                 if let Some(key) = objects.iter().find(|it| !self.model.sequences.contains_key(*it))

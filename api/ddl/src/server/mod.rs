@@ -25,6 +25,7 @@ mod index_forms;
 mod load;
 mod migration;
 mod model;
+mod partitions;
 mod policies;
 mod postgres_rules;
 pub(crate) mod publications;

@@ -112,6 +112,7 @@ pub(super) struct ModelTable {
     pub(super) foreign_keys: Vec<ForeignKey>,
     pub(super) indexes: Vec<ModelIndex>,
     pub(super) checks: Vec<ModelCheck>,
+    pub(super) partitioning: Option<super::partitions::TablePartitioning>,
     pub(super) has_row_security: bool,
     /// The publication of realtime names it.
     pub(super) is_published: bool,
@@ -231,12 +232,13 @@ impl DefinitionModel {
         key.0 == "public" && self.native_collections.contains_key(&key.1)
     }
 
-    /// Whether a table, view, sequence or index has this name.
+    /// Whether a table, partition, view, sequence or index has this name.
     pub(super) fn has_relation(&self, key: &ObjectKey) -> bool {
         self.tables.contains_key(key)
             || self.views.contains_key(key)
             || self.sequences.contains_key(key)
             || self.is_native(key)
+            || self.tables.values().any(|table| table.has_partition(key))
             || self.tables.iter().any(|(table, it)| table.0 == key.0 && it.has_index(&key.1))
     }
 

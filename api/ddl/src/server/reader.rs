@@ -154,7 +154,7 @@ impl DefinitionReader {
         if clears_search_path(cursor.tokens) {
             return Ok(());
         }
-        if self.apply_foreign_statement(cursor)? {
+        if self.apply_foreign_statement(cursor)? || self.apply_partition_statement(cursor)? {
             return cursor.expect_end();
         }
         let verbs = [

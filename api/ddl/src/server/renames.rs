@@ -99,6 +99,7 @@ impl DefinitionReader {
         table.primary_key.iter_mut().for_each(rename);
         table.foreign_keys.iter_mut().flat_map(|it| &mut it.columns).for_each(rename);
         table.checks.iter_mut().map(|it| &mut it.expression).for_each(substitute);
+        table.partitioning.iter_mut().map(|it| &mut it.key).for_each(substitute);
         for column in &mut table.columns {
             if let ValueSource::Generated(expression) = &mut column.source {
                 substitute(expression);

@@ -137,7 +137,9 @@ pub(super) fn render_table(model: &DefinitionModel, key: &ObjectKey, table: &Mod
     }
     let columns = table.columns.iter().map(|column| render_column(model, column));
     let elements: Vec<_> = columns.chain(render_constraints(table)).collect();
-    statements.push(format!("{}\n  {}\n)", render_table_head(key), elements.join(",\n  ")));
+    let clause = table.partitioning.as_ref().map(|it| it.render_clause()).unwrap_or_default();
+    statements.push(format!("{}\n  {}\n){clause}", render_table_head(key), elements.join(",\n  ")));
+    statements.extend(table.partitioning.iter().flat_map(|it| it.render_partitions(&name)));
     statements.extend(ownerships);
     let indexes = table.indexes.iter().filter(|index| !index.is_constraint);
     statements.extend(indexes.map(|index| render_index(index, &name)));

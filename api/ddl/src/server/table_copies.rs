@@ -7,6 +7,7 @@ use aerodb_sql::{SqlResult, SqlType};
 
 use super::cursor::{StatementCursor, refuse};
 use super::model::{ModelColumn, ObjectKey, ValueSource, is_key};
+use super::partitions::BOUNDS_CHECK;
 use super::query_names::apply_edits;
 use super::reader::{DefinitionReader, report_missing_relation};
 use super::render::{quote_key, quote_name, quote_string};
@@ -70,7 +71,8 @@ impl DefinitionReader {
             self.edit_table(key, USE_COLLECTION_API)?.columns.push(column);
         }
         if included.contains("constraints") {
-            self.edit_table(key, USE_COLLECTION_API)?.checks.extend(source.checks);
+            let checks = source.checks.into_iter().filter(|check| check.name != BOUNDS_CHECK);
+            self.edit_table(key, USE_COLLECTION_API)?.checks.extend(checks);
         }
         if included.contains("indexes") && !source.primary_key.is_empty() {
             let name = self.choose_relation_name(key, "", "pkey");

@@ -96,6 +96,9 @@ impl DefinitionReader {
                 return Err(constraint.refuse_next("Remove this clause."));
             }
         }
+        if cursor.eat("partition by") {
+            self.read_partitioning(cursor, &key)?;
+        }
         if cursor.eat("with") {
             self.apply_storage_parameters(cursor, &key, true)?;
         }

@@ -359,7 +359,7 @@ fn what_cannot_be_exact_is_refused() {
         ("create table t (a int references boards (name))", "42804"),
         ("create table t (a text references events (kind))", "0A000"),
         ("create table t (id int, id_ int)", "0A000"),
-        ("create table t (a int) partition by range (a)", "0A000"),
+        ("create table t (a int) inherits (notes)", "0A000"),
         ("create table nowhere.t (a int)", "3F000"),
         ("create table auth.t (a int)", "42501"),
         ("create materialized view v as select 1", "0A000"),

@@ -52,6 +52,7 @@ pub(super) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlR
             return Err(refuse(&what, "Put the key on a generated text column."));
         }
     }
+    table.check_partitions()?;
     check_foreign_keys(model, table)
 }
 
@@ -69,6 +70,8 @@ pub(super) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
         "a foreign key to storage"
     } else if model.schemas.contains(super::routines::TEMPORARY_SCHEMA) {
         "a temporary function"
+    } else if model.tables.values().any(|table| table.partitioning.is_some()) {
+        "a partitioned table"
     } else {
         return Ok(());
     };

@@ -218,7 +218,13 @@ impl ViewRows<'_> {
 
     fn add_table(&mut self, model: &DefinitionModel, key: &ObjectKey, has_row_security: bool) {
         let is_protected = format_flag(has_row_security);
-        self.add_relation(key, "r", NULL, [is_protected, NULL]);
+        let partitioning = model.tables.get(key).and_then(|it| it.partitioning.as_ref());
+        for partition in partitioning.iter().flat_map(|it| it.bounds.keys()) {
+            self.add_relation(partition, "r", NULL, [is_protected, NULL]);
+            self.add("pg_tables", &[&partition.0, &partition.1, "postgres", is_protected]);
+        }
+        let kind = if partitioning.is_some() { "p" } else { "r" };
+        self.add_relation(key, kind, NULL, [is_protected, NULL]);
         self.add("pg_tables", &[&key.0, &key.1, "postgres", is_protected]);
         self.add("tables", &[&key.0, &key.1, "BASE TABLE"]);
         // Without PostgreSQL's rules, realtime serves every table.

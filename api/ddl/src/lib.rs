@@ -32,6 +32,7 @@ pub use server::{
 pub use server::{
     BlockContext, MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer,
     RowSampler, RowSelection, StepAction, TemporaryColumn, list_write_targets, plan_migration,
+    split_mixed_statement,
 };
 pub use server::{
     DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, SchemaDiff, TableRelationship,

@@ -92,6 +92,8 @@ pub(crate) enum TriggerAction {
     DoNothing,
     /// `aerodb_guards.refuse_write`, which stands in for a guard that was not migrated.
     RefuseWrite,
+    /// `aerodb_guards.materialized_view`, which lets only `REFRESH` write.
+    Materialized,
 }
 
 /// The resolved types and the plans of one program.
@@ -815,6 +817,7 @@ impl SqlCatalog {
             }
             (None, "do_nothing") if key.0 == "aerodb_guards" => TriggerAction::DoNothing,
             (None, "refuse_write") if key.0 == "aerodb_guards" => TriggerAction::RefuseWrite,
+            (None, "materialized_view") if key.0 == "aerodb_guards" => TriggerAction::Materialized,
             (None, _) => bail!("42883", "function {function}() does not exist"),
         };
         let triggers = self.triggers.entry(table.definition.id).or_default();

@@ -58,4 +58,4 @@ pub use value::time::TimeInterval;
 pub use value::types::{EnumType, RowType, SqlType, UNDECLARED_FIELDS};
 pub use value::zone::SessionZone;
 pub use value::{SharedList, SqlValue};
-pub use view::{SqlView, ViewDefinition};
+pub use view::{MATERIALIZED_SCHEMA, SqlView, ViewDefinition};

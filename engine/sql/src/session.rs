@@ -40,6 +40,8 @@ pub struct SqlSession<'a> {
     pub(crate) is_in_script: bool,
     /// [`Self::call`] is running.
     pub(crate) is_in_rpc: bool,
+    /// `REFRESH MATERIALIZED VIEW` is running.
+    pub(crate) is_refreshing: bool,
     /// Counts all writes, so that a statement notices those of its triggers.
     pub(crate) write_count: u64,
     /// The last value of each sequence that this session advanced.
@@ -101,6 +103,7 @@ impl<'a> SqlSession<'a> {
             is_in_stored_expression: false,
             is_in_script: false,
             is_in_rpc: false,
+            is_refreshing: false,
             write_count: 0,
             sequence_values: BTreeMap::new(),
             settings: Arc::default(),
@@ -225,7 +228,7 @@ impl<'a> SqlSession<'a> {
         self.deferred_triggers.clear();
         (self.call_depth, self.trigger_depth) = (0, 0);
         self.is_in_stored_expression = false;
-        (self.is_in_script, self.is_in_rpc) = (false, false);
+        (self.is_in_script, self.is_in_rpc, self.is_refreshing) = (false, false, false);
         (self.meter.statement_bytes, self.meter.function_bytes) = (0, 0);
         result
     }

@@ -9,6 +9,9 @@ use crate::syntax::definitions::TopLevelSyntax;
 use crate::syntax::program::ProgramSyntax;
 use crate::{RowType, SqlCatalog, SqlResult, SqlStatement, SqlType};
 
+/// The schema of the views that have the queries of materialized views.
+pub const MATERIALIZED_SCHEMA: &str = "aerodb_materialized";
+
 /// What the host declares about a view.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ViewDefinition {

@@ -27,9 +27,7 @@ impl DefinitionReader {
             return self.drop_publications(cursor);
         }
         // None of these is stored.
-        if cursor.eat_any(&["statistics", "event trigger if exists"]).is_some()
-            || cursor.eat("materialized view if exists")
-        {
+        if cursor.eat_any(&["statistics", "event trigger if exists"]).is_some() {
             cursor.take_until(&[]);
             return Ok(());
         }
@@ -51,6 +49,7 @@ impl DefinitionReader {
             "schema",
             "extension",
             "view",
+            "materialized view",
         ];
         let kind = cursor.eat_any(&kinds).ok_or_else(|| refuse_object(cursor))?;
         let is_optional = cursor.eat("if exists");
@@ -58,6 +57,9 @@ impl DefinitionReader {
         let cascades = cursor.read_cascade();
         if kind == "table" {
             return self.drop_tables(&keys, is_optional, cascades);
+        }
+        if kind == "materialized view" {
+            return self.drop_materialized_views(&keys, is_optional, cascades);
         }
         if kind == "view" {
             return self.drop_views(&keys, is_optional, cascades);
@@ -137,7 +139,7 @@ impl DefinitionReader {
         removed
     }
 
-    fn drop_tables(
+    pub(super) fn drop_tables(
         &mut self,
         keys: &[ObjectKey],
         is_optional: bool,
@@ -157,6 +159,9 @@ impl DefinitionReader {
                 continue;
             }
             self.edit_table(key, "Use `aerodb collection`, or DELETE /admin/collections/NAME.")?;
+            if let Some(view) = self.model.find_query_view(key) {
+                self.model.views.remove(&view);
+            }
             self.model.tables.remove(key);
             self.model.triggers.remove(&name_collection(key));
             self.drop_owned_sequences(key, None);
@@ -312,7 +317,8 @@ impl DefinitionReader {
             self.drop_functions(&format!("drop function if exists {signature} cascade"), true)?;
         }
         self.drop_views(&views, true, true)?;
-        self.drop_tables(&tables, false, true)?;
+        // A materialized view may have been dropped with a view or function.
+        self.drop_tables(&tables, true, true)?;
         for key in &sequences {
             if self.model.sequences.contains_key(key) {
                 self.drop_sequence(key, false, true)?;

@@ -23,6 +23,7 @@ mod foreign_tables;
 mod grants;
 mod index_forms;
 mod load;
+mod materialized_views;
 mod migration;
 mod model;
 mod partitions;
@@ -80,7 +81,7 @@ pub use postgres_rules::POSTGRES_RULES_ON;
 pub use render::{render_definitions_file, render_table_file};
 pub use restrictions::{AccessSnapshot, EarlyRestrictions, list_early_restrictions};
 pub(crate) use rules::lower_rule;
-pub use script::{ScriptStatement, StatementKind, classify_script};
+pub use script::{ScriptStatement, StatementKind, classify_script, split_mixed_statement};
 pub use table_changes::CollectionOrigins;
 pub use test_script::{TestAction, TestLibrary, TestStatement, read_test_script};
 

@@ -223,9 +223,11 @@ impl DefinitionReader {
             "user",
             "publication",
             "statistics",
+            "materialized view",
         ];
         match if replaces { None } else { cursor.eat_any(&kinds) } {
             Some("table" | "unlogged table") => self.create_table(cursor),
+            Some("materialized view") => self.create_materialized_view(cursor),
             Some("policy") => self.create_policy(cursor),
             Some("type") => self.create_type(cursor),
             Some("domain") => self.create_domain(cursor),
@@ -263,9 +265,10 @@ impl DefinitionReader {
             "user",
             "database",
             "extension",
+            "materialized view",
         ];
         match cursor.eat_any(&kinds) {
-            Some("table") => self.alter_table(cursor),
+            Some("table" | "materialized view") => self.alter_table(cursor),
             Some("view") => self.alter_view(cursor),
             Some("policy") => self.alter_policy(cursor),
             Some("type" | "domain") => self.alter_type(cursor),
@@ -411,9 +414,7 @@ pub(super) fn report_duplicate_relation(key: &ObjectKey) -> SqlError {
 /// Refuses a kind of object.
 pub(super) fn refuse_object(cursor: &StatementCursor<'_>) -> SqlError {
     let is_any = |kinds: &[&str]| kinds.iter().any(|kind| cursor.is_at(kind));
-    cursor.refuse_next(if is_any(&["materialized"]) {
-        "Use a view, or a table that triggers maintain."
-    } else if is_any(&["aggregate", "operator", "cast"]) {
+    cursor.refuse_next(if is_any(&["aggregate", "operator", "cast"]) {
         "Use a function."
     } else if is_any(&["rule"]) {
         "Drop the rule and create it again."

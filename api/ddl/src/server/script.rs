@@ -91,6 +91,11 @@ pub fn classify_script(script: &str) -> SqlResult<Vec<ScriptStatement<'_>>> {
     Ok(statements.collect())
 }
 
+/// The definition and the data statement that stand for a statement which does both.
+pub fn split_mixed_statement(text: &str) -> Option<[String; 2]> {
+    super::materialized_views::split_creation(text)
+}
+
 pub(super) fn classify_statement(text: &str) -> (StatementKind, String) {
     use StatementKind::{Begin, Commit, Data, Definition, Rollback};
     let tokens = tokenize(text);

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use aerodb_sql::{SqlResult, SqlType};
 
 use super::cursor::{StatementCursor, refuse};
+use super::materialized_views::split_creation;
 use super::model::{ModelColumn, ObjectKey, ValueSource, is_key};
 use super::partitions::BOUNDS_CHECK;
 use super::query_names::apply_edits;
@@ -150,6 +151,7 @@ pub(super) fn expand_script(script: &str) -> SqlResult<Cow<'_, str>> {
     for statement in classify_script(script)? {
         let expanded = match statement.command.as_str() {
             "CREATE TABLE" => expand_table(statement.text, &mut temporary),
+            "CREATE MATERIALIZED" => split_creation(statement.text).map(|both| both.join("; ")),
             "ALTER SEQUENCE" => expand_restart(statement.text),
             "SELECT" => expand_hypertable(statement.text),
             "DELETE" => expand_file_deletion(statement.text),

@@ -72,6 +72,8 @@ pub(super) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
         "a temporary function"
     } else if model.tables.values().any(|table| table.partitioning.is_some()) {
         "a partitioned table"
+    } else if model.views.keys().any(|key| key.0 == aerodb_sql::MATERIALIZED_SCHEMA) {
+        "a materialized view"
     } else {
         return Ok(());
     };

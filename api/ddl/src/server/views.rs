@@ -252,7 +252,8 @@ impl DefinitionReader {
             for key in users {
                 self.model.views.remove(&key);
                 self.is_stale = true;
-                removed.push(format!("view {}", describe_key(&key)));
+                let materialized = self.remove_materialized_view(&key)?;
+                removed.push(materialized.unwrap_or(format!("view {}", describe_key(&key))));
                 removed.extend(self.remove_view_users(&key)?);
                 pending.push(key.1);
             }

@@ -69,6 +69,13 @@ fn enqueue(
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
+    // What `REFRESH MATERIALIZED VIEW` is parsed as.
+    r.register(
+        "aerodb_guards.refresh",
+        "text -> void",
+        FunctionBody::Scalar(|c, a| c.session.refresh_view(a[0].str(), c.path).map(|()| Null)),
+        |it| (it.is_volatile, it.is_writing) = (true, true),
+    );
     r.add(
         "now current_timestamp transaction_timestamp statement_timestamp clock_timestamp",
         "-> timestamptz",

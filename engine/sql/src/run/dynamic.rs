@@ -145,6 +145,13 @@ impl SqlSession<'_> {
         Ok(output.map_or((empty, false, false), |(result, has_rows, _)| (result, has_rows, false)))
     }
 
+    /// Runs a statement that the interpreter has written itself, and discards its rows.
+    pub(super) fn run_generated(&mut self, source: &str) -> SqlResult<()> {
+        self.meter.spend(PARSE_STEPS + source.len() * PARSE_STEPS_PER_BYTE)?;
+        let query = BlockQuery { source, scope: None, values: &[], types: &[] };
+        self.descend(|session| session.run_source(&query, None, false, 0)).map(drop)
+    }
+
     fn run_source(
         &mut self,
         query: &BlockQuery<'_>,

@@ -8,6 +8,7 @@ mod estimate;
 mod eval;
 mod function;
 mod join;
+mod materialized;
 mod program;
 mod rows;
 pub(crate) mod scalar;

@@ -206,6 +206,11 @@ impl<'a> SqlSession<'a> {
                 change.table.definition.name,
                 trigger.name()
             )),
+            TriggerAction::Materialized if self.is_refreshing => Ok(unchanged.clone()),
+            TriggerAction::Materialized => Err(error!(
+                "42809",
+                "cannot change materialized view \"{}\"", change.table.definition.name
+            )),
             TriggerAction::Webhook => {
                 let (arguments, table) = (&trigger.syntax.arguments, &change.table.definition);
                 let argument = |at: usize, default| {

@@ -14,8 +14,8 @@ use crate::{SqlResult, SqlType};
 
 /// Statements that a function can contain but not run. They are usually behind a check for an
 /// administrator, and refusing the function would fail its whole migration.
-const ADMINISTRATIVE_VERBS: [&str; 9] =
-    ["create", "alter", "drop", "grant", "revoke", "comment", "truncate", "refresh", "reindex"];
+const ADMINISTRATIVE_VERBS: [&str; 8] =
+    ["create", "alter", "drop", "grant", "revoke", "comment", "truncate", "reindex"];
 
 /// Which forms of `RETURN` a body can use.
 #[derive(Clone, Copy, Default)]
@@ -504,7 +504,7 @@ impl<'a> ProgramParser<'a> {
     }
 
     fn read_sql(&mut self) -> SqlResult<StatementKind> {
-        let discards_rows = self.cursor.is_at("call");
+        let discards_rows = self.cursor.is_at("call") || self.cursor.is_at("refresh");
         let (mut tokens, mut into, mut is_strict) = (Vec::new(), Vec::new(), false);
         loop {
             tokens.extend_from_slice(self.cursor.take_until(&["into"]));

@@ -84,6 +84,21 @@ pub(super) fn rewrite_query(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
     output
 }
 
+/// Rewrites `REFRESH MATERIALIZED VIEW` as a call. No refresh blocks readers, so `CONCURRENTLY`
+/// changes nothing.
+pub(super) fn rewrite_refresh(mut cursor: TokenCursor<'_>) -> crate::SqlResult<Vec<TokenWithSpan>> {
+    let origin = cursor.position();
+    cursor.expect("refresh materialized view")?;
+    cursor.eat("concurrently");
+    let name = write_tokens(cursor.take_until(&["with"])).replace('\'', "''");
+    if cursor.is_at("with no data") {
+        return Err(cursor.refuse("REFRESH WITH NO DATA", "Drop the materialized view."));
+    }
+    cursor.eat("with data");
+    cursor.expect_end()?;
+    super::tokens::tokenize_at(&format!("select aerodb_guards.refresh('{name}')"), origin)
+}
+
 fn append(output: &mut Vec<TokenWithSpan>, tokens: Vec<Token>, span: Span) {
     output.extend(tokens.into_iter().map(|token| TokenWithSpan::new(token, span)));
 }

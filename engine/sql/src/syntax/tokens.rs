@@ -163,7 +163,7 @@ fn check_chain_length(tokens: &[TokenWithSpan]) -> SqlResult<()> {
 
 /// Whether a statement is one for [`parse_query`].
 pub(crate) fn starts_query(cursor: &TokenCursor<'_>) -> bool {
-    ["select", "with", "values", "insert", "update", "delete", "call", "("]
+    ["select", "with", "values", "insert", "update", "delete", "call", "refresh", "("]
         .iter()
         .any(|it| cursor.is_at(it))
 }
@@ -178,6 +178,9 @@ pub(crate) fn parse_query(
     if !starts_query(&cursor) {
         let alternative = "Use SELECT, INSERT, UPDATE or DELETE.";
         return Err(cursor.refuse(&format!("the statement {}", cursor.peek()), alternative));
+    }
+    if cursor.is_at("refresh") {
+        tokens = super::rewrite::rewrite_refresh(cursor)?;
     }
     check_chain_length(&tokens)?;
     tokens = super::rewrite::rewrite_query(&tokens);

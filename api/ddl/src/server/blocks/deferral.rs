@@ -21,8 +21,8 @@ const BLOCK_DEPTH_MAX: usize = 64;
 const DEFINITION_VERBS: [&str; 8] =
     ["create", "alter", "drop", "grant", "revoke", "comment on", "notify pgrst", "analyze"];
 /// The first words of statements that always concern rows.
-const ROW_VERBS: [&str; 8] =
-    ["insert", "update", "delete", "merge", "truncate", "call", "perform", "execute"];
+const ROW_VERBS: [&str; 9] =
+    ["insert", "update", "delete", "merge", "truncate", "refresh", "call", "perform", "execute"];
 /// The variable that also stands for `ROW_COUNT`.
 const FOUND: &str = "found";
 /// The target of `RETURN`, among those of `EXIT` and `CONTINUE`. The innermost loop is "".

@@ -18,6 +18,7 @@ use super::super::catalog_views::{
     replace_catalog_names, uses_catalog,
 };
 use super::super::cursor::{advise, exceed, refuse};
+use super::super::materialized_views::split_creation;
 use super::super::migration::{buckets, check_statement, list_write_targets};
 use super::super::model::DefinitionModel;
 use super::super::reader::DefinitionReader;
@@ -341,6 +342,8 @@ impl SqlHost for BlockHost<'_> {
             let text = statement.text;
             if let Some(body) = find_definition_block(text) {
                 self.run_body(&text[body])?;
+            } else if let Some(both) = split_creation(text) {
+                self.apply_definition(&both.join("; "))?;
             } else if statement.kind == StatementKind::Definition {
                 self.save_state()?;
                 self.catalog = None;

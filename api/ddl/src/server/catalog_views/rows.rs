@@ -99,6 +99,7 @@ impl DefinitionReader {
         &mut self,
         view: &SqlTable,
     ) -> SqlResult<Vec<Vec<SqlValue>>> {
+        self.collect_routines();
         self.spend(self.measure_model())?;
         let mut rows = ViewRows { view, rows: Vec::new() };
         if ROUTINE_VIEWS.contains(&view.definition.name.as_str()) {
@@ -218,6 +219,11 @@ impl ViewRows<'_> {
 
     fn add_table(&mut self, model: &DefinitionModel, key: &ObjectKey, has_row_security: bool) {
         let is_protected = format_flag(has_row_security);
+        if model.find_query_view(key).is_some() {
+            self.add_relation(key, "m", NULL, [is_protected, NULL]);
+            self.add("pg_matviews", &[&key.0, &key.1]);
+            return;
+        }
         let partitioning = model.tables.get(key).and_then(|it| it.partitioning.as_ref());
         for partition in partitioning.iter().flat_map(|it| it.bounds.keys()) {
             self.add_relation(partition, "r", NULL, [is_protected, NULL]);

@@ -32,11 +32,13 @@ pub fn list_write_targets(sql: &str) -> BTreeSet<String> {
     while let Some((text, depth)) = unread.pop() {
         let tokens = tokenize(&text);
         for mut at in TokenCursor(&tokens).positions() {
-            if !at.eat_any(&["insert into", "merge into", "update", "delete from", "truncate"]) {
+            if !at.eat_any(&["insert into", "merge into", "update", "delete from", "truncate"])
+                && !at.eat("refresh materialized view")
+            {
                 continue;
             }
             loop {
-                while at.eat_any(&["table", "only"]) {}
+                while at.eat_any(&["table", "only", "concurrently"]) {}
                 targets.extend(at.qualified_name().map(|it| it.name.to_lowercase()));
                 if !at.eat(",") {
                     break;

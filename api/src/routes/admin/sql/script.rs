@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use aerodb_ddl::{
     AccessSnapshot, DefinitionPlan, ScriptStatement, StatementKind, StoredCatalog, classify_script,
-    list_early_restrictions, plan_statements,
+    list_early_restrictions, plan_statements, split_mixed_statement,
 };
 use aerodb_engine::StateView;
 use aerodb_engine::sql::interpreter::{SourcePosition, SqlError, SqlStatement};
@@ -210,10 +210,17 @@ fn split_statements(sql: &str) -> Result<Vec<OwnedStatement>, Problem> {
         let message = format!("a script can have at most {STATEMENTS_MAX} statements; split it");
         return Err(sql_problem("54000", message));
     }
-    let own = |ScriptStatement { text, position, kind, command }: ScriptStatement<'_>| {
-        OwnedStatement { text: text.to_owned(), position, kind, command }
-    };
-    Ok(statements.into_iter().map(own).collect())
+    let mut owned = Vec::new();
+    for ScriptStatement { text, position, kind, command } in statements {
+        let Some(both) = split_mixed_statement(text) else {
+            owned.push(OwnedStatement { text: text.to_owned(), position, kind, command });
+            continue;
+        };
+        for (text, kind) in both.into_iter().zip([StatementKind::Definition, StatementKind::Data]) {
+            owned.push(OwnedStatement { text, position, kind, command: command.clone() });
+        }
+    }
+    Ok(owned)
 }
 
 /// Groups consecutive statements of one kind. A `BEGIN` block must be exactly one such group.

@@ -15,6 +15,7 @@ pub(crate) mod http;
 mod jobs;
 mod json;
 mod json_path;
+mod json_schema;
 mod math;
 mod ordered_sets;
 mod patterns;
@@ -337,6 +338,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         jobs::register,
         json::register,
         json_path::register,
+        json_schema::register,
         math::register,
         ordered_sets::register,
         patterns::register,

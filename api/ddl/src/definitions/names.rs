@@ -8,7 +8,7 @@ use crate::{DatabaseSchema, TableColumn, TableSchema};
 const NAME_BYTES_MAX: usize = 64;
 
 /// Schemas that belong to Supabase, PostgreSQL or their extensions.
-const FOREIGN_SCHEMAS: [&str; 30] = [
+const FOREIGN_SCHEMAS: [&str; 29] = [
     "auth",
     "storage",
     "realtime",
@@ -21,7 +21,6 @@ const FOREIGN_SCHEMAS: [&str; 30] = [
     "pgsodium",
     "pgsodium_masks",
     "pgtle",
-    "pgmq",
     "supabase_functions",
     "supabase_migrations",
     "net",

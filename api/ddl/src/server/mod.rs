@@ -31,6 +31,7 @@ mod policies;
 mod postgres_rules;
 pub(crate) mod publications;
 mod query_names;
+mod queues;
 mod reader;
 mod recent;
 mod records;

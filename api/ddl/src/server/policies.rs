@@ -5,6 +5,7 @@ use aerodb_sql::{ErrorKind, SqlError, SqlResult, SqlStatement};
 use super::cursor::{StatementCursor, exceed};
 use super::grants::read_roles;
 use super::model::{ObjectKey, describe_key, format_origin, is_key};
+use super::queues::QUEUE_EXTENSION;
 use super::reader::DefinitionReader;
 use crate::PolicyStatement;
 use crate::definitions::names::is_app_schema;
@@ -17,7 +18,9 @@ impl DefinitionReader {
         if is_key(key, "storage", "objects") {
             return Ok(&mut self.model.file_policies);
         }
-        if !is_app_schema(&key.0) {
+        // Earlier versions stored policies for queues, which did not exist.
+        let is_orphan = self.is_loading() && key.0 == QUEUE_EXTENSION && !self.has_table(key);
+        if !is_app_schema(&key.0) || is_orphan {
             return Ok(self.model.service_policies.entry(key.clone()).or_default());
         }
         let alternative = "Use `aerodb policy`, or /admin/collections/NAME/policies.";

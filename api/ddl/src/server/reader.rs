@@ -385,6 +385,11 @@ impl DefinitionReader {
     fn accept_extension(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
         cursor.eat("if not exists");
         let name = cursor.read_name()?;
+        // Earlier versions stored the name and installed nothing.
+        if name == super::queues::QUEUE_EXTENSION && !self.is_loading() {
+            cursor.take_until(&[]);
+            return self.install_queues();
+        }
         let is_absent = ABSENT_EXTENSIONS.split(' ').any(|known| known == name);
         if is_absent || INERT_EXTENSIONS.contains(&name.as_str()) {
             let message = format!(

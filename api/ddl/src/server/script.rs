@@ -94,6 +94,7 @@ pub fn classify_script(script: &str) -> SqlResult<Vec<ScriptStatement<'_>>> {
 /// The definition and the data statement that stand for a statement which does both.
 pub fn split_mixed_statement(text: &str) -> Option<[String; 2]> {
     super::materialized_views::split_creation(text)
+        .or_else(|| super::queues::split_queue_call(text))
 }
 
 pub(super) fn classify_statement(text: &str) -> (StatementKind, String) {

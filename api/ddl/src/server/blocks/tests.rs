@@ -289,3 +289,20 @@ fn a_hypertable_is_an_ordinary_table_whose_time_is_not_null() {
     );
     assert_eq!(statements[1], "alter table public.teams alter column edited_at set not null");
 }
+
+#[test]
+fn migrations_create_queues_and_materialized_views_also_in_blocks() {
+    let mut cluster = TestCluster::create();
+    let script = "create extension if not exists pgmq;
+        select from pgmq.create('mail');
+        do $$ begin perform pgmq.create('Reports'); exception when others then null; end $$;
+        grant select on pgmq.q_reports to service_role;
+        do $$ begin create materialized view backlog as select count(*) from pgmq.q_mail; end $$;
+        create materialized view history as select msg_id from pgmq.a_mail with no data;";
+    cluster.migrate(script).unwrap();
+    cluster
+        .migrate("create extension if not exists pgmq; select pgmq.drop_queue('Reports')")
+        .unwrap();
+    let has = |name: &str| cluster.0.collections.iter().any(|it| it.name == name);
+    assert!(has("pgmq_q_mail") && has("backlog") && has("history") && !has("pgmq_q_reports"));
+}

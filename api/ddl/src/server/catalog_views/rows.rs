@@ -8,6 +8,7 @@ use super::super::cursor::StatementCursor;
 use super::super::model::{
     API_ROLES, DefinitionModel, ModelColumn, ModelTable, ObjectKey, ValueSource,
 };
+use super::super::queues::QUEUE_EXTENSION;
 use super::super::reader::DefinitionReader;
 use super::super::render::{quote_key, quote_name, render_next_value, render_type};
 use super::super::routines::list_search_path;
@@ -171,6 +172,7 @@ impl ViewRows<'_> {
             self.add_object("role", role, NULL);
         }
         let created = model.extensions.iter().map(String::as_str);
+        let created = created.chain(model.has_queues().then_some(QUEUE_EXTENSION));
         for name in DEFAULT_EXTENSIONS.split(' ').chain(created).collect::<BTreeSet<_>>() {
             self.add("pg_extension", &[name, name]);
         }

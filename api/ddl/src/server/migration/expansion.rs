@@ -5,6 +5,8 @@ use aerodb_sql::{SqlError, SqlResult};
 use super::super::blocks::is_defining;
 use super::super::catalog_views::uses_catalog;
 use super::super::changes::StoredState;
+use super::super::model::mentions;
+use super::super::queues::QUEUE_EXTENSION;
 use super::super::reader::DefinitionReader;
 use super::super::{ScriptStatement, StatementKind};
 use super::{MigrationPlanner, PlacedStatement, buckets};
@@ -19,7 +21,10 @@ impl MigrationPlanner<'_, '_> {
         let created = statements.iter().filter(|it| it.command.starts_with("CREATE"));
         let can_call = |it: &ScriptStatement<'_>| ["SELECT", "CALL", "DO"].contains(&&*it.command);
         statements.iter().any(|it| match it.kind {
-            StatementKind::Definition => it.command == "DO",
+            StatementKind::Definition => {
+                it.command == "DO"
+                    || (it.command == "CREATE EXTENSION" && mentions(it.text, QUEUE_EXTENSION))
+            }
             _ => uses_catalog(TokenCursor(&tokenize(it.text))),
         }) || (statements.iter().any(can_call)
             && stored.chain(created.map(|it| it.text)).any(is_defining))

@@ -44,6 +44,8 @@ pub enum SqlMode {
     Inferred,
     /// SQL that can write is refused with `25006` before it runs.
     ReadOnly,
+    /// The API has generated a write, which runs on the leader.
+    Writing,
 }
 
 /// The results of SQL that succeeded.
@@ -86,6 +88,9 @@ pub async fn run_sql(
     }
     if request.inspection.is_active() {
         request.mode = SqlMode::ReadOnly;
+    }
+    if request.mode == SqlMode::Writing {
+        return submit_to_leader(state, caller, request).await;
     }
     if let Some(call) = &request.sql.call {
         caller.meter().count_rpc(&call.name)?;

@@ -638,7 +638,8 @@ impl SqlCatalog {
                 self.drop_functions(functions, *is_optional, *cascades)
             }
             TopLevelSyntax::DropTrigger { name, table, is_optional } => {
-                let id = self.find_table(table, None).map(|table| table.definition.id).ok();
+                let view = self.find_view(table, None).map(|view| &view.table);
+                let id = view.or(self.find_table(table, None).ok()).map(|it| it.definition.id);
                 let triggers = id.and_then(|id| self.triggers.get_mut(&id));
                 let dropped =
                     triggers.and_then(|all| all.extract_if(.., |it| it.name() == name).next());
@@ -789,7 +790,18 @@ impl SqlCatalog {
     }
 
     fn create_trigger(&mut self, syntax: &Arc<TriggerSyntax>, replaces: bool) -> SqlResult<()> {
-        let table = self.find_table(&syntax.table, None)?.clone();
+        let table = match (self.find_view(&syntax.table, None), syntax.is_instead) {
+            (Some(view), true) => view.table.clone(),
+            (Some(_), false) => refuse!("this trigger on a view", "Use INSTEAD OF."),
+            (None, _) => self.find_table(&syntax.table, None)?.clone(),
+        };
+        if syntax.is_instead && self.find_view(&syntax.table, None).is_none() {
+            bail!(
+                "42809",
+                "\"{}\" is a table, so it cannot have INSTEAD OF triggers",
+                syntax.table
+            );
+        }
         syntax.columns.iter().try_for_each(|column| table.find_field(column).map(drop))?;
         let function = &syntax.function;
         let key = (function.schema.clone().unwrap_or("public".to_owned()), function.name.clone());

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::builtins::BuiltInFunction;
 use crate::limits::with_stack;
-use crate::syntax::tree::{JoinKind, SetOperator, SubqueryKind, WindowFrame};
+use crate::syntax::tree::{JoinKind, ModifySyntax, SetOperator, SubqueryKind, WindowFrame};
 use crate::{
     RowOperation, RowType, ScanFunction, ScanOperator, ScanOrder, SortDirection, SqlFunction,
     SqlTable, SqlType, SqlValue, SqlView, TableField,
@@ -253,6 +253,10 @@ pub(crate) struct ViewUse {
     pub(crate) is_nested: bool,
     /// Whether a definer view names it, so that the caller needs no privilege on it.
     pub(crate) as_owner: bool,
+    /// The write that the statement makes. `None` if it reads.
+    pub(crate) write: Option<RowOperation>,
+    /// Whether that write goes to the table of a definer view.
+    pub(crate) writes_as_owner: bool,
 }
 
 /// A definer view. Only leakproof conditions pass from the statement to its rows.
@@ -549,6 +553,28 @@ pub(crate) struct ModifyPlan {
     pub(crate) carried: Vec<usize>,
     pub(crate) conflict: Option<ConflictPlan>,
     pub(crate) is_returned: bool,
+    /// What each written row must meet, for a view with `WITH CHECK OPTION`.
+    pub(crate) view_checks: Vec<BoundExpr>,
+    /// Whether `table` is that of a view, whose `INSTEAD OF` triggers replace the write.
+    pub(crate) is_replaced: bool,
+}
+
+impl ModifyPlan {
+    /// A write without rows.
+    pub(crate) fn new(table: &Arc<SqlTable>, base: usize, modify: &ModifySyntax) -> Self {
+        Self {
+            table: table.clone(),
+            operation: modify.operation(),
+            input: PlanNode::Unit,
+            base,
+            rows: Vec::new(),
+            carried: Vec::new(),
+            conflict: None,
+            is_returned: modify.returning.is_some(),
+            view_checks: Vec::new(),
+            is_replaced: false,
+        }
+    }
 }
 
 #[derive(Clone, Debug)]

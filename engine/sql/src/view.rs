@@ -7,7 +7,13 @@ use crate::bind::{describe_view, pin_names};
 use crate::session::contain_panics;
 use crate::syntax::definitions::TopLevelSyntax;
 use crate::syntax::program::ProgramSyntax;
-use crate::{RowType, SqlCatalog, SqlResult, SqlStatement, SqlType};
+use crate::{
+    ColumnDefinition, ColumnSource, RowType, SqlCatalog, SqlResult, SqlStatement, SqlTable,
+    SqlType, TableDefinition,
+};
+
+/// The ID of the first [`SqlView::table`], far from those that hosts use.
+const FIRST_TABLE_ID: u32 = 3 << 30;
 
 /// The schema of the views that have the queries of materialized views.
 pub const MATERIALIZED_SCHEMA: &str = "aerodb_materialized";
@@ -25,6 +31,10 @@ pub struct ViewDefinition {
     pub is_invoker: bool,
     /// The roles that can read it. `public` is every role.
     pub grantees: BTreeSet<String>,
+    /// The roles that can insert, update and delete, in the order of [`crate::RowOperation`].
+    pub writers: [BTreeSet<String>; 3],
+    /// Whether it must show the rows that are written through it.
+    pub has_check_option: bool,
 }
 
 /// A view in a catalog.
@@ -36,6 +46,8 @@ pub struct SqlView {
     pub row_type: Arc<RowType>,
     /// For each column that copies one of a table, the table's id and the name of that column.
     pub origins: Vec<Option<(u32, String)>>,
+    /// A table with the same rows, which has its `INSTEAD OF` triggers. No host knows it.
+    pub table: Arc<SqlTable>,
     pub(crate) query: Arc<SqlStatement>,
 }
 
@@ -65,8 +77,28 @@ impl SqlCatalog {
         let (row_type, origins) = contain_panics(|| describe_view(self, program, &definition))?;
         let key = (definition.schema.clone(), definition.name.clone());
         self.add_type(&key.0, &key.1, SqlType::Row(row_type.clone()))?;
-        self.views.insert(key, Arc::new(SqlView { definition, row_type, origins, query }));
+        let columns = row_type.fields.iter().map(|(name, column_type)| ColumnDefinition {
+            name: name.clone(),
+            column_type: column_type.clone(),
+            is_not_null: false,
+            source: ColumnSource::Plain,
+        });
+        let mut table = SqlTable::new(TableDefinition {
+            id: FIRST_TABLE_ID + self.views.len() as u32,
+            schema: key.0.clone(),
+            name: key.1.clone(),
+            columns: columns.collect(),
+            ..TableDefinition::default()
+        })?;
+        table.row_type = row_type.clone();
+        let table = Arc::new(table);
+        self.views.insert(key, Arc::new(SqlView { definition, row_type, origins, table, query }));
         Ok(())
+    }
+
+    /// All views.
+    pub fn views(&self) -> impl Iterator<Item = &Arc<SqlView>> {
+        self.views.values()
     }
 
     /// The view with this name.

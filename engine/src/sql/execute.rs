@@ -102,7 +102,11 @@ pub fn execute(
     let result = zone.map(|zone| execution.session.set_zone(zone));
     let result = result.and_then(|()| match &run.call {
         Some(call) => execution.run_call(call, run),
-        None if run.is_generated => execution.run_generated(&run.statements, &[]),
+        None if run.is_generated => {
+            let results = execution.run_generated(&run.statements, &[])?;
+            let row_count = results.first().map_or(0, |it| it.row_count);
+            check_row_counts(run, row_count, row_count).map(|()| results)
+        }
         None if who.is_developer() || who.is_read_only_key() => {
             execution.run_statements(&run.statements)
         }

@@ -37,7 +37,7 @@ enum StatementOwner {
     Function(Vec<String>),
     /// It defines a trigger on the collection with this ID.
     Collection(u32),
-    /// It defines a trigger on one of the two views.
+    /// It defines a trigger on `auth.users`, `storage.objects` or a view.
     Services,
 }
 
@@ -251,6 +251,11 @@ impl SqlSchema {
             columns: view.columns.clone(),
             is_invoker: view.is_invoker,
             grantees: view.grantees.iter().cloned().chain(["service_role".to_owned()]).collect(),
+            writers: ["insert ", "update ", "delete "].map(|operation| {
+                let roles = view.write_grants.iter().filter_map(|it| it.strip_prefix(operation));
+                roles.map(str::to_owned).collect()
+            }),
+            has_check_option: view.has_check_option,
         };
         let query = self.parse(&view.query, previous)?;
         self.catalog.add_view(definition, query)
@@ -314,7 +319,11 @@ impl SqlSchema {
         match owner {
             StatementOwner::Function(_) => name.trigger.is_none(),
             StatementOwner::Collection(id) => table.is_some_and(|table| table.id() == *id),
-            StatementOwner::Services => table.is_some_and(|it| it.kind != TableKind::Collection),
+            StatementOwner::Services => {
+                let view = self.catalog.view(&name.schema, &name.name);
+                table.is_some_and(|it| it.kind != TableKind::Collection)
+                    || (name.trigger.is_some() && view.is_some())
+            }
         }
     }
 
@@ -420,6 +429,8 @@ impl SqlSchema {
             let views = self.tables().filter(|table| table.kind == kind);
             definitions.service_triggers.extend(views.flat_map(|view| self.list_triggers(view)));
         }
+        let replacing = self.catalog.views().flat_map(|view| self.catalog.triggers(&view.table));
+        definitions.service_triggers.extend(replacing.map(|it| it.source().to_owned()));
         for BrokenStatement { source, owner, .. } in self.broken.iter().cloned() {
             match owner {
                 StatementOwner::Function(grantees) => {
@@ -529,7 +540,8 @@ impl SqlSchema {
             return Ok(run.returned_rows.is_empty() && self.catalog.can_call_write(function));
         }
         let mut can_write = false;
-        // Generated statements only read: a computed column that writes fails with `25006`.
+        // The API says which generated statements write. In the others, a computed column that
+        // writes fails with `25006`.
         for source in run.statements.iter().filter(|_| !run.is_generated) {
             can_write |= self.catalog.can_statement_write(&SqlStatement::parse(source)?);
         }

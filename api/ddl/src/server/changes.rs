@@ -200,7 +200,12 @@ fn describe_wanted(
         check_storage(&reader.model, table).map_err(attribute(table.origin))?;
     }
     if old.stored.is_below_level_9 {
+        reader.collect_routines();
         refuse_level_9_forms(&reader.model)?;
+        // Older nodes would drop these fields. No view can be written without its grants.
+        for view in reader.model.views.values_mut() {
+            (view.write_grants, view.has_check_option) = (Vec::new(), false);
+        }
     }
     // A statement about one table can remove what the key of another needs.
     for (key, table) in &reader.model.tables {

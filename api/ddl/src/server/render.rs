@@ -103,13 +103,15 @@ fn render_view(view: &SqlViewSource) -> String {
         head += &format!(" ({})", list_names(&view.columns));
     }
     head.extend(view.is_invoker.then_some(" with (security_invoker = on)"));
+    let check = if view.has_check_option { "\nwith check option" } else { "" };
     let mut statements = vec![
-        format!("{head} as\n{}", view.query),
+        format!("{head} as\n{}{check}", view.query),
         format!("revoke all on table {name} from public, anon, authenticated"),
     ];
-    if !view.grantees.is_empty() {
-        statements.push(format!("grant select on table {name} to {}", list_names(&view.grantees)));
-    }
+    let held = super::views::list_view_grants(view);
+    let grants = group_grants(held.iter().map(|(role, it)| (role, *it)));
+    statements
+        .extend(grants.map(|(what, roles)| format!("grant {what} on table {name} to {roles}")));
     join_statements(&statements)
 }
 

@@ -14,6 +14,7 @@ use super::load::load_stored;
 use super::model::{ModelTable, ObjectKey, name_collection};
 use super::render::{quote_key, quote_name, render_policy};
 use super::routines::find_signature;
+use super::views::list_view_grants;
 use super::{DefinitionPlan, StoredCatalog, run_guarded};
 
 /// The role that scripts and the service key have, which is never restricted.
@@ -135,14 +136,15 @@ impl EarlyRestrictions {
 
     fn restrict_code(&mut self, current: &AccessSnapshot, bounds: [&AccessSnapshot; 2]) {
         for (key, view) in &current.views {
-            for role in view.grantees.iter().filter(|role| *role != SERVICE_ROLE) {
+            for grant in list_view_grants(view).iter().filter(|it| it.0 != SERVICE_ROLE) {
                 let is_allowed = bounds.iter().filter_map(|it| it.views.get(key)).any(|it| {
                     it.query == view.query
                         && (view.is_invoker || !it.is_invoker)
-                        && it.grantees.contains(role)
+                        && (view.has_check_option || !it.has_check_option)
+                        && list_view_grants(it).contains(grant)
                 });
                 if !is_allowed {
-                    self.withdraw(&format!("select on table {}", quote_key(key)), role);
+                    self.withdraw(&format!("{} on table {}", grant.1, quote_key(key)), &grant.0);
                 }
             }
         }

@@ -218,6 +218,27 @@ impl DefinitionReader {
         Ok(())
     }
 
+    /// Moves the triggers of a renamed view, or without a new name drops them.
+    pub(super) fn move_view_triggers(
+        &mut self,
+        from: &ObjectKey,
+        to: Option<&ObjectKey>,
+    ) -> SqlResult<()> {
+        self.collect_routines();
+        let mut edited = Vec::new();
+        for source in &self.model.service_triggers {
+            let parts = TriggerParts::read(source)?;
+            if parts.table != *from {
+                edited.push(source.clone());
+            } else if let Some(to) = to {
+                edited.push(apply_edits(source, vec![(parts.table_bytes, quote_key(to) + " ")]));
+            }
+        }
+        self.is_stale |= edited != self.model.service_triggers;
+        self.model.service_triggers = edited;
+        Ok(())
+    }
+
     /// Makes the triggers of a table follow a renamed column.
     pub(super) fn rename_trigger_column(
         &mut self,

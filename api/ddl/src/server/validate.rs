@@ -74,6 +74,8 @@ pub(super) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
         "a partitioned table"
     } else if model.views.keys().any(|key| key.0 == aerodb_sql::MATERIALIZED_SCHEMA) {
         "a materialized view"
+    } else if model.service_triggers.iter().any(|it| super::model::mentions(it, "instead")) {
+        "an INSTEAD OF trigger"
     } else {
         return Ok(());
     };

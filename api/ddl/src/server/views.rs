@@ -14,29 +14,63 @@ use super::type_changes::read_new_key;
 
 /// The views of a cluster.
 const VIEWS_MAX: usize = 1_000;
-/// The endings of a view's statement that concern only writes, which views refuse.
+/// They mean the same, because a view that reads another view cannot be written.
 const CHECK_OPTIONS: [&str; 3] =
     ["with check option", "with local check option", "with cascaded check option"];
 
-/// Reads a list of options. Returns the value of `security_invoker`, if it is among them.
-fn read_options(cursor: &mut StatementCursor<'_>) -> SqlResult<Option<bool>> {
+/// Reads a list of options, and sets or resets them in `view`.
+fn read_options(
+    cursor: &mut StatementCursor<'_>,
+    view: &mut SqlViewSource,
+    is_set: bool,
+) -> SqlResult<()> {
     let options = cursor.read_group(|cursor| {
         let (start, name) = (*cursor, cursor.read_name()?);
         let value = if cursor.eat("=") { cursor.take_until(&[","]) } else { "true" };
         let value = value.trim_matches(['\'', '"']).to_ascii_lowercase();
         match (name.as_str(), value.as_str()) {
-            ("security_invoker", "true" | "t" | "on" | "yes" | "y" | "1") => Ok(Some(true)),
-            ("security_invoker", "false" | "f" | "off" | "no" | "n" | "0") => Ok(Some(false)),
+            ("security_invoker", "true" | "t" | "on" | "yes" | "y" | "1") => {
+                view.is_invoker = is_set
+            }
+            ("security_invoker", "false" | "f" | "off" | "no" | "n" | "0") => {
+                view.is_invoker = false
+            }
+            ("check_option", _) => view.has_check_option = is_set,
             // Every definer view is a barrier.
-            ("security_barrier" | "check_option", _) => Ok(None),
+            ("security_barrier", _) => {}
             _ => {
                 let message = format!("invalid view option {name} = {value}");
                 let error = SqlError::new("22023", message);
-                Err(start.locate(advise(error, "Set security_invoker to on or off.")))
+                return Err(start.locate(advise(error, "Set security_invoker to on or off.")));
             }
         }
-    })?;
-    Ok(options.into_iter().flatten().next_back())
+        Ok(())
+    });
+    options.map(drop)
+}
+
+/// `grants` are pairs of a role and an operation.
+fn change_grants(view: &mut SqlViewSource, grants: &[(String, &'static str)], is_granted: bool) {
+    for (role, operation) in grants {
+        let (entries, entry) = if *operation == "select" {
+            (&mut view.grantees, role.clone())
+        } else {
+            (&mut view.write_grants, format!("{operation} {role}"))
+        };
+        entries.retain(|known| *known != entry);
+        entries.extend(is_granted.then_some(entry));
+        entries.sort();
+    }
+}
+
+/// All privileges on a view, as pairs of a role and an operation.
+pub(super) fn list_view_grants(view: &SqlViewSource) -> Vec<(String, &'static str)> {
+    let mut grants: Vec<_> = view.grantees.iter().map(|role| (role.clone(), "select")).collect();
+    for (written, role) in view.write_grants.iter().filter_map(|entry| entry.split_once(' ')) {
+        let operation = crate::ROW_OPERATIONS.into_iter().find(|it| *it == written);
+        grants.extend(operation.map(|it| (role.to_owned(), it)));
+    }
+    grants
 }
 
 fn report_other_kind(key: &ObjectKey) -> SqlError {
@@ -54,11 +88,15 @@ impl DefinitionReader {
         self.require_own_schema(&key.0)?;
         let columns = cursor.is_at("(").then(|| cursor.read_group(StatementCursor::read_name));
         let columns = columns.transpose()?.unwrap_or_default();
-        let is_invoker = cursor.eat("with") && read_options(cursor)? == Some(true);
+        let (schema, name) = key.clone();
+        let mut view = SqlViewSource { schema, name, columns, ..SqlViewSource::default() };
+        if cursor.eat("with") {
+            read_options(cursor, &mut view, true)?;
+        }
         cursor.expect("as")?;
         let position = advance_position(START, &cursor.text[..cursor.offset()]);
         let written = cursor.take_until(&CHECK_OPTIONS);
-        cursor.eat_any(&CHECK_OPTIONS);
+        view.has_check_option |= cursor.eat_any(&CHECK_OPTIONS).is_some();
         cursor.expect_end()?;
 
         let existing = self.model.views.get(&key).filter(|_| replaces).cloned();
@@ -74,24 +112,19 @@ impl DefinitionReader {
         }
         self.spend(written.len() / 16)?;
         let pinned = self.compile()?.catalog().pin_view_query(written);
-        let query = pinned.map_err(|error| shift_error(error, position))?;
-        let (schema, name) = key.clone();
-        let mut view =
-            SqlViewSource { schema, name, query, columns, is_invoker, grantees: Vec::new() };
+        view.query = pinned.map_err(|error| shift_error(error, position))?;
         if let Some(existing) = existing {
-            view.grantees = existing.grantees;
+            (view.grantees, view.write_grants) = (existing.grantees, existing.write_grants);
             return self.replace_view(&key, view);
         }
-        let defaults = self.model.list_defaults(&key.0).into_iter();
-        let defaults = defaults.filter(|(role, _)| role != "service_role");
-        view.grantees = defaults.filter(|it| it.1 == "select").map(|(role, _)| role).collect();
-        view.grantees.sort();
-        view.grantees.dedup();
+        let mut defaults = self.model.list_defaults(&key.0);
+        defaults.retain(|(role, privilege)| role != "service_role" && *privilege != "execute");
+        change_grants(&mut view, &defaults, true);
         self.compile()?.add_view(&view).map_err(|mut error| {
             error.position = None;
             error
         })?;
-        if !is_invoker && key.0 == "public" {
+        if !view.is_invoker && key.0 == "public" {
             let message = format!(
                 "view {} has no security_invoker, so the roles that can read it bypass the \
                  row-level security of its tables",
@@ -174,9 +207,7 @@ impl DefinitionReader {
         let mut view = self.model.views.get(key).ok_or_else(|| report_other_kind(key))?.clone();
         if cursor.is_at("set (") || cursor.is_at("reset (") {
             let is_set = cursor.read_name()? == "set";
-            if let Some(is_invoker) = read_options(cursor)? {
-                view.is_invoker = is_set && is_invoker;
-            }
+            read_options(cursor, &mut view, is_set)?;
         } else if let Some(renamed) = read_new_key(cursor, key)? {
             self.require_own_schema(&renamed.0)?;
             if self.model.has_relation(&renamed) {
@@ -184,6 +215,7 @@ impl DefinitionReader {
             }
             self.begin_source_edits()?;
             self.follow_relation(key, &renamed)?;
+            self.move_view_triggers(key, Some(&renamed))?;
             (view.schema, view.name) = renamed;
         } else if cursor.eat_any(&["rename column", "rename"]).is_some() {
             let from = cursor.read_name()?;
@@ -228,6 +260,7 @@ impl DefinitionReader {
 
     /// Removes the policies and functions that need a dropped view, and describes them.
     fn remove_view_users(&mut self, key: &ObjectKey) -> SqlResult<Vec<String>> {
+        self.move_view_triggers(key, None)?;
         let mut removed = self.remove_policies(|_, condition| {
             condition.read_tables().any(|table| table.resolve() == *key)
         })?;
@@ -267,7 +300,7 @@ impl DefinitionReader {
         self.model.views.keys().filter(is_listed).cloned().collect()
     }
 
-    /// Grants or revokes reading of the views among `objects`, and removes them from that list.
+    /// Grants or revokes the use of the views among `objects`, and removes them from that list.
     /// `grants` are pairs of a role and an operation.
     pub(super) fn change_view_privileges(
         &mut self,
@@ -282,11 +315,7 @@ impl DefinitionReader {
         }
         objects.retain(|key| {
             let Some(view) = self.model.views.get_mut(key) else { return true };
-            for (role, _) in grants.iter().filter(|(_, operation)| *operation == "select") {
-                view.grantees.retain(|known| known != role);
-                view.grantees.extend(is_granted.then(|| role.clone()));
-            }
-            view.grantees.sort();
+            change_grants(view, grants, is_granted);
             false
         });
         Ok(())

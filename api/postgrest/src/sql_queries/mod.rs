@@ -9,6 +9,7 @@ mod links;
 mod route;
 mod select;
 mod source;
+mod view_writes;
 mod written;
 
 use aerodb_engine::Catalog;
@@ -19,8 +20,9 @@ use http::request::Parts;
 
 pub(super) use self::route::{QueryRoute, choose_route};
 pub(super) use self::select::QueryBuilder;
+pub(super) use self::view_writes::write_view;
 pub(super) use self::written::WrittenRowsQuery;
-use crate::error::{RestError, RestFailure};
+use crate::error::RestFailure;
 use crate::json_text::JsonText;
 use crate::profiles::split_name;
 use crate::read::{FoundRows, RowReader, check_offset};
@@ -50,14 +52,6 @@ pub(super) async fn check_readable(
         DocumentReader::open_table(state, caller, freshness, name).await?;
     }
     Ok(())
-}
-
-/// The error for a write to the view `name`.
-pub(super) fn refuse_write(name: &str, operation: &str) -> RestFailure {
-    RestError::new(405, "55000", format!("cannot {operation} rows of view \"{name}\""))
-        .details("Views are not updatable.")
-        .hint("write to the table that the view reads")
-        .into()
 }
 
 impl RowReader<'_> {

@@ -243,6 +243,25 @@ impl<'a> QueryBuilder<'a> {
         Ok((clauses.render(), std::mem::take(&mut self.embedded_tables)))
     }
 
+    /// For a write to the view `source`: the condition on its rows, and the query for the response
+    /// from the relation `written`.
+    pub(super) fn build_for_view_write(
+        &mut self,
+        source: &RowSource,
+        written: &str,
+    ) -> Result<(String, String), RestError> {
+        let (name, asked) = (source.name.as_str(), self.asked);
+        let mut conditions = self.build_select(source, name, &asked.items, "")?.conditions;
+        if conditions.is_empty() {
+            conditions.push("true".to_owned());
+        }
+        (self.has_written_rows, self.embedded_count) = (true, 0);
+        let mut clauses = self.build_select(source, name, &asked.items, "")?;
+        clauses.from = format!("{written} {}", quote_name(name));
+        clauses.range.clear();
+        Ok((conditions.join(" and "), clauses.render()))
+    }
+
     /// The collections whose columns the query shows, which rate limits count as read.
     pub(super) fn list_collections(&self) -> Vec<String> {
         let tables = self.collections.iter().filter_map(|id| self.catalog.sql().table(*id));

@@ -26,6 +26,20 @@ use aerodb_api_core::request::body;
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
+/// Whether a write is to a view. One to a stored query is refused.
+pub(super) async fn is_view_write(
+    state: &ApiState,
+    name: &str,
+    action: AccessOperation,
+) -> Result<bool, RestFailure> {
+    if state.catalog().get(name).is_some() {
+        return Ok(false);
+    }
+    let is_query = StoredQuery::find(state, name).await?.is_some();
+    let is_view = crate::sql_queries::is_view(&state.catalog(), name);
+    if is_query && !is_view { Err(read_only(name, action)) } else { Ok(is_view) }
+}
+
 impl<'a> RowWrite<'a> {
     pub(super) async fn begin(
         state: &'a ApiState,
@@ -35,15 +49,6 @@ impl<'a> RowWrite<'a> {
         parts: Parts,
         body: Body,
     ) -> Result<Self, RestFailure> {
-        if state.catalog().get(collection).is_none() {
-            let is_query = StoredQuery::find(state, collection).await?.is_some();
-            if crate::sql_queries::is_view(&state.catalog(), collection) {
-                return Err(crate::sql_queries::refuse_write(collection, action.name()));
-            }
-            if is_query {
-                return Err(read_only(collection, action));
-            }
-        }
         if action != AccessOperation::Insert {
             caller.meter().mark_write_by_filter();
         }

@@ -18,6 +18,7 @@ mod semi_join;
 mod stable;
 mod system_columns;
 mod view;
+mod view_writes;
 mod walk;
 
 use std::sync::Arc;

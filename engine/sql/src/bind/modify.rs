@@ -1,13 +1,16 @@
 //! Binds `INSERT`, `UPDATE` and `DELETE`.
 
 use super::expr::assign;
-use super::from::{join, scan_table};
+use super::from::{BoundFrom, join, scan_table};
 use super::system_columns::SystemColumn;
 use super::{NameScope, QueryBinder, QueryOutput};
 use crate::plan::*;
 use crate::syntax::program::NameConflict;
 use crate::syntax::tree::*;
 use crate::{IndexKind, RowOperation, SqlResult, SqlTable, SqlType, TableField};
+
+/// The values of `INSERT`, where `None` is `DEFAULT`.
+pub(super) type InsertedRows = Vec<Vec<Option<BoundExpr>>>;
 
 /// Checks a value for a field, where `None` is `DEFAULT`.
 fn assign_field(
@@ -27,7 +30,31 @@ fn assign_field(
     Ok((field.clone(), value.transpose()?))
 }
 
-fn find_fields<'n>(
+pub(super) fn assign_rows(
+    plan: &mut ModifyPlan,
+    fields: &[TableField],
+    rows: InsertedRows,
+    overrides_identity: bool,
+) -> SqlResult<()> {
+    for row in rows {
+        if row.len() != fields.len() {
+            bail!(
+                "42601",
+                "INSERT has {} expressions for {} target columns",
+                row.len(),
+                fields.len()
+            );
+        }
+        let pairs = fields.iter().zip(row);
+        let assigned =
+            pairs.map(|(field, value)| assign_field(&plan.table, field, value, overrides_identity));
+        let assigned: FieldAssignments = assigned.collect::<SqlResult<_>>()?;
+        plan.rows.push(assigned);
+    }
+    Ok(())
+}
+
+pub(super) fn find_fields<'n>(
     table: &SqlTable,
     names: impl Iterator<Item = &'n String>,
     repeated_code: &str,
@@ -45,54 +72,34 @@ fn find_fields<'n>(
 
 impl QueryBinder<'_> {
     pub(super) fn bind_modify(&mut self, modify: &ModifySyntax) -> SqlResult<QueryOutput> {
-        let table = self.catalog.find_table(&modify.table, self.path)?;
+        let catalog = self.catalog;
+        if let Some(view) = catalog.find_view(&modify.table, self.path) {
+            return self.bind_view_write(view, modify);
+        }
+        let table = catalog.find_table(&modify.table, self.path)?;
         self.check_unwritten(table)?;
         let target =
             self.allocate_table(table, modify.alias.as_ref().unwrap_or(&modify.table.name))?;
-        let mut plan = ModifyPlan {
-            table: table.clone(),
-            operation: RowOperation::Insert,
-            input: PlanNode::Unit,
-            base: target.base,
-            rows: Vec::new(),
-            carried: Vec::new(),
-            conflict: None,
-            is_returned: modify.returning.is_some(),
-        };
+        let mut plan = ModifyPlan::new(table, target.base, modify);
         let (marker, scope) = (target.marker, NameScope::from_relation(target));
         match &modify.action {
             ModifyAction::Insert { columns, source, overrides_identity, conflict } => {
-                self.bind_insert_source(&mut plan, columns, source.as_ref(), *overrides_identity)?;
-                plan.conflict = conflict
-                    .as_ref()
-                    .map(|it| self.bind_conflict(&plan, it, &scope))
-                    .transpose()?;
-                // A conflict target reads its columns, so the new row must be readable.
-                plan.is_returned |= conflict
-                    .as_ref()
-                    .is_some_and(|it| it.constraint.is_some() || !it.columns.is_empty());
+                let rows = self.bind_insert_rows(&mut plan, source.as_ref())?;
+                let fields = if columns.is_empty() {
+                    let width = rows.first().map_or(0, Vec::len);
+                    (0..width.min(table.definition.columns.len())).map(TableField::Column).collect()
+                } else {
+                    find_fields(table, columns.iter(), "42701")?
+                };
+                assign_rows(&mut plan, &fields, rows, *overrides_identity)?;
+                self.add_conflict(&mut plan, conflict.as_deref(), &scope)?;
                 self.scopes.push(scope);
             }
             ModifyAction::Change { change, from } => {
-                plan.operation = if change.assignments.is_empty() {
-                    RowOperation::Delete
-                } else {
-                    RowOperation::Update
-                };
                 let first_read = self.read_slots.len();
                 self.system_columns.push((marker, SystemColumn::RowKey));
-                let mut input = (scan_table(table, plan.base, Some(plan.operation), false), scope);
-                if let Some(from) = from {
-                    let joined = self.bind_from(from, self.scopes.len())?;
-                    plan.carried = joined.1.list_slots();
-                    let (joined, scope) = join(JoinKind::Inner, input, joined, false)?;
-                    input = (PlanNode::Join(Box::new(joined)), scope);
-                }
-                self.scopes.push(input.1);
-                plan.input = PlanNode::Filter(
-                    Box::new(input.0),
-                    self.bind_condition(change.filter.as_ref(), "argument of WHERE")?,
-                );
+                let input = (scan_table(table, plan.base, Some(plan.operation), false), scope);
+                self.bind_change_input(&mut plan, input, change, from.as_ref())?;
                 plan.rows.push(self.bind_assignments(table, change)?);
                 // An update that reads the row must leave it readable.
                 plan.is_returned |= self.read_slots[first_read..]
@@ -100,6 +107,68 @@ impl QueryBinder<'_> {
                     .any(|slot| (plan.base..=marker).contains(slot));
             }
         }
+        self.check_rules(&plan, modify)?;
+        self.record_writes(&plan);
+        self.system_columns.retain(|(slot, _)| *slot != marker);
+        self.system_columns.push((marker, SystemColumn::WasUpdated));
+        self.bind_returning(PlanNode::Modify(Box::new(plan)), table, modify)
+    }
+
+    /// Binds the rows of an `UPDATE` or `DELETE`, and opens the scope of its other clauses.
+    pub(super) fn bind_change_input(
+        &mut self,
+        plan: &mut ModifyPlan,
+        mut input: BoundFrom,
+        change: &ChangeSyntax,
+        from: Option<&FromSyntax>,
+    ) -> SqlResult<()> {
+        if let Some(from) = from {
+            let joined = self.bind_from(from, self.scopes.len())?;
+            plan.carried = joined.1.list_slots();
+            let (mut joined, scope) = join(JoinKind::Inner, input, joined, false)?;
+            // The scope of a view lacks the slots of its table.
+            if !joined.slots[0].contains(&plan.base) {
+                joined.slots[0].extend(plan.base..=plan.base + plan.table.width());
+            }
+            input = (PlanNode::Join(Box::new(joined)), scope);
+        }
+        self.scopes.push(input.1);
+        plan.input = PlanNode::Filter(
+            Box::new(input.0),
+            self.bind_condition(change.filter.as_ref(), "argument of WHERE")?,
+        );
+        Ok(())
+    }
+
+    pub(super) fn add_conflict(
+        &mut self,
+        plan: &mut ModifyPlan,
+        conflict: Option<&ConflictSyntax>,
+        target: &NameScope,
+    ) -> SqlResult<()> {
+        let Some(conflict) = conflict else { return Ok(()) };
+        plan.conflict = Some(self.bind_conflict(plan, conflict, target)?);
+        // A conflict target reads its columns, so the new row must be readable.
+        plan.is_returned |= conflict.constraint.is_some() || !conflict.columns.is_empty();
+        Ok(())
+    }
+
+    /// Binds `RETURNING` over the `written` rows of `table`, and closes the statement's scope.
+    pub(super) fn bind_returning(
+        &mut self,
+        written: PlanNode,
+        table: &SqlTable,
+        modify: &ModifySyntax,
+    ) -> SqlResult<QueryOutput> {
+        let outputs = self.bind_items(modify.returning.as_deref().unwrap_or_default())?;
+        self.scopes.pop();
+        self.written_tables.push(table.definition.id);
+        let visible = outputs.len();
+        Ok(self.project(written, outputs, visible)?.0)
+    }
+
+    pub(super) fn check_rules(&self, plan: &ModifyPlan, modify: &ModifySyntax) -> SqlResult<()> {
+        let table = &plan.table;
         if modify.returning.is_some() && self.catalog.has_rule(table, plan.operation) {
             bail!(
                 "0A000",
@@ -110,14 +179,7 @@ impl QueryBinder<'_> {
         if plan.conflict.is_some() && self.catalog.has_rule(table, RowOperation::Update) {
             bail!("0A000", "ON CONFLICT cannot be used with a table that has an UPDATE rule");
         }
-        self.record_writes(&plan);
-        self.system_columns.retain(|(slot, _)| *slot != marker);
-        self.system_columns.push((marker, SystemColumn::WasUpdated));
-        let outputs = self.bind_items(modify.returning.as_deref().unwrap_or_default())?;
-        self.scopes.pop();
-        self.written_tables.push(table.definition.id);
-        let visible = outputs.len();
-        Ok(self.project(PlanNode::Modify(Box::new(plan)), outputs, visible)?.0)
+        Ok(())
     }
 
     fn bind_value(&mut self, value: &SyntaxExpr) -> SqlResult<Option<BoundExpr>> {
@@ -130,20 +192,27 @@ impl QueryBinder<'_> {
         change: &ChangeSyntax,
     ) -> SqlResult<FieldAssignments> {
         let fields = find_fields(table, change.assignments.iter().map(|(name, _)| name), "42601")?;
+        self.bind_assigned_values(table, &fields, change)
+    }
+
+    pub(super) fn bind_assigned_values(
+        &mut self,
+        table: &SqlTable,
+        fields: &[TableField],
+        change: &ChangeSyntax,
+    ) -> SqlResult<FieldAssignments> {
         let pairs = fields.iter().zip(&change.assignments);
         pairs
             .map(|(field, (_, value))| assign_field(table, field, self.bind_value(value)?, false))
             .collect()
     }
 
-    fn bind_insert_source(
+    pub(super) fn bind_insert_rows(
         &mut self,
         plan: &mut ModifyPlan,
-        columns: &[String],
         source: Option<&QuerySyntax>,
-        overrides_identity: bool,
-    ) -> SqlResult<()> {
-        let rows: Vec<Vec<_>> = match source {
+    ) -> SqlResult<InsertedRows> {
+        Ok(match source {
             None => vec![Vec::new()],
             Some(QuerySyntax {
                 body: QueryBody::Values(rows),
@@ -161,30 +230,7 @@ impl QueryBinder<'_> {
                 plan.input = output.plan;
                 vec![output.columns.into_iter().map(|(_, column)| Some(column)).collect()]
             }
-        };
-        let (table, width) = (&plan.table, rows.first().map_or(0, Vec::len));
-        let fields = if columns.is_empty() {
-            (0..width.min(table.definition.columns.len())).map(TableField::Column).collect()
-        } else {
-            find_fields(table, columns.iter(), "42701")?
-        };
-        for row in rows {
-            if row.len() != fields.len() {
-                bail!(
-                    "42601",
-                    "INSERT has {} expressions for {} target columns",
-                    row.len(),
-                    fields.len()
-                );
-            }
-            let pairs = fields.iter().zip(row);
-            plan.rows.push(
-                pairs
-                    .map(|(field, value)| assign_field(table, field, value, overrides_identity))
-                    .collect::<SqlResult<_>>()?,
-            );
-        }
-        Ok(())
+        })
     }
 
     /// The index field that `name` stands for in `ON CONFLICT`. It is resolved as in an expression,

@@ -119,6 +119,8 @@ impl<'a> QueryBinder<'a> {
             view: view.clone(),
             is_nested: outer.depth > 0,
             as_owner: outer.as_owner,
+            write: None,
+            writes_as_owner: false,
         });
         // The query sees none of the statement's names.
         let (program, first_slot) = (find_program(&view.query)?, self.slot_count);

@@ -59,7 +59,11 @@ impl PlanNode {
                 let values = modify.rows.iter().chain(updates).flatten();
                 let conditions =
                     modify.conflict.iter().flat_map(|it| it.predicate.iter().chain(&it.conditions));
-                values.filter_map(|(_, value)| value.as_ref()).chain(conditions).collect()
+                values
+                    .filter_map(|(_, value)| value.as_ref())
+                    .chain(conditions)
+                    .chain(&modify.view_checks)
+                    .collect()
             }
         }
     }

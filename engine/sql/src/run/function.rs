@@ -151,7 +151,11 @@ impl SqlSession<'_> {
             change.old.clone(),
             SqlValue::text(name_operation(change.operation)),
             SqlValue::text(trigger.name()),
-            SqlValue::text(if trigger.syntax.is_before { "BEFORE" } else { "AFTER" }),
+            SqlValue::text(match (trigger.syntax.is_instead, trigger.syntax.is_before) {
+                (true, _) => "INSTEAD OF",
+                (_, true) => "BEFORE",
+                _ => "AFTER",
+            }),
             SqlValue::text(if is_per_row { "ROW" } else { "STATEMENT" }),
             SqlValue::text(&*table.name),
             SqlValue::text(&*table.name),

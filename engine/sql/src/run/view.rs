@@ -5,9 +5,9 @@ use crate::plan::{BarrierPlan, ViewUse};
 use crate::{SqlResult, SqlSession};
 
 impl<'a> SqlSession<'a> {
-    /// Fails unless the current role can read all `views` of a statement.
+    /// Fails unless the current role can use all `views` as the statement does.
     pub(super) fn authorize_views(&self, views: &[ViewUse]) -> SqlResult<()> {
-        for ViewUse { view, is_nested, as_owner } in views {
+        for ViewUse { view, is_nested, as_owner, write, writes_as_owner } in views {
             let definition = &view.definition;
             if let Some(grantees) = self.catalog.schema_grantees.get(&definition.schema)
                 && !is_nested
@@ -16,8 +16,17 @@ impl<'a> SqlSession<'a> {
             {
                 bail!("42501", "permission denied for schema {}", definition.schema);
             }
-            if !as_owner && !self.is_granted(&definition.grantees) {
+            let grantees =
+                write.map_or(&definition.grantees, |it| &definition.writers[it as usize]);
+            if !as_owner && !self.is_granted(grantees) {
                 bail!("42501", "permission denied for view {}", definition.name);
+            }
+            // In PostgreSQL, this would bypass the table's policies.
+            if *writes_as_owner && !self.is_definer && !self.host.caller().is_owner {
+                refuse!(
+                    format!("writing with the owner's rights through view {}", definition.name),
+                    "Set security_invoker, or give the view an INSTEAD OF trigger."
+                );
             }
             if !definition.is_invoker && !self.is_definer {
                 self.host.authorize_definer().map_err(|mut error| {

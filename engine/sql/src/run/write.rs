@@ -3,6 +3,7 @@
 
 pub(crate) mod phases;
 mod statements;
+mod views;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -393,6 +394,9 @@ impl<'a> SqlSession<'a> {
         modify: &ModifyPlan,
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
+        if modify.is_replaced {
+            return self.run_replaced(frame, modify, sink);
+        }
         let (table, slots) = (&modify.table, modify.base..modify.base + modify.table.width());
         if self.catalog.has_rule(table, modify.operation) && !self.host.skips_triggers() {
             return Ok(true);
@@ -437,6 +441,9 @@ impl<'a> SqlSession<'a> {
                 None => self.perform_write(write, &mut read_at, &mut frame.events)?,
                 Some(conflict) => self.upsert_row(frame, modify, conflict, write, &mut touched)?,
             };
+            if let Some(row) = stored.as_ref().filter(|_| !modify.view_checks.is_empty()) {
+                self.check_shown(frame, modify, row)?;
+            }
             if let Some(row) = stored
                 && wants_more
             {

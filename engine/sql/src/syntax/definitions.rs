@@ -153,7 +153,9 @@ pub(crate) struct TriggerSyntax {
     pub(crate) source: String,
     pub(crate) name: String,
     pub(crate) table: QualifiedName,
+    /// Also true for `INSTEAD OF`, which returns a row in the same way.
     pub(crate) is_before: bool,
+    pub(crate) is_instead: bool,
     pub(crate) firing: super::firing::TriggerFiring,
     pub(crate) operations: Vec<RowOperation>,
     /// The columns of `UPDATE OF`.
@@ -485,8 +487,8 @@ fn read_function(
 
 fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TriggerSyntax> {
     let name = cursor.read_name()?;
-    let Some(timing) = cursor.eat_any(&["before", "after"]) else {
-        refuse!("this timing of a trigger", "Use BEFORE or AFTER.");
+    let Some(timing) = cursor.eat_any(&["before", "after", "instead of"]) else {
+        return Err(cursor.reject("BEFORE, AFTER or INSTEAD OF"));
     };
     let mut columns = Vec::new();
     let events = ["insert", "update", "delete", "truncate"];
@@ -509,7 +511,7 @@ fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Trigger
         .collect();
     cursor.expect("on")?;
     let table = cursor.read_qualified()?;
-    let firing = super::firing::read_firing(cursor, timing == "before")?;
+    let firing = super::firing::read_firing(cursor, timing != "after")?;
     let condition = cursor
         .eat("when")
         .then(|| parse_standalone(cursor.take_until(&["execute"]), &["new", "old"]))
@@ -518,12 +520,17 @@ fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<Trigger
         .eat_any(&["execute function", "execute procedure"])
         .ok_or_else(|| cursor.reject("EXECUTE FUNCTION"))?;
     let (function, arguments) = (cursor.read_qualified()?, cursor.read_group(read_word_or_string)?);
-    let (source, is_before) = (source.to_owned(), timing == "before");
+    let (source, is_before) = (source.to_owned(), timing != "after");
+    let is_instead = timing == "instead of";
+    if is_instead && (!firing.is_per_row || condition.is_some() || !columns.is_empty()) {
+        refuse!("this INSTEAD OF trigger", "Use FOR EACH ROW, without WHEN or a list of columns.");
+    }
     Ok(TriggerSyntax {
         source,
         name,
         table,
         is_before,
+        is_instead,
         firing,
         operations,
         columns,

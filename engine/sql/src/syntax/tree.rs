@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::{SourcePosition, SqlType, SqlValue};
+use crate::{RowOperation, SourcePosition, SqlType, SqlValue};
 
 /// The name of a table, function, type or sequence.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -232,6 +232,18 @@ pub(crate) struct ModifySyntax {
     pub(crate) action: ModifyAction,
     pub(crate) returning: Option<Vec<SelectItem>>,
     pub(crate) position: SourcePosition,
+}
+
+impl ModifySyntax {
+    pub(crate) fn operation(&self) -> RowOperation {
+        match &self.action {
+            ModifyAction::Insert { .. } => RowOperation::Insert,
+            ModifyAction::Change { change, .. } if change.assignments.is_empty() => {
+                RowOperation::Delete
+            }
+            ModifyAction::Change { .. } => RowOperation::Update,
+        }
+    }
 }
 
 #[derive(Debug)]

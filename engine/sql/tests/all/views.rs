@@ -63,7 +63,7 @@ fn the_innermost_view_decides_whose_rights_apply() {
         check(db, &format!("select * from {view} order by 1"), expected);
     }
     check(db, "select (select count(*) from teams) from as_owner where id = 1", "(0)");
-    check(db, "delete from as_owner", "0A000");
+    check(db, "delete from as_owner", "42501");
     db.host.allows_definers = false;
     check(db, "select * from as_owner", "42501");
 }

@@ -107,6 +107,8 @@ impl DefinitionReader {
             let compiled = self.compile()?;
             compiled.catalog().functions().for_each(|function| rows.add_function(function));
             compiled.tables().for_each(|it| rows.add_triggers(compiled.catalog(), &it.table));
+            let catalog = compiled.catalog();
+            catalog.views().for_each(|it| rows.add_triggers(catalog, &it.table));
         }
         rows.add_shared_objects(&self.model);
         for (key, table) in &self.model.tables {
@@ -208,7 +210,9 @@ impl ViewRows<'_> {
             self.add("pg_views", &[&key.0, &key.1, &view.query]);
             self.add("views", &[&key.0, &key.1, &view.query]);
             self.add("tables", &[&key.0, &key.1, "VIEW"]);
-            view.grantees.iter().for_each(|role| self.add_grant(key, role, "select"));
+            for (role, operation) in super::super::views::list_view_grants(view) {
+                self.add_grant(key, &role, operation);
+            }
         }
         let native = model.native_collections.keys().map(|name| ("public", name.as_str()));
         let services = [("auth", "users"), ("storage", "objects"), ("storage", "buckets")];

@@ -46,12 +46,20 @@ fn name_view(view: &proto::SqlViewSource) -> String {
     compute_checksum(&format!("view {}.{}", view.schema, view.name))
 }
 
+/// The key under which the privileges to write to a view are withheld.
+fn name_view_writes(view: &proto::SqlViewSource) -> String {
+    compute_checksum(&format!("writes to view {}.{}", view.schema, view.name))
+}
+
 /// The definitions as the statements so far have left them.
 fn read_catalog(view: &StateView, run: &RunState) -> StoredCatalog {
     let mut catalog = stored::read_catalog(view);
     for stored in &mut catalog.definitions.views {
         if let Some(grantees) = run.withheld.get(&name_view(stored)) {
             stored.grantees.clone_from(grantees);
+        }
+        if let Some(grants) = run.withheld.get(&name_view_writes(stored)) {
+            stored.write_grants.clone_from(grants);
         }
     }
     for function in &mut catalog.definitions.functions {
@@ -126,6 +134,7 @@ pub(super) fn close_functions(
     for view in plan.definitions.iter_mut().flat_map(|it| &mut it.views) {
         if !migration.open_functions.contains(&compute_view_fingerprint(view)) {
             withheld.insert(name_view(view), std::mem::take(&mut view.grantees));
+            withheld.insert(name_view_writes(view), std::mem::take(&mut view.write_grants));
         }
     }
     for function in plan.definitions.iter_mut().flat_map(|it| &mut it.functions) {

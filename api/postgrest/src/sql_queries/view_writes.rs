@@ -1,0 +1,249 @@
+//! Inserts, updates and deletes through views. Each request is one generated statement, which the
+//! leader runs with the caller's rights.
+
+use aerodb_engine::Catalog;
+use aerodb_engine::credential::AccessOperation;
+use aerodb_engine::view::CountMode;
+use aerodb_proto as proto;
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use http::request::Parts;
+use http::{StatusCode, header};
+use serde_json::Value;
+
+use super::select::{QueryBuilder, WRITTEN_ROWS_SETTING};
+use super::source::{RowSource, find_source};
+use super::{check_readable, read_page};
+use crate::error::{RestError, RestFailure};
+use crate::profiles::{build_idempotency_key, get_schema, resolve_embedded, split_name};
+use crate::read::content_range;
+use crate::request::{ConflictResolution, RequestPreferences, RowFormat, UrlQuery, find_time_zone};
+use crate::row_formats::respond_with_rows;
+use crate::settings::check_aggregates;
+use crate::sql_calls::describe_request;
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::postgrest_query::quote_name;
+use aerodb_api_core::request::body::read_body;
+use aerodb_api_core::sql::{SqlMode, SqlOutcome, SqlRequest, run_sql};
+use aerodb_api_core::state::ApiState;
+
+/// The maximum size of a request body.
+const BODY_BYTES_MAX: usize = 1 << 20;
+/// The quoted names of the rows of the body, and of those that the write returns.
+const GIVEN: &str = "\"given rows\"";
+const WRITTEN: &str = "\"written rows\"";
+
+/// The rows of a request body.
+#[derive(Default)]
+struct GivenRows {
+    /// A JSON array of objects.
+    json: String,
+    /// The columns that the request writes.
+    columns: Vec<String>,
+}
+
+/// A write to a view, as the request describes it.
+struct ViewWrite {
+    action: AccessOperation,
+    asked: UrlQuery,
+    preferences: RequestPreferences,
+    given: GivenRows,
+}
+
+fn refuse(what: &str) -> RestError {
+    RestError::new(400, "0A000", format!("{what} is not supported in a write to a view"))
+}
+
+fn list_names(names: &[String]) -> String {
+    names.iter().map(|name| quote_name(name)).collect::<Vec<_>>().join(", ")
+}
+
+impl ViewWrite {
+    fn read_rows(&self, body: &[u8]) -> Result<GivenRows, RestError> {
+        let invalid = |message: &'static str| RestError::new(400, "PGRST102", message);
+        let text = String::from_utf8_lossy(body);
+        let (rows, json) = match serde_json::from_slice::<Value>(body) {
+            Ok(Value::Array(rows)) if self.action == AccessOperation::Insert => {
+                (rows, text.into_owned())
+            }
+            Ok(row @ Value::Object(_)) => (vec![row], format!("[{text}]")),
+            _ => return Err(invalid("Empty or invalid json")),
+        };
+        let rows: Option<Vec<_>> = rows.iter().map(Value::as_object).collect();
+        let rows = rows.ok_or_else(|| invalid("each row must be a JSON object"))?;
+        let columns: Vec<String> = match &self.asked.columns {
+            Some(columns) => columns.clone(),
+            None => rows.iter().take(1).flat_map(|row| row.keys().cloned()).collect(),
+        };
+        let are_complete = rows.iter().all(|row| columns.iter().all(|it| row.contains_key(it)));
+        if self.asked.columns.is_none()
+            && (!are_complete || rows.iter().any(|row| row.len() != columns.len()))
+        {
+            return Err(invalid("All object keys must match"));
+        }
+        if self.preferences.has_defaults && !are_complete {
+            return Err(refuse("missing=default").hint("give each row the same columns"));
+        }
+        Ok(GivenRows { json, columns })
+    }
+
+    fn is_single(&self) -> bool {
+        matches!(self.preferences.form, RowFormat::Object { .. })
+    }
+
+    fn returns_rows(&self) -> bool {
+        self.preferences.returns_rows || self.is_single()
+    }
+
+    /// `SET` of the given columns to those of the relation `source`.
+    fn render_assignments(&self, source: &str) -> String {
+        let names = self.given.columns.iter().map(|name| quote_name(name));
+        names.map(|name| format!("{name} = {source}.{name}")).collect::<Vec<_>>().join(", ")
+    }
+
+    fn render_conflict(&self, catalog: &Catalog, source: &RowSource) -> String {
+        let Some(resolution) = self.preferences.resolution else { return String::new() };
+        let find_key = || -> Option<Vec<String>> {
+            let table = catalog.sql().table(source.origins.iter().flatten().next()?.0)?;
+            Some(catalog.get(&table.collection)?.sql_table.as_ref()?.primary_key.clone())
+        };
+        let key = self.asked.on_conflict.clone().or_else(find_key).unwrap_or_default();
+        if key.is_empty() {
+            // Without a key, PostgREST only inserts too.
+            String::new()
+        } else if resolution == ConflictResolution::Ignore || self.given.columns.is_empty() {
+            format!(" on conflict ({}) do nothing", list_names(&key))
+        } else {
+            let assignments = self.render_assignments("excluded");
+            format!(" on conflict ({}) do update set {assignments}", list_names(&key))
+        }
+    }
+
+    /// The statement, and the collections that it embeds.
+    fn render(
+        &self,
+        catalog: &Catalog,
+        caller: &Caller,
+        name: &str,
+    ) -> Result<(String, Vec<String>), RestError> {
+        let source = find_source(catalog, name, !caller.is_bound_by_policies())?;
+        let columns = &self.given.columns;
+        if let Some(column) = columns.iter().find(|it| source.row_type.find(it).is_none()) {
+            let message =
+                format!("Could not find the '{column}' column of '{name}' in the schema cache");
+            return Err(RestError::new(400, "PGRST204", message));
+        }
+        if self.asked.rows.limit.is_some() || self.asked.rows.offset > 0 {
+            return Err(refuse("a range").hint("select the rows with a filter"));
+        }
+        if self.action != AccessOperation::Insert && !self.asked.is_filtered {
+            let verb = self.action.name().to_uppercase();
+            let message = format!("{verb} requires a WHERE clause: add a filter");
+            return Err(RestError::new(400, "21000", message));
+        }
+        let mut builder = QueryBuilder::new(catalog, &self.asked, caller);
+        let (filter, selection) = builder.build_for_view_write(&source, WRITTEN)?;
+        let (view, alias) = (&source.sql_name, quote_name(name));
+        let rows = format!(
+            "jsonb_populate_recordset(null::{view}, \
+             current_setting('{WRITTEN_ROWS_SETTING}')::jsonb) {GIVEN}"
+        );
+        let returning =
+            if self.returns_rows() { format!(" returning {alias}.*") } else { String::new() };
+        let write = match self.action {
+            AccessOperation::Insert => {
+                let (names, conflict) =
+                    (list_names(columns), self.render_conflict(catalog, &source));
+                let target = if columns.is_empty() { String::new() } else { format!("({names})") };
+                let returning = if self.returns_rows() { " returning *" } else { "" };
+                format!(
+                    "insert into {view} {target} select {names} from {rows} where true\
+                     {conflict}{returning}"
+                )
+            }
+            AccessOperation::Update if columns.is_empty() => {
+                format!("select * from {view} where false")
+            }
+            AccessOperation::Update => {
+                let assignments = self.render_assignments(GIVEN);
+                format!(
+                    "update {view} as {alias} set {assignments} from {rows} \
+                     where {filter}{returning}"
+                )
+            }
+            _ => format!("delete from {view} as {alias} where {filter}{returning}"),
+        };
+        let statement = if self.returns_rows() {
+            format!("with {WRITTEN} as ({write}) {selection}")
+        } else {
+            write
+        };
+        Ok((statement, builder.embedded_tables))
+    }
+
+    async fn respond(
+        &self,
+        state: &ApiState,
+        outcome: SqlOutcome,
+    ) -> Result<Response, RestFailure> {
+        let (text, count, _) = read_page(outcome.results.results)?;
+        let status = match self.action {
+            AccessOperation::Insert => StatusCode::CREATED,
+            _ if self.returns_rows() => StatusCode::OK,
+            _ => StatusCode::NO_CONTENT,
+        };
+        let mut response = if self.returns_rows() {
+            respond_with_rows(state, status, (text, count), self.preferences.form).await?
+        } else {
+            status.into_response()
+        };
+        let counted = (self.preferences.count != CountMode::None).then_some(count as u64);
+        response.headers_mut().insert(header::CONTENT_RANGE, content_range(0, count, counted));
+        Ok(outcome.at.add_to(response))
+    }
+}
+
+/// Responds to a write to the view `name`.
+pub(crate) async fn write_view(
+    state: &ApiState,
+    caller: &Caller,
+    (name, action): (&str, AccessOperation),
+    parts: Parts,
+    body: Body,
+) -> Result<Response, RestFailure> {
+    if state.feature_level() < proto::FEATURE_LEVEL_9 {
+        let message = format!("cannot {} rows of view \"{name}\"", action.name());
+        let error = RestError::new(405, "55000", message);
+        return Err(error.hint("finish the upgrade of all nodes to feature level 9").into());
+    }
+    if action != AccessOperation::Insert {
+        caller.meter().mark_write_by_filter();
+    }
+    let (mut asked, preferences) =
+        (UrlQuery::parse(&parts)?, RequestPreferences::of(&parts.headers));
+    resolve_embedded(&state.catalog(), get_schema(&parts), &mut asked.items)?;
+    check_aggregates(&state.catalog(), &asked.items)?;
+    let body = read_body(state, &parts.headers, body, BODY_BYTES_MAX).await?;
+    let mut write = ViewWrite { action, asked, preferences, given: GivenRows::default() };
+    if action != AccessOperation::Delete {
+        write.given = write.read_rows(&body.bytes)?;
+    }
+    let (statement, tables) = write.render(&state.catalog(), caller, name)?;
+    check_readable(state, caller, &tables).await?;
+    let path = format!("/{}", split_name(&state.catalog(), name).1);
+    let time_zone = find_time_zone(&parts.headers);
+    let mut settings = describe_request(&state.catalog(), caller, &parts, &path, time_zone);
+    settings.push((WRITTEN_ROWS_SETTING.to_owned(), std::mem::take(&mut write.given.json)));
+    let sql = proto::RunSql {
+        statements: vec![statement],
+        settings: settings.into_iter().collect(),
+        is_generated: true,
+        expects_one_row: write.is_single(),
+        affected_rows_max: preferences.affected_max,
+        ..Default::default()
+    };
+    let idempotency = build_idempotency_key(&parts, &body.bytes)?;
+    let request = SqlRequest { mode: SqlMode::Writing, idempotency, ..SqlRequest::new(sql) };
+    let outcome = run_sql(state, caller, request).await?;
+    write.respond(state, outcome).await.map_err(RestFailure::after_write)
+}

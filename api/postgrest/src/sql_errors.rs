@@ -49,16 +49,19 @@ fn parse_custom_response(failure: &SqlFailure) -> Option<(CustomBody, u16, Heade
     }
     let body = serde_json::from_str(&failure.message).ok()?;
     let head: CustomHead = serde_json::from_str(&failure.detail).ok()?;
-    let headers = head.headers.iter().map(|(name, value)| {
-        let name = HeaderName::try_from(name).ok()?;
-        let is_reserved = RESERVED_HEADERS.iter().any(|prefix| name.as_str().starts_with(prefix));
-        (!is_reserved).then_some((name, HeaderValue::try_from(value).ok()?))
-    });
+    let headers = head.headers.iter().map(|(name, value)| parse_header(name, value));
     Some((body, check_status(head.status)?, headers.collect::<Option<_>>()?))
 }
 
+/// `None` if the header is invalid or reserved.
+pub(super) fn parse_header(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)> {
+    let name = HeaderName::try_from(name).ok()?;
+    let is_reserved = RESERVED_HEADERS.iter().any(|prefix| name.as_str().starts_with(prefix));
+    (!is_reserved).then_some((name, HeaderValue::try_from(value).ok()?))
+}
+
 /// An informational status cannot end a request.
-fn check_status(status: u16) -> Option<u16> {
+pub(super) fn check_status(status: u16) -> Option<u16> {
     (200..600).contains(&status).then_some(status)
 }
 

@@ -101,7 +101,16 @@ pub fn execute(
     let zone = SessionZone::find(run.settings.get("timezone").map_or("UTC", String::as_str));
     let result = zone.map(|zone| execution.session.set_zone(zone));
     let result = result.and_then(|()| match &run.call {
-        Some(call) => execution.run_call(call, run),
+        Some(call) => {
+            let mut results = execution.run_call(call, run)?;
+            if let Some(first) = results.first_mut() {
+                first.response_settings = execution.session.list_response_settings();
+                execution
+                    .writer
+                    .count_bytes(first.response_settings.values().map(String::len).sum())?;
+            }
+            Ok(results)
+        }
         None if run.is_generated => {
             let results = execution.run_generated(&run.statements, &[])?;
             let row_count = results.first().map_or(0, |it| it.row_count);
@@ -185,7 +194,7 @@ impl RequestExecution<'_> {
             self.writer.write_value(&self.session.localize(&name_output(function, value))?)?;
         }
         let json = self.writer.take_json()?.into();
-        Ok(vec![SqlResultSet { columns: Vec::new(), json, row_count }])
+        Ok(vec![SqlResultSet { json, row_count, ..SqlResultSet::default() }])
     }
 
     /// The array of a function's rows, and its type. Calls it unless it has `returned` them before.
@@ -221,7 +230,11 @@ impl RequestExecution<'_> {
             let rows = result.rows.into_iter().map(|row| SqlValue::row(&result.row_type, row));
             self.writer.write_value(&self.session.localize(&SqlValue::array(rows.collect()))?)?;
             let json = self.writer.take_json()?.into();
-            results.push(SqlResultSet { columns: Vec::new(), json, row_count: result.row_count });
+            results.push(SqlResultSet {
+                json,
+                row_count: result.row_count,
+                ..SqlResultSet::default()
+            });
         }
         Ok(results)
     }
@@ -243,7 +256,12 @@ impl RequestExecution<'_> {
             // A write without `RETURNING` has no columns.
             self.writer.write_rows(if columns.is_empty() { &[] } else { &result.rows })?;
             let json = self.writer.take_json()?.into();
-            results.push(SqlResultSet { columns, json, row_count: result.row_count });
+            results.push(SqlResultSet {
+                columns,
+                json,
+                row_count: result.row_count,
+                ..SqlResultSet::default()
+            });
         }
         Ok(results)
     }

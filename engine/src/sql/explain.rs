@@ -148,6 +148,7 @@ impl ScanReport {
             columns: columns.collect(),
             json: writer.take_json()?.into(),
             row_count: rows.len() as u64,
+            ..SqlResultSet::default()
         })
     }
 }

@@ -4,6 +4,7 @@
 //! `results` applies the query string to what it returns.
 
 mod arguments;
+mod response_settings;
 mod results;
 mod settings;
 
@@ -17,6 +18,7 @@ use http::Method;
 use http::request::Parts;
 
 use self::arguments::CallArguments;
+use self::response_settings::apply_response_settings;
 use self::results::{CallSite, ResultQuery};
 pub(super) use self::settings::{attach_request, describe_request};
 use crate::error::{RestError, RestFailure};
@@ -120,7 +122,10 @@ impl SqlCall<'_> {
         };
         let outcome = run_sql(state, caller, request).await?;
         let is_write = outcome.is_write;
+        let first = outcome.results.results.first();
+        let changes = first.map(|it| it.response_settings.clone()).unwrap_or_default();
         let response = planned.query.respond(state, caller, &call, outcome).await;
+        let response = response.and_then(|it| apply_response_settings(it, &changes));
         if is_write {
             response.map_err(RestFailure::after_write)
         } else {

@@ -10,8 +10,22 @@ use crate::{JsonValue, SessionZone, SqlResult, is_tuning_setting};
 /// The parameters that one session can set.
 const SETTINGS_MAX: usize = 64;
 
+/// The parameters with which a function that `rpc()` calls changes the response.
+const RESPONSE_SETTINGS: [&str; 2] = ["response.headers", "response.status"];
+
 /// The parameters that a session has set, by lowercase name. A savepoint keeps a clone.
 pub(crate) type SessionSettings = Arc<BTreeMap<Arc<str>, Arc<str>>>;
+
+impl crate::SqlSession<'_> {
+    /// The values of `response.headers` and `response.status`, if they are set.
+    pub fn list_response_settings(&self) -> BTreeMap<String, String> {
+        let read = |name: &str| {
+            let value = self.settings.get(name).filter(|value| !value.is_empty())?;
+            Some((name.to_owned(), value.to_string()))
+        };
+        RESPONSE_SETTINGS.into_iter().filter_map(read).collect()
+    }
+}
 
 fn read_setting(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     let (name, host) = (arguments[0].str().to_ascii_lowercase(), &context.session.host);
@@ -51,12 +65,13 @@ fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
         context.meter().zone = SessionZone::find(&value)?;
         return Ok(SqlValue::text(context.zone().name()));
     }
-    // Policies and the host would not follow a change of the caller or of the response.
+    // Policies and the host would not follow a change of the caller.
     let is_custom = name.contains('.')
         && name != "aerodb.postgres_rules"
         && !name.starts_with("request.")
         && !name.starts_with("response.");
-    if !is_custom && !is_tuning_setting(&name) {
+    let is_response = context.session.is_in_rpc && RESPONSE_SETTINGS.contains(&name.as_str());
+    if !is_custom && !is_response && !is_tuning_setting(&name) {
         refuse!(format!("setting \"{name}\""), "Set only custom parameters, such as app.mode.");
     }
     let session = &mut *context.session;

@@ -44,7 +44,8 @@ struct CatalogPair<'m> {
 /// privileges are not compared.
 pub fn diff_catalogs(from: &StoredCatalog, to: &StoredCatalog) -> SqlResult<SchemaDiff> {
     let (old, new) = (&load_model(from)?, &load_model(to)?);
-    let tables = old.tables.iter().filter_map(|(key, table)| {
+    let tables = old.tables.iter().filter(|(key, _)| !old.views.contains_key(*key));
+    let tables = tables.filter_map(|(key, table)| {
         Some((key, diff_columns(new, key, table, new.tables.get(key)?)))
     });
     let mut pair = CatalogPair { old, new, tables: tables.collect(), warnings: Vec::new() };
@@ -157,6 +158,7 @@ impl CatalogPair<'_> {
         let needs = ObjectNeeds::of(object);
         let needs_dropped = |other: &&SchemaObject| match (object.kind, other.kind) {
             (ObjectKind::Privileges, kind) => kind <= ObjectKind::View && other.key == object.key,
+            (ObjectKind::Index, ObjectKind::View) => other.key == object.key,
             // It may rely on that unique constraint.
             (ObjectKind::ForeignKey, ObjectKind::Constraint | ObjectKind::Index) => {
                 other.key != object.key && needs.mentions.contains(&other.key)

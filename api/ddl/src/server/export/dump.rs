@@ -90,6 +90,9 @@ pub fn plan_dump(
                  '{PUBLICATION}') then\n    create publication {PUBLICATION};\n  end if;\nend $$"
             ));
         }
+        if object.kind == ObjectKind::View && model.tables.contains_key(&object.key) {
+            after.push(format!("refresh materialized view {}", quote_key(&object.key)));
+        }
         let statements = if object.kind <= ObjectKind::View { &mut before } else { &mut after };
         if is_optional(&model, &object) {
             let attempt = render_attempt(&object.describe(), &join_statements(&object.create));
@@ -118,7 +121,8 @@ pub fn plan_dump(
 }
 
 fn add_data_sources(model: &DefinitionModel, plan: &mut DumpPlan) {
-    plan.tables.extend(model.tables.keys().map(|key| DumpedTable {
+    let tables = model.tables.keys().filter(|key| !model.views.contains_key(*key));
+    plan.tables.extend(tables.map(|key| DumpedTable {
         collection: name_collection(key),
         name: quote_key(key),
         is_schemaless: false,

@@ -8,7 +8,7 @@ use super::platform::render_attempt;
 use crate::definitions::tokens::{SqlToken, TokenKind, tokenize};
 
 /// Extensions, with the names that only they define. A name that ends in `_` is a prefix.
-const EXTENSIONS: [(&str, &str); 11] = [
+const EXTENSIONS: [(&str, &str); 12] = [
     ("pgcrypto", "crypt digest gen_random_bytes gen_salt hmac pgp_sym_"),
     ("uuid-ossp", "uuid_generate_ uuid_nil uuid_ns_"),
     ("btree_gist", "exclude"),
@@ -16,6 +16,7 @@ const EXTENSIONS: [(&str, &str); 11] = [
     ("fuzzystrmatch", "levenshtein"),
     ("moddatetime", "moddatetime"),
     ("pg_cron", "cron"),
+    ("pg_jsonschema", "json_matches_schema jsonb_matches_schema"),
     ("pg_net", "net"),
     ("pg_trgm", "gin_trgm_ops gist_trgm_ops similarity word_similarity"),
     ("unaccent", "unaccent"),

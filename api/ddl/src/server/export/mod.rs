@@ -16,18 +16,34 @@ mod privileges;
 mod relationships;
 mod routines;
 
-use aerodb_sql::SqlResult;
+use aerodb_sql::{MATERIALIZED_SCHEMA, SqlResult};
 
 pub use diff::{SchemaDiff, diff_catalogs};
 pub use dump::{DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, plan_dump};
 pub use platform::render_attempt;
 pub use relationships::{TableRelationship, list_relationships};
 
-use super::model::DefinitionModel;
+use super::model::{DefinitionModel, name_collection};
 use super::{StoredCatalog, load, run_guarded};
 
 fn load_model(stored: &StoredCatalog) -> SqlResult<DefinitionModel> {
-    run_guarded(|| load::load_stored(stored)).map_err(|failure| failure.error)
+    let mut model = run_guarded(|| load::load_stored(stored)).map_err(|failure| failure.error)?;
+    join_materialized_views(&mut model);
+    Ok(model)
+}
+
+/// Gives the query of each materialized view the name of its table, and removes its guard. So a key
+/// that is both a table and a view is a materialized view.
+fn join_materialized_views(model: &mut DefinitionModel) {
+    let keys: Vec<_> = model.tables.keys().cloned().collect();
+    for key in keys {
+        let Some(view) = model.find_query_view(&key).and_then(|it| model.views.remove(&it)) else {
+            continue;
+        };
+        model.triggers.remove(&name_collection(&key));
+        model.views.insert(key, view);
+    }
+    model.schemas.remove(MATERIALIZED_SCHEMA);
 }
 
 fn join_statements<'s>(statements: impl IntoIterator<Item = &'s String>) -> String {

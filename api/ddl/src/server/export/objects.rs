@@ -94,10 +94,12 @@ pub(super) fn list_objects(model: &DefinitionModel) -> SqlResult<Vec<SchemaObjec
     add_types(model, &mut objects);
     add_sequences(model, &mut objects);
     for (key, table) in &model.tables {
-        add_table(model, key, table, &mut objects);
+        if !model.views.contains_key(key) {
+            add_table(model, key, table, &mut objects);
+        }
         add_constraints(key, table, &mut objects);
     }
-    objects.extend(model.views.iter().map(|(key, view)| describe_view(key, view)));
+    objects.extend(model.views.iter().map(|(key, view)| describe_view(model, key, view)));
     objects.extend(list_policies(model).map(|(key, policy)| describe_policy(&key, policy)));
     routines::add_routines(model, &mut objects)?;
     privileges::add_privileges(model, &mut objects);
@@ -280,13 +282,15 @@ fn remove_form_marks(index: &ModelIndex) -> ModelIndex {
     index
 }
 
-fn describe_view(key: &ObjectKey, view: &SqlViewSource) -> SchemaObject {
-    let name = quote_key(key);
-    let mut head = format!("create view {name}");
+fn describe_view(model: &DefinitionModel, key: &ObjectKey, view: &SqlViewSource) -> SchemaObject {
+    let (name, is_materialized) = (quote_key(key), model.tables.contains_key(key));
+    let kind = if is_materialized { "materialized view" } else { "view" };
+    let mut head = format!("create {kind} {name}");
     if !view.columns.is_empty() {
         head += &format!(" ({})", list_names(&view.columns));
     }
-    head.extend(view.is_invoker.then_some(" with (security_invoker = on)"));
-    let create = format!("{head} as\n{}", view.query);
-    SchemaObject::new((ObjectKind::View, key, ""), create, format!("drop view {name}"))
+    head.extend((view.is_invoker && !is_materialized).then_some(" with (security_invoker = on)"));
+    let check = if view.has_check_option { "\nwith check option" } else { "" };
+    let create = format!("{head} as\n{}{check}", view.query);
+    SchemaObject::new((ObjectKind::View, key, ""), create, format!("drop {kind} {name}"))
 }

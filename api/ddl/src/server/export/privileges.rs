@@ -6,8 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::super::model::{API_ROLES, DefinitionModel, ObjectKey};
 use super::super::render::{list_names, quote_key, quote_name};
 use super::super::sequence_grants::{SEQUENCE_PRIVILEGES, list_default_grants};
+use super::super::triggers::read_plain_trigger;
+use super::super::views::list_view_grants;
 use super::objects::{ObjectKind, SchemaObject, list_policies, name_global};
 use crate::ROW_OPERATIONS;
+use crate::definitions::tokens::{TokenCursor, tokenize};
 
 const SERVICE_ROLE: &str = "service_role";
 
@@ -64,6 +67,14 @@ fn grant_to_service(privileges: &[&'static str]) -> GrantSet {
     privileges.iter().map(|privilege| (SERVICE_ROLE.to_owned(), *privilege)).collect()
 }
 
+/// Whether an `INSTEAD OF` trigger replaces `operation` on a view.
+fn is_replaced(model: &DefinitionModel, view: &ObjectKey, operation: &str) -> bool {
+    model.service_triggers.iter().any(|source| {
+        read_plain_trigger(source).is_ok_and(|trigger| trigger.table == *view)
+            && TokenCursor(&tokenize(source)).take_until(&["on"]).contains(operation)
+    })
+}
+
 /// Adds all privileges except those on functions. The model does not track `service_role` where it
 /// has every privilege.
 pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaObject>) {
@@ -82,9 +93,13 @@ pub(super) fn add_privileges(model: &DefinitionModel, objects: &mut Vec<SchemaOb
         revoke_from_custom_roles(&mut object, table.column_grants.list_holders().map(|it| &it.0));
         objects.push(object);
     }
-    for (key, view) in &model.views {
-        let mut grants = grant_to_service(&["select"]);
-        grants.extend(view.grantees.iter().map(|role| (role.clone(), "select")));
+    for (key, view) in model.views.iter().filter(|(key, _)| !model.tables.contains_key(*key)) {
+        let mut grants = grant_to_service(&ROW_OPERATIONS);
+        // Clients cannot write to the table of a definer view here, but in PostgreSQL they could.
+        let is_safe = |operation: &str| {
+            operation == "select" || view.is_invoker || is_replaced(model, key, operation)
+        };
+        grants.extend(list_view_grants(view).into_iter().filter(|(_, it)| is_safe(it)));
         objects.push(describe_privileges(key, &format!("table {}", quote_key(key)), grants));
     }
     for (key, sequence) in &model.sequences {
@@ -112,7 +127,7 @@ pub(super) fn list_named_roles(model: &DefinitionModel) -> BTreeSet<String> {
     }
     let sequences = model.sequences.values().flat_map(|it| it.grants.iter().flatten());
     roles.extend(sequences.chain(&model.file_grants).map(|(role, _)| role.clone()));
-    roles.extend(model.views.values().flat_map(|view| view.grantees.clone()));
+    roles.extend(model.views.values().flat_map(list_view_grants).map(|(role, _)| role));
     roles.extend(model.functions.iter().flat_map(|function| function.grantees.clone()));
     roles.extend(list_policies(model).flat_map(|(_, policy)| policy.roles.clone()));
     roles.extend(model.schema_usage.iter().map(|(_, role)| role.clone()));

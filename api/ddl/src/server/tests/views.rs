@@ -77,3 +77,28 @@ fn search_indexes_get_a_native_form() {
     );
     assert_eq!(indexes[1]["text"]["language"], "german");
 }
+
+#[test]
+fn a_dump_has_materialized_views_and_opens_no_definer_view() {
+    let mut stored = StoredCatalog::default();
+    let [definition, _] =
+        split_mixed_statement("create materialized view sizes as select count(*) from shelves")
+            .unwrap();
+    let script = format!(
+        "create table shelves (id int primary key); {definition};
+        create view as_owner as select id from shelves;
+        create view as_caller with (security_invoker) as select id from shelves with check option"
+    );
+    apply(&mut stored, &script);
+    let DumpPlan { before_rows, after_rows, tables, .. } = plan_dump(&stored, &[]).unwrap();
+    assert_eq!(tables.len(), 1);
+    assert!(before_rows.contains("create materialized view public.sizes as"), "{before_rows}");
+    assert!(before_rows.contains("with check option") && !before_rows.contains("aerodb_material"));
+    for statement in [
+        "refresh materialized view public.sizes;",
+        "grant select on table public.as_owner to anon, authenticated;",
+        "grant delete, insert, select, update on table public.as_caller to anon, authenticated,",
+    ] {
+        assert!(after_rows.contains(statement), "{after_rows}");
+    }
+}

@@ -38,6 +38,8 @@ pub struct Catalog {
     /// The revision of the last change.
     pub revision: u64,
     collections: BTreeMap<String, Arc<Collection>>,
+    /// The same collections, by ID.
+    by_id: BTreeMap<u32, Arc<Collection>>,
     /// The indexes of each collection that has some, by the collection's id.
     indexes: BTreeMap<u32, CollectionIndexes>,
     /// The schemas of each collection that has some, by the collection's id.
@@ -142,7 +144,7 @@ impl Catalog {
 
     /// The collection of this id.
     pub(crate) fn by_id(&self, id: u32) -> Option<&Arc<Collection>> {
-        self.collections.values().find(|collection| collection.id == id)
+        self.by_id.get(&id)
     }
 
     /// The dropped collection that had this name at `revision`, if a snapshot still needs it.
@@ -351,13 +353,20 @@ impl Catalog {
             let is_dropped = collection.dropped().is_some() && collection.restore().is_none();
             self.relate(collection.id, is_dropped);
         }
-        self.collections.insert(collection.name.clone(), Arc::new(collection));
+        let collection = Arc::new(collection);
+        if let Some(former) = self.collections.insert(collection.name.clone(), collection.clone())
+            && self.by_id.get(&former.id).is_some_and(|it| it.name == former.name)
+        {
+            self.by_id.remove(&former.id);
+        }
+        self.by_id.insert(collection.id, collection);
         self.sql = self.sql.succeed();
         Ok(())
     }
 
     pub(crate) fn remove(&mut self, name: &str) {
         if let Some(collection) = self.collections.remove(name) {
+            self.by_id.remove(&collection.id);
             self.indexes.remove(&collection.id);
             self.schemas.remove(&collection.id);
             self.policies.remove(&collection.id);

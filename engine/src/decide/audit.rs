@@ -222,11 +222,11 @@ pub(super) fn record_document_writes(
         }
     }
     // Ignore documents that were inserted and then deleted.
-    writes.retain(|_, found| !found.ids.is_empty());
-    let reads = std::mem::take(&mut writer.overlay.sql.audited_reads);
-    if writes.is_empty() && reads.is_empty() {
+    if writes.values().all(|it| it.ids.is_empty()) && writer.overlay.sql.audited_reads.is_empty() {
         return Ok(Vec::new());
     }
+    writes.retain(|_, found| !found.ids.is_empty());
+    let reads = std::mem::take(&mut writer.overlay.sql.audited_reads);
     let (actor, stamp) = (actor(writer), writer.stamp);
     let (target, created) = open(writer, AUDIT)?;
     let mut effects: Vec<Effect> = created.into_iter().collect();

@@ -82,7 +82,9 @@ impl SqlState {
         }
         self.native = native::NativeState::default();
         self.skips_triggers = command.skips_triggers;
-        self.request_settings.clone_from(&command.request_settings);
+        if !self.request_settings.is_empty() || !command.request_settings.is_empty() {
+            self.request_settings.clone_from(&command.request_settings);
+        }
         // The leader paces expiry itself, and a refusal would keep documents.
         self.budget.is_exempt = matches!(command.op, Some(Op::Expire(_)));
     }

@@ -161,6 +161,10 @@ impl OverlayWriter<'_> {
 
     /// Ends a statement by settling its foreign keys and firing the AFTER triggers of its rows.
     pub(in crate::decide) fn fire_after_triggers(&mut self) -> Result<(), DecideError> {
+        let NativeState { key_changes, queued, started, .. } = &self.overlay.sql.native;
+        if key_changes.is_empty() && queued.is_empty() && started.is_empty() {
+            return Ok(());
+        }
         let key_changes = std::mem::take(&mut self.overlay.sql.native.key_changes);
         self.settle_keys(key_changes)?;
         let mut queued = std::mem::take(&mut self.overlay.sql.native.queued).into_iter();

@@ -473,7 +473,7 @@ fn read_function(
     let names: Vec<_> =
         parameters.iter().map(|it| if is_visible(it) { it.name.as_str() } else { "" }).collect();
     let mut parser = ProgramParser::new(&body, &name.name, &names, rules)?;
-    parser.is_stable = options.is_stable;
+    (parser.is_stable, parser.is_procedure) = (options.is_stable, is_procedure);
     let mut program = if options.is_sql {
         parser.parse_sql(!is_void)?
     } else {

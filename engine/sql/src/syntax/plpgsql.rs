@@ -39,6 +39,8 @@ pub(crate) struct ProgramParser<'a> {
     is_delegated: bool,
     /// Whether the function is declared not to write, so that `EXECUTE` cannot either.
     pub(crate) is_stable: bool,
+    /// Whether it is a procedure, in which PostgreSQL can end the transaction.
+    pub(crate) is_procedure: bool,
 }
 
 impl<'a> ProgramParser<'a> {
@@ -61,6 +63,7 @@ impl<'a> ProgramParser<'a> {
             is_function: !name.is_empty(),
             is_delegated: false,
             is_stable: false,
+            is_procedure: false,
         };
         for parameter in parameters {
             let label = Some(name.to_owned());
@@ -398,6 +401,18 @@ impl<'a> ProgramParser<'a> {
             self.cursor.take_until(&[]);
             self.program.summary.refused_verbs.insert(verb);
             return Ok(StatementKind::Refused(verb));
+        }
+        if self.is_function
+            && !self.is_procedure
+            && self.cursor.eat_any(&["commit", "rollback"]).is_some()
+        {
+            // PostgreSQL accepts the function, and raises this error when it reaches the statement.
+            self.cursor.eat_any(&["and chain", "and no chain"]);
+            let (code, message) =
+                ("2D000".to_owned(), "invalid transaction termination".to_owned());
+            let raise =
+                RaiseSyntax { code: Some(code), format: vec![message], ..Default::default() };
+            return Ok(StatementKind::Raise(Box::new(raise)));
         }
         if self.skip_inert_statement() {
             return Ok(StatementKind::Block(Box::default()));

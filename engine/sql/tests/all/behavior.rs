@@ -376,7 +376,6 @@ fn before_triggers_of_a_cascade_have_the_rights_of_the_owner() {
 fn unsupported_syntax_is_refused_at_definition_with_a_position() {
     for statement in [
         "fetch prior from c into found",
-        "commit",
         "perform 1 from t group by rollup (a)",
         "perform 1 from t tablesample system (1)",
         "perform 1 from t fetch first 1 row with ties",

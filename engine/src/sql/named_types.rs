@@ -5,23 +5,38 @@ use aerodb_sql::{RowType, SqlCatalog, SqlResult, SqlType};
 
 use super::DefinitionProblem;
 
-/// Returns the problems of the types that could not be added.
-pub(super) fn add_named_types(
+fn describe_problem(schema: &str, name: &str, added: SqlResult<()>) -> Option<DefinitionProblem> {
+    added.err().map(|error| DefinitionProblem { object: format!("type {schema}.{name}"), error })
+}
+
+/// Returns the problems of the domains that could not be added.
+pub(super) fn add_domains(
     catalog: &mut SqlCatalog,
     definitions: &SqlDefinitions,
 ) -> Vec<DefinitionProblem> {
-    let mut problems = Vec::new();
-    let mut report = |schema: &str, name: &str, added: SqlResult<()>| {
-        let object = format!("type {schema}.{name}");
-        problems.extend(added.err().map(|error| DefinitionProblem { object, error }));
-    };
-    for domain in &definitions.domains {
-        report(&domain.schema, &domain.name, add_domain(catalog, domain));
-    }
-    for composite in &definitions.composite_types {
-        report(&composite.schema, &composite.name, add_composite(catalog, composite));
-    }
-    problems
+    let domains = definitions.domains.iter();
+    domains
+        .filter_map(|it| describe_problem(&it.schema, &it.name, add_domain(catalog, it)))
+        .collect()
+}
+
+/// Adds the composite types that need no table, and returns the others. Adding them first keeps
+/// their names from collections that are created later.
+pub(super) fn add_early_composites<'d>(
+    catalog: &mut SqlCatalog,
+    definitions: &'d SqlDefinitions,
+) -> Vec<&'d SqlCompositeType> {
+    definitions.composite_types.iter().filter(|it| add_composite(catalog, it).is_err()).collect()
+}
+
+/// Adds the composite types that had to wait for the tables, and returns their problems.
+pub(super) fn add_late_composites(
+    catalog: &mut SqlCatalog,
+    types: Vec<&SqlCompositeType>,
+) -> Vec<DefinitionProblem> {
+    let add =
+        |it: &SqlCompositeType| describe_problem(&it.schema, &it.name, add_composite(catalog, it));
+    types.into_iter().filter_map(add).collect()
 }
 
 fn add_domain(catalog: &mut SqlCatalog, domain: &SqlDomain) -> SqlResult<()> {

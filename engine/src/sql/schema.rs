@@ -84,6 +84,7 @@ impl SqlSchema {
         collections.sort_by_key(|collection| (collection.sql_table.is_none(), collection.id));
         let mut schema = Self::default();
         schema.add_types(definitions);
+        let late = super::named_types::add_early_composites(&mut schema.catalog, definitions);
         for (position, (kind, _, _, name)) in SERVICE_VIEWS.into_iter().enumerate() {
             let collection = collections.iter().copied().find(|it| it.name == name);
             // Only an enum can have taken the name, and `add_types` refuses these schemas.
@@ -94,6 +95,8 @@ impl SqlSchema {
         for collection in &collections {
             schema.add_collection(collection, previous);
         }
+        let problems = super::named_types::add_late_composites(&mut schema.catalog, late);
+        schema.problems.extend(problems);
         schema.add_functions_and_views(definitions, previous);
         for collection in &collections {
             for source in collection.sql_table.iter().flat_map(|table| &table.triggers) {
@@ -158,7 +161,7 @@ impl SqlSchema {
                 self.problems.push(DefinitionProblem { object, error });
             }
         }
-        self.problems.extend(super::named_types::add_named_types(&mut self.catalog, definitions));
+        self.problems.extend(super::named_types::add_domains(&mut self.catalog, definitions));
         for sequence in &definitions.sequences {
             self.catalog.add_sequence(&sequence.schema, &sequence.name);
             let name = format!("{}.{}", sequence.schema, sequence.name);

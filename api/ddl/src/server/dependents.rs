@@ -3,7 +3,7 @@
 use aerodb_sql::SqlResult;
 
 use super::cursor::StatementCursor;
-use super::model::{DefinitionModel, ObjectKey, ValueSource, describe_key};
+use super::model::{DefinitionModel, ElementType, ObjectKey, ValueSource, describe_key};
 use super::query_names::{QueryNames, SourceEdit, apply_edits};
 use super::reader::DefinitionReader;
 use super::render::{quote_key, quote_name};
@@ -119,6 +119,10 @@ impl DefinitionReader {
             }
             Ok(edits)
         })?;
+        let fields = self.model.composite_types.values_mut().flatten();
+        for (_, field_type) in fields.filter(|field| field.1.named() == Some(from)) {
+            field_type.element = ElementType::Named(to.clone());
+        }
         self.follow_type(from, to);
         Ok(())
     }

@@ -171,6 +171,7 @@ impl DefinitionReader {
         for key in dropped {
             let mut dependents = self.remove_references(key, |_| true);
             dependents.extend(self.remove_policies(|_, condition| reads_table(condition, key))?);
+            dependents.extend(self.remove_typed_fields(key));
             dependents.extend(self.remove_broken_views(&key.1)?);
             dependents.extend(self.remove_broken_functions(&key.1)?);
             self.report_dependents(&format!("table {}", describe_key(key)), dependents, cascades)?;

@@ -79,6 +79,13 @@ fn is_schema_wide(statement: &ScriptStatement<'_>) -> bool {
     TokenCursor(&tokenize(statement.text)).contains("in schema")
 }
 
+/// Whether a statement about a type cannot be one that a column needs.
+fn can_follow_tables(statement: &ScriptStatement<'_>) -> bool {
+    let tokens = tokenize(statement.text);
+    ["as (", "attribute", "owner to"].iter().any(|phrase| TokenCursor(&tokens).contains(phrase))
+        && !TokenCursor(&tokens).contains("as enum")
+}
+
 /// Statements about one kind of object keep their order within a file.
 fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
     let (verb, object) = statement.command.split_once(' ').unwrap_or((&statement.command, ""));
@@ -87,6 +94,8 @@ fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
         (_, "DATABASE") if statement.text.to_ascii_lowercase().contains("auto_enable_rls") => 10,
         (_, "DATABASE" | "SCHEMA" | "EXTENSION" | "ROLE") => 0,
         (_, "DEFAULT PRIVILEGES") => 1,
+        // A composite type can contain the row type of a table.
+        (_, "TYPE") if can_follow_tables(statement) => 5,
         (_, "TYPE") | ("DO", _) => 2,
         (_, "DOMAIN") => 3,
         ("CREATE" | "DROP", "TABLE") => 4,

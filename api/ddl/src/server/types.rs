@@ -82,6 +82,7 @@ impl DefinitionReader {
             _ if is_array && self.model.domains.contains_key(&key) => {
                 return Err(start.locate(refuse("an array of a domain", "Use its base type.")));
             }
+            _ if is_field && self.model.tables.contains_key(&key) => ElementType::Named(key),
             _ if self.model.has_type(&key) || self.is_loading() => ElementType::Named(key),
             _ => return Err(start.locate(report_missing_type(&key))),
         };

@@ -62,7 +62,7 @@ pub(super) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
     let mut named = fields.clone().filter_map(|it| it.named());
     let columns = model.tables.values().flat_map(|it| &it.columns).map(|it| &it.column_type);
     let mut types = fields.chain(columns).chain(model.domains.values().map(|it| &it.base));
-    let what = if named.any(|key| model.composite_types.contains_key(key)) {
+    let what = if named.any(|key| !model.enums.contains_key(key)) {
         "a nested composite type"
     } else if types.any(|it| matches!(&it.element, ElementType::BuiltIn(name) if name == "oid")) {
         "the type oid"

@@ -214,6 +214,23 @@ fn is_catalog_call(at: TokenCursor<'_>) -> bool {
     open.is("(") && load_bare_catalog().is_ok_and(|it| it.has_function("public", &name.text))
 }
 
+/// Whether SQL names a relation of PostgreSQL's catalog that the planner lacks.
+pub(super) fn names_missing_view(tokens: TokenCursor<'_>) -> bool {
+    let is_missing = |mut at: TokenCursor<'_>| {
+        let Some(written) = at.qualified_name().filter(|_| !at.starts_with("(")) else {
+            return false;
+        };
+        let is_system = written.name.starts_with("pg_")
+            || written.schema.is_some_and(|schema| schema == "information_schema");
+        is_system && VIEWS.iter().all(|view| view.0 != written.name)
+    };
+    tokens.positions().any(|at| {
+        let is_cast = TokenCursor(&at.0[1..]).starts_with(": :");
+        let literal = TokenCursor(&at.0[..1]).literals().next().filter(|_| is_cast);
+        literal.map_or_else(|| is_missing(at), |name| is_missing(TokenCursor(&tokenize(name))))
+    })
+}
+
 fn is_at_buckets(mut at: TokenCursor<'_>) -> bool {
     at.name() == Some("storage") && at.eat(".") && at.name() == Some(BUCKETS)
 }

@@ -96,7 +96,6 @@ pub(super) fn check_key_targets(
 ) -> SqlResult<()> {
     for key in &table.foreign_keys {
         check_key_target(model, table, key).map_err(|mut error| {
-            // `aerodb move` finds the statement by the start of this message.
             error.message = format!(
                 "foreign key {} on {}.{} cannot be enforced: {}",
                 key.name, name.0, name.1, error.message

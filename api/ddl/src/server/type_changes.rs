@@ -75,10 +75,13 @@ impl DefinitionReader {
             return Err(report_duplicate_label(to));
         }
         let compiled = self.compile()?.clone();
+        self.model.enums.entry(key.clone()).or_default().push(to.to_owned());
+        self.is_stale = true;
+        let extended = self.compile()?.clone();
+        self.model.enums.entry(key.clone()).or_default().pop();
         self.begin_source_edits()?;
         let (model, mut probes) = (&mut self.model, 0);
-        // A string has this type if the new label, which does not exist yet, is invalid there.
-        let invalid = format!("enum {}: ", key.1);
+        // A string has this type if the new label is valid there only once the type has it.
         let mut edit = |source: &mut String, wrap: &dyn Fn(&str) -> String| {
             let (tokens, mut edits) = (tokenize(source), Vec::new());
             for token in tokens.iter().filter(|it| it.kind == TokenKind::Literal) {
@@ -90,10 +93,14 @@ impl DefinitionReader {
                     continue;
                 };
                 let edit = (token.offset..token.end, quote_string(&replacement));
-                let result = run_probe(&compiled, &wrap(&apply_edits(source, vec![edit.clone()])));
+                let query = wrap(&apply_edits(source, vec![edit.clone()]));
                 probes += 1;
-                match result {
-                    Err(error) if error.code == "22P02" && error.message.contains(&invalid) => {
+                let is_invalid = |error: SqlError| error.code == "22P02";
+                match run_probe(&compiled, &query) {
+                    Err(error)
+                        if error.code == "22P02"
+                            && !run_probe(&extended, &query).is_err_and(is_invalid) =>
+                    {
                         edits.push(edit);
                     }
                     Err(error) if error.code != "22P02" => {

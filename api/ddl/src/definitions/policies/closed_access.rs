@@ -66,7 +66,7 @@ pub(in crate::definitions) fn list_closed_access(
             };
             // With column privileges, a statement could also fail because of a column.
             let is_function_denial = operation == "select"
-                && access.find_failure(role, operation).is_some_and(|it| it.is_function_denial())
+                && access.find_failure(role, operation).is_some_and(|it| it.is_function_denial)
                 && access.find_column_limit(role, operation).is_none();
             match found.iter_mut().find(|known| known.role == role && known.message == message) {
                 Some(known) => {

@@ -20,20 +20,16 @@ pub(super) struct PolicyFailure {
     pub(super) sqlstate: &'static str,
     /// PostgreSQL's message.
     pub(super) message: String,
-}
-
-impl PolicyFailure {
     /// Whether only functions lack a privilege. PostgreSQL checks those after it has simplified the
     /// statement, but tables and recursion before.
-    pub(super) fn is_function_denial(&self) -> bool {
-        self.message.starts_with("permission denied for function ")
-    }
+    pub(super) is_function_denial: bool,
 }
 
 /// A privilege that a policy needs.
 struct MissingPrivilege {
     /// What it is a privilege on, such as `table notes`.
     object: String,
+    is_on_function: bool,
     reason: String,
 }
 
@@ -49,6 +45,7 @@ pub(super) fn list_policy_failures(
     for operation in ROW_OPERATIONS {
         let recursion =
             facts.has_interpreter().then(|| find_recursion(facts, table, role, operation));
+        let mut is_function_denial = false;
         let (subject, place, reason, sqlstate, message) = if let Some(Some(at)) = recursion {
             let name = &at.name;
             let reason = format!("the subqueries of the policies of {name} lead back to it");
@@ -58,6 +55,7 @@ pub(super) fn list_policy_failures(
             && let Some((policy, missing)) = search.find_first(table, operation)
         {
             let message = format!("permission denied for {}", missing.object);
+            is_function_denial = missing.is_on_function;
             (format!("policy {:?}", policy.name), &policy.place, missing.reason, DENIED, message)
         } else {
             continue;
@@ -77,7 +75,7 @@ pub(super) fn list_policy_failures(
             advice: advice.to_owned(),
             place: place.clone(),
         };
-        found.push(PolicyFailure { restriction, sqlstate, message });
+        found.push(PolicyFailure { restriction, sqlstate, message, is_function_denial });
     }
     found
 }
@@ -102,7 +100,7 @@ impl DenialSearch<'_> {
         self.visited.clear();
         self.skips_calls = false;
         let found = self.in_policies(table, operation, 0)?;
-        if !self.facts.has_interpreter() || !found.1.object.starts_with("function ") {
+        if !self.facts.has_interpreter() || !found.1.is_on_function {
             return Some(found);
         }
         self.visited.clear();
@@ -139,6 +137,7 @@ impl DenialSearch<'_> {
         let lacks_usage = |name: &str| {
             (is_body && !may_use_schema(schema, name, role)).then(|| MissingPrivilege {
                 object: format!("schema {name}"),
+                is_on_function: false,
                 reason: format!(
                     "the policy requires `USAGE` on schema {name}, which `{role}` does not have"
                 ),
@@ -146,6 +145,7 @@ impl DenialSearch<'_> {
         };
         let lacks_select = |table: &str, read: &str| MissingPrivilege {
             object: format!("table {table}"),
+            is_on_function: false,
             reason: format!("the policy reads {read}, which is not granted to `{role}`"),
         };
         let skips_calls = self.skips_calls;
@@ -156,6 +156,7 @@ impl DenialSearch<'_> {
                 let name = &called.name;
                 return Some(MissingPrivilege {
                     object: format!("function {name}"),
+                    is_on_function: true,
                     reason: format!("the policy calls {name}, which `{role}` may not execute"),
                 });
             }

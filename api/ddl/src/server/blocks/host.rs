@@ -496,6 +496,6 @@ impl SqlHost for BlockHost<'_> {
 
 /// Whether an unknown name is one of the catalog, and not a table that a cast looked up.
 fn is_about_views(error: &SqlError, tokens: TokenCursor<'_>) -> bool {
-    let names_view = error.message.contains("pg_") || error.message.contains("information_schema");
-    names_view || (error.code == "42703" && uses_catalog(tokens))
+    super::super::catalog_views::names_missing_view(tokens)
+        || (error.code == "42703" && uses_catalog(tokens))
 }

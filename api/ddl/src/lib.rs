@@ -1,12 +1,10 @@
 //! Translates PostgreSQL's definitions (DDL) into AeroDB collections, indexes, references and
 //! policies. The crate does no I/O.
 //!
-//! `aerodb move` uses [`read_schema`] and [`plan_project`], which accept any dump and report what
-//! is lost. The server uses [`plan_statements`] and [`plan_files`], which run the same translation
-//! and refuse whatever would be lost. [`plan_adoption`] selects the statements of a dump that the
-//! server accepts.
+//! One reader applies all statements. The server uses [`plan_statements`] and [`plan_files`], which
+//! refuse whatever would be lost. `aerodb move` uses [`read_source`] and [`plan_adoption`], which
+//! skip and report it, and close the access that it restricted.
 
-mod copy_rows;
 mod definitions;
 mod lexer;
 mod plan;
@@ -17,12 +15,14 @@ mod targets;
 pub use aerodb_engine::ids::format_integer_id;
 pub use copy_rows::{split_copy_row, unescape};
 pub use definitions::{
-    AdoptionPlan, CollectionColumn, ColumnKind, IdCounter, KeyCheck, close_unknown_access,
-    collection_columns, describe_custom_settings, document_id, is_app_schema, is_translated_policy,
-    plan_adoption, plan_project, read_schema,
+    CollectionColumn, ColumnKind, collection_columns, describe_custom_settings, document_id,
+    is_app_schema, is_translated_policy, plan_project,
 };
-pub use lexer::SqlLexer;
 pub use plan::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
+pub use server::{
+    AccessOptions, AdoptionPlan, IdCounter, KeyCheck, SourceDatabase, SourceKind, plan_adoption,
+    read_source,
+};
 pub use server::{
     AccessSnapshot, CollectionChange, CollectionOrigins, DefinitionError, DefinitionPlan,
     EarlyRestrictions, POSTGRES_RULES_ON, ScriptStatement, SqlFile, StatementKind, StoredCatalog,
@@ -39,7 +39,6 @@ pub use server::{
     TestAction, TestLibrary, TestStatement, diff_catalogs, list_relationships, plan_dump,
     read_test_script, render_attempt,
 };
-pub use tables::SourceView;
 pub use tables::{
     AccessRestriction, DatabaseSchema, DomainType, ForeignKey, PolicyStatement, ROW_OPERATIONS,
     Routine, SchemaGrant, SqlStatement, TableCheck, TableColumn, TableGrant, TableIndex,

@@ -8,7 +8,7 @@ use crate::plan::PlanNote;
 pub const ROW_OPERATIONS: [&str; 4] = ["select", "insert", "update", "delete"];
 
 /// A statement of a dump, with its place.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct SqlStatement {
     /// The text, without the semicolon.
     pub text: String,
@@ -25,8 +25,6 @@ pub struct DatabaseSchema {
     pub enums: Vec<(String, Vec<String>)>,
     /// Types made with `CREATE DOMAIN`.
     pub domains: Vec<DomainType>,
-    /// The statement that creates each composite type, by a name such as `public.pair`.
-    pub composite_types: BTreeMap<String, String>,
     /// What roles may do with tables, in the order of the statements.
     pub grants: Vec<TableGrant>,
     /// Who may use schemas, in the order of the statements.
@@ -38,8 +36,6 @@ pub struct DatabaseSchema {
     /// The server has `aerodb.postgres_rules` on. Grants and policies then name each role that they
     /// apply to, and custom roles get nothing from `authenticated`.
     pub has_postgres_rules: bool,
-    /// The views that exist after the last statement.
-    pub views: Vec<SourceView>,
     /// Functions and procedures.
     pub routines: Vec<Routine>,
     /// Schemas besides `public` whose tables may be opened to callers.
@@ -48,14 +44,12 @@ pub struct DatabaseSchema {
     pub served_schemas: Option<Vec<String>>,
     /// The values of `pgrst.db_max_rows` and `pgrst.db_aggregates_enabled`, by name.
     pub api_limits: BTreeMap<String, String>,
-    /// Set by [`close_unknown_access`](crate::close_unknown_access).
+    /// The migration closes whatever depends on something that it lacks.
     pub fails_closed: bool,
     /// The custom settings whose values are unknown, so that reading them must fail.
     pub custom_settings: BTreeSet<String>,
     /// Supabase's default grants on tables and views must not be assumed.
     pub has_no_default_grants: bool,
-    /// An event trigger enables row-level security on new tables.
-    pub secures_new_tables: bool,
     /// The tables that a migration installs as SQL tables, by schema and name.
     pub installed_tables: BTreeSet<(String, String)>,
     /// The name of the function that PostgREST calls before each request.
@@ -63,8 +57,6 @@ pub struct DatabaseSchema {
     /// These are all grants, as a dump or a database has them. Migrations leave out those that
     /// Supabase makes by itself.
     pub has_all_grants: bool,
-    /// A statement says what roles may do with something.
-    pub names_privileges: bool,
     /// It is a dump without any privileges, as `--no-privileges` makes them. Supabase's default
     /// holds.
     pub lacks_grants: bool,
@@ -73,18 +65,10 @@ pub struct DatabaseSchema {
     pub runs_in_server: bool,
     /// The server's compiled definitions, against which the predicates of policies are checked.
     pub interpreter: Option<aerodb_sql::SqlCatalog>,
-    /// Set if a migration installs SQL. Policies can then have predicates, except those listed
-    /// here by schema, table and name, with the reason.
-    pub policy_problems: Option<BTreeMap<(String, String, String), String>>,
-    /// The statements that create and alter each sequence, by schema and name.
-    pub sequences: BTreeMap<(String, String), Vec<SqlStatement>>,
     /// The arguments of the last `setval` of each sequence: a value, and whether it has been used.
     pub sequence_values: BTreeMap<(String, String), (i64, bool)>,
     /// The triggers on Supabase's own tables, except `storage.objects`, with their tables.
     pub service_triggers: Vec<((String, String), TableTrigger)>,
-    /// The names of the functions in `public` that the server runs. If this is set, the report on
-    /// functions and triggers is left to [`plan_adoption`](crate::plan_adoption).
-    pub installed_functions: Option<BTreeSet<String>>,
     /// Roles that users have, other than `authenticated`.
     pub user_roles: BTreeSet<String>,
     /// Statements that nothing was made of: functions, views, triggers.
@@ -113,21 +97,6 @@ pub struct DomainType {
     pub not_null: bool,
     /// Its conditions, in which `VALUE` stands for the value.
     pub checks: Vec<TableCheck>,
-    /// The statement that creates it.
-    pub source: String,
-}
-
-/// A view.
-#[derive(Clone, Debug)]
-pub struct SourceView {
-    /// The schema and the name.
-    pub key: (String, String),
-    /// The statement that creates it, followed by those that alter it.
-    pub statements: Vec<String>,
-    /// Where it is created.
-    pub place: String,
-    /// Why these statements may not describe it as it is in the source.
-    pub doubt: Option<&'static str>,
 }
 
 /// A `CHECK` constraint.
@@ -181,24 +150,18 @@ pub struct Routine {
     pub name: (String, String),
     /// How many arguments it takes.
     pub arguments: usize,
-    /// The types of those arguments in a migration's source, in one spelling.
-    pub types: Vec<String>,
     /// Its source code.
     pub body: String,
     /// The language, such as `plpgsql`.
     pub language: String,
-    /// The statement that creates it. `None` if that statement was skipped.
-    pub source: Option<SqlStatement>,
-    /// The `ALTER FUNCTION` statements that apply to this version.
-    pub alterations: Vec<String>,
-    /// Another function whose types cannot be told from these shares this entry.
-    pub is_ambiguous: bool,
+    /// The statement that creates it.
+    pub source: SqlStatement,
+    /// That statement was skipped, so its privileges are unknown.
+    pub is_skipped: bool,
     /// A statement that was skipped may have replaced it.
     pub is_uncertain: bool,
     /// The roles with `EXECUTE`, `public` for everybody.
     pub executors: BTreeSet<String>,
-    /// The roles with `EXECUTE` by Supabase's default privileges, which migrations do not repeat.
-    pub assumed_executors: BTreeSet<String>,
 }
 
 /// A trigger or a rule.
@@ -214,8 +177,6 @@ pub struct TableTrigger {
     pub is_disabled: bool,
     /// What it does.
     pub action: TriggerAction,
-    /// The statement that creates it. `None` if that statement was skipped.
-    pub source: Option<String>,
     /// Where it is created.
     pub place: String,
 }
@@ -261,8 +222,6 @@ pub struct TableSchema {
     pub foreign_keys: Vec<ForeignKey>,
     /// Unique constraints and indexes.
     pub indexes: Vec<TableIndex>,
-    /// The names of the indexes that belong to `UNIQUE` constraints.
-    pub unique_constraints: BTreeSet<String>,
     /// `CHECK` constraints.
     pub checks: Vec<TableCheck>,
     /// Row-level security is on.
@@ -271,8 +230,6 @@ pub struct TableSchema {
     pub policies: Vec<PolicyStatement>,
     /// Its triggers and rules.
     pub triggers: Vec<TableTrigger>,
-    /// What statements restrict that could not be applied.
-    pub restrictions: Vec<AccessRestriction>,
     /// What else the report says about such statements.
     pub notes: Vec<PlanNote>,
     /// Where it is created.
@@ -295,8 +252,6 @@ pub struct TableColumn {
     pub generated: bool,
     /// It counts up: `serial`, `identity`, or a default of `nextval`.
     pub counts_up: bool,
-    /// The `DEFAULT nextval(…)` or `GENERATED … AS IDENTITY` clause. `None` for `serial`.
-    pub counter: Option<String>,
     /// It is a stored column that rounds its numbers to 64 bits.
     pub is_inexact: bool,
 }
@@ -333,8 +288,6 @@ pub struct TableIndex {
     pub condition: Option<String>,
     /// Null counts as equal to null: `NULLS NOT DISTINCT`.
     pub nulls_equal: bool,
-    /// The operator class of its only column, such as `vector_cosine_ops`, or empty.
-    pub operator_class: String,
     /// Where it is created.
     pub place: String,
 }
@@ -356,8 +309,6 @@ pub struct PolicyStatement {
     pub check: Option<String>,
     /// Why its final conditions are unknown, if they are. It is not translated then.
     pub unknown: Option<String>,
-    /// It may no longer exist, so a new policy can take its name.
-    pub may_be_dropped: bool,
     /// Where it is created.
     pub place: String,
 }

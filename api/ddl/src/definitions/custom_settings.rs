@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::statements::without_comments;
-use super::tokens::{TokenCursor, tokenize};
+use super::tokens::{TokenCursor, tokenize, without_comments};
 use crate::server::database_settings::is_custom_setting;
 use crate::{NoteKind, PlanNote, SqlStatement};
 

@@ -50,7 +50,6 @@ pub(super) fn indexes(
         method: "btree".to_owned(),
         condition: None,
         nulls_equal: false,
-        operator_class: String::new(),
         place: table.place.clone(),
     });
     // Unique ones first: they bind, and the others only make queries quick.

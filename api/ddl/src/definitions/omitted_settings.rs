@@ -5,20 +5,18 @@ use std::collections::BTreeSet;
 
 use super::custom_settings::{describe_unreadable_setting, list_custom_settings};
 use super::names::is_app_schema;
-use super::routines::raises_error;
+use super::routines::{raises_error, returns};
 use super::tokens::{SqlToken, TokenCursor, tokenize};
 use crate::server::database_settings::is_custom_setting;
 use crate::{DatabaseSchema, PlanNote, Routine, SqlStatement};
 
 /// Makes a migration close whatever depends on something that `source` lacks or that is not
 /// migrated. `is_complete` means that it has all settings. Returns the notes about custom settings.
-pub fn close_unknown_access(
+pub(crate) fn close_unknown_access(
     schema: &mut DatabaseSchema,
     source: &[SqlStatement],
     is_complete: bool,
 ) -> Vec<PlanNote> {
-    schema.fails_closed = true;
-    schema.has_no_default_grants |= schema.lacks_grants;
     let mut notes = Vec::new();
     for ((owner, name), place) in list_custom_settings(source) {
         let subject = format!("setting {name} of {owner}");
@@ -79,11 +77,11 @@ fn guess_pre_request(schema: &DatabaseSchema, code: TokenCursor<'_>) -> Option<S
         is_app_schema(&function.name.0)
             && function.arguments == 0
             && !called.contains(&function.name.1)
-            && function.source.as_ref().is_some_and(|it| super::adoption::returns(&it.text, "void"))
+            && returns(function, "void")
             && raises_error(schema, &tokens)
             && (inspects || !writes.iter().any(|word| body.contains(word)))
     };
     let function = schema.routines.iter().find(is_check)?;
     let text = format!("{}.{}", function.name.0, function.name.1);
-    Some(SqlStatement { text, place: function.source.as_ref()?.place.clone() })
+    Some(SqlStatement { text, place: function.source.place.clone() })
 }

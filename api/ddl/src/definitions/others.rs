@@ -13,8 +13,7 @@ use super::policies::{DatabaseFacts, query_function, written_name};
 use super::queries::stored_query;
 use super::routines::raises_error;
 use super::sql::{readable, table_name, type_text};
-use super::statements::{beginning, without_comments};
-use super::tokens::{TokenCursor, tokenize};
+use super::tokens::{TokenCursor, beginning, tokenize, without_comments};
 use crate::plan::{NoteKind, PlanNote};
 use crate::{DatabaseSchema, SqlStatement};
 
@@ -51,12 +50,6 @@ pub(super) fn others(facts: &DatabaseFacts<'_>) -> (Vec<PlanNote>, Vec<(String, 
         let query = statement.as_ref().and_then(|statement| query_of(statement, facts));
         let is_taken = |name: &str| facts.collections.iter().any(|(_, known)| known == name);
         let query = query.filter(|(name, _)| !is_taken(name));
-        if let Some(installed) = &schema.installed_functions
-            && creates_routine(text)
-            && query.as_ref().is_none_or(|(name, _)| installed.contains(name))
-        {
-            continue;
-        }
         let (kind, described) = match query {
             Some((name, query)) => {
                 let subject = format!("view or function {name}");
@@ -86,14 +79,6 @@ pub(super) fn others(facts: &DatabaseFacts<'_>) -> (Vec<PlanNote>, Vec<(String, 
         }));
     }
     (notes, queries)
-}
-
-/// Whether a statement creates a function or a trigger.
-fn creates_routine(text: &str) -> bool {
-    let tokens = tokenize(text);
-    let mut statement = TokenCursor(&tokens);
-    statement.eat_any(&["create or replace", "create"])
-        && statement.eat_any(&["function", "trigger", "constraint trigger"])
 }
 
 /// Whether a statement creates a `DO ALSO` rule. Other rules are reported with their tables.
@@ -274,8 +259,6 @@ fn described(statement: Statement, schema: &DatabaseSchema) -> Option<Descriptio
                     "scheduled jobs are not migrated",
                     "create a scheduled trigger that calls a function",
                 ),
-                // What uses a missing part of an extension is reported itself.
-                _ if schema.installed_functions.is_some() => return None,
                 "vector" => (
                     "the extension's functions are not available",
                     "use `$near` with a vector index",

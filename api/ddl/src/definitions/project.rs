@@ -7,12 +7,12 @@ use super::collection::collection;
 use super::names::collections;
 use super::others::others;
 use super::policies::{
-    DatabaseFacts, absent_grants, database_functions, policies, policy_columns, restricted_access,
-    user_roles,
+    DatabaseFacts, absent_grants, database_functions, list_table_guards, policies, policy_columns,
+    restricted_access, user_roles,
 };
 use super::references::{ReferencePlan, references};
-use crate::DatabaseSchema;
 use crate::plan::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
+use crate::{AccessRestriction, DatabaseSchema, TableSchema};
 
 /// Collections of a cluster at most.
 pub(crate) const COLLECTIONS_MAX: usize = 1_000;
@@ -20,7 +20,7 @@ pub(crate) const COLLECTIONS_MAX: usize = 1_000;
 const POLICY_STEPS_MAX: usize = 1_000_000;
 
 /// What the translation of each table needs to know about the whole database.
-pub(super) fn collect_facts<'s>(
+fn collect_facts<'s>(
     schema: &'s DatabaseSchema,
     references: Vec<ReferencePlan<'s>>,
     user_roles: BTreeSet<String>,
@@ -39,6 +39,13 @@ pub(super) fn collect_facts<'s>(
         cache: Default::default(),
         steps_left: Cell::new(if schema.runs_in_server { POLICY_STEPS_MAX } else { usize::MAX }),
     }
+}
+
+/// The tables of `schema` that have guards, with the operations that each guard restricts.
+pub(crate) fn list_guards(schema: &DatabaseSchema) -> Vec<(&TableSchema, Vec<AccessRestriction>)> {
+    let facts = collect_facts(schema, references(schema).0, user_roles(schema).0);
+    let tables = schema.tables.iter().map(|table| (table, list_table_guards(&facts, table)));
+    tables.filter(|(_, guards)| !guards.is_empty()).collect()
 }
 
 /// What a database becomes. `origin` says what it was read from.

@@ -28,7 +28,7 @@ pub(super) struct ReferencePlan<'s> {
 type LostKey<'s> = (&'s TableSchema, PlanNote);
 
 /// Whether a key references something other than a table's ID, so that only SQL can enforce it.
-pub(super) fn is_sql_key(schema: &DatabaseSchema, key: &ForeignKey) -> bool {
+pub(crate) fn is_sql_key(schema: &DatabaseSchema, key: &ForeignKey) -> bool {
     let target = schema.tables.iter().find(|it| it.schema == key.table.0 && it.name == key.table.1);
     target.is_some_and(|target| {
         is_app_schema(&target.schema) && !key.references_id(&target.primary_key)

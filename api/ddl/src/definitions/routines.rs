@@ -45,7 +45,7 @@ pub(super) fn called_bodies(schema: &DatabaseSchema, code: &[SqlToken]) -> Vec<V
 }
 
 /// Whether PL/pgSQL code, or a function that it calls, raises an error on purpose.
-pub(super) fn raises_error(schema: &DatabaseSchema, code: &[SqlToken]) -> bool {
+pub(crate) fn raises_error(schema: &DatabaseSchema, code: &[SqlToken]) -> bool {
     let raises = |code: &[SqlToken]| {
         let code = TokenCursor(code);
         let is_message = |mut level: TokenCursor<'_>| {
@@ -59,7 +59,7 @@ pub(super) fn raises_error(schema: &DatabaseSchema, code: &[SqlToken]) -> bool {
 }
 
 /// A role, and all roles whose privileges and policies it inherits.
-pub(super) fn inherited_roles<'s>(schema: &'s DatabaseSchema, role: &'s str) -> BTreeSet<&'s str> {
+pub(crate) fn inherited_roles<'s>(schema: &'s DatabaseSchema, role: &'s str) -> BTreeSet<&'s str> {
     let (mut roles, mut pending) = (BTreeSet::from(["public"]), vec![role]);
     while let Some(role) = pending.pop() {
         if roles.insert(role) {
@@ -82,12 +82,13 @@ fn grantees_of<'s>(schema: &'s DatabaseSchema, role: &'s str) -> BTreeSet<&'s st
 
 /// Whether a role has `EXECUTE` on a function.
 pub(super) fn may_execute(schema: &DatabaseSchema, routine: &Routine, role: &str) -> bool {
-    grantees_of(schema, role).into_iter().any(|grantee| {
-        routine.executors.contains(grantee)
-            || (!schema.has_all_grants
-                && !schema.has_no_default_grants
-                && routine.assumed_executors.contains(grantee))
-    })
+    grantees_of(schema, role).into_iter().any(|grantee| routine.executors.contains(grantee))
+}
+
+/// Whether the `CREATE FUNCTION` statement has this result type, which dumps write in quotes.
+pub(crate) fn returns(function: &Routine, result: &str) -> bool {
+    let tokens = tokenize(&function.source.text);
+    tokens.windows(2).any(|pair| pair[0].is("returns") && pair[1].name() == Some(result))
 }
 
 /// Whether a role has `USAGE` on the schema `name`.

@@ -6,21 +6,25 @@ use sqlparser::tokenizer::{Token, Tokenizer};
 
 use super::*;
 use crate::plan::{CollectionPlan, ProjectPlan};
-use crate::{DatabaseSchema, SqlStatement};
+use crate::{AccessOptions, DatabaseSchema, SourceKind, SqlStatement, read_source};
 
 /// A schema of statements between which a line is empty.
 fn schema(sql: &str) -> DatabaseSchema {
+    read(sql, SourceKind::Files)
+}
+
+fn read(sql: &str, kind: SourceKind) -> DatabaseSchema {
     let mut line = 1;
     let statements = sql.split("\n\n").map(|text| {
         let place = format!("schema.sql:{line}");
         line += text.matches('\n').count() + 2;
         SqlStatement { text: text.trim_end().trim_end_matches(';').to_owned(), place }
     });
-    read_schema(&statements.collect::<Vec<_>>())
+    read_source(statements.collect(), kind, &AccessOptions::default()).unwrap().schema
 }
 
 fn project() -> ProjectPlan {
-    plan_project(&schema(include_str!("tests/project.sql")), "test".to_owned())
+    plan_project(&read(include_str!("tests/project.sql"), SourceKind::Dump), "test".to_owned())
 }
 
 fn collection<'p>(plan: &'p ProjectPlan, name: &str) -> &'p CollectionPlan {
@@ -190,8 +194,9 @@ CREATE FUNCTION public.names() RETURNS SETOF text
 
 CREATE INDEX kinds_words ON public.kinds USING gin (words);
 ";
-    let plan =
-        |sql: &str| serde_json::to_value(plan_project(&schema(sql), "test".to_owned())).unwrap();
+    let plan = |sql: &str| {
+        serde_json::to_value(plan_project(&read(sql, SourceKind::Dump), "test".to_owned())).unwrap()
+    };
     let quoted = quoted(&more);
     assert!(quoted.contains("\"meta\" \"jsonb\" DEFAULT '{}'::\"jsonb\""), "{quoted}");
     assert_eq!(plan(&quoted), plan(&more));
@@ -262,7 +267,7 @@ fn notes_say_what_stands_in_the_place_of_code() {
 
 #[test]
 fn columns_say_what_documents_have() {
-    let schema = schema(include_str!("tests/project.sql"));
+    let schema = read(include_str!("tests/project.sql"), SourceKind::Dump);
     let table = schema.tables.iter().find(|table| table.name == "todos").unwrap();
     let kinds: Vec<_> = collection_columns(table, &schema)
         .into_iter()
@@ -534,11 +539,11 @@ fn functions_are_those_that_the_last_statement_made() {
         translated(&format!("for select to anon using (f(owner))\n\n{statements}")).0.len()
     };
     assert_eq!(calls(open), 1);
+    assert_eq!(calls(&format!("{open}\n\nalter function f(uuid) rename to g")), 1);
     for later in [
         "create or replace function f(who uuid) returns boolean language plpgsql as $$ begin perform 1; return false; end $$",
         "create or replace function f(who uuid) returns boolean ??? as $$ select false $$",
         "drop function f(uuid)",
-        "alter function f(uuid) rename to g",
         "create function f(who text) returns boolean language sql as $$ select false $$",
     ] {
         assert_eq!(calls(&format!("{open}\n\n{later}")), 0, "{later}");
@@ -571,7 +576,11 @@ fn restrictive_policies_that_cannot_be_read_close_the_table() {
     let (policies, _) = translated(
         "for select using (true)\n\ncreate policy q on todos as restrictive using (is ??? this)",
     );
-    assert_eq!(policies, [] as [Value; 0]);
+    let closed = json!({
+        "operation": "all", "roles": ["anon", "authenticated"], "kind": "restrictive",
+        "using": { "id": { "$in": [] } },
+    });
+    assert!(policies.contains(&closed), "{policies:?}");
     let (policies, _) =
         translated("for select using (true)\n\nalter policy p on todos using (is ??? this)");
     assert_eq!(policies, [] as [Value; 0]);
@@ -673,8 +682,8 @@ create policy p on notes to authenticated using (true)
 
 create policy q on notes for delete to authenticated using (owner in (select who from blocks))";
     let policies = |has_all_grants: bool, grants: &str| {
-        let mut schema = schema(&format!("{tables}{grants}"));
-        schema.has_all_grants = has_all_grants;
+        let kind = if has_all_grants { SourceKind::Database } else { SourceKind::Files };
+        let schema = read(&format!("{tables}{grants}"), kind);
         let plan = plan_project(&schema, String::new());
         let names = collection(&plan, "notes").policies.iter().map(|one| one["name"].clone());
         names.collect::<Vec<_>>()
@@ -694,8 +703,9 @@ fn a_part_that_cannot_be_read_does_not_take_its_table_along() {
     );
     let columns: Vec<_> =
         schema.tables[0].columns.iter().map(|column| column.name.as_str()).collect();
-    assert_eq!(columns, ["id", "a, (b", "name"]);
-    assert!(schema.notes[0].text.contains("what is ??? this"), "{:?}", schema.notes);
+    assert_eq!(columns, ["id", "a, (b", "what", "name"]);
+    let notes = &schema.tables[0].notes;
+    assert!(matches!(&notes[..], [only] if only.subject == "column what"), "{notes:?}");
 }
 
 #[test]

@@ -114,6 +114,27 @@ fn split_quoted(sql: &str, quote: char, has_escapes: bool) -> (String, &str) {
     (content, chars.as_str())
 }
 
+/// A statement without the comments and blanks before it.
+pub(crate) fn without_comments(text: &str) -> &str {
+    let mut text = text.trim();
+    loop {
+        let rest = if text.starts_with("--") {
+            text.split_once(['\n', '\r']).map_or("", |(_, rest)| rest)
+        } else if let Some(comment) = text.strip_prefix("/*") {
+            skip_block_comment(comment)
+        } else {
+            return text;
+        };
+        text = rest.trim_start();
+    }
+}
+
+/// As much of a statement as a note shows.
+pub(crate) fn beginning(text: &str) -> String {
+    let words: Vec<_> = text.split_whitespace().take(8).collect();
+    words.join(" ").chars().take(80).collect()
+}
+
 /// A name with the schema that is written before it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct WrittenName {
@@ -125,11 +146,6 @@ impl WrittenName {
     /// The schema and the name; `public` where no schema is written.
     pub(crate) fn resolve(self) -> (String, String) {
         (self.schema.unwrap_or_else(|| "public".to_owned()), self.name)
-    }
-
-    /// Whether a part of it is computed at run time.
-    pub(crate) fn is_dynamic(&self) -> bool {
-        self.schema.iter().chain([&self.name]).any(|part| part.contains('%'))
     }
 }
 

@@ -15,16 +15,16 @@ use crate::definitions::names::is_app_schema;
 /// The schemas besides `public` that can be exposed at once.
 const EXPOSED_SCHEMAS_MAX: usize = 100;
 
-pub(crate) const SCHEMAS: &str = "pgrst.db_schemas";
-pub(crate) const MAX_ROWS: &str = "pgrst.db_max_rows";
-pub(crate) const AGGREGATES: &str = "pgrst.db_aggregates_enabled";
+pub(super) const SCHEMAS: &str = "pgrst.db_schemas";
+pub(super) const MAX_ROWS: &str = "pgrst.db_max_rows";
+pub(super) const AGGREGATES: &str = "pgrst.db_aggregates_enabled";
 const FILE_SIZE_LIMIT: &str = "aerodb.file_size_limit";
-pub(crate) const AUTO_ENABLE_RLS: &str = "aerodb.auto_enable_rls";
+pub(super) const AUTO_ENABLE_RLS: &str = "aerodb.auto_enable_rls";
 pub(super) const ROLE_SETTINGS: [&str; 3] = [SCHEMAS, MAX_ROWS, AGGREGATES];
 pub(super) const DATABASE_SETTINGS: [&str; 2] = [FILE_SIZE_LIMIT, AUTO_ENABLE_RLS];
 
 /// The statement that sets one of these settings.
-pub(crate) fn render_api_setting(name: &str, value: &str) -> String {
+pub(super) fn render_api_setting(name: &str, value: &str) -> String {
     let is_of_role = ROLE_SETTINGS.contains(&name);
     let owner = if is_of_role { "role authenticator" } else { "database postgres" };
     format!("alter {owner} set {name} = {}", quote_string(value))

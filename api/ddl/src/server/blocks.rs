@@ -123,3 +123,8 @@ impl DefinitionReader {
 pub(super) fn is_defining(source: &str) -> bool {
     TokenCursor(&tokenize(source)).literals().any(|it| has_definitions(TokenCursor(&tokenize(it))))
 }
+
+/// Whether a statement that a block has left verifies what the block assumed about rows.
+pub(super) fn assumes_rows(statement: &str) -> bool {
+    statement.contains(host::WRONG_ASSUMPTION)
+}

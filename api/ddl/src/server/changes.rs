@@ -268,39 +268,65 @@ fn list_notes(plan: &ProjectPlan) -> impl Iterator<Item = (&str, &PlanNote)> {
     tables.chain(files).chain(plan.notes.iter().map(|note| ("", note)))
 }
 
+/// The notes of `new` about what is new or changed, each with its table and whether `old` has it.
+fn list_changed_notes<'p>(
+    old: &ProjectPlan,
+    new: &'p ProjectPlan,
+) -> Vec<(&'p str, &'p PlanNote, bool)> {
+    let known: BTreeSet<_> = list_notes(old).map(|(at, it)| (at, &it.subject, &it.text)).collect();
+    let mut changed = Vec::new();
+    for (table, note) in list_notes(new) {
+        // These describe the import of rows; `list_table_notices` replaces them.
+        let is_about_rows =
+            ["table ", "column ", "schema "].iter().any(|it| note.subject.starts_with(it));
+        let is_known = known.contains(&(table, &note.subject, &note.text));
+        if !(is_about_rows || (is_known && note.place.is_empty())) {
+            changed.push((table, note, is_known));
+        }
+    }
+    changed
+}
+
+fn describe_subject(table: &str, note: &PlanNote) -> String {
+    let place = if table.is_empty() { String::new() } else { format!(" on {table}") };
+    format!("{}{place}", note.subject)
+}
+
+/// The notes about what has no native form, each with its table and its error.
+pub(super) fn list_refusals<'p>(
+    old: &ProjectPlan,
+    new: &'p ProjectPlan,
+) -> Vec<(&'p str, &'p PlanNote, SqlError)> {
+    let mut refusals = Vec::new();
+    for (table, note, _) in list_changed_notes(old, new) {
+        // An index that is not unique cannot change a result.
+        if note.kind == NoteKind::Missing && !note.subject.starts_with("index ") {
+            let subject = describe_subject(table, note);
+            let mut error = refuse(&subject, "Use the SQL that functions support.");
+            error.message = format!("{}: {}", error.message, note.text);
+            let error = if note.advice.is_empty() { error } else { advise(error, &note.advice) };
+            refusals.push((table, note, error));
+        }
+    }
+    refusals
+}
+
 /// Fails if something new has no native form, and reports new harmless differences.
 fn review_notes(
     old: &ProjectPlan,
     new: &ProjectPlan,
     reader: &mut DefinitionReader,
 ) -> Result<(), DefinitionError> {
-    let known: BTreeSet<_> = list_notes(old).map(|(at, it)| (at, &it.subject, &it.text)).collect();
-    for (table, note) in list_notes(new) {
-        // These describe the import of rows; `list_table_notices` replaces them.
-        let is_about_rows =
-            ["table ", "column ", "schema "].iter().any(|it| note.subject.starts_with(it));
-        let is_known = known.contains(&(table, &note.subject, &note.text));
-        if is_about_rows || (is_known && note.place.is_empty()) {
-            continue;
-        }
-        let place = if table.is_empty() { String::new() } else { format!(" on {table}") };
-        let (subject, text) = (format!("{}{place}", note.subject), &note.text);
-        if note.kind != NoteKind::Missing {
-            if !is_known {
-                let level = if text.starts_with(SERVES_NO_QUERY) { "warning" } else { "notice" };
-                reader.notify(level, format!("{subject}: {text}"));
-            }
-        } else if note.subject.starts_with("index ") {
-            // An index that is not unique cannot change a result.
-            if !is_known {
-                reader
-                    .notify("warning", format!("{subject} is not built: {text}; {}", note.advice));
-            }
+    if let Some((_, note, error)) = list_refusals(old, new).into_iter().next() {
+        return Err(attribute(note.place.parse().ok())(error));
+    }
+    for (table, note, _) in list_changed_notes(old, new).into_iter().filter(|it| !it.2) {
+        let (subject, text) = (describe_subject(table, note), &note.text);
+        if note.kind == NoteKind::Missing {
+            reader.notify("warning", format!("{subject} is not built: {text}; {}", note.advice));
         } else {
-            let mut error = refuse(&subject, "Use the SQL that functions support.");
-            error.message = format!("{}: {text}", error.message);
-            let error = if note.advice.is_empty() { error } else { advise(error, &note.advice) };
-            return Err(attribute(note.place.parse().ok())(error));
+            let level = if text.starts_with(SERVES_NO_QUERY) { "warning" } else { "notice" };
+            reader.notify(level, format!("{subject}: {text}"));
         }
     }
     Ok(())

@@ -30,11 +30,12 @@ pub(super) fn order_statements<'s>(
 }
 
 /// Applies the result of [`order_statements`]. Views and functions can need each other, so one that
-/// lacks something is tried again after the others.
+/// lacks something is tried again after the others. Returns the indexes in the order that worked.
 pub(super) fn apply_files(
     reader: &mut DefinitionReader,
     statements: &[FileStatement<'_>],
-) -> Result<(), DefinitionError> {
+) -> Result<Vec<usize>, DefinitionError> {
+    let mut order = Vec::new();
     let numbered: Vec<_> = statements.iter().map(|(_, statement)| statement).enumerate().collect();
     for group in numbered.chunk_by(|a, b| rank_statement(a.1) == rank_statement(b.1)) {
         let mut pending = group.to_vec();
@@ -42,7 +43,10 @@ pub(super) fn apply_files(
             let (count, mut first_failure) = (pending.len(), None);
             for (index, statement) in std::mem::take(&mut pending) {
                 reader.origin = Some(index);
-                let Err(error) = reader.apply(statement.text) else { continue };
+                let Err(error) = reader.apply(statement.text) else {
+                    order.push(index);
+                    continue;
+                };
                 let can_wait = matches!(&*statement.command, "CREATE VIEW" | "CREATE FUNCTION")
                     && matches!(&*error.code, "42P01" | "42704" | "42883");
                 let failure = DefinitionError { error, statement: Some(index), file: None };
@@ -57,7 +61,7 @@ pub(super) fn apply_files(
             }
         }
     }
-    Ok(())
+    Ok(order)
 }
 
 /// Refuses a `REVOKE` on all objects of a schema. It would run before every `GRANT` on one object,

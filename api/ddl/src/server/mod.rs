@@ -4,7 +4,8 @@
 //! the translation maps it to collections before and after. Nothing is skipped or approximated:
 //! what has no exact native form is an error.
 
-pub(crate) mod api_settings;
+mod adoption;
+mod api_settings;
 mod blocks;
 mod catalog_views;
 mod changes;
@@ -22,6 +23,7 @@ mod foreign_keys;
 mod foreign_tables;
 mod grants;
 mod index_forms;
+mod lenient;
 mod load;
 mod materialized_views;
 mod migration;
@@ -29,7 +31,7 @@ mod model;
 mod partitions;
 mod policies;
 mod postgres_rules;
-pub(crate) mod publications;
+mod publications;
 mod query_names;
 mod queues;
 mod reader;
@@ -46,7 +48,7 @@ mod row_constraints;
 mod rules;
 mod script;
 mod search_indexes;
-pub(crate) mod sequence_grants;
+mod sequence_grants;
 mod sequences;
 mod table_changes;
 mod table_copies;
@@ -69,6 +71,10 @@ use aerodb_proto::{ChangeColumns, SqlDefinitions, SqlNotice, SqlTableSchema};
 use aerodb_sql::{SqlError, SqlResult, contain_panics};
 use serde_json::Value;
 
+pub use adoption::{
+    AccessOptions, AdoptionPlan, IdCounter, KeyCheck, SourceDatabase, SourceKind, plan_adoption,
+    read_source,
+};
 pub use blocks::{BlockContext, RowSampler};
 pub use export::{
     DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, SchemaDiff, TableRelationship,
@@ -81,7 +87,6 @@ pub use migration::{
 pub use postgres_rules::POSTGRES_RULES_ON;
 pub use render::{render_definitions_file, render_table_file};
 pub use restrictions::{AccessSnapshot, EarlyRestrictions, list_early_restrictions};
-pub(crate) use rules::lower_rule;
 pub use script::{ScriptStatement, StatementKind, classify_script, split_mixed_statement};
 pub use table_changes::CollectionOrigins;
 pub use test_script::{TestAction, TestLibrary, TestStatement, read_test_script};
@@ -239,7 +244,7 @@ pub fn plan_earlier_files(
         reader.model.postgres_rules = old.model.postgres_rules;
         (reader.compiled, reader.is_stale) = (Some(old.compiled.clone()), true);
         load::apply_files(&mut reader, &statements)
-            .and_then(|()| {
+            .and_then(|_| {
                 load::mark_inexact_columns(&mut reader.model, stored);
                 plan_changes(&old, reader, Some(origins))
             })

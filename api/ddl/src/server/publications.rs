@@ -11,8 +11,8 @@ use super::model::{DefinitionModel, ObjectKey, describe_key, name_collection};
 use super::reader::{DefinitionReader, read_owner, report_missing_relation};
 use super::render::quote_name;
 
-pub(crate) const PUBLICATION: &str = "supabase_realtime";
-pub(crate) const PUBLISHED_OPERATIONS: [&str; 3] = ["insert", "update", "delete"];
+pub(super) const PUBLICATION: &str = "supabase_realtime";
+pub(super) const PUBLISHED_OPERATIONS: [&str; 3] = ["insert", "update", "delete"];
 
 /// The publication, without the single tables that it names.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -61,6 +61,7 @@ const INERT_EXTENSIONS: [&str; 8] = [
     "supabase_vault",
 ];
 
+#[derive(Clone)]
 pub(super) struct DefinitionReader {
     pub(super) model: DefinitionModel,
     /// The interpreter's catalog.
@@ -79,7 +80,7 @@ pub(super) struct DefinitionReader {
     pub(super) renamed_collections: Vec<String>,
     /// `DROP SCHEMA public` has emptied it, and it has not been created again.
     pub(super) is_public_dropped: bool,
-    steps: usize,
+    pub(super) steps: usize,
 }
 
 impl DefinitionReader {

@@ -18,7 +18,7 @@ fn read_trigger_name(cursor: &mut StatementCursor<'_>) -> SqlResult<String> {
 }
 
 /// The `CREATE TRIGGER` statement that stands for a `CREATE RULE` statement.
-pub(crate) fn lower_rule(source: &str) -> SqlResult<String> {
+pub(super) fn lower_rule(source: &str) -> SqlResult<String> {
     let tokens = tokenize(source);
     let mut cursor = StatementCursor::new(source, &tokens);
     cursor.expect("create")?;

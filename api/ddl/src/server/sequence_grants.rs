@@ -8,16 +8,16 @@ use super::model::{DefinitionModel, ModelSequence, ObjectKey, ValueSource};
 use super::records::is_id_counter;
 use super::render::{quote_key, quote_name};
 
-pub(crate) const SEQUENCE_PRIVILEGES: [&str; 3] = ["select", "update", "usage"];
+pub(super) const SEQUENCE_PRIVILEGES: [&str; 3] = ["select", "update", "usage"];
 /// The privileges of which `nextval` needs one.
 const NEXT_VALUE: &[&str] = &["update", "usage"];
 /// The same for each function.
 const FUNCTIONS: [(&str, &[&str]); 3] =
     [("currval", &["select", "usage"]), ("nextval", NEXT_VALUE), ("setval", &["update"])];
 
-pub(crate) type SequenceGrants = BTreeSet<(String, &'static str)>;
+pub(super) type SequenceGrants = BTreeSet<(String, &'static str)>;
 
-pub(crate) fn list_default_grants() -> SequenceGrants {
+pub(super) fn list_default_grants() -> SequenceGrants {
     let roles = ["anon", "authenticated"].into_iter();
     roles.flat_map(|role| SEQUENCE_PRIVILEGES.map(|it| (role.to_owned(), it))).collect()
 }

@@ -177,7 +177,7 @@ fn describe_table(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) 
     }
 }
 
-fn describe_type(column_type: &ColumnType) -> String {
+pub(super) fn describe_type(column_type: &ColumnType) -> String {
     let element = match &column_type.element {
         ElementType::BuiltIn(name) => match name.split_once('(') {
             Some(("timestamp", _)) => "timestamp without time zone".to_owned(),
@@ -189,7 +189,7 @@ fn describe_type(column_type: &ColumnType) -> String {
     if column_type.is_array { element + "[]" } else { element }
 }
 
-fn describe_index(table: &ModelTable, index: &ModelIndex) -> TableIndex {
+pub(super) fn describe_index(table: &ModelTable, index: &ModelIndex) -> TableIndex {
     let describe = |key: &IndexKey| {
         let column = table.find_column(&key.source).filter(|_| !key.is_expression);
         let is_text = column.is_some_and(|it| describe_type(&it.column_type) == "text");
@@ -211,7 +211,6 @@ fn describe_index(table: &ModelTable, index: &ModelIndex) -> TableIndex {
         method: index.method.clone(),
         condition: index.condition.clone(),
         nulls_equal: false,
-        operator_class: String::new(),
         place: format_origin(index.origin),
     }
 }

@@ -13,7 +13,7 @@ use super::rules::RULE_PREFIX;
 use crate::definitions::tokens::tokenize;
 
 /// A disabled trigger has a condition that starts with this, and so never fires.
-const DISABLED: &str = "when (false /* disabled */";
+pub(super) const DISABLED: &str = "when (false /* disabled */";
 
 /// The parts of a `CREATE TRIGGER` statement.
 struct TriggerParts {

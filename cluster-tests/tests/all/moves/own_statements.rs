@@ -1,4 +1,4 @@
-//! `aerodb move` of a dump installs its statements as `aerodb migration up` would.
+//! `aerodb move` of a dump installs its definitions as `aerodb migration up` would.
 
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -264,7 +264,7 @@ async fn a_move_stops_before_it_loses_an_account_guard() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rebuilt_definitions_keep_the_privileges_on_sequences() -> Result<()> {
+async fn migration_files_keep_the_privileges_on_sequences() -> Result<()> {
     let sql = "create table loans (id serial primary key);
         create sequence kept; create sequence revoked;
         revoke all on sequence revoked, loans_id_seq from anon;
@@ -274,7 +274,7 @@ async fn rebuilt_definitions_keep_the_privileges_on_sequences() -> Result<()> {
         create function draw(name text) returns bigint language sql as 'select nextval(name)';";
     let project = ProjectFixture::start(&[("dump.sql", sql)]).await?;
     let output = project.run(MOVE, 0).await?;
-    assert!(output.contains("project settings") && output.contains("loans_id_seq"), "{output}");
+    assert!(output.contains("project settings"), "{output}");
     for (name, is_open) in [("kept", true), ("revoked", false), ("later", false), ("granted", true)]
     {
         let call = project.anonymous.post("/rest/v1/rpc/draw", &json!({ "name": name })).await?;

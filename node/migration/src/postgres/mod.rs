@@ -17,12 +17,12 @@ mod table_reader;
 mod tests;
 
 pub use aerodb_ddl::{
+    AccessOptions, CollectionColumn, ColumnKind, collection_columns, document_id, plan_project,
+};
+pub use aerodb_ddl::{
     AccessRestriction, DatabaseSchema, DomainType, ForeignKey, PolicyStatement, ROW_OPERATIONS,
     Routine, SchemaGrant, SqlStatement, TableCheck, TableColumn, TableGrant, TableIndex,
     TableSchema, TableTrigger, TriggerAction,
 };
-pub use aerodb_ddl::{
-    CollectionColumn, ColumnKind, collection_columns, document_id, plan_project, read_schema,
-};
 
-pub use project::{AccessOptions, PostgresProject, open_database, open_dump};
+pub use project::{PostgresProject, open_database, open_dump, open_dump_with};

@@ -3,7 +3,10 @@
 use std::io::Read;
 use std::path::PathBuf;
 
-use aerodb_ddl::{AdoptionPlan, close_unknown_access, describe_custom_settings, plan_adoption};
+use aerodb_ddl::{
+    AccessOptions, AdoptionPlan, SourceDatabase, SourceKind, describe_custom_settings,
+    plan_adoption, read_source,
+};
 
 use crate::postgres::accounts::{AccountReader, count_users, describe_sign_in};
 use crate::postgres::connection::read_database;
@@ -15,7 +18,7 @@ use crate::postgres::partitions::join_partitions;
 use crate::postgres::rows::{RowPart, RowSource, TableRows};
 use crate::postgres::sources::read_paths;
 use crate::postgres::table_reader::TableReader;
-use crate::postgres::{DatabaseSchema, SqlStatement, TableSchema, plan_project, read_schema};
+use crate::postgres::{TableSchema, plan_project};
 use crate::storable::ConversionLog;
 use crate::{
     NoteKind, PlanNote, ProjectPlan, RecordStream, SourceDocument, SourceError, SourceFile,
@@ -38,30 +41,13 @@ const SERVICE_SCHEMAS: [&str; 12] = [
     "_analytics",
 ];
 
-/// What decides about access besides the source itself.
-#[derive(Debug, Default)]
-pub struct AccessOptions {
-    /// The schemas to expose whatever the project configures.
-    pub exposed_schemas: Vec<String>,
-    /// The schemas that the project's configuration file exposes, if it says so.
-    pub configured_schemas: Option<Vec<String>>,
-    /// The project does not grant new tables to the app's callers.
-    pub has_no_default_grants: bool,
-    /// The cluster follows PostgreSQL's rules.
-    pub has_postgres_rules: bool,
-}
-
 /// A project in PostgreSQL.
 pub struct PostgresProject {
     origin: String,
-    /// What `schema` was read from.
-    statements: Vec<SqlStatement>,
-    schema: DatabaseSchema,
+    source: SourceDatabase,
     rows: TableRows,
     /// What reading has shown before there was a plan.
     notes: Vec<PlanNote>,
-    /// Unlike a dump, a database shows all of its settings.
-    has_all_settings: bool,
     /// Made when it is first asked for.
     plan: Option<ProjectPlan>,
 }
@@ -70,6 +56,14 @@ pub struct PostgresProject {
 /// belong together, in any order. They are read once from beginning to end, so a dump that is
 /// not complete is an error here.
 pub fn open_dump(paths: &[PathBuf]) -> Result<PostgresProject, SourceError> {
+    open_dump_with(paths, &AccessOptions::default())
+}
+
+/// Like [`open_dump`], for a project or cluster whose settings affect access.
+pub fn open_dump_with(
+    paths: &[PathBuf],
+    options: &AccessOptions,
+) -> Result<PostgresProject, SourceError> {
     let content = read_paths(paths)?;
     let version = content.server_version.as_deref().unwrap_or_default();
     let mut origin = format!("PostgreSQL {version}").trim_end().to_owned();
@@ -77,26 +71,27 @@ pub fn open_dump(paths: &[PathBuf]) -> Result<PostgresProject, SourceError> {
         Some(time) => origin.push_str(&format!(", dump of {time}")),
         None => origin.push_str(", dump"),
     }
-    let mut project = PostgresProject::new(origin, content)?;
-    // A database always tells what it grants, also if that is nothing.
-    let schema = &mut project.schema;
-    schema.lacks_grants = schema.has_all_grants && !schema.names_privileges;
-    schema.has_all_grants &= schema.names_privileges;
-    Ok(project)
+    let kind = if content.has_all_grants { SourceKind::Dump } else { SourceKind::Files };
+    PostgresProject::new(origin, content, kind, options)
 }
 
 /// Connects to a database. Everything is read as it is at this moment.
-pub fn open_database(url: &str) -> Result<PostgresProject, SourceError> {
+pub fn open_database(url: &str, options: &AccessOptions) -> Result<PostgresProject, SourceError> {
     let content = read_database(url)?;
     let version = content.server_version.as_deref().unwrap_or_default();
-    let project = PostgresProject::new(format!("PostgreSQL {version}"), content)?;
-    Ok(PostgresProject { has_all_settings: true, ..project })
+    PostgresProject::new(format!("PostgreSQL {version}"), content, SourceKind::Database, options)
 }
 
 impl PostgresProject {
-    fn new(origin: String, mut content: DumpContent) -> Result<Self, SourceError> {
-        let mut schema = read_schema(&content.statements);
-        schema.has_all_grants = content.has_all_grants;
+    fn new(
+        origin: String,
+        mut content: DumpContent,
+        kind: SourceKind,
+        options: &AccessOptions,
+    ) -> Result<Self, SourceError> {
+        let statements = std::mem::take(&mut content.statements);
+        let mut source = read_source(statements, kind, options).map_err(SourceError::new)?;
+        let schema = &mut source.schema;
         for (assumed, name) in &content.assumed {
             // Definitions without a schema are taken for those of `public`.
             let is_in = |schema_name: &str| {
@@ -109,7 +104,7 @@ impl PostgresProject {
                 content.rows.entry(("public".to_owned(), name.clone())).or_default().extend(parts);
             }
         }
-        join_partitions(&content.statements, &mut schema, &mut content.rows);
+        join_partitions(&source.statements, schema, &mut content.rows);
         let mut undefined: Vec<_> = content
             .rows
             .iter()
@@ -142,39 +137,8 @@ impl PostgresProject {
                 advice: advice.to_owned(),
             });
         }
-        Ok(Self {
-            origin,
-            statements: content.statements,
-            schema,
-            rows: content.rows,
-            notes,
-            has_all_settings: false,
-            plan: None,
-        })
-    }
-
-    /// Applies `options`. If both the database and the configuration file list schemas, only those
-    /// in both lists are exposed.
-    #[must_use]
-    pub fn with_access(mut self, options: AccessOptions) -> Self {
-        let schema = &mut self.schema;
-        schema.exposed_schemas = options.exposed_schemas;
-        schema.has_no_default_grants = options.has_no_default_grants;
-        if let Some(configured) = options.configured_schemas {
-            let served = schema.served_schemas.get_or_insert_with(|| configured.clone());
-            // The others stay, so that the report names them.
-            served.retain(|name| name != "public" || configured.contains(name));
-            let shared = configured.into_iter().filter(|name| served.contains(name));
-            schema.exposed_schemas.extend(shared.filter(|_| options.has_postgres_rules));
-        }
-        if options.has_postgres_rules {
-            self.notes.extend(close_unknown_access(
-                schema,
-                &self.statements,
-                self.has_all_settings,
-            ));
-        }
-        self
+        notes.append(&mut source.notes);
+        Ok(Self { origin, source, rows: content.rows, notes, plan: None })
     }
 
     fn parts(&self, schema: &str, table: &str) -> &[RowPart] {
@@ -184,7 +148,7 @@ impl PostgresProject {
 
     /// The table that a collection of the plan is made of.
     fn table_of(&self, source: &str) -> Option<&TableSchema> {
-        self.schema.tables.iter().find(|table| {
+        self.source.schema.tables.iter().find(|table| {
             let name = source.strip_prefix(&table.schema[..]);
             name.and_then(|name| name.strip_prefix('.')) == Some(&table.name[..])
         })
@@ -193,7 +157,7 @@ impl PostgresProject {
     /// Reads a table of Supabase's services by the names of its columns.
     fn table(&self, schema: &str, table: &str) -> TableReader<'_> {
         let is_it = |it: &&TableSchema| it.schema == schema && it.name == table;
-        let defined = self.schema.tables.iter().find(is_it);
+        let defined = self.source.schema.tables.iter().find(is_it);
         let columns = defined.map(|table| table.columns.iter().map(|it| it.name.clone()).collect());
         TableReader::new(self.parts(schema, table), columns.unwrap_or_default())
     }
@@ -201,8 +165,8 @@ impl PostgresProject {
     /// Notes about what the app may need of Supabase's services, and the source does not provide.
     fn describe_services(&self, plan: &ProjectPlan) -> Vec<PlanNote> {
         let mut notes = Vec::new();
-        let has_storage = self.schema.tables.iter().any(|table| table.schema == "storage");
-        if self.schema.has_all_grants && !has_storage && !plan.buckets.is_empty() {
+        let has_storage = self.source.schema.tables.iter().any(|table| table.schema == "storage");
+        if self.source.schema.has_all_grants && !has_storage && !plan.buckets.is_empty() {
             let text = "the dump has buckets, but not the policies of their files";
             let note = PlanNote::new(NoteKind::Missing, "storage policies", text);
             notes.push(note.advise("add the output of `supabase db dump -s auth,storage`"));
@@ -220,17 +184,17 @@ impl PostgresProject {
         let (identities, factors) =
             (self.table("auth", "identities"), self.table("auth", "mfa_factors"));
         user_notes.extend(describe_sign_in(identities, factors));
-        self.schema.user_roles = roles;
-        let mut plan = plan_project(&self.schema, self.origin.clone());
+        self.source.schema.user_roles = roles;
+        let mut plan = plan_project(&self.source.schema, self.origin.clone());
         plan.notes.extend(self.notes.iter().cloned());
-        if !self.schema.fails_closed {
-            plan.notes.extend(describe_custom_settings(&self.statements));
+        if !self.source.schema.fails_closed {
+            plan.notes.extend(describe_custom_settings(&self.source.statements));
         }
         for collection in &mut plan.collections {
             let Some(table) = self.table_of(&collection.source) else { continue };
             let parts = self.parts(&table.schema, &table.name);
             collection.documents = parts.iter().map(RowPart::count_rows).sum();
-            collection.notes.extend(changed_values(table, &self.schema, parts));
+            collection.notes.extend(changed_values(table, &self.source.schema, parts));
         }
         let buckets = bucket_plans(
             self.table("storage", "buckets"),
@@ -256,8 +220,7 @@ impl SourceProject for PostgresProject {
 
     fn plan_sql(&mut self, absent: &[String]) -> Option<Result<AdoptionPlan, String>> {
         let base = self.plan().map_err(|error| error.problem);
-        let mut adoption =
-            base.and_then(|base| plan_adoption(&self.statements, &self.schema, &base, absent));
+        let mut adoption = base.and_then(|base| plan_adoption(&self.source, &base, absent));
         if let Ok(adoption) = &mut adoption {
             add_jobs(self.table("cron", "job"), adoption);
             let notes = self.describe_services(&adoption.plan);
@@ -268,7 +231,7 @@ impl SourceProject for PostgresProject {
             let Some(table) = self.table_of(&collection.source) else { continue };
             let mut parts = self.parts(&table.schema, &table.name).iter();
             if parts.any(|part| matches!(part.source, RowSource::Query { .. })) {
-                collection.notes.extend(describe_unchecked_values(table, &self.schema));
+                collection.notes.extend(describe_unchecked_values(table, &self.source.schema));
             }
         }
         Some(adoption)
@@ -301,7 +264,7 @@ impl SourceProject for PostgresProject {
                 connection.check()?;
             }
         }
-        let mut writer = DocumentWriter::new(table, &self.schema);
+        let mut writer = DocumentWriter::new(table, &self.source.schema);
         let mut reader = TableReader::new(parts, Vec::new());
         Ok(Box::new(std::iter::from_fn(move || {
             reader.next_with(|part, row, number, is_first| {
@@ -316,7 +279,7 @@ impl SourceProject for PostgresProject {
 
     fn users(&mut self) -> Result<RecordStream<'_, SourceUser>, SourceError> {
         let identities = self.table("auth", "identities");
-        let (users, schema) = (self.table("auth", "users"), &self.schema);
+        let (users, schema) = (self.table("auth", "users"), &self.source.schema);
         Ok(Box::new(AccountReader::new(users, identities)?.map(move |user| {
             let user = user?;
             let role = user.role.as_deref().and_then(|role| schema.find_substitute_role(role));

@@ -76,10 +76,8 @@ impl ProjectSource {
     ) -> Result<Box<dyn SourceProject>, SourceError> {
         let SourceOptions { access, confirms_emails } = options;
         Ok(match self {
-            Self::PostgresDump(files) => Box::new(postgres::open_dump(files)?.with_access(access)),
-            Self::PostgresDatabase(address) => {
-                Box::new(postgres::open_database(address)?.with_access(access))
-            }
+            Self::PostgresDump(files) => Box::new(postgres::open_dump_with(files, &access)?),
+            Self::PostgresDatabase(address) => Box::new(postgres::open_database(address, &access)?),
             Self::PocketBase(folder) => {
                 Box::new(pocketbase::open(folder)?.with_confirmed_emails(confirms_emails))
             }

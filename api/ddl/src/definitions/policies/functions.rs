@@ -10,8 +10,7 @@ use sqlparser::parser::Parser;
 
 use crate::DatabaseSchema;
 use crate::definitions::sql::{bare, name_of, parts_of, table_name, text_of, type_text};
-use crate::definitions::statements::without_comments;
-use crate::definitions::tokens::{TokenCursor, tokenize};
+use crate::definitions::tokens::{TokenCursor, tokenize, without_comments};
 
 /// Words of a statement among which `function` stands if it is about one.
 const WORDS_MAX: usize = 4;

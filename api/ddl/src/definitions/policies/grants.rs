@@ -50,7 +50,7 @@ impl TableAccess {
             grants: BTreeMap::new(),
             column_grants: BTreeSet::new(),
             columns: Vec::new(),
-            restrictions: table.restrictions.clone(),
+            restrictions: Vec::new(),
             failures: Vec::new(),
             is_unexposed: false,
             is_known: is_whole && is_app_schema(&table.schema),
@@ -160,27 +160,6 @@ impl TableAccess {
     /// Why the table's policies fail an operation for a role.
     pub(super) fn find_failure(&self, role: &str, operation: &str) -> Option<&PolicyFailure> {
         self.failures.iter().find(|failure| closes(&failure.restriction, role, operation))
-    }
-
-    /// The roles and privileges that a `GRANT` must name to give callers this access to `table`.
-    pub(in crate::definitions) fn list_grants(
-        &self,
-        table: &TableSchema,
-    ) -> Vec<(&'static str, String)> {
-        let pairs = CALLERS.into_iter().flat_map(|role| ROW_OPERATIONS.map(|one| (role, one)));
-        let is_granted = |(role, operation): &(&str, &str)| {
-            self.is_unrestricted(role, operation)
-                && (table.row_security || self.is_stated(role, operation))
-        };
-        let describe = |(role, operation): (&'static str, &str)| {
-            let Some(columns) = self.find_column_limit(role, operation) else {
-                return (role, operation.to_owned());
-            };
-            let quoted: Vec<_> =
-                columns.iter().map(|name| format!("\"{}\"", name.replace('"', "\"\""))).collect();
-            (role, format!("{operation} ({})", quoted.join(", ")))
-        };
-        pairs.filter(is_granted).map(describe).collect()
     }
 
     /// Whether callers may do something with the table, if a policy opens it.

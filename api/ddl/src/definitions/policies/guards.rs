@@ -10,8 +10,7 @@ use super::DatabaseFacts;
 use crate::definitions::collection::list_lost_checks;
 use crate::definitions::names::is_app_schema;
 use crate::definitions::routines::{called_bodies, depends_on_caller, raises_error};
-use crate::definitions::statements::without_comments;
-use crate::definitions::tokens::{SqlToken, TokenCursor, tokenize};
+use crate::definitions::tokens::{SqlToken, TokenCursor, tokenize, without_comments};
 use crate::{
     AccessRestriction, DatabaseSchema, ROW_OPERATIONS, SqlStatement, TableCheck, TableSchema,
     TableTrigger, TriggerAction,
@@ -38,9 +37,7 @@ const TIME_WORDS: [&str; 9] =
     ["pg_catalog", "timezone", "text", "at", "time", "zone", "timestamp", "timestamptz", "with"];
 
 /// The names of the tables and columns that any policy reads.
-pub(in crate::definitions) fn policy_columns(
-    schema: &DatabaseSchema,
-) -> BTreeSet<(String, String)> {
+pub(crate) fn policy_columns(schema: &DatabaseSchema) -> BTreeSet<(String, String)> {
     let mut pairs = BTreeSet::new();
     for table in &schema.tables {
         for sql in table.policies.iter().flat_map(|it| it.using.iter().chain(&it.check)) {

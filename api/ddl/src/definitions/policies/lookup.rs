@@ -15,11 +15,11 @@ use super::grants::TableAccess;
 use super::joins::without_joins;
 use super::operands::{PolicyOperand, arguments, is_plain_text, only_value};
 use super::scope::{NamedRow, Refusal, RuleScope};
+use crate::definitions::USE_DUMP;
 use crate::definitions::columns::ColumnKind;
 use crate::definitions::names::field_of;
 use crate::definitions::routines::{may_execute, may_use_schema};
 use crate::definitions::sql::{bare, name_of, parts_of, table_name, uncast};
-use crate::definitions::statements::USE_DUMP;
 use crate::{PolicyStatement, TableSchema};
 
 /// How deep functions and policies of other tables are followed.
@@ -50,7 +50,7 @@ impl<'s> RuleScope<'s> {
         let mut routines = schema.routines.iter();
         if let Some(routine) = routines.find(|it| it.name == name && it.arguments == given.len()) {
             let refused = |reason: &str| Refusal::of(&function.to_string(), reason);
-            if routine.is_uncertain {
+            if routine.is_uncertain || routine.is_skipped {
                 return Err(refused("a statement that was skipped may replace this function")
                     .advise(USE_DUMP));
             }

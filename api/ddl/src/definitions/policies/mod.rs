@@ -37,10 +37,11 @@ pub(super) use column_grants::add_field_policies;
 pub(super) use decide::chain;
 pub(super) use functions::{database_functions, query_function, written_name};
 pub(super) use grants::{absent_grants, open_table};
-pub(super) use guards::{list_account_guards, list_sign_up_guards, policy_columns};
+pub(crate) use guards::policy_columns;
+pub(super) use guards::{list_account_guards, list_sign_up_guards};
 pub(super) use lookup::only_table;
 pub(super) use operands::{arguments, boolean};
-pub(super) use restrictions::{list_guarded_operations, restricted_access};
+pub(super) use restrictions::{list_table_guards, restricted_access};
 pub(super) use scope::{CallerClass, DatabaseFacts, RuleScope};
 
 use compare::about_roles;
@@ -51,10 +52,12 @@ use predicates::PolicyTranslation;
 use scope::Refusal;
 use updates::readable_updates;
 
-use super::statements::USE_DUMP;
 use crate::plan::{NoteKind, PlanNote};
 use crate::{DatabaseSchema, PolicyStatement, ROW_OPERATIONS, TableSchema};
 
+/// What to do about a statement of a migration file that is skipped.
+pub(crate) const USE_DUMP: &str =
+    "run the migrations in PostgreSQL, then migrate from a dump of that database or from its URL";
 /// Bytes of a policy's name at most.
 const NAME_BYTES_MAX: usize = 64;
 /// The name of the policy that keeps an update from hiding its row.
@@ -326,7 +329,7 @@ fn translated(
     if let Some(reason) = &policy.unknown {
         return Err(Refusal { text: reason.clone(), advice: USE_DUMP.to_owned() });
     }
-    let translation = PolicyTranslation { facts, table, policy, caller };
+    let translation = PolicyTranslation { facts, table, caller };
     if !volatile::sees_own_statement(facts.schema, table, policy) {
         return translation.try_translations(|translate| build_rules(policy, translate));
     }

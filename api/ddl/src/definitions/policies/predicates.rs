@@ -8,10 +8,10 @@ use sqlparser::ast::{BinaryOperator, Expr};
 use super::decide::chain;
 use super::formula::Formula;
 use super::scope::{CallerClass, DatabaseFacts, Refusal, RuleScope};
+use crate::TableSchema;
 use crate::definitions::routines::called_bodies;
 use crate::definitions::sql::bare;
 use crate::definitions::tokens::{TokenCursor, tokenize};
-use crate::{PolicyStatement, TableSchema};
 
 /// The key of a predicate in a filter.
 const PREDICATE: &str = "$sql";
@@ -23,7 +23,6 @@ const REQUEST_SETTINGS: [&str; 4] =
 pub(super) struct PolicyTranslation<'s> {
     pub(super) facts: &'s DatabaseFacts<'s>,
     pub(super) table: &'s TableSchema,
-    pub(super) policy: &'s PolicyStatement,
     pub(super) caller: &'s CallerClass,
 }
 
@@ -34,16 +33,11 @@ impl PolicyTranslation<'_> {
         &self,
         build: impl Fn(&dyn Fn(&str) -> Result<Formula, Refusal>) -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
-        let narrowed = || build(&|text| self.translate_to_filter(text, false));
         if !self.facts.has_interpreter() {
-            return narrowed();
+            return build(&|text| self.translate_to_filter(text, false));
         }
-        let exact = build(&|text| self.translate_to_filter(text, true))
-            .or_else(|_| build(&|text| self.translate_with_predicates(text)));
-        match exact {
-            Err(refusal) if !self.facts.schema.runs_in_server => narrowed().map_err(|_| refusal),
-            exact => exact,
-        }
+        build(&|text| self.translate_to_filter(text, true))
+            .or_else(|_| build(&|text| self.translate_with_predicates(text)))
     }
 
     /// The condition `text`, if possible without a variable that a caller can lack.
@@ -108,12 +102,8 @@ impl PolicyTranslation<'_> {
 
     pub(super) fn build_predicate(&self, source: &str) -> Result<Formula, Refusal> {
         self.facts.spend(1 + source.len() / 64)?;
-        let problem = if self.facts.schema.interpreter.is_some() {
-            self.facts.cache.problems.find_or(self.identify(source), || self.find_problem(source))
-        } else {
-            // The problem then depends on the policy.
-            self.find_problem(source)
-        };
+        let problems = &self.facts.cache.problems;
+        let problem = problems.find_or(self.identify(source), || self.find_problem(source));
         match problem {
             Some(problem) => Err(Refusal::of(source, &problem)),
             None => Ok(Formula::test(PREDICATE, source.into())),
@@ -131,20 +121,10 @@ impl PolicyTranslation<'_> {
         if let Some(name) = TokenCursor(&code).literals().find(|it| REQUEST_SETTINGS.contains(it)) {
             return Some(format!("a policy cannot read the setting {name}"));
         }
-        let checked = match (&schema.interpreter, &schema.policy_problems) {
-            (Some(catalog), _) => {
-                let table = catalog.table(&table.schema, &table.name).map(|it| &**it);
-                RowCondition::bind(catalog, table, source).map(drop)
-            }
-            (None, Some(problems)) => {
-                let key = (table.schema.clone(), table.name.clone(), self.policy.name.clone());
-                if let Some(problem) = problems.get(&key) {
-                    return Some(problem.clone());
-                }
-                RowCondition::check_syntax(source)
-            }
-            (None, None) => return Some("SQL is not installed".to_owned()),
+        let Some(catalog) = &schema.interpreter else {
+            return Some("SQL is not installed".to_owned());
         };
-        checked.err().map(|error| error.message.clone())
+        let table = catalog.table(&table.schema, &table.name).map(|it| &**it);
+        RowCondition::bind(catalog, table, source).err().map(|error| error.message.clone())
     }
 }

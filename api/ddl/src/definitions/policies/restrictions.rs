@@ -61,13 +61,13 @@ pub(in crate::definitions) fn restricted_access(
     (access, notes)
 }
 
-/// The operations that a table's triggers, rules and checks guard.
-pub(in crate::definitions) fn list_guarded_operations(
+/// What a table's triggers, rules and checks guard, and what a check before each request guards.
+pub(in crate::definitions) fn list_table_guards(
     facts: &DatabaseFacts<'_>,
     table: &TableSchema,
-) -> Vec<&'static str> {
+) -> Vec<AccessRestriction> {
     let guards = guard_triggers(facts, table).into_iter().chain(guard_checks(facts, table));
-    guards.flat_map(|guard| guard.operations).collect()
+    guards.chain(pre_request_check(table, facts.schema)).collect()
 }
 
 fn note(restriction: &AccessRestriction, kind: NoteKind) -> PlanNote {

@@ -36,7 +36,7 @@ pub(in crate::definitions) struct DatabaseFacts<'s> {
 impl DatabaseFacts<'_> {
     /// Whether the server runs SQL for this database.
     pub(super) fn has_interpreter(&self) -> bool {
-        self.schema.interpreter.is_some() || self.schema.policy_problems.is_some()
+        self.schema.interpreter.is_some()
     }
 
     /// Counts work, and fails once none remains.

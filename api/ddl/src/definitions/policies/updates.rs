@@ -95,8 +95,7 @@ impl UpdateScope<'_> {
             let Some(text) = policy.using.as_deref().filter(|_| is_unchecked) else { continue };
             for caller in self.roles.iter().filter(|caller| is_for(policy, caller.role())) {
                 // Without a translation, the policy hides all rows from these callers.
-                let condition =
-                    translate(&PolicyTranslation { facts, table, policy, caller }, text);
+                let condition = translate(&PolicyTranslation { facts, table, caller }, text);
                 conditions.extend(condition.map(|condition| match caller {
                     CallerClass::User(role) if role != "authenticated" => {
                         Formula::any([about_roles([role], false), condition])
@@ -118,7 +117,7 @@ impl UpdateScope<'_> {
             let policies = self.table.policies.iter().filter(|it| it.unknown.is_none());
             for policy in policies.filter(|it| is_wanted(it) && is_for(it, caller.role())) {
                 let Self { facts, table, .. } = *self;
-                let translation = PolicyTranslation { facts, table, policy, caller };
+                let translation = PolicyTranslation { facts, table, caller };
                 let check = policy.check.as_deref().filter(|_| operation == "update");
                 let text = check.or(policy.using.as_deref());
                 let condition = text.and_then(|text| translate(&translation, text));

@@ -42,7 +42,7 @@ const EXECUTE_DEPTH_MAX: usize = 8;
 const EXPANSION_BYTES_MAX: usize = 8 << 20;
 /// The errors of a name that only the app's definitions can have.
 const UNKNOWN_NAME_CODES: [&str; 4] = ["42P01", "42704", "42883", "3F000"];
-const WRONG_ASSUMPTION: &str = "raise exception 'the definitions of this DO block depend on rows, \
+pub(super) const WRONG_ASSUMPTION: &str = "raise exception 'the definitions of this DO block depend on rows, \
     which differ from those that it was planned for' using errcode = '0A000', hint = 'Move the definitions out \
     of the condition or loop that reads the rows.';";
 

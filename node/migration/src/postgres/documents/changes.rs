@@ -109,14 +109,16 @@ fn may_be_infinite(sql_type: &str, _: &DatabaseSchema) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use aerodb_ddl::{SqlStatement, read_schema};
+    use aerodb_ddl::{AccessOptions, SourceKind, SqlStatement, read_source};
 
     use super::*;
 
     #[test]
     fn columns_whose_values_can_change_are_reported() {
         let text = "create table t (a jsonb, b numeric(8,2), c numeric, d text)".to_owned();
-        let schema = read_schema(&[SqlStatement { text, place: String::new() }]);
+        let statements = vec![SqlStatement { text, place: String::new() }];
+        let source = read_source(statements, SourceKind::Files, &AccessOptions::default());
+        let schema = source.unwrap().schema;
         let notes = describe_unchecked_values(&schema.tables[0], &schema);
         let subjects: Vec<_> = notes.iter().map(|note| note.subject.as_str()).collect();
         assert_eq!(subjects, ["column a"]);

@@ -1,15 +1,17 @@
 //! A migration never opens what the source had closed, and closes no more than it must.
 
+use aerodb_ddl::{SourceKind, read_source};
 use serde_json::{Value, json};
 
 use crate::postgres::dump::split_statements;
-use crate::postgres::{ROW_OPERATIONS, plan_project, read_schema};
+use crate::postgres::{AccessOptions, ROW_OPERATIONS, plan_project};
 use crate::{CollectionPlan, ProjectPlan};
 
 fn plan(sql: &str, exposed_schemas: &[&str]) -> ProjectPlan {
-    let mut schema = read_schema(&split_statements(sql, "schema.sql"));
-    schema.exposed_schemas = exposed_schemas.iter().map(|name| (*name).to_owned()).collect();
-    plan_project(&schema, String::new())
+    let exposed_schemas = exposed_schemas.iter().map(|name| (*name).to_owned()).collect();
+    let options = AccessOptions { exposed_schemas, ..AccessOptions::default() };
+    let source = read_source(split_statements(sql, "schema.sql"), SourceKind::Files, &options);
+    plan_project(&source.unwrap().schema, String::new())
 }
 
 fn collection<'p>(plan: &'p ProjectPlan, name: &str) -> &'p CollectionPlan {
@@ -38,7 +40,7 @@ fn restrictions_that_are_not_migrated_keep_their_operations_closed() {
     for case in cases {
         let field = |name: &str| case.lines().find_map(|it| it.strip_prefix(name)).unwrap().trim();
         let plan = plan(&format!("{table}-- {case}"), &[]);
-        let docs = collection(&plan, "docs");
+        let docs = plan.collections.iter().find(|it| it.source.ends_with(".docs")).unwrap();
         let open = ["anon", "authenticated"].map(|role| open_operations(&docs.policies, role));
         let is_explained = match field("-- note:") {
             "" => docs.notes.is_empty(),

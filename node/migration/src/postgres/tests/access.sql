@@ -59,7 +59,7 @@ revoke usage on schema public from anon;
 -- case: moved to another schema
 -- anon:
 -- users:
--- note: moved to the schema private
+-- note: does not expose this schema
 create schema private;
 alter table docs set schema private;
 
@@ -170,7 +170,7 @@ do $$ begin drop policy open on docs; end $$;
 -- case: policy dropped conditionally
 -- anon:
 -- users:
--- note: skipped may drop it
+-- note:
 do $$ begin
   if exists (select from pg_policies where policyname = 'open') then
     drop policy "open" on public.docs;
@@ -180,7 +180,7 @@ end $$;
 -- case: policies dropped in a loop
 -- anon:
 -- users:
--- note: skipped may drop it
+-- note:
 do $$ declare p record; begin
   for p in select * from pg_policies where schemaname = 'public' loop
     execute format('drop policy %I on %I.%I', p.policyname, p.schemaname, p.tablename);
@@ -190,7 +190,7 @@ end $$;
 -- case: policies dropped by concatenation
 -- anon:
 -- users:
--- note: skipped may drop it
+-- note:
 do $$ declare p record; begin
   for p in select * from pg_policies where tablename = 'docs' loop
     execute 'drop policy ' || quote_ident(p.policyname) || ' on public.' || p.tablename;
@@ -211,7 +211,7 @@ end $$;
 -- case: policies of all other tables dropped in a loop
 -- anon:
 -- users:
--- note: skipped may drop it
+-- note:
 create table teams (owner uuid);
 do $$ declare p record; begin
   for p in select * from pg_policies where tablename <> 'teams' loop
@@ -233,7 +233,7 @@ create policy open on docs for select using (true);
 -- case: policy dropped by a function that is called
 -- anon:
 -- users:
--- note: skipped may drop it
+-- note:
 create function reset(name text) returns void language plpgsql as $$ begin
   execute format('drop policy open on %I', name);
 end $$;
@@ -242,13 +242,13 @@ select reset('docs');
 -- case: policy altered conditionally
 -- anon:
 -- users:
--- note: skipped may change it
+-- note:
 do $$ begin if true then alter policy open on docs using (false); end if; end $$;
 
 -- case: policy dropped with its function
 -- anon:
 -- users:
--- note: CASCADE
+-- note:
 create function ok() returns boolean language sql as $$ select true $$;
 alter policy open on docs using (ok());
 drop function ok cascade;
@@ -257,7 +257,7 @@ create function ok() returns boolean language sql as $$ select true $$;
 -- case: helper replaced conditionally
 -- anon:
 -- users:
--- note: may replace this function
+-- note:
 create function ok() returns boolean language sql as $$ select true $$;
 alter policy open on docs using (ok());
 do $do$ begin if true then
@@ -267,13 +267,13 @@ end if; end $do$;
 -- case: restrictive policy created dynamically
 -- anon: select insert delete
 -- users: select insert delete
--- note: the policy is restrictive
+-- note:
 do $$ begin execute 'create policy no on docs as restrictive for update using (false)'; end $$;
 
 -- case: restrictive policy created conditionally
 -- anon: select insert delete
 -- users: select insert delete
--- note: so it is enforced
+-- note:
 do $$ begin if true then
   create policy no on docs as restrictive for update using (false);
 end if; end $$;
@@ -289,7 +289,7 @@ create policy no on docs as restrictive for update to staff using (false);
 -- case: privileges revoked in a loop
 -- anon: select
 -- users: select insert update delete
--- note: treated as revoked
+-- note:
 do $$ declare t text; begin foreach t in array array['docs'] loop
   execute format('revoke insert, update, delete on public.%I from anon', t);
 end loop; end $$;
@@ -452,3 +452,62 @@ create rule keep as on delete to docs do instead nothing;
 -- users: select delete
 -- note: depends on the caller
 alter table docs add constraint own check (owner = auth.uid()) not valid;
+
+-- case: policy dropped by a block that depends on rows
+-- anon:
+-- users:
+-- note: skipped may restrict access
+do $$ begin if exists (select 1 from docs) then drop policy open on docs; end if; end $$;
+
+-- case: policies dropped in a loop that cannot run
+-- anon:
+-- users:
+-- note: skipped may restrict access
+do $$ declare p record; begin
+  for p in select * from pg_no_such_view loop
+    execute format('drop policy %I on %I', p.name, p.relation);
+  end loop;
+end $$;
+
+-- case: policy dropped by a function that is skipped
+-- anon:
+-- users:
+-- note: skipped may restrict access
+create function clear() returns void language plperl as $$ spi_exec_query('drop policy open on docs') $$;
+select clear();
+
+-- case: policy dropped with a function that is skipped
+-- anon:
+-- users:
+-- note: CASCADE
+create function ok() returns boolean language c as 'ok';
+alter policy open on docs using (ok());
+drop function ok cascade;
+create function ok() returns boolean language sql as $$ select true $$;
+
+-- case: helper replaced by a block that depends on rows
+-- anon:
+-- users:
+-- note: may replace this function
+create function ok() returns boolean language sql as $$ select true $$;
+alter policy open on docs using (ok());
+do $do$ begin if exists (select 1 from docs) then
+  create or replace function ok() returns boolean language sql as $$ select false $$;
+end if; end $do$;
+
+-- case: privileges revoked by a block that depends on rows
+-- anon: select
+-- users: select insert update delete
+-- note: skipped may restrict access
+do $$ begin if exists (select 1 from docs) then
+  revoke insert, update, delete on docs from anon;
+end if; end $$;
+
+-- case: trigger created by a block that depends on rows
+-- anon: select insert delete
+-- users: select insert delete
+-- note: can reject the write
+create function f() returns trigger language plpgsql as $$ begin raise exception 'no'; end $$;
+do $$ begin if exists (select 1 from docs) then
+  create trigger t before update on docs for each row execute function f();
+end if; end $$;

@@ -2,6 +2,7 @@
 
 use crate::definitions::names::is_app_schema;
 use crate::definitions::tokens::{TokenCursor, tokenize};
+use crate::server::lenient::StatementSubject;
 use crate::{DatabaseSchema, NoteKind, PlanNote, SqlStatement};
 
 /// Adds a note for each such statement in `source`, unless `notes` has one with its subject.
@@ -21,13 +22,14 @@ pub(super) fn describe_unenforced(source: &[SqlStatement], notes: &mut Vec<PlanN
 /// takes one JSON event.
 pub(super) fn describe_auth_hooks(schema: &DatabaseSchema, notes: &mut Vec<PlanNote>) {
     for function in schema.routines.iter().filter(|it| is_app_schema(&it.name.0)) {
-        let takes_event = matches!(&function.types[..], [only] if only.contains("json"));
+        let parameters = StatementSubject::read(&function.source.text).name;
+        let takes_event = function.arguments == 1 && parameters.contains("json");
         let is_hook = function.executors.contains("supabase_auth_admin")
             || function.name.1 == "custom_access_token_hook";
         if takes_event && is_hook {
             let text = "this function looks like an Auth hook, but no config.toml enables it, so it \
                         will not change claims or reject a sign-up or sign-in";
-            let place = function.source.as_ref().map_or("", |source| source.place.as_str());
+            let place = &function.source.place;
             let note =
                 PlanNote::new(NoteKind::Missing, format!("auth hook {}", function.name.1), text);
             notes.push(

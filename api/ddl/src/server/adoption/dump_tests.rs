@@ -1,9 +1,9 @@
-//! Dumps, in the forms that `pg_dump` writes, whose own statements are installed.
+//! Dumps, in the forms that `pg_dump` writes.
 
-use super::{AdoptionPlan, IdCounter, find_collection, plan_adoption};
-use crate::{
-    SqlStatement, StoredCatalog, classify_script, plan_project, plan_statements, read_schema,
+use super::{
+    AccessOptions, AdoptionPlan, IdCounter, SourceKind, find_collection, plan_adoption, read_source,
 };
+use crate::{SqlStatement, StoredCatalog, classify_script, plan_project, plan_statements};
 
 const DUMP: &str = "
 SET row_security = off;
@@ -35,24 +35,19 @@ fn adopt(more: &[&str]) -> AdoptionPlan {
     let statements: Vec<_> = statements
         .map(|(it, at)| SqlStatement { text: it.text.to_owned(), place: format!("dump.sql:{at}") })
         .collect();
-    let mut schema = read_schema(&statements);
-    schema.has_all_grants = true;
-    plan_adoption(&statements, &schema, &plan_project(&schema, String::new()), &[]).unwrap()
+    let source = read_source(statements, SourceKind::Dump, &AccessOptions::default()).unwrap();
+    plan_adoption(&source, &plan_project(&source.schema, String::new()), &[]).unwrap()
 }
 
 fn list_subjects(adoption: &AdoptionPlan) -> Vec<&str> {
     adoption.plan.notes.iter().map(|note| note.subject.as_str()).collect()
 }
 
-fn is_rebuilt(adoption: &AdoptionPlan) -> bool {
-    !adoption.script.contains("CREATE TABLE public.boats")
-}
-
 #[test]
 fn a_dump_is_installed_with_exactly_its_privileges() {
     let adoption = adopt(&[]);
     assert!(adoption.plan.notes.is_empty(), "{:?}", adoption.plan.notes);
-    assert!(!is_rebuilt(&adoption) && !adoption.script.contains("auth.users"));
+    assert!(!adoption.script.contains("auth.users"));
     let policies = &find_collection(&adoption.plan, "boats").unwrap().policies;
     assert!(!policies.is_empty() && policies.iter().all(|it| it["operation"] == "select"));
     assert!(find_collection(&adoption.plan, "moorings").unwrap().policies.is_empty());
@@ -75,7 +70,7 @@ fn a_refused_function_takes_only_its_dependents_with_it() {
          GRANT ALL ON FUNCTION public.wrapper() TO anon;
          GRANT ALL ON TABLE public.checked TO anon;",
     ]);
-    assert!(!is_rebuilt(&adoption) && adoption.script.contains("public.one()"));
+    assert!(adoption.script.contains("public.one()"));
     let expected = ["function native_code", "function wrapper", "view checked"];
     assert_eq!(list_subjects(&adoption), expected);
     assert!(!adoption.script.contains("wrapper"), "{}", adoption.script);
@@ -92,8 +87,13 @@ fn refused_restrictions_keep_their_operations_closed() {
          FOR EACH ROW EXECUTE FUNCTION public.gate();",
     ] {
         let adoption = adopt(&[NATIVE_CODE, grant, restriction]);
-        assert!(is_rebuilt(&adoption), "{restriction}");
-        assert!(adoption.plan.notes.iter().any(|note| note.text.contains("rebuilt")));
+        let policies = &find_collection(&adoption.plan, "boats").unwrap().policies;
+        let updates: Vec<_> = policies.iter().filter(|it| it["operation"] == "update").collect();
+        let never = serde_json::json!({ "id": { "$in": [] } });
+        let is_denied =
+            updates.iter().any(|it| it["kind"] == "restrictive" && it["using"] == never);
+        assert!(is_denied || updates.is_empty(), "{restriction}: {policies:?}");
+        assert!(policies.iter().any(|it| it["operation"] == "select"), "{policies:?}");
     }
 }
 
@@ -107,14 +107,13 @@ fn a_handler_cannot_hide_a_missing_function() {
     let caller = "CREATE FUNCTION public.lenient() RETURNS integer LANGUAGE plpgsql AS $$
         begin return fragile(); exception when others then return 0; end $$;";
     let adoption = adopt(&[fragile, caller]);
-    assert!(!is_rebuilt(&adoption) && !adoption.script.contains("fragile"));
+    assert!(!adoption.script.contains("fragile"));
 }
 
 #[test]
-fn a_history_of_changes_is_rebuilt() {
-    for change in ["DROP POLICY own ON public.boats;", "DO $$ begin perform 1; end $$;"] {
-        assert!(is_rebuilt(&adopt(&[change])), "{change}");
-    }
+fn later_statements_change_a_dump() {
+    let adoption = adopt(&["DROP POLICY own ON public.boats;"]);
+    assert!(find_collection(&adoption.plan, "boats").unwrap().policies.is_empty());
 }
 
 #[test]
@@ -133,7 +132,7 @@ fn statements_without_their_effect_are_reported() {
 #[test]
 fn a_rule_that_does_nothing_is_installed() {
     let adoption = adopt(&["CREATE RULE keep AS ON DELETE TO public.boats DO INSTEAD NOTHING;"]);
-    assert!(!is_rebuilt(&adoption) && adoption.script.contains("CREATE RULE keep"));
+    assert!(adoption.script.contains("aerodb_guards.do_nothing()"));
     assert!(adoption.plan.notes.is_empty(), "{:?}", adoption.plan.notes);
 }
 
@@ -151,7 +150,7 @@ fn a_function_that_uses_vault_is_installed_and_needs_work() {
     let adoption =
         adopt(&["CREATE FUNCTION public.stash(v text) RETURNS void LANGUAGE plpgsql AS $$
         begin perform vault.create_secret(v); end $$;"]);
-    assert!(!is_rebuilt(&adoption) && adoption.script.contains("public.stash"));
+    assert!(adoption.script.contains("public.stash"));
     assert_eq!(list_subjects(&adoption), ["function stash"]);
     let note = &adoption.plan.notes[0];
     assert!(note.kind == crate::NoteKind::Missing, "{note:?}");

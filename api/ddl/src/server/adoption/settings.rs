@@ -1,0 +1,46 @@
+//! Carries the settings of a source over to its model.
+
+use aerodb_sql::SqlResult;
+
+use crate::DatabaseSchema;
+use crate::definitions::routines::returns;
+use crate::server::api_settings::{SCHEMAS, render_api_setting};
+use crate::server::reader::DefinitionReader;
+
+/// The statement that exposes the source's schemas.
+fn render_exposure(schema: &DatabaseSchema) -> String {
+    let others = schema.exposed_schemas.iter().map(String::as_str).filter(|it| *it != "public");
+    // Another cluster can have an app that needs `public`, so only the migrated objects are closed.
+    let public = (schema.is_exposed("public") || !schema.fails_closed).then_some("public");
+    let mut names: Vec<&str> = public.into_iter().chain(others).collect();
+    let served =
+        schema.served_schemas.as_deref().filter(|_| schema.fails_closed).unwrap_or_default();
+    names.sort_by_key(|name| served.iter().position(|it| it == name).unwrap_or(usize::MAX));
+    render_api_setting(SCHEMAS, &names.join(", "))
+}
+
+/// Only a cluster under PostgreSQL's rules gets the settings that affect more than the source's
+/// objects.
+pub(super) fn apply_settings(
+    reader: &mut DefinitionReader,
+    schema: &DatabaseSchema,
+) -> SqlResult<()> {
+    let model = &mut reader.model;
+    // Grants and policies can name a role that no statement creates, and the cluster may have it.
+    model.roles.clear();
+    model.database_settings.clone_from(&schema.custom_settings);
+    reader.is_stale = true;
+    if schema.fails_closed {
+        // `supabase db dump` omits event triggers, but has their functions.
+        model.api_settings.secures_new_tables |= schema.routines.iter().any(|function| {
+            returns(function, "event_trigger")
+                && function.body.to_lowercase().contains("enable row level security")
+        });
+        for (name, value) in &schema.api_limits {
+            reader.apply(&render_api_setting(name, value))?;
+        }
+    } else {
+        model.api_settings = Default::default();
+    }
+    reader.apply(&render_exposure(schema))
+}

@@ -186,6 +186,10 @@ pub(super) fn revoke_rows(
         }
         return model.file_policies.len() > known;
     }
+    // The privileges on Supabase's other tables are fixed, and only policies open them.
+    if let Some(policies) = model.service_policies.get_mut(key) {
+        return policies.extract_if(.., |policy| !policy.restrictive).count() > 0;
+    }
     if let Some(view) = model.views.get_mut(key).filter(|_| operations.contains(&"select")) {
         return view.grantees.extract_if(.., |role| is_revoked(role)).count() > 0;
     }
@@ -242,11 +246,11 @@ impl SkippedStatement<'_> {
 
     /// The tables that it may name, including those of Supabase that can have the app's rules.
     fn list_tables(&self, lenient: &LenientReader) -> Vec<ObjectKey> {
-        let services = [("storage", "objects"), ("auth", "users")];
+        let services = [("storage", "objects"), ("realtime", "messages"), ("auth", "users")];
         // Many conditions name `auth` too.
         let services = services.into_iter().filter(|(schema, name)| {
             self.named.names.contains(*schema)
-                && (*schema == "storage" || self.named.names.contains(*name))
+                && (*schema != "auth" || self.named.names.contains(*name))
         });
         let services = services.map(|(schema, name)| (schema.to_owned(), name.to_owned()));
         let tables = lenient.reader.model.tables.keys().cloned().chain(services);
@@ -365,6 +369,7 @@ impl SkippedStatement<'_> {
             let (model, files) =
                 (&lenient.reader.model, ("storage".to_owned(), "objects".to_owned()));
             let keys = model.tables.keys().chain(model.views.keys()).chain([&files]);
+            let keys = keys.chain(model.service_policies.keys());
             for key in keys.filter(|key| is_named(key)).cloned().collect::<Vec<_>>() {
                 if revoke_rows(lenient, &key, &operations, &is_revoked) {
                     self.close(key, &operations, closures);
@@ -431,10 +436,11 @@ pub(super) fn close_skipped(lenient: &mut LenientReader) -> Vec<AccessClosure> {
                 continue;
             }
             let mut named = NamedObjects::read(tokens, is_dynamic);
-            // A loop can select the files in one statement, and change their policies in another.
+            // A loop can select Supabase's tables in one statement, and change them in another.
+            let services = ["realtime", "storage"].into_iter();
             named
                 .names
-                .extend((is_dynamic && code.contains("storage")).then(|| "storage".to_owned()));
+                .extend(services.filter(|it| is_dynamic && code.contains(it)).map(str::to_owned));
             let statement = SkippedStatement { part, tokens, named };
             statement.apply_revocation(lenient, &mut closures);
             statement.close_tables(lenient, &mut closures);

@@ -35,6 +35,7 @@ use super::records::{describe_definitions, describe_table};
 use super::render::{
     quote_key, render_definitions, render_definitions_file, render_table, render_table_file,
 };
+use super::validate::refuse_level_9_forms;
 use super::{
     DefinitionError, DefinitionPlan, SqlFile, StoredCatalog, StoredCollection, classify_script,
     plan_statements, run_guarded,
@@ -163,8 +164,9 @@ impl AdoptionPlanner<'_> {
             self.lenient.remove_table(key);
         }
         self.close_unknown_grants();
-        // Only a move under PostgreSQL's rules implies feature level 9.
-        let is_below_level_9 = !self.source.schema.fails_closed;
+        // A move under PostgreSQL's rules implies feature level 9, and some definitions need it.
+        let is_below_level_9 = !self.source.schema.fails_closed
+            && refuse_level_9_forms(&self.lenient.reader.model).is_ok();
         let mut catalog = StoredCatalog { is_below_level_9, ..StoredCatalog::default() };
         self.reduce(&StoredState::load(&catalog)?)?;
         self.close_guarded_writes()?;
@@ -349,6 +351,7 @@ impl AdoptionPlanner<'_> {
         self.lenient.reader.collect_routines();
         let model = &mut self.lenient.reader.model;
         let policies = model.tables.values_mut().map(|table| &mut table.policies);
+        let policies = policies.chain(model.service_policies.values_mut());
         for policies in policies.chain([&mut model.file_policies]) {
             policies.retain(|policy| policy.restrictive || policy.unknown.is_none());
         }

@@ -351,6 +351,11 @@ impl SourceReader {
             let _ = lenient.try_apply(text);
         } else if subject.is(StatementAction::Create, ObjectKind::Table) {
             self.source.service_tables.extend(list_column_names(text).map(|it| (key.clone(), it)));
+        } else if subject.action == StatementAction::Revoke
+            && is_key(key, "realtime", "messages")
+            && CLIENT_ROLES.iter().any(|role| cursor.contains(role))
+        {
+            lenient.refuse(text, refuse("revoking access to channels", "Use policies."));
         } else if is_about_privileges(subject)
             && (is_files || (key.0 == "storage" && subject.kind == ObjectKind::Schema))
         {
@@ -559,6 +564,7 @@ impl SourceReader {
         let SourceDatabase { schema, lenient, .. } = &mut self.source;
         let model = &mut lenient.reader.model;
         let policies = model.tables.values_mut().flat_map(|table| &mut table.policies);
+        let policies = policies.chain(model.service_policies.values_mut().flatten());
         for policy in policies.chain(&mut model.file_policies).filter(|it| it.restrictive) {
             for caller in CLIENT_ROLES {
                 let groups = inherited_roles(schema, caller);

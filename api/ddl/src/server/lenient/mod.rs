@@ -23,8 +23,8 @@ use super::roles::is_built_in;
 use super::script::{START, classify_statement};
 use super::type_changes::read_new_key;
 use super::{BlockContext, ScriptStatement, StatementKind};
-use crate::definitions::is_policy_role;
 use crate::definitions::tokens::{SqlToken, TokenCursor, TokenKind, tokenize};
+use crate::definitions::{is_app_schema, is_policy_role};
 use crate::{PolicyStatement, ROW_OPERATIONS};
 use subject::split_alteration;
 
@@ -362,10 +362,13 @@ impl LenientReader {
         }
     }
 
-    /// The policies of a table that has any effect here.
+    /// The policies of a table. `None` if the app lacks it.
     pub(super) fn edit_policies(&mut self, key: &ObjectKey) -> Option<&mut Vec<PolicyStatement>> {
         if is_key(key, "storage", "objects") {
             return Some(&mut self.reader.model.file_policies);
+        }
+        if !is_app_schema(&key.0) {
+            return Some(self.reader.model.service_policies.entry(key.clone()).or_default());
         }
         Some(&mut self.reader.model.tables.get_mut(key)?.policies)
     }
@@ -375,7 +378,9 @@ impl LenientReader {
         let (model, objects) = (&self.reader.model, ("storage".to_owned(), "objects".to_owned()));
         let tables = model.tables.iter().map(|(key, table)| (key, &table.policies));
         let mut all = Vec::new();
-        for (key, policies) in tables.chain([(&objects, &model.file_policies)]) {
+        for (key, policies) in
+            tables.chain(&model.service_policies).chain([(&objects, &model.file_policies)])
+        {
             let known = policies.iter().filter(|policy| policy.unknown.is_none());
             all.extend(known.map(|policy| (key.clone(), policy.clone())));
         }

@@ -517,6 +517,25 @@ impl SqlCatalog {
         visible
     }
 
+    /// The triggers that call `function`, each with the row type of its table or view.
+    pub(crate) fn list_calling_triggers(
+        &self,
+        function: &SqlFunction,
+    ) -> Vec<(&SqlTrigger, Arc<RowType>)> {
+        let (schema, name) = function.name();
+        let action = TriggerAction::Function((schema.to_owned(), name.to_owned()));
+        let all = self.triggers.values().flatten();
+        let calling = all.filter(|trigger| function.is_trigger() && trigger.action == action);
+        let typed = calling.filter_map(|trigger| {
+            let row_type = match self.find_view(&trigger.syntax.table, None) {
+                Some(view) => &view.row_type,
+                None => &self.find_table(&trigger.syntax.table, None).ok()?.row_type,
+            };
+            Some((trigger, row_type.clone()))
+        });
+        typed.collect()
+    }
+
     pub(crate) fn find_trigger_function(&self, key: &ObjectKey) -> Option<&Arc<SqlFunction>> {
         self.functions.get(key)?.iter().find(|function| function.inputs.is_empty())
     }

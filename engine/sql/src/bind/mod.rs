@@ -1,6 +1,7 @@
 //! Binding: resolves the names and types of a syntax tree and turns it into a plan.
 
 mod barrier;
+mod bodies;
 mod call;
 mod expr;
 mod field_uses;

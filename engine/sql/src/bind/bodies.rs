@@ -1,0 +1,288 @@
+//! Binds every statement of a body without running it. A call binds only those that it reaches.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{QueryBinder, finish_query};
+use crate::catalog::SearchPath;
+use crate::limits::with_stack;
+use crate::syntax::definitions::TopLevelSyntax;
+use crate::syntax::program::{
+    AssignTarget, LoopSource, ProgramStatement, ProgramSyntax, QueryId, RowCommand, StatementKind,
+    TRIGGER_VARIABLES,
+};
+use crate::{
+    RowType, SourcePosition, SqlCatalog, SqlError, SqlFunction, SqlResult, SqlStatement,
+    SqlTrigger, SqlType, contain_panics,
+};
+
+/// Errors by the line and column of their statement, and by query.
+type BodyErrors = BTreeMap<(u64, u64, QueryId), SqlError>;
+
+struct BodyWalker<'a> {
+    catalog: &'a SqlCatalog,
+    program: &'a ProgramSyntax,
+    path: SearchPath<'a>,
+    declared: Vec<SqlType>,
+    /// The current types. A record whose row type is not known has the declared one.
+    types: Vec<SqlType>,
+    cursors: BTreeMap<usize, Option<Arc<RowType>>>,
+    /// The position of the current statement.
+    position: SourcePosition,
+    errors: BodyErrors,
+}
+
+impl SqlCatalog {
+    /// The errors that statements of `function` raise whenever a call reaches them. Positions are
+    /// in its source. The statements of `EXECUTE` are not examined.
+    pub fn list_body_errors(&self, function: &SqlFunction) -> Vec<SqlError> {
+        let triggers = self.list_calling_triggers(function);
+        if function.is_trigger() && triggers.is_empty() {
+            return Vec::new();
+        }
+        let errors = contain_panics(|| self.bind_body(function, &triggers));
+        let errors = errors.map_or_else(|error| vec![error], |it| it.into_values().collect());
+        if !errors.is_empty() {
+            return errors;
+        }
+        // A query that reads a value of an unknown type can still name a missing function.
+        let missing = self.list_missing_calls(function).into_iter();
+        missing.map(|name| error!("42883", "{name} is not available")).collect()
+    }
+
+    /// Like [`Self::list_body_errors`], for a query or a `DO` block.
+    pub fn list_statement_errors(&self, statement: &SqlStatement) -> Vec<SqlError> {
+        let (TopLevelSyntax::Query(program) | TopLevelSyntax::Do(program)) = &statement.0 else {
+            return Vec::new();
+        };
+        let errors = contain_panics(|| Ok(BodyWalker::new(self, program, &[], None)?.finish()));
+        errors.map_or_else(|error| vec![error], |it| it.into_values().collect())
+    }
+
+    fn bind_body(
+        &self,
+        function: &SqlFunction,
+        triggers: &[(&SqlTrigger, Arc<RowType>)],
+    ) -> SqlResult<BodyErrors> {
+        let program = &function.syntax.program;
+        let path = function.syntax.options.search_path.as_deref();
+        let mut parameters = function.parameter_types.clone();
+        if function.is_polymorphic {
+            parameters.fill(SqlType::Unknown);
+        }
+        let mut common: Option<BodyErrors> = None;
+        for (trigger, row_type) in triggers {
+            let mut walker = BodyWalker::new(self, program, &parameters, path)?;
+            let (first, row) = (program.found + 1, SqlType::Row(row_type.clone()));
+            let transitions = trigger.syntax.firing.transitions.iter();
+            let tables = transitions.map(|(name, _)| (name.clone(), row.to_array())).collect();
+            walker.types[first + TRIGGER_VARIABLES.len() - 1] = SqlType::Row(RowType::new(tables)?);
+            walker.types[first..first + 2].fill(row);
+            // A function of several tables can have branches that are valid for only one of them.
+            let mut errors = walker.finish();
+            errors.retain(|key, _| common.as_ref().is_none_or(|it| it.contains_key(key)));
+            common = Some(errors);
+        }
+        match common {
+            Some(errors) => Ok(errors),
+            None => Ok(BodyWalker::new(self, program, &parameters, path)?.finish()),
+        }
+    }
+}
+
+impl<'a> BodyWalker<'a> {
+    fn new(
+        catalog: &'a SqlCatalog,
+        program: &'a ProgramSyntax,
+        parameters: &[SqlType],
+        path: SearchPath<'a>,
+    ) -> SqlResult<Self> {
+        let declared = catalog.prepare_program(program, parameters, path)?.variable_types;
+        Ok(Self {
+            catalog,
+            program,
+            path,
+            types: declared.clone(),
+            declared,
+            cursors: BTreeMap::new(),
+            position: SourcePosition::default(),
+            errors: BodyErrors::new(),
+        })
+    }
+
+    fn finish(mut self) -> BodyErrors {
+        let program = self.program;
+        self.visit_all(&program.body);
+        self.errors
+    }
+
+    fn record(&mut self, id: QueryId, error: SqlError) {
+        let position = self.position;
+        self.errors.insert((position.line, position.column, id), error.at(position));
+    }
+
+    /// Returns the row type of a query, or `None` if it does not bind.
+    fn bind(&mut self, id: QueryId) -> Option<Arc<RowType>> {
+        let (error, is_certain) = {
+            let (syntax, scope) = &self.program.queries[id];
+            let mut binder = QueryBinder::new(self.catalog, self.path, self.program, &self.types);
+            binder.variable_scope = *scope;
+            match finish_query(&mut binder, syntax) {
+                Ok(query) => return Some(query.row_type),
+                Err(error) => (error, !binder.assumptions.iter().any(|it| is_open(&it.1))),
+            }
+        };
+        if is_certain {
+            self.record(id, error);
+        }
+        None
+    }
+
+    fn bind_each(&mut self, ids: impl IntoIterator<Item = QueryId>) {
+        for id in ids {
+            self.bind(id);
+        }
+    }
+
+    fn bind_value(&mut self, id: QueryId) -> Option<SqlType> {
+        Some(self.bind(id)?.fields.first()?.1.clone())
+    }
+
+    fn bind_command(&mut self, command: &RowCommand) -> Option<Arc<RowType>> {
+        match command {
+            RowCommand::Static(id) => self.bind(*id),
+            RowCommand::Dynamic(source, parameters) => {
+                self.bind_each(parameters.iter().copied().chain([*source]));
+                None
+            }
+        }
+    }
+
+    fn assign(&mut self, target: &AssignTarget, source: Option<SqlType>) {
+        self.bind_each(target.index);
+        let declared = &self.declared[target.variable];
+        if target.field.is_none() && is_open(declared) {
+            let source = source.filter(|it| it.is_row() || *declared == SqlType::Unknown);
+            self.types[target.variable] = source.unwrap_or_else(|| declared.clone());
+        }
+    }
+
+    fn assign_query(&mut self, target: &AssignTarget, id: QueryId) {
+        let source = self.bind_value(id);
+        self.assign(target, source);
+    }
+
+    fn assign_row(&mut self, targets: &[AssignTarget], row_type: Option<Arc<RowType>>) {
+        if let [whole] = targets
+            && self.declared[whole.variable] == SqlType::Record
+        {
+            self.assign(whole, row_type.map(SqlType::Row));
+            return;
+        }
+        for (at, target) in targets.iter().enumerate() {
+            let field = row_type.as_ref().and_then(|it| it.fields.get(at));
+            self.assign(target, field.map(|it| it.1.clone()));
+        }
+    }
+
+    fn visit_all(&mut self, statements: &[ProgramStatement]) {
+        for statement in statements {
+            self.position = statement.position;
+            with_stack(|| self.visit(&statement.kind));
+        }
+    }
+
+    /// Visits statements that may not run. The types that they assign are unknown afterwards.
+    fn visit_optional(&mut self, statements: &[ProgramStatement]) {
+        let (before, position) = (self.types.clone(), self.position);
+        self.visit_all(statements);
+        self.position = position;
+        for ((current, before), declared) in self.types.iter_mut().zip(before).zip(&self.declared) {
+            if *current != before {
+                current.clone_from(declared);
+            }
+        }
+    }
+
+    fn visit(&mut self, statement: &StatementKind) {
+        match statement {
+            StatementKind::Block(block) => {
+                for slot in block.variables.clone() {
+                    if let Some(initial) = self.program.variables[slot].initial {
+                        self.assign_query(&slot.into(), initial);
+                    }
+                }
+                self.visit_all(&block.body);
+                block.handlers.iter().for_each(|(_, handler)| self.visit_optional(handler));
+            }
+            StatementKind::Assign(target, value) => self.assign_query(target, *value),
+            StatementKind::Branch { selector, arms, otherwise } => {
+                if let Some((variable, value)) = *selector {
+                    self.assign_query(&variable.into(), value);
+                }
+                self.bind_each(arms.iter().map(|(condition, _)| *condition));
+                let bodies = arms.iter().map(|(_, body)| body).chain(otherwise);
+                bodies.for_each(|body| self.visit_optional(body));
+            }
+            StatementKind::Loop { source, body, .. } => {
+                self.visit_loop_source(source);
+                self.visit_optional(body);
+            }
+            StatementKind::Exit { condition: value, .. }
+            | StatementKind::Return(value)
+            | StatementKind::ReturnNext(value) => self.bind_each(*value),
+            StatementKind::ReturnQuery(query) => {
+                self.bind_command(query);
+            }
+            StatementKind::Refused(verb) => {
+                let what = format!("{} in a function", verb.to_uppercase());
+                self.record(QueryId::MAX, SqlError::unsupported(what, "Use a migration."));
+            }
+            StatementKind::Open(cursor, query) => {
+                let row_type = self.bind_command(query);
+                self.cursors.insert(*cursor, row_type);
+            }
+            StatementKind::Fetch(cursor, targets) => {
+                let row_type = self.cursors.get(cursor).cloned().flatten();
+                self.assign_row(targets, row_type);
+            }
+            StatementKind::Query { query, into, .. } => {
+                let row_type = self.bind_command(query);
+                self.assign_row(into, row_type);
+            }
+            StatementKind::Raise(raise) => {
+                let options = raise.options.iter().map(|(_, value)| *value);
+                self.bind_each(raise.arguments.iter().copied().chain(options));
+            }
+            StatementKind::Assert(condition, message) => {
+                self.bind_each([*condition].into_iter().chain(*message));
+            }
+            StatementKind::Definition(_)
+            | StatementKind::Close(_)
+            | StatementKind::Reraise
+            | StatementKind::Diagnostics(_) => {}
+        }
+    }
+
+    fn visit_loop_source(&mut self, source: &LoopSource) {
+        match source {
+            LoopSource::While(condition) => self.bind_each(*condition),
+            LoopSource::Range { from, to, step, .. } => {
+                self.bind_each([*from, *to].into_iter().chain(*step));
+            }
+            LoopSource::Rows(targets, query) => {
+                let row_type = self.bind_command(query);
+                self.assign_row(targets, row_type);
+            }
+            LoopSource::Elements(target, array, is_sliced) => {
+                let array = self.bind_value(*array).filter(|_| !*is_sliced);
+                self.assign(target, array.and_then(|it| it.element().cloned()));
+            }
+        }
+    }
+}
+
+/// Whether a variable of this type takes the type of each value that is assigned to it.
+fn is_open(declared: &SqlType) -> bool {
+    matches!(declared, SqlType::Record | SqlType::Unknown)
+}

@@ -83,6 +83,8 @@ enum AerodbCommand {
     Status(local::StatusCommand),
     /// Preview and apply a Supabase project's migrations, configuration and functions to a cluster
     Deploy(project::DeployCommand),
+    /// Report all SQL of a Supabase project that would not run, without a cluster
+    Check(sql_migration::CheckCommand),
     /// Run the node of a local project (used internally by `aerodb start`)
     #[command(name = LOCAL_NODE_COMMAND, hide = true)]
     LocalNode,
@@ -306,6 +308,7 @@ fn client(command: AerodbCommand, output: CommandOutput) -> anyhow::Result<()> {
         AerodbCommand::Stop(command) => on_one_core(local::stop(command, output)),
         AerodbCommand::Status(command) => on_one_core(local::status(command, output)),
         AerodbCommand::Deploy(command) => on_one_core(project::deploy(command, output)),
+        AerodbCommand::Check(command) => sql_migration::check_project(&command, output),
         AerodbCommand::Quickstart(command) => on_one_core(quickstart::run(command, output)),
         AerodbCommand::Dashboard(command) => on_one_core(dashboard::run(command, output)),
         AerodbCommand::Cert(command) => cert::run(command, output),

@@ -3,7 +3,8 @@
 //!
 //! One reader applies all statements. The server uses [`plan_statements`] and [`plan_files`], which
 //! refuse whatever would be lost. `aerodb move` uses [`read_source`] and [`plan_adoption`], which
-//! skip and report it, and close the access that it restricted.
+//! skip and report it, and close the access that it restricted. `aerodb check` uses
+//! [`check_migrations`], which reports all of it.
 
 mod definitions;
 mod lexer;
@@ -30,9 +31,9 @@ pub use server::{
     plan_statements, render_definitions_file, render_table_file, translate_stored,
 };
 pub use server::{
-    BlockContext, MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer,
-    RowSampler, RowSelection, StepAction, TemporaryColumn, list_write_targets, plan_migration,
-    split_mixed_statement,
+    BlockContext, CheckReport, MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps,
+    PlanReviewer, RowSampler, RowSelection, SqlDiagnostic, StepAction, TemporaryColumn, apply_plan,
+    check_migrations, list_write_targets, plan_migration, split_mixed_statement,
 };
 pub use server::{
     DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, SchemaDiff, TableRelationship,

@@ -81,8 +81,9 @@ pub use export::{
     diff_catalogs, list_relationships, plan_dump, render_attempt,
 };
 pub use migration::{
-    MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer, RowSelection,
-    StepAction, TemporaryColumn, list_write_targets, plan_migration,
+    CheckReport, MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer,
+    RowSelection, SqlDiagnostic, StepAction, TemporaryColumn, check_migrations, list_write_targets,
+    plan_migration,
 };
 pub use postgres_rules::POSTGRES_RULES_ON;
 pub use render::{render_definitions_file, render_table_file};
@@ -262,6 +263,27 @@ pub fn plan_earlier_files(
                 failure
             })
     })
+}
+
+/// The catalog as `plan` leaves it.
+pub fn apply_plan(stored: &StoredCatalog, plan: &DefinitionPlan) -> StoredCatalog {
+    let mut collections = stored.collections.clone();
+    collections.retain(|found| {
+        plan.collections.iter().all(|change| change.renamed_from.as_ref() != Some(&found.name))
+    });
+    for change in &plan.collections {
+        let position = collections.iter().position(|found| found.name == change.name);
+        let former = position.map(|position| collections.remove(position));
+        let has_integer_ids = match &change.after {
+            Some(after) => after.definition.get("ids").is_some_and(|ids| ids == "integer"),
+            None if change.before.is_some() => continue,
+            None => former.is_some_and(|former| former.has_integer_ids),
+        };
+        let (name, table) = (change.name.clone(), change.table.clone());
+        collections.push(StoredCollection { name, table, has_integer_ids });
+    }
+    let definitions = plan.definitions.as_ref().unwrap_or(&stored.definitions).clone();
+    StoredCatalog { definitions, collections, ..*stored }
 }
 
 /// The native form of each table that SQL created, by collection. The entry `_objects` has the

@@ -1,6 +1,7 @@
 //! `aerodb migration new | up | status | resume | revert | mark`.
 
 mod authoring;
+mod check;
 mod deployment;
 mod development;
 mod directory;
@@ -16,6 +17,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 pub(super) use self::authoring::{DiffCommand, diff_database};
+pub(crate) use self::check::{CheckCommand, check_project};
 pub(super) use self::deployment::{deploy_migrations, preview_migrations};
 pub(super) use self::development::DevMigrator;
 use self::files::{FileState, MigrationFile, MigrationStatus, UNKNOWN_HISTORY, compare_files};
@@ -269,6 +271,9 @@ async fn apply_pending(
             if pending.iter().any(has_run) {
                 continue;
             }
+        }
+        if checked.is_err() {
+            check::print_all_refusals(session, files, &pending).await;
         }
         let checked = checked?;
         for notice in checked.notices {

@@ -1,6 +1,7 @@
 //! Divides a migration into steps that each fit into one transaction or a series of batches.
 
 pub(super) mod buckets;
+mod check;
 mod data;
 mod dumps;
 mod expansion;
@@ -15,6 +16,7 @@ use aerodb_sql::{SourcePosition, SqlResult};
 use serde::{Deserialize, Serialize};
 
 pub use buckets::MigrationBucket;
+pub use check::{CheckReport, SqlDiagnostic, check_migrations};
 pub(super) use data::check_statement;
 pub use data::list_write_targets;
 

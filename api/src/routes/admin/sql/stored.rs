@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+pub(in crate::routes::admin) use aerodb_ddl::apply_plan;
 use aerodb_ddl::{
     CollectionChange, CollectionPlan, DefinitionPlan, StoredCatalog, StoredCollection,
     render_definitions_file, render_table_file, translate_stored,
@@ -57,30 +58,6 @@ pub(in crate::routes::admin) fn is_drop(change: &CollectionChange) -> bool {
 /// Whether `plan` gives the collection `name` another name.
 pub(super) fn is_renamed(plan: &DefinitionPlan, name: &str) -> bool {
     plan.collections.iter().any(|change| change.renamed_from.as_deref() == Some(name))
-}
-
-/// The catalog as `plan` leaves it.
-pub(in crate::routes::admin) fn apply_plan(
-    stored: &StoredCatalog,
-    plan: &DefinitionPlan,
-) -> StoredCatalog {
-    let mut collections = stored.collections.clone();
-    collections.retain(|found| !is_renamed(plan, &found.name));
-    for change in &plan.collections {
-        let position = collections.iter().position(|found| found.name == change.name);
-        let former = position.map(|position| collections.remove(position));
-        if is_drop(change) {
-            continue;
-        }
-        let has_integer_ids = match &change.after {
-            Some(after) => after.definition.get("ids").is_some_and(|ids| ids == "integer"),
-            None => former.is_some_and(|former| former.has_integer_ids),
-        };
-        let (name, table) = (change.name.clone(), change.table.clone());
-        collections.push(StoredCollection { name, table, has_integer_ids });
-    }
-    let definitions = plan.definitions.as_ref().unwrap_or(&stored.definitions).clone();
-    StoredCatalog { definitions, collections, ..*stored }
 }
 
 /// Compiles `stored` for the interpreter, reusing the parsed statements of `view`.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
+use super::check::print_all_refusals;
 use super::files::{FileState, MigrationFile, read_seeds};
 use super::project::{ConfigScope, MigrationProject};
 use super::session::MigrationSession;
@@ -71,7 +72,11 @@ impl DevMigrator<'_> {
         let pending = list_pending(&session, files, false).await?;
         if !pending.is_empty() {
             let check = json!({ "action": "check", "files": pending });
-            let dangers = session.send(&check, &pending).await?.dangers;
+            let checked = session.send(&check, &pending).await;
+            if checked.is_err() {
+                print_all_refusals(&session, files, &pending).await;
+            }
+            let dangers = checked?.dangers;
             for danger in &dangers {
                 self.output.note(format!("! migration {danger}"));
             }

@@ -50,7 +50,11 @@ fn read_options(
 }
 
 /// `grants` are pairs of a role and an operation.
-fn change_grants(view: &mut SqlViewSource, grants: &[(String, &'static str)], is_granted: bool) {
+pub(super) fn change_grants(
+    view: &mut SqlViewSource,
+    grants: &[(String, &'static str)],
+    is_granted: bool,
+) {
     for (role, operation) in grants {
         let (entries, entry) = if *operation == "select" {
             (&mut view.grantees, role.clone())

@@ -10,6 +10,7 @@ use crate::server::lenient::{
 use crate::server::model::{ObjectKey, is_key, mentions};
 use crate::server::render::{quote_always, quote_key};
 use crate::server::rules::RULE_PREFIX;
+use crate::server::views::{change_grants, list_view_grants};
 use crate::{PolicyStatement, ROW_OPERATIONS};
 
 /// The phrases with which a statement can hide rows of a table, or the table itself.
@@ -190,8 +191,11 @@ pub(super) fn revoke_rows(
     if let Some(policies) = model.service_policies.get_mut(key) {
         return policies.extract_if(.., |policy| !policy.restrictive).count() > 0;
     }
-    if let Some(view) = model.views.get_mut(key).filter(|_| operations.contains(&"select")) {
-        return view.grantees.extract_if(.., |role| is_revoked(role)).count() > 0;
+    if let Some(view) = model.views.get_mut(key) {
+        let mut revoked = list_view_grants(view);
+        revoked.retain(|(role, operation)| is_revoked(role) && operations.contains(operation));
+        change_grants(view, &revoked, false);
+        return !revoked.is_empty();
     }
     let Some(table) = model.tables.get_mut(key) else { return false };
     let held = table.grants.iter().chain(table.column_grants.list_holders());
@@ -325,6 +329,12 @@ impl SkippedStatement<'_> {
         for (subject, _) in &mut doubted {
             subject.action = StatementAction::Alter;
         }
+        if self.has_any(&NEW_TRIGGERS) && self.tokens.contains("instead") {
+            for key in model.views.keys().filter(|key| self.named.contains(key)) {
+                let subject = StatementSubject::new(ObjectKind::Trigger, key, "");
+                doubted.push((subject, join_tokens(self.tokens)));
+            }
+        }
         for source in lenient.list_triggers().into_iter().filter(|_| self.has_any(&TRIGGER_CHANGES))
         {
             let subject = StatementSubject::read(&source);
@@ -390,7 +400,10 @@ fn has_unknown_effect(lenient: &LenientReader, part: &SkippedPart) -> bool {
             StatementAction::Create,
             ObjectKind::Policy | ObjectKind::Trigger | ObjectKind::Rule | ObjectKind::Check,
         ) => {
-            is_app_schema(&subject.key.0) && !lenient.reader.model.tables.contains_key(&subject.key)
+            let (key, model) = (&subject.key, &lenient.reader.model);
+            is_app_schema(&key.0)
+                && !model.tables.contains_key(key)
+                && !model.views.contains_key(key)
         }
         (action, _) => action != StatementAction::Create,
     }

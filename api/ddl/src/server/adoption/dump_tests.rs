@@ -156,3 +156,28 @@ fn a_function_that_uses_vault_is_installed_and_needs_work() {
     assert!(note.kind == crate::NoteKind::Missing, "{note:?}");
     assert!(note.text.contains("vault.create_secret"), "{note:?}");
 }
+
+#[test]
+fn a_view_cannot_be_written_without_its_trigger() {
+    let view = "CREATE VIEW public.fleet AS SELECT id, name FROM public.boats;
+        GRANT SELECT, INSERT ON TABLE public.fleet TO authenticated;";
+    let trigger = "CREATE FUNCTION public.admit() RETURNS trigger LANGUAGE c AS 'admit';
+        CREATE TRIGGER admit INSTEAD OF INSERT ON public.fleet
+            FOR EACH ROW EXECUTE FUNCTION public.admit();";
+    let list_writers = |adoption: AdoptionPlan| {
+        let statements = classify_script(&adoption.script).unwrap();
+        let plan = plan_statements(&StoredCatalog::default(), &statements).unwrap();
+        plan.definitions.unwrap().views.remove(0).write_grants
+    };
+    assert_eq!(list_writers(adopt(&[view])), ["insert authenticated"]);
+    assert!(list_writers(adopt(&[view, trigger])).is_empty());
+}
+
+#[test]
+fn a_foreign_key_to_storage_is_left_out() {
+    let adoption = adopt(&["ALTER TABLE ONLY public.boats
+        ADD CONSTRAINT photo FOREIGN KEY (skipper) REFERENCES storage.objects(id);"]);
+    assert!(!adoption.script.contains("photo"), "{}", adoption.script);
+    let notes = &find_collection(&adoption.plan, "boats").unwrap().notes;
+    assert!(notes.iter().any(|note| note.subject == "constraint photo"), "{notes:?}");
+}

@@ -27,6 +27,8 @@ pub use rows::{IdCounter, KeyCheck};
 pub use source::{AccessOptions, SourceDatabase, SourceKind, read_source};
 
 use super::changes::StoredState;
+use super::cursor::refuse;
+use super::foreign_keys::is_storage_key;
 use super::lenient::{LenientReader, ObjectKind, StatementSubject};
 use super::load::{apply_files, load_native, order_statements};
 use super::model::{ObjectKey, is_key, name_collection};
@@ -43,12 +45,13 @@ use super::{
 use crate::definitions::names::collections;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::definitions::{list_guards, policy_columns};
-use crate::{CollectionPlan, ProjectPlan, ROW_OPERATIONS, TableSchema, plan_project};
+use crate::{CollectionPlan, ForeignKey, ProjectPlan, ROW_OPERATIONS, TableSchema, plan_project};
 use closing::{AccessClosure, is_client, revoke_calls, revoke_rows};
 use source::CLIENT_ROLES;
 
 /// The quoted name of the trigger that stands in for the missing guards of a table.
 const CLOSING_TRIGGER: &str = "\"!unmigrated\"";
+const WRITE_OPERATIONS: [&str; 3] = ["insert", "update", "delete"];
 
 /// The SQL definitions that turn migrated collections into tables.
 #[derive(Clone, Debug)]
@@ -163,6 +166,7 @@ impl AdoptionPlanner<'_> {
         for key in &self.absent {
             self.lenient.remove_table(key);
         }
+        self.skip_storage_keys();
         self.close_unknown_grants();
         // A move under PostgreSQL's rules implies feature level 9, and some definitions need it.
         let is_below_level_9 = !self.source.schema.fails_closed
@@ -170,6 +174,7 @@ impl AdoptionPlanner<'_> {
         let mut catalog = StoredCatalog { is_below_level_9, ..StoredCatalog::default() };
         self.reduce(&StoredState::load(&catalog)?)?;
         self.close_guarded_writes()?;
+        self.close_view_writes(is_below_level_9)?;
         let native = self.list_native();
         catalog.collections.extend(native.iter().map(|(name, has_integer_ids)| StoredCollection {
             name: name.clone(),
@@ -229,6 +234,22 @@ impl AdoptionPlanner<'_> {
         }
     }
 
+    /// Leaves out the foreign keys to storage, which allow only null and would refuse the rows.
+    fn skip_storage_keys(&mut self) {
+        let mut skipped = Vec::new();
+        for (key, table) in &mut self.lenient.reader.model.tables {
+            let removed = table.foreign_keys.extract_if(.., |it| is_storage_key(it));
+            let name =
+                |it: ForeignKey| StatementSubject::new(ObjectKind::Constraint, key, &it.name);
+            skipped.extend(removed.map(name));
+        }
+        for subject in skipped {
+            self.lenient.reader.is_stale = true;
+            let error = refuse("a foreign key to storage", "Check the reference in your app.");
+            self.lenient.skip(subject, "", error);
+        }
+    }
+
     /// Withdraws the privileges that the source may not have.
     fn close_unknown_grants(&mut self) {
         let source = self.source;
@@ -236,7 +257,15 @@ impl AdoptionPlanner<'_> {
             revoke_calls(&mut self.lenient, &|_| true, &is_client);
             let reason = "the dump has no grants or PostgREST's settings restrict requests";
             for key in source.lenient.reader.model.views.keys() {
-                self.close(key, &["select"], reason);
+                self.close(key, &ROW_OPERATIONS, reason);
+            }
+        }
+        // A write through such a view bypasses the privileges and policies of its table.
+        let views = source.lenient.reader.model.views.iter();
+        for (key, _) in views.filter(|it| !it.1.is_invoker && !source.schema.has_all_grants) {
+            for operation in WRITE_OPERATIONS {
+                let is_assumed = |role: &str| !source.is_stated(key, role, operation, true);
+                revoke_rows(&mut self.lenient, key, &[operation], &is_assumed);
             }
         }
         for (key, table) in &source.lenient.reader.model.tables {
@@ -340,6 +369,27 @@ impl AdoptionPlanner<'_> {
                      execute function aerodb_guards.refuse_write()",
                     operations.join(" or "),
                     quote_key(key)
+                ))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Denies the writes to views whose trigger or rule is left out. They would reach the table.
+    fn close_view_writes(&mut self, is_below_level_9: bool) -> SqlResult<()> {
+        let lenient = &self.lenient;
+        let parts =
+            lenient.list_current(ObjectKind::Trigger).chain(lenient.list_current(ObjectKind::Rule));
+        let mut views: BTreeSet<ObjectKey> = parts.map(|it| it.subject.key.clone()).collect();
+        views.retain(|key| lenient.reader.model.views.contains_key(key));
+        for key in views {
+            self.close(&key, &WRITE_OPERATIONS, "a trigger or rule of the view is not migrated");
+            // Below that level, nobody can write to a view.
+            if !is_below_level_9 {
+                self.lenient.reader.apply(&format!(
+                    "create or replace trigger {CLOSING_TRIGGER} instead of insert or update or \
+                     delete on {} for each row execute function aerodb_guards.refuse_write()",
+                    quote_key(&key)
                 ))?;
             }
         }

@@ -11,6 +11,7 @@ use super::{
 use crate::definitions::routines::{raises_error, returns};
 use crate::definitions::tokens::tokenize;
 use crate::definitions::{USE_DUMP, is_app_schema, is_policy_role};
+use crate::server::channel_policies::render_channel_function;
 use crate::server::lenient::{ObjectKind, SkippedPart, StatementAction};
 use crate::server::model::{ObjectKey, is_key, mentions, name_collection};
 use crate::server::render::{quote_key, quote_name};
@@ -347,7 +348,14 @@ impl AdoptionPlanner<'_> {
             let subject = format!("users with the role {role:?}");
             notes.push(PlanNote::new(NoteKind::Missing, subject, text).advise(&advice));
         }
-        unenforced::describe_unenforced(&self.source.statements, notes);
+        let reader = &self.lenient.reader;
+        if let Some(compiled) = &reader.compiled
+            && let Some((_, Some(text))) = render_channel_function(&reader.model, compiled)
+        {
+            let note = PlanNote::new(NoteKind::Missing, "policies of realtime.messages", text);
+            notes.push(note.advise(REWRITE));
+        }
+        unenforced::describe_unenforced(self.source, notes);
         unenforced::describe_auth_hooks(schema, notes);
     }
 }

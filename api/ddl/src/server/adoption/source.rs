@@ -16,6 +16,7 @@ use crate::server::lenient::{
     LenientReader, ObjectKind, StatementAction, StatementSubject, flatten_tokens, list_column_names,
 };
 use crate::server::model::{DefinitionModel, ObjectKey, is_key};
+use crate::server::queues::QUEUE_EXTENSION;
 use crate::server::reader::DefinitionReader;
 use crate::server::render::{quote_key, quote_name};
 use crate::server::{DefinitionError, run_guarded};
@@ -263,7 +264,7 @@ impl SourceReader {
         self.source.lenient.start_statement(origin);
         let (subject, tokens) = (self.source.lenient.identify(text), tokenize(text));
         let cursor = TokenCursor(&tokens);
-        if !is_app_schema(&subject.key.0) {
+        if !is_app_schema(&subject.key.0) || subject.key.0 == QUEUE_EXTENSION {
             return self.read_service_statement(&subject, text, cursor);
         }
         match (subject.action, subject.kind) {
@@ -272,6 +273,11 @@ impl SourceReader {
                 self.read_membership(text, cursor);
             }
             (_, ObjectKind::Role) => self.read_role(origin, text, cursor),
+            // Dumps can lack its queues, so the functions that use them have to be reported.
+            (StatementAction::Create, ObjectKind::Extension) if subject.name == QUEUE_EXTENSION => {
+                let error = refuse("moving queues", "Create them with a migration afterwards.");
+                self.source.lenient.refuse(text, error);
+            }
             (_, ObjectKind::Code) => self.read_code(text, cursor),
             (StatementAction::Other, _) => self.read_setting(origin, text, cursor),
             // Clients use neither the database itself, nor its languages or large objects.

@@ -1,16 +1,20 @@
 //! Reports the statements that the server accepts without their effect.
 
+use super::SourceDatabase;
 use crate::definitions::names::is_app_schema;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::server::lenient::StatementSubject;
-use crate::{DatabaseSchema, NoteKind, PlanNote, SqlStatement};
+use crate::{DatabaseSchema, NoteKind, PlanNote};
 
 /// Adds a note for each such statement in `source`, unless `notes` has one with its subject.
-pub(super) fn describe_unenforced(source: &[SqlStatement], notes: &mut Vec<PlanNote>) {
-    for statement in source {
+pub(super) fn describe_unenforced(source: &SourceDatabase, notes: &mut Vec<PlanNote>) {
+    for statement in &source.statements {
         let tokens = tokenize(&statement.text);
         let cursor = TokenCursor(&tokens);
-        if let Some(note) = describe_deferral(cursor).or_else(|| describe_service_policy(cursor))
+        let note = describe_deferral(cursor)
+            .or_else(|| describe_foreign_table(cursor))
+            .or_else(|| describe_service_policy(cursor, source.schema.fails_closed));
+        if let Some(note) = note
             && notes.iter().all(|known| known.subject != note.subject)
         {
             notes.push(note.at(&statement.place));
@@ -52,13 +56,26 @@ fn describe_deferral(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
     Some(note.advise("order the writes so that each one is valid"))
 }
 
-fn describe_service_policy(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
+fn describe_foreign_table(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
+    cursor.eat("create foreign table").then_some(())?;
+    cursor.eat("if not exists");
+    let (schema, table) = cursor.qualified_name()?.resolve();
+    let subject = format!("foreign table {schema}.{table}");
+    let note = PlanNote::new(NoteKind::Missing, subject, "it is defined, but using it fails");
+    Some(note.advise("call the remote service from an Edge Function"))
+}
+
+fn describe_service_policy(
+    mut cursor: TokenCursor<'_>,
+    has_postgres_rules: bool,
+) -> Option<PlanNote> {
     cursor.eat("create policy").then_some(())?;
     cursor.take_until(&["on"]);
     cursor.eat("on");
     let (schema, table) = cursor.qualified_name()?.resolve();
     let advice = match (schema.as_str(), table.as_str()) {
         ("storage", "objects") => return None,
+        ("realtime", "messages") if has_postgres_rules => return None,
         ("realtime", _) => "set policies on the collection `_messages`",
         ("auth" | "storage", _) => "use the service key, or a security definer function",
         _ => return None,

@@ -38,6 +38,23 @@ impl MappedTable {
         }
     }
 
+    /// Reads each changed `tsvector` as a literal. Only a stored one can be source text.
+    pub(crate) fn parse_sent_vectors(
+        &self,
+        old: Option<&StoredRow>,
+        new: &mut [SqlValue],
+    ) -> SqlResult<()> {
+        for (at, column) in self.table.definition.columns.iter().enumerate() {
+            if column.column_type == SqlType::TEXT_VECTOR
+                && !new[at].is_null()
+                && old.is_none_or(|old| old.values[at] != new[at])
+            {
+                new[at] = SqlValue::parse(&new[at].to_string(), &column.column_type)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Repeats each `$inc` of a `numeric` column in decimal, because `update` has added floats.
     pub(crate) fn add_exactly(
         &self,

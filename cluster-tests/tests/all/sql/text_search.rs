@@ -64,6 +64,9 @@ const OPERANDS: [&str; 6] = [
 const VECTORS: &str =
     "select json_agg(array[words, typed, typed || words, to_tsvector('simple', data)]
     order by typed, words, id) from plain where id < 99";
+/// Without the setting, these are stored as source text.
+const EARLIER_VECTORS: &str = "insert into plain (id, typed) values
+    (1, to_tsvector('Dogs')), (2, to_tsvector('Dogs') || 'tag'::tsvector), (3, 'Note: Dogs')";
 
 fn build_schema() -> String {
     let columns = "(id int primary key, mark int, body text, data jsonb, imported tsvector,
@@ -105,7 +108,19 @@ async fn text_searches_select_the_rows_that_postgresql_selects() -> Result<()> {
     // The setting replaces the indexes that exist already.
     cluster.define_sql(&build_schema()).await?;
     let client = cluster.client(1);
+    client.query_rows(EARLIER_VECTORS).await?;
     cluster.wait_until(SOON, "the setting", || client.query_rows(POSTGRES_RULES)).await?;
+    let found = client.query_rows("select count(*) from plain where typed @@ to_tsquery('dog')");
+    assert_eq!(found.await?, json!([[3]]));
+    assert_eq!(read_ids(&client, "plain", ("typed", "fts.dog")).await?, json!([1, 2, 3]));
+    let send = async |typed: &str| {
+        client.post("/rest/v1/plain", &json!({ "id": 4, "typed": typed })).await
+    };
+    expect_sqlstate(&send("a: b").await?, "42601")?;
+    send("the Dogs\n").await?.ok()?;
+    let sent = client.query_rows("select typed from plain where id = 4").await?;
+    assert_eq!(sent, json!([["'Dogs' 'the'"]]));
+    client.query_rows("delete from plain").await?;
     client.query_rows(&rows).await?;
 
     let expected: Value = serde_json::from_str(&postgres.run_sql(VECTORS)?)?;

@@ -1,5 +1,7 @@
 //! Conversion between SQL values and JSON: documents, RPC arguments and results, and `to_jsonb`.
 
+use aerodb_search::text::is_source_text;
+
 use super::time::format_timestamp;
 use crate::{
     ConversionCharge, ExactDecimal, JsonValue, RowType, SqlResult, SqlType, SqlValue,
@@ -70,11 +72,18 @@ impl SqlValue {
         target: &SqlType,
         charge: ConversionCharge<'_>,
     ) -> SqlResult<Self> {
-        if *target == SqlType::TEXT_VECTOR && aerodb_search::text::is_source_text(text) {
+        let keep = || {
             let parts = vec![Self::Bytes(text.as_bytes().into())];
-            return Ok(crate::StructuredType::TextVector.build(text.to_owned(), parts));
+            Ok(crate::StructuredType::TextVector.build(text.to_owned(), parts))
+        };
+        let is_vector = *target == SqlType::TEXT_VECTOR;
+        if is_vector && is_source_text(text) {
+            return keep();
         }
-        Self::parse_within(text, target, charge)
+        match Self::parse_within(text, target, charge) {
+            Err(error) if is_vector && error.code == "42601" => keep(),
+            parsed => parsed,
+        }
     }
 
     /// Reads a stored field or an RPC argument as a value of `target`. JSON `null` is `NULL`.
@@ -92,7 +101,13 @@ impl SqlValue {
             (JsonValue::Null, _) => Self::Null,
             (_, SqlType::Json | SqlType::Jsonb | SqlType::Dynamic) => Self::Json(json.clone()),
             (JsonValue::String(text), SqlType::Text) => Self::Text(text.clone()),
-            (JsonValue::String(text), _) => Self::parse_stored(text, target, charge)?,
+            // The rows that a function has returned are read from JSON again.
+            (JsonValue::String(text), _)
+                if *target == SqlType::TEXT_VECTOR && is_source_text(text) =>
+            {
+                Self::parse_stored(text, target, charge)?
+            }
+            (JsonValue::String(text), _) => Self::parse_within(text, target, charge)?,
             (JsonValue::Number(number), _) if target.is_integer() && number.is_integer() => {
                 super::cast::check_integer(number.to_integer(), target)?
             }

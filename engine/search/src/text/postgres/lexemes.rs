@@ -69,7 +69,7 @@ pub(super) fn analyze_text(
 /// Whether a stored `tsvector` was made without PostgreSQL's rules. It then has a line of source
 /// text for each part, after an optional weight mark.
 pub fn is_source_text(stored: &str) -> bool {
-    stored.ends_with('\n')
+    stored.ends_with('\n') || (!stored.starts_with('\'') && stored.contains('\n'))
 }
 
 /// Calls `visit` with each lexeme of `value`, which is plain text or a stored `tsvector`, as

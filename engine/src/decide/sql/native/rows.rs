@@ -235,6 +235,7 @@ impl OverlayWriter<'_> {
             // An integer ID may come from the counter, and `check_number` checks the others.
             let checked = assigned.iter().chain(sent_id.as_ref().filter(|_| !to.integer_ids));
             check_assignable(table, checked, old.as_ref(), &new).map_err(refuse_sql)?;
+            table.parse_sent_vectors(old.as_ref(), &mut new).map_err(refuse_sql)?;
         }
         assigned.extend(sent_id);
         if let Some(old) = &old {

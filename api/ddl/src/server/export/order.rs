@@ -43,7 +43,8 @@ impl ObjectNeeds {
             ObjectKind::Type => self.mentions.contains(&other.key),
             ObjectKind::Table | ObjectKind::View => {
                 self.relations.contains(&other.key)
-                    || own == ObjectKind::Function && self.mentions.contains(&other.key)
+                    || matches!(own, ObjectKind::Function | ObjectKind::Type)
+                        && self.mentions.contains(&other.key)
             }
             _ => false,
         }

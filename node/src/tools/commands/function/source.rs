@@ -150,7 +150,14 @@ fn has_imports(source: &str) -> bool {
 }
 
 async fn bundle(file: &Path, import_map: Option<&Path>) -> anyhow::Result<Bundle> {
-    let node = Command::new("node")
+    let mut command = Command::new("node");
+    // npm expands variables in a project's `.npmrc`, which could send a key to a registry.
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with("AERODB_") {
+            command.env_remove(name);
+        }
+    }
+    let node = command
         .arg("-")
         .arg(file)
         .args(import_map)

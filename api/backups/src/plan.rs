@@ -92,6 +92,15 @@ pub(crate) struct OpenedTarget {
     pub(crate) sealer: ObjectSealer,
 }
 
+/// The storage files of a fork can still contain the secrets that were deleted from it.
+pub(crate) fn refuse_on_fork(state: &ApiState) -> Result<(), Problem> {
+    if state.options().is_fork {
+        let detail = "a fork cannot be backed up or forked again; use its source instead";
+        return Err(Problem::new(Code::Forbidden, detail));
+    }
+    Ok(())
+}
+
 impl BackupPlan {
     /// The plan; `None` where there is none.
     pub fn read(view: &StateView) -> Result<Option<Self>, Problem> {
@@ -102,7 +111,8 @@ impl BackupPlan {
     /// and has a place of its own in the target.
     pub(crate) fn in_force(state: &ApiState) -> Result<Option<Self>, Problem> {
         let handle = state.handle();
-        let plan = Self::read(&*state.local()?)?.filter(|_| !handle.holds_outside_effects());
+        let is_suspended = handle.holds_outside_effects() || state.options().is_fork;
+        let plan = Self::read(&*state.local()?)?.filter(|_| !is_suspended);
         Ok(plan.filter(|plan| *plan.cluster_id == *handle.cluster_id()))
     }
 

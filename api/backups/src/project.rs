@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::plan::{BackupPlan, BackupRetention, EVERY_NIGHT};
+use super::plan::{BackupPlan, BackupRetention, EVERY_NIGHT, refuse_on_fork};
 use aerodb_api_core::project::{FileSchema, ProjectSecrets, file_of, read_file, secret_name};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
@@ -126,6 +126,9 @@ pub fn plan_backups(
     });
     let before = former.as_ref().map(file).transpose()?;
     let is_changed = has_new_secret || before.as_ref() != Some(&shown);
+    if is_changed {
+        refuse_on_fork(state)?;
+    }
     if is_changed && state.handle().holds_outside_effects() {
         let detail = "this cluster was restored from a backup; run `aerodb cluster release` before scheduling backups";
         return Err(Problem::new(Code::Conflict, detail));

@@ -171,6 +171,11 @@ async fn a_fork_sends_nothing_out_even_if_it_is_released() {
     assert_eq!(copy.get(REMOTE_FILE).await.unwrap().body["code"], "store_unavailable");
     assert_ne!(upload(copy, "/storage/v1/object/remote/b.txt").await, 200);
     copy.delete(REMOTE_FILE).await.unwrap().ok().unwrap();
+    // A backup to a directory would need no connection.
+    let directory = cluster.folder().join("scheduled");
+    let schedule = json!({ "target": { "type": "folder", "path": directory } });
+    let scheduled = copy.put("/admin/backups/schedule", &schedule).await.unwrap();
+    assert!(scheduled.status == 403 && !directory.exists(), "{scheduled}");
     // Neither of these senders checks addresses itself, so only the isolation stops them.
     let mut settings = store;
     settings["bucket"] = "other".into();

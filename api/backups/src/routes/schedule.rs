@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use crate::plan::refuse_on_fork;
 use crate::protection::find_protection;
 use crate::{
     ArchiveDelay, BackupJob, BackupPlan, BackupRetention, EVERY_NIGHT, RecoveryState,
@@ -298,6 +299,7 @@ pub(super) async fn put(
     request: Request,
 ) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
+    refuse_on_fork(&state)?;
     let is_trial = params.take_bool("dry_run")?.unwrap_or(false);
     params.finish()?;
     let body = body::read_body(&state, &parts.headers, body, BODY_BYTES_MAX).await?;

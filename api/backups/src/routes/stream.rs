@@ -13,11 +13,12 @@ use serde_json::{Value, json};
 
 use super::checkpoints::{BackupCheckpoint, BackupRegistry};
 use super::sending::{BackupStream, send};
+use crate::plan::refuse_on_fork;
 use aerodb_api_core::audit::record_action;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::params::QueryParams;
 use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
-use aerodb_api_http::error::{Code, Problem};
+use aerodb_api_http::error::Problem;
 use aerodb_api_http::panics::{self, of_cluster};
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, typed, unbuffered};
@@ -51,11 +52,7 @@ pub(super) async fn stream(
     let resume = params.take("resume");
     let parts = params.take_number("parts", 0, u64::MAX)?.unwrap_or(0);
     params.finish()?;
-    if state.options().is_fork {
-        // Its storage files can still contain the secrets that were deleted from it.
-        let detail = "a fork cannot be backed up or forked again; use its source instead";
-        return Err(Problem::new(Code::Forbidden, detail));
-    }
+    refuse_on_fork(&state)?;
     let detail = match request.headers().get(PURPOSE) {
         Some(purpose) if purpose == "fork" => json!({ "purpose": "fork" }),
         _ => Value::Null,

@@ -22,7 +22,8 @@ async fn a_diff_reproduces_the_changes() -> Result<()> {
     // The files alone give another cluster the same definitions.
     let directory = node.root.path().join("supabase/migrations");
     other.run(&format!("migration up --dir {}", directory.display()), 0).await?;
-    let types = node.run("gen types typescript --local", 0).await?;
+    assert_contains(&node.run("gen types --local", 3).await?, &["needs a running project"]);
+    let types = node.run("gen types typescript", 0).await?;
     assert_eq!(other.run("gen types", 0).await?, types);
 
     node.run("migration new later", 0).await?;

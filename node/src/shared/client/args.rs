@@ -38,6 +38,9 @@ pub(crate) struct ConnectArgs {
     /// start` in this project, this machine's node, or local ports 7400 to 7403]
     #[arg(long, env = "AERODB_URL", value_name = "URL", value_delimiter = ',')]
     pub(crate) url: Vec<String>,
+    /// Use only the node of `aerodb start`, whatever the other flags and the environment name
+    #[arg(long)]
+    local: bool,
     /// Configuration file of the local node. Provides the node's URL and CA certificate, and also
     /// the service key unless --url is set [default: /etc/aerodb/aerodb.toml, if readable]
     #[arg(long, env = "AERODB_CONFIG", value_name = "FILE")]
@@ -62,7 +65,7 @@ impl ConnectArgs {
     /// For a command that takes the cluster's URL in a flag of its own.
     pub(crate) fn for_url(url: &str, token_file: Option<PathBuf>, ca: Option<PathBuf>) -> Self {
         let url = url.split(',').map(str::to_owned).collect();
-        Self { url, config: None, token: None, token_file, ca, request_timeout: None }
+        Self { url, local: false, config: None, token: None, token_file, ca, request_timeout: None }
     }
 
     /// The client that these flags describe.
@@ -107,6 +110,9 @@ impl ConnectArgs {
         &self,
         env: &dyn Fn(&str) -> Option<String>,
     ) -> Result<Options, UserError> {
+        if self.local {
+            return self.of_started_project();
+        }
         let given: Vec<&str> =
             self.url.iter().map(|url| url.trim()).filter(|url| !url.is_empty()).collect();
         let started = self.find_started_project();
@@ -160,6 +166,22 @@ impl ConnectArgs {
             return None;
         }
         StateDirectory::of(&find_supabase_directory()?).read_running()
+    }
+
+    /// A token in the environment is probably a cluster's, so it is ignored with the URL.
+    fn of_started_project(&self) -> Result<Options, UserError> {
+        let running =
+            find_supabase_directory().and_then(|it| StateDirectory::of(&it).read_running());
+        let RunningProject { url, service_key, .. } = running.ok_or_else(|| {
+            UserError::unavailable("--local needs a running project").remedy("run `aerodb start`")
+        })?;
+        let token = Secret::new(self.token.as_deref().unwrap_or(&service_key));
+        let timeout = self.request_timeout.unwrap_or(TIMEOUT);
+        Ok(Options {
+            attempt_timeout: timeout.max(QUERY_TIME + QUERY_WAIT),
+            refused_timeout: self.request_timeout.unwrap_or(REFUSED_PATIENCE),
+            ..Options::plain(vec![url], Some(token), timeout)
+        })
     }
 
     /// The node that `settings` describe. Its service key is for that node only; with another key
@@ -225,6 +247,7 @@ mod tests {
     fn args() -> ConnectArgs {
         ConnectArgs {
             url: Vec::new(),
+            local: false,
             config: None,
             token: None,
             token_file: None,

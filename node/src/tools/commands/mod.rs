@@ -36,14 +36,6 @@ mod wait_ready;
 
 use serde_json::Value;
 
-/// Scripts for the Supabase CLI pass this flag.
-#[derive(Debug, clap::Args)]
-struct LocalFlag {
-    /// Use the node of `aerodb start`, which is the default
-    #[arg(long = "local", hide = true)]
-    _is_set: bool,
-}
-
 /// The list in an answer: the answer itself, or its member `items` (or the other name that is
 /// given).
 fn items<'a>(answer: &'a Value, name: &str) -> &'a [Value] {

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use self::native_calls::NativeCalls;
 use self::sql_definitions::{PUBLIC, SqlDefinitions, list};
-use super::{LocalFlag, items};
+use super::items;
 use crate::shared::client::{ApiRequest, ClusterClient, ConnectArgs};
 use crate::shared::output::CommandOutput;
 
@@ -38,8 +38,6 @@ pub(crate) struct TypesCommand {
     /// Schemas to include besides public [default: those that the API exposes]
     #[arg(long, short, value_name = "NAME", value_delimiter = ',')]
     schema: Vec<String>,
-    #[command(flatten)]
-    _local: LocalFlag,
     #[command(flatten)]
     connect: ConnectArgs,
 }

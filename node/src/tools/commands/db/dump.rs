@@ -11,7 +11,6 @@ use serde_json::json;
 use crate::shared::client::{ApiRequest, ConnectArgs};
 use crate::shared::exit::UserError;
 use crate::shared::output::{CommandOutput, data_output};
-use crate::tools::commands::LocalFlag;
 
 /// The end of a dump that is kept in memory. It is larger than the list of omissions.
 const TAIL_BYTES_MAX: usize = 1 << 20;
@@ -32,8 +31,6 @@ pub(crate) struct DumpCommand {
     /// Omit the rows, users and sequence values
     #[arg(long)]
     schema_only: bool,
-    #[command(flatten)]
-    _local: LocalFlag,
     #[command(flatten)]
     connect: ConnectArgs,
 }

@@ -13,7 +13,6 @@ use super::session::MigrationSession;
 use super::{CHECK_TIME, DirectoryArgs, list_pending};
 use crate::shared::exit::UserError;
 use crate::shared::output::CommandOutput;
-use crate::tools::commands::LocalFlag;
 use crate::tools::commands::sql::has_statements;
 
 /// The length of a migration's name. With the version, it fits into a file name.
@@ -31,8 +30,6 @@ pub(crate) struct DiffCommand {
     /// them]
     #[arg(long, short, value_name = "NAME")]
     file: Option<String>,
-    #[command(flatten)]
-    _local: LocalFlag,
     #[command(flatten)]
     source: DirectoryArgs,
 }

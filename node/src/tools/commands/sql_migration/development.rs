@@ -82,7 +82,8 @@ impl DevMigrator<'_> {
             }
             if !dangers.is_empty() && !self.confirm("Apply these destructive migrations?")? {
                 let remedy = if self.can_reset {
-                    "apply them with `aerodb migration up`, or start over with `aerodb db reset`"
+                    "apply them with `aerodb migration up --local`, or start over with `aerodb db \
+                     reset`"
                 } else {
                     "enter y or pass --yes"
                 };

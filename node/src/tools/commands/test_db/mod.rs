@@ -14,7 +14,6 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::LocalFlag;
 use super::sql::read_script;
 use crate::shared::client::{ClusterClient, ConnectArgs};
 use crate::shared::exit::UserError;
@@ -42,8 +41,6 @@ pub(crate) struct TestDbCommand {
     /// Also print the assertions that pass
     #[arg(long, short)]
     verbose: bool,
-    #[command(flatten)]
-    _local: LocalFlag,
     #[command(flatten)]
     connect: ConnectArgs,
 }

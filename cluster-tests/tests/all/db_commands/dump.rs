@@ -49,11 +49,13 @@ async fn a_dump_equals_the_project_on_postgres() -> Result<()> {
     for database in ["restored", "original", "closed"] {
         server.run_sql(&format!("create database {database}"))?;
     }
-    run_psql(&server, "original", &["-f", &path("empty.sql")])?;
-    run_psql(&server, "original", &["-c", "create publication supabase_realtime", "-c", PROJECT])?;
     run_psql(&server, "restored", &["-f", &path("dump.sql")])?;
     let describe = |database| run_psql(&server, database, &["-c", include_str!("describe.sql")]);
-    let (original, restored) = (describe("original")?, describe("restored")?);
+    let restored = describe("restored")?;
+    // The databases share their roles.
+    let project = PROJECT.replace("create role editor;", "create publication supabase_realtime;");
+    run_psql(&server, "original", &["-f", &path("empty.sql"), "-c", &project])?;
+    let original = describe("original")?;
     let difference = original.lines().zip(restored.lines()).find(|(a, b)| a != b);
     assert_eq!((difference, original.len()), (None, restored.len()));
 
@@ -70,19 +72,22 @@ async fn a_dump_equals_the_project_on_postgres() -> Result<()> {
         "using": { "name": "red" },
     });
     service.post("/admin/collections/teams/policies", &policy).await?.ok()?;
+    let developer = json!({
+        "email": "dev@example.com", "password": "a long password 7", "email_confirm": true,
+        "role": "admin", "operator_role": "developer",
+    });
+    let admin = service.post("/auth/v1/admin/users", &developer).await?.ok()?.body;
+    service.post("/rest/v1/players", &json!({ "team_id": 1, "owner": admin["id"] })).await?.ok()?;
     assert_contains(&node.run("db dump -f dump.sql", 0).await?, &["native policy only red"]);
     run_psql(&server, "closed", &["-f", &path("dump.sql")])?;
     let count = ["-c", "set role anon; select count(*) from teams"];
     assert_eq!(run_psql(&server, "restored", &count)?, "2\n");
     assert_eq!(run_psql(&server, "closed", &count)?, "0\n");
+    let admins = "select role, encrypted_password from auth.users where email like 'dev@%'";
+    assert_eq!(run_psql(&server, "closed", &["-c", admins])?, "authenticated|\n");
 
     let audit = service.get("/admin/audit?action=database_dumped").await?.ok()?.body;
     assert_eq!(audit["items"].as_array().map(Vec::len), Some(3), "{audit}");
-    let developer = json!({
-        "email": "dev@example.com", "password": "a long password 7", "email_confirm": true,
-        "role": "admin", "operator_role": "developer",
-    });
-    service.post("/auth/v1/admin/users", &developer).await?.ok()?;
     let anonymous = service.with_token(None);
     let session =
         anonymous.post("/auth/v1/token?grant_type=password", &developer).await?.ok()?.body;

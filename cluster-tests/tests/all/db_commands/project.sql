@@ -89,7 +89,7 @@ alter table players add constraint adult check (age > 17) not valid;
 create view z_adults with (security_invoker = on) as select id, team_id from players where age > 17;
 create function m_adults(z_adults int default 1, ids int[] default array[1, 2])
   returns setof z_adults language sql stable as 'select * from z_adults';
-create view a_squads as select teams.id, teams.name, count(*)
+create view a_squads with (security_barrier = on) as select teams.id, teams.name, count(*)
   from teams, m_adults() adult where adult.team_id = teams.id group by teams.id;
 create function totals() returns setof total language sql as $$ select 'a', null::mood $$;
 create procedure tidy(inner_name text) language sql as 'delete from shirts';

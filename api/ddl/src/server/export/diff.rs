@@ -159,9 +159,9 @@ impl CatalogPair<'_> {
         let needs_dropped = |other: &&SchemaObject| match (object.kind, other.kind) {
             (ObjectKind::Privileges, kind) => kind <= ObjectKind::View && other.key == object.key,
             (ObjectKind::Index, ObjectKind::View) => other.key == object.key,
-            // It may rely on that unique constraint.
+            // A key with a list of referenced columns may rely on that unique constraint.
             (ObjectKind::ForeignKey, ObjectKind::Constraint | ObjectKind::Index) => {
-                other.key != object.key && needs.mentions.contains(&other.key)
+                needs.calls.contains(&other.key) && mentions(&other.create[0], "unique")
             }
             _ => needs.contains(object.kind, other),
         };

@@ -83,7 +83,7 @@ pub fn plan_dump(
         after.push(format!("alter table public.{} enable row level security", quote_name(name)));
     }
     let mut has_publication = false;
-    for object in select_objects(&model, &mut plan.omissions)? {
+    for mut object in select_objects(&model, &mut plan.omissions)? {
         if object.detail == PUBLICATION && !std::mem::replace(&mut has_publication, true) {
             after.push(format!(
                 "do $$ begin\n  if not exists (select from pg_publication where pubname = \
@@ -91,6 +91,7 @@ pub fn plan_dump(
             ));
         }
         if object.kind == ObjectKind::View && model.tables.contains_key(&object.key) {
+            object.create[0].push_str("\nwith no data");
             after.push(format!("refresh materialized view {}", quote_key(&object.key)));
         }
         let statements = if object.kind <= ObjectKind::View { &mut before } else { &mut after };
@@ -101,6 +102,14 @@ pub fn plan_dump(
             && model.service_policies.contains_key(&object.key)
         {
             statements.push(platform::render_for_service_table(&object));
+        } else if object.kind == ObjectKind::ForeignKey {
+            // Writes that skip triggers can leave a row without its parent.
+            let (table, name) = (quote_key(&object.key), quote_name(&object.detail));
+            statements.push(format!("{} not valid", object.create[0]));
+            statements.push(render_attempt(
+                &format!("the validation of {}", object.describe()),
+                &format!("alter table {table} validate constraint {name}"),
+            ));
         } else if object.kind != ObjectKind::Role {
             statements.extend(object.create);
         }

@@ -289,7 +289,9 @@ fn describe_view(model: &DefinitionModel, key: &ObjectKey, view: &SqlViewSource)
     if !view.columns.is_empty() {
         head += &format!(" ({})", list_names(&view.columns));
     }
-    head.extend((view.is_invoker && !is_materialized).then_some(" with (security_invoker = on)"));
+    // Every definer view is a barrier here: no condition of a caller runs on its hidden rows.
+    let option = if view.is_invoker { "security_invoker" } else { "security_barrier" };
+    head.extend((!is_materialized).then(|| format!(" with ({option} = on)")));
     let check = if view.has_check_option { "\nwith check option" } else { "" };
     let create = format!("{head} as\n{}{check}", view.query);
     SchemaObject::new((ObjectKind::View, key, ""), create, format!("drop {kind} {name}"))

@@ -141,16 +141,17 @@ impl RowSource {
     ) -> Result<(), Problem> {
         let document = parse_document(body)?;
         let id = read_text(&document, "id");
-        // Admins are not users of the app.
-        if self.collection.name == USERS.name && read_text(&document, "role") == ADMIN {
-            return Ok(());
-        }
+        // Rows can reference an admin, who therefore becomes a user without a password.
+        let is_admin = self.collection.name == USERS.name && read_text(&document, "role") == ADMIN;
+        let read_hash = |findings: &mut RowFindings| {
+            if is_admin { Ok(SqlValue::text("")) } else { read_password_hash(view, id, findings) }
+        };
         let mut push =
             |row: Vec<SqlValue>| page.push_row(row.iter().map(|it| (it, &SqlType::Text)));
         match &self.form {
             RowForm::Document => push(self.read_document(&document)?),
             RowForm::OtherUser if !is_uuid(id) => {
-                let hash = read_password_hash(view, id, findings)?;
+                let hash = read_hash(findings)?;
                 push(self.read_document(&document)?.into_iter().chain([hash]).collect());
             }
             RowForm::Identities if is_uuid(id) => {
@@ -172,7 +173,10 @@ impl RowSource {
                 for (value, column) in values.iter_mut().zip(columns) {
                     match (mapped.kind, column.name.as_str()) {
                         (TableKind::AuthUsers, "encrypted_password") => {
-                            *value = read_password_hash(view, id, findings)?;
+                            *value = read_hash(findings)?;
+                        }
+                        (TableKind::AuthUsers, "role") if is_admin => {
+                            *value = SqlValue::text("authenticated");
                         }
                         // Supabase Auth cannot read a user with a null here.
                         (TableKind::AuthUsers, "email_change") if value.is_null() => {

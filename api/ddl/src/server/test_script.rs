@@ -5,10 +5,10 @@
 
 use aerodb_sql::SqlResult;
 
-use super::catalog_views::uses_catalog;
+use super::catalog_views::{replace_catalog_names, uses_catalog};
 use super::cursor::{StatementCursor, refuse};
 use super::query_names::apply_edits;
-use super::render::quote_string;
+use super::render::{quote_key, quote_string};
 use super::script::{ScriptStatement, StatementKind, classify_script, find_block_body};
 use crate::definitions::tokens::{SqlToken, TokenCursor, TokenKind, tokenize};
 
@@ -47,9 +47,13 @@ pub enum TestAction {
     Commit,
     /// `ROLLBACK`.
     Rollback,
+    /// `SAVEPOINT`, with its name.
+    Savepoint(String),
+    /// `ROLLBACK TO`, with the savepoint's name.
+    RollbackTo(String),
     /// `CREATE EXTENSION` of the helpers in the schema `tests`.
     InstallHelpers,
-    /// A definition, which needs the owner's role.
+    /// A definition, which runs as the owner.
     Define(String),
     /// A query or a write, which runs as the current role.
     Run(String),
@@ -70,9 +74,27 @@ pub fn read_test_script(script: &str, library: &TestLibrary) -> SqlResult<Vec<Te
     for statement in classify_script(script)? {
         let action = read_action(&statement, library).map_err(|it| statement.locate_error(it))?;
         let line = statement.position.line;
-        statements.extend(action.map(|action| TestStatement { line, action }));
+        let actions = action.into_iter().flat_map(split_table_copy);
+        statements.extend(actions.map(|action| TestStatement { line, action }));
     }
     Ok(statements)
+}
+
+/// The query of `CREATE TABLE AS` has to run as the current role, which can then read the table.
+fn split_table_copy(action: TestAction) -> Vec<TestAction> {
+    let TestAction::Define(sql) = &action else { return vec![action] };
+    let tokens = tokenize(sql);
+    let mut cursor = StatementCursor::new(sql, &tokens);
+    let key = cursor.eat("create table").then(|| cursor.read_key().ok()).flatten();
+    let has_option = tokens.last().is_some_and(|last| last.is("data"));
+    let Some(key) = key.filter(|_| cursor.eat("as") && !has_option) else { return vec![action] };
+    let (table, query) = (quote_key(&key), &sql[cursor.offset()..]);
+    vec![
+        TestAction::Define(format!(
+            "create table {table} as {query}\nwith no data;\ngrant all on {table} to public"
+        )),
+        TestAction::Run(format!("insert into {table} {query}")),
+    ]
 }
 
 fn read_action(
@@ -85,8 +107,14 @@ fn read_action(
     if tokens.iter().any(|token| token.is("\\")) {
         return Err(refuse("a psql command in a test", "Use only SQL statements."));
     }
-    if cursor.eat_any(&["savepoint", "release", "rollback to"]).is_some() {
-        return Err(refuse("a savepoint in a test", "Use a separate transaction or file."));
+    if cursor.eat("savepoint") {
+        return Ok(Some(TestAction::Savepoint(cursor.read_name()?)));
+    }
+    if cursor.eat_any(&["rollback to savepoint", "rollback to"]).is_some() {
+        return Ok(Some(TestAction::RollbackTo(cursor.read_name()?)));
+    }
+    if cursor.is_at("release") {
+        return Ok(None);
     }
     if statement.command.ends_with("EXTENSION") && names().any(|it| it.ends_with("test_helpers")) {
         return Ok(cursor.is_at("create").then_some(TestAction::InstallHelpers));
@@ -118,20 +146,33 @@ fn read_action(
                 let has_queries = body.iter().any(|token| words.iter().any(|word| token.is(word)));
                 TestAction::RunBlock { body: sql[range].to_owned(), has_queries }
             }
-            None if reads_catalog(&tokens, library) => TestAction::Inspect(sql),
+            None if reads_catalog(&tokens, library) => {
+                TestAction::Inspect(rewrite_catalog_queries(&sql))
+            }
             None => TestAction::Run(sql),
         },
     }))
 }
 
+fn is_catalog_query(sql: &[SqlToken]) -> bool {
+    let cursor = TokenCursor(sql);
+    // The planner's catalog has a table for `storage.buckets` too, but not with its rows.
+    let is_query = cursor.starts_with("select") || cursor.starts_with("with");
+    is_query && uses_catalog(cursor) && !cursor.contains("buckets")
+}
+
+/// The planner adapts a statement to its catalog, but not the queries in its strings.
+fn rewrite_catalog_queries(sql: &str) -> String {
+    let strings = tokenize(sql).into_iter().filter(|token| token.kind == TokenKind::Literal);
+    let edits = strings
+        .filter(|string| is_catalog_query(&tokenize(&string.text)))
+        .map(|query| (query.offset..query.end, quote_string(&replace_catalog_names(&query.text))));
+    apply_edits(sql, edits.collect())
+}
+
 fn reads_catalog(tokens: &[SqlToken], library: &TestLibrary) -> bool {
-    let cursor = TokenCursor(tokens);
-    let is_query = |sql: &[SqlToken]| sql.first().is_some_and(|first| first.is("select"));
-    // The planner's catalog has a table for `storage.buckets` too, but only with its settings.
-    let is_catalog =
-        |sql: &[SqlToken]| uses_catalog(TokenCursor(sql)) && !TokenCursor(sql).contains("buckets");
-    is_catalog(tokens)
-        || cursor.literals().map(tokenize).any(|sql| is_query(&sql) && is_catalog(&sql))
+    is_catalog_query(tokens)
+        || TokenCursor(tokens).literals().any(|sql| is_catalog_query(&tokenize(sql)))
         || (0..tokens.len())
             .filter_map(|at| find_call(tokens, at))
             .any(|(_, name)| library.catalog_functions.iter().any(|known| known == name))
@@ -273,7 +314,7 @@ mod tests {
         ] {
             assert_eq!(read_test_script(source, &library).unwrap()[0].action, expected);
         }
-        for refused in ["savepoint a", "select 1 as a \\gset"] {
+        for refused in ["prepare a (int) as select 1", "select 1 as a \\gset"] {
             assert!(read_test_script(refused, &library).is_err(), "{refused}");
         }
     }

@@ -1,5 +1,5 @@
 begin;
-select plan(30);
+select plan(39);
 
 select has_table('public', 'players', 'with a schema');
 select has_table('players', 'with a description');
@@ -8,6 +8,10 @@ select col_type_is('every_type', 'bounded', 'varchar(9)');
 select col_is_pk('kits', array['team_id', 'season']);
 select fk_ok('players', 'team_id', 'teams', 'id');
 select has_function('public', 'm_adults', array['int', 'int[]']);
+select trigger_is('players', 'noted', 'note');
+select function_lang_is('note', 'plpgsql');
+select columns_are('z_adults', array['id', 'team_id']);
+select isnt_empty($$ select 1 from pg_enum where enumtypid = 'mood'::regtype $$);
 select policies_are('public', 'players', array['young', 'own ''rows''']);
 select ok((select relrowsecurity from pg_class where oid = 'public.players'::regclass));
 
@@ -28,6 +32,8 @@ select throws_ok($$ insert into teams (name) values ('red') $$, '23505');
 select tests.authenticate_as('bob');
 select is(auth.email(), 'bob@example.com');
 select row_eq('select id, age from players', row(9, 44));
+create temp table visible as select id from players;
+select results_eq('select id from visible', array[9]);
 select throws_ok('select secret from players', 42501, null, 'a column without a grant');
 
 -- A user who does not exist.
@@ -43,6 +49,13 @@ do $$ begin insert into kits values (2, 2027); end $$;
 reset role;
 select results_eq('select count(*) from teams', array[3::bigint], 'writes last');
 select isnt_empty('select 1 from kits where season = 2027');
+select is(auth.uid(), '00000000-0000-4000-8000-000000000009', 'the owner keeps the claims');
+select is(count(*), 3::bigint) from players;
+savepoint before;
+delete from players where id = 9;
+select is_empty('select 1 from players where id = 9');
+rollback to before;
+select isnt_empty('select 1 from players where id = 9');
 select skip('not here', 2);
 select todo('later');
 select fail();

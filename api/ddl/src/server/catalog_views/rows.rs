@@ -121,10 +121,14 @@ impl DefinitionReader {
             table.policies.iter().for_each(|policy| rows.add_policy(key, policy));
             rows.add_table_grants(key, table);
         }
-        if let Some(compiled) = self.compiled.as_ref().filter(|_| view.definition.name == "columns")
-        {
-            for (schema, name) in [("auth", "users"), ("storage", "objects")] {
-                compiled.catalog().table(schema, name).inspect(|it| rows.add_service_columns(it));
+        if view.definition.name == "columns" {
+            let has_views = !self.model.views.is_empty();
+            let compiled = if has_views { Some(&*self.compile()?) } else { self.compiled.as_ref() };
+            for catalog in compiled.iter().map(|compiled| compiled.catalog()) {
+                for (schema, name) in [("auth", "users"), ("storage", "objects")] {
+                    catalog.table(schema, name).inspect(|it| rows.add_service_columns(it));
+                }
+                catalog.views().for_each(|it| rows.add_service_columns(&it.table));
             }
         }
         rows.rows.into_iter().collect()

@@ -121,16 +121,30 @@ impl TestSuite<'_> {
                 ));
             }
         };
-        let (mut running, mut transaction) = (None, None);
+        let (mut running, mut transaction) = (None, None::<Vec<TestAction>>);
         for statement in statements {
             match statement.action {
                 TestAction::Begin => drop(transaction.get_or_insert_with(Vec::new)),
+                TestAction::RollbackTo(name) => {
+                    let savepoint = TestAction::Savepoint(name);
+                    let kept = transaction
+                        .iter()
+                        .find_map(|all| all.iter().rposition(|it| *it == savepoint));
+                    let Some((actions, last)) = transaction.as_mut().zip(kept) else {
+                        return Ok(report.abort(statement.line, "no such savepoint".to_owned()));
+                    };
+                    actions.truncate(last + 1);
+                    running = None;
+                }
                 TestAction::Commit => self.committed.extend(transaction.take().unwrap_or_default()),
                 TestAction::Rollback => (running, transaction) = (None, None),
                 action => {
                     let session = match &mut running {
                         Some(session) => session,
-                        None => running.insert(self.start_session().await?),
+                        None => {
+                            let repeated = transaction.as_deref().unwrap_or_default();
+                            running.insert(self.start_session(repeated).await?)
+                        }
                     };
                     match session.run(&action).await {
                         Ok(results) => report.add_results(statement.line, &results),
@@ -145,12 +159,17 @@ impl TestSuite<'_> {
         Ok(report.finish())
     }
 
-    async fn start_session(&self) -> anyhow::Result<TestSession> {
+    /// Starts a fork, and repeats the committed statements and those of the open `transaction`.
+    async fn start_session(&self, transaction: &[TestAction]) -> anyhow::Result<TestSession> {
+        const FAILURE: &str = "cannot repeat an earlier statement of the tests";
         let mut session = TestSession::start(self.source, self.output).await?;
         for action in &self.committed {
-            session.run(action).await.context("cannot repeat a statement that a test committed")?;
+            session.run(action).await.context(FAILURE)?;
         }
         session.reset().await?;
+        for action in transaction {
+            session.run(action).await.context(FAILURE)?;
+        }
         Ok(session)
     }
 }

@@ -119,7 +119,11 @@ impl FileReport {
             let AssertionResult { line, passed, description, diagnostic, directive } = assertion;
             let directive = directive.as_ref().map(|it| format!(" # {it}")).unwrap_or_default();
             let outcome = if *passed { "ok" } else { "not ok" };
-            lines.push(format!("{outcome} {number} - {description}{directive} (line {line})"));
+            lines.push(
+                format!("{outcome} {number} (line {line}) {description}{directive}")
+                    .trim_end()
+                    .to_owned(),
+            );
             lines.extend(diagnostic.lines().map(|line| format!("  {line}")));
         }
         let notes = self.diagnostics.iter().flat_map(|text| text.lines());

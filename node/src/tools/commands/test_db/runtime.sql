@@ -67,6 +67,9 @@ begin
   return tap.list_rows(statement);
 end $$;
 
+create function tap.run_as_owner(statement text) returns text[] language sql security definer as
+  $$ select tap.run(statement) $$;
+
 create function tap.sort_rows(items text[], keeps_duplicates boolean) returns text[]
 language sql as $$
   select array(select item from unnest(items) with ordinality as listed(item, place)

@@ -80,6 +80,7 @@ impl TestSession {
     async fn run_action(&mut self, action: &TestAction) -> anyhow::Result<String> {
         match action {
             TestAction::Begin | TestAction::Commit | TestAction::Rollback => {}
+            TestAction::Savepoint(_) | TestAction::RollbackTo(_) => {}
             TestAction::InstallHelpers if self.has_helpers => {}
             TestAction::InstallHelpers => {
                 self.send_sql(library::HELPERS).await?;
@@ -120,8 +121,10 @@ impl TestSession {
     }
 
     async fn define(&self, sql: &str) -> anyhow::Result<()> {
-        if let Some(role) = self.find_role() {
-            anyhow::bail!("a definition cannot run as {role}; add RESET ROLE before it");
+        let is_block = sql.get(..2).is_some_and(|verb| verb.eq_ignore_ascii_case("do"));
+        // Its queries would bypass the role's policies.
+        if let Some(role) = self.find_role().filter(|_| is_block) {
+            anyhow::bail!("a block that has definitions or reads the catalog cannot run as {role}");
         }
         match self.send_sql(sql).await {
             // Only a migration can fill or rewrite a table.
@@ -160,11 +163,18 @@ impl TestSession {
     }
 
     async fn run_as_role(&mut self, sql: &str) -> anyhow::Result<String> {
-        let results: Value = match self.find_role() {
+        let mut claims = self.build_claims()?;
+        // The owner keeps a user's claims by calling a `security definer` function as that user.
+        let caller = match self.find_role() {
+            None => claims.contains_key("sub").then_some(("authenticated", "run_as_owner")),
+            Some(role) => Some((role, "run")),
+        };
+        let results: Value = match caller {
             None => self.send_sql(&format!("select tap.restore_settings();\n{sql}")).await?,
-            Some(role) => {
-                let (arguments, claims) = (json!({ "statement": sql }), self.build_claims(role)?);
-                let call = json!({ "schema": "tap", "name": "run", "arguments": arguments, "claims": claims });
+            Some((role, name)) => {
+                claims.insert("role".to_owned(), role.into());
+                let arguments = json!({ "statement": sql });
+                let call = json!({ "schema": "tap", "name": name, "arguments": arguments, "claims": claims });
                 self.client
                     .send(&ApiRequest::post("/admin/sql/calls").json(&call)?)
                     .await?
@@ -178,7 +188,7 @@ impl TestSession {
         Ok(results.get("result").unwrap_or(&results["results"]).to_string())
     }
 
-    fn build_claims(&self, role: &str) -> anyhow::Result<Map<String, Value>> {
+    fn build_claims(&self) -> anyhow::Result<Map<String, Value>> {
         let all = self.settings.get("request.jwt.claims").filter(|all| !all.is_empty());
         let mut claims: Map<String, Value> = serde_json::from_str(all.map_or("{}", String::as_str))
             .context("request.jwt.claims is not a JSON object")?;
@@ -190,7 +200,6 @@ impl TestSession {
         if claims.contains_key("email") {
             claims.entry("email_verified").or_insert(true.into());
         }
-        claims.insert("role".to_owned(), role.into());
         Ok(claims)
     }
 }

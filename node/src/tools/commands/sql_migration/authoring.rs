@@ -17,6 +17,7 @@ use crate::tools::commands::sql::has_statements;
 
 /// The length of a migration's name. With the version, it fits into a file name.
 const NAME_BYTES_MAX: usize = 200;
+const VERSION_FORMAT: &str = "%Y%m%d%H%M%S";
 
 /// The flags of `aerodb db diff`.
 #[derive(Debug, Args)]
@@ -61,14 +62,22 @@ fn check_name(name: &str) -> Result<(), UserError> {
 fn choose_version(directory: &Path) -> anyhow::Result<String> {
     let unusable = || format!("cannot use the directory {}", directory.display());
     std::fs::create_dir_all(directory).with_context(unusable)?;
-    let mut version: u64 = jiff::Timestamp::now().strftime("%Y%m%d%H%M%S").to_string().parse()?;
+    let mut version: u64 = jiff::Timestamp::now().strftime(VERSION_FORMAT).to_string().parse()?;
     for entry in std::fs::read_dir(directory).with_context(unusable)? {
         let name = entry.with_context(unusable)?.file_name().to_string_lossy().into_owned();
         let digits = name.split(SEPARATORS).next().filter(|it| it.len() >= TIMESTAMP_DIGITS);
-        let taken = digits.and_then(|digits| digits.parse::<u64>().ok());
-        version = version.max(taken.map_or(0, |taken| taken.saturating_add(1)));
+        version = version.max(digits.and_then(find_next_version).unwrap_or(0));
     }
     Ok(version.to_string())
+}
+
+/// The next second if `digits` are a time, and otherwise the next number.
+fn find_next_version(digits: &str) -> Option<u64> {
+    let time = jiff::civil::DateTime::strptime(VERSION_FORMAT, digits).ok();
+    match time.and_then(|time| time.checked_add(jiff::SignedDuration::from_secs(1)).ok()) {
+        Some(next) => next.strftime(VERSION_FORMAT).to_string().parse().ok(),
+        None => digits.parse::<u64>().ok()?.checked_add(1),
+    }
 }
 
 /// Prints or saves the changes that no file contains.

@@ -39,7 +39,8 @@ async fn types_have_the_relationships_and_composite_types() -> Result<()> {
     let node = ProjectNode::start().await?;
     node.run("migration up", 0).await?;
     let more = "create schema shop; create table shop.carts (id int primary key);
-        create table shop.coupons (cart int unique references shop.carts, team int references teams)";
+        create table shop.coupons (cart int unique references shop.carts,
+          team int references teams)";
     node.cluster.define_sql(more).await?;
     let types = node.run("gen types --schema shop", 0).await?;
     let link = |name: &str, columns: &str, is_one: bool, relation: &str, referenced: &str| {

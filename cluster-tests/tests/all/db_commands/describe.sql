@@ -38,7 +38,8 @@ select line from (
   from roles, relations where relkind = 'S'
   union all select (role, proname, has_function_privilege(role, oid, 'execute'))::text
   from roles, routines
-  union all select (role, nspname, has_schema_privilege(role, oid, 'usage'))::text from roles, spaces
+  union all select (role, nspname, has_schema_privilege(role, oid, 'usage'))::text
+  from roles, spaces
   union all select (id, email, encrypted_password = crypt('pw', encrypted_password))::text
   from auth.users
 ) lines (line) order by line

@@ -33,14 +33,16 @@ values (-7, -9223372036854775807, 12345678901234567890.1230, 1.5, 0.1, 1e-300, t
   '2026-01-02 03:04:05.678901', '2026-01-02 03:04:05.678901+02', '-1 year 2 days -00:00:03.5',
   '{"z": 1, "a": [true, null]}', '{"k\"\\": "\\u0000\n", "n": 123456789012345678901234567890}',
   '10.0.0.1/8', '10.0.0.0/8', '08:00:2b:01:02:03', '1010', '(1.5,-2)',
-  '[2026-01-01 00:00+00,)', '(1.5,2]', e'line\nbreak', 'x', array['back\slash', 'it''s fine']::mood[],
+  '[2026-01-01 00:00+00,)', '(1.5,2]', e'line\nbreak', 'x',
+  array['back\slash', 'it''s fine']::mood[],
   array['', null, 'NULL', 'a,"b"\ {c}'], '{{1,2},{3,null}}', array['{"a": "\""}'::jsonb],
   array['\x00'::bytea]);
 
 create table "Back ""office"""."odd; name" (
   "Key" text constraint "it's\" primary key, "a b" int not null default 1, "select" text
 );
-insert into "Back ""office"""."odd; name" values ('\.', 2, '\! echo'), ('commit;', 3, '-- Omitted: nothing');
+insert into "Back ""office"""."odd; name"
+values ('\.', 2, '\! echo'), ('commit;', 3, '-- Omitted: nothing');
 
 -- Cyclic foreign keys, and a default whose function reads its own table.
 create table teams (id serial primary key, name text not null unique, captain bigint, rank int);

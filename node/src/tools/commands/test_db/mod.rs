@@ -101,7 +101,7 @@ fn collect_files(path: &Path, depth: usize, files: &mut Vec<PathBuf>) -> anyhow:
 
 struct TestSuite<'a> {
     source: &'a ClusterClient,
-    /// What earlier statements did outside a transaction that was rolled back. Each fork repeats it.
+    /// The statements that were not rolled back. Each fork repeats them.
     committed: Vec<TestAction>,
     output: CommandOutput,
 }

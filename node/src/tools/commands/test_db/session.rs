@@ -174,7 +174,9 @@ impl TestSession {
             Some((role, name)) => {
                 claims.insert("role".to_owned(), role.into());
                 let arguments = json!({ "statement": sql });
-                let call = json!({ "schema": "tap", "name": name, "arguments": arguments, "claims": claims });
+                let call = json!({
+                    "schema": "tap", "name": name, "arguments": arguments, "claims": claims,
+                });
                 self.client
                     .send(&ApiRequest::post("/admin/sql/calls").json(&call)?)
                     .await?

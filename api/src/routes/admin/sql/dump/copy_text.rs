@@ -33,26 +33,13 @@ impl CopyText {
         match value {
             SqlValue::Json(json) => {
                 let text = if keeps_order { format!("{json:#}") } else { json.to_string() };
-                SqlValue::text(self.replace_nul_escapes(text))
+                SqlValue::text(replace_nul_escapes(text, &mut self.replaced_nuls))
             }
             SqlValue::Array(items) => {
                 SqlValue::array(items.iter().map(|it| self.spell_json(it, keeps_order)).collect())
             }
             other => other.clone(),
         }
-    }
-
-    fn replace_nul_escapes(&mut self, json: String) -> String {
-        const NUL: &str = "\\u0000";
-        if !json.contains(NUL) {
-            return json;
-        }
-        // After an escaped backslash, `u0000` is ordinary text.
-        let parts = json.split("\\\\").map(|part| {
-            self.replaced_nuls += part.matches(NUL).count() as u64;
-            part.replace(NUL, "\u{fffd}")
-        });
-        parts.collect::<Vec<_>>().join("\\\\")
     }
 
     fn push_escaped(&mut self, text: &str) {
@@ -70,4 +57,18 @@ impl CopyText {
             }
         }
     }
+}
+
+/// Replaces the NUL characters in the strings of `json`, and adds them to `count`.
+pub(super) fn replace_nul_escapes(json: String, count: &mut u64) -> String {
+    const NUL: &str = "\\u0000";
+    if !json.contains(NUL) {
+        return json;
+    }
+    // After an escaped backslash, `u0000` is ordinary text.
+    let parts = json.split("\\\\").map(|part| {
+        *count += part.matches(NUL).count() as u64;
+        part.replace(NUL, "\u{fffd}")
+    });
+    parts.collect::<Vec<_>>().join("\\\\")
 }

@@ -22,8 +22,8 @@ const SERVICE_DATA: [(&str, &str); 7] = [
     (PENDING_JOBS.name, "delayed jobs"),
 ];
 /// What every cluster has.
-const CLUSTER_DATA: &str = "settings, API keys, the rights and passwords of admins, sessions, history, snapshots and \
-     the audit log";
+const CLUSTER_DATA: &str = "settings, API keys, the rights and passwords of admins, sessions, \
+    history, snapshots and the audit log";
 
 #[derive(Default)]
 pub(super) struct NativeDefinitions {

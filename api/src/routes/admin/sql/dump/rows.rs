@@ -7,11 +7,11 @@ use aerodb_engine::StateView;
 use aerodb_engine::credential::{ADMIN, USER_SECRETS, USERS};
 use aerodb_engine::ids::parse_integer_id;
 use aerodb_engine::json::{self, Value};
-use aerodb_engine::sql::interpreter::{ColumnSource, JsonValue, SqlType, SqlValue};
+use aerodb_engine::sql::interpreter::{ColumnSource, SqlType, SqlValue};
 use aerodb_engine::sql::{MappedTable, TableKind};
 use aerodb_proto::Collection;
 
-use super::copy_text::CopyText;
+use super::copy_text::{CopyText, replace_nul_escapes};
 use aerodb_api_http::error::Problem;
 
 /// The columns of Supabase's tables that PostgreSQL computes.
@@ -53,9 +53,8 @@ fn parse_document(body: &[u8]) -> Result<Value, Problem> {
     json::parse(body, &json::STORED).map_err(Problem::internal)
 }
 
-fn convert_json(value: &Value) -> Result<SqlValue, Problem> {
-    let json = JsonValue::parse_within(&value.to_string(), false, &mut |_| Ok(()));
-    json.map(SqlValue::Json).map_err(|error| Problem::internal(&error.message))
+fn convert_json(value: &Value, findings: &mut RowFindings) -> SqlValue {
+    SqlValue::text(replace_nul_escapes(value.to_string(), &mut findings.replaced_nuls))
 }
 
 fn is_uuid(text: &str) -> bool {
@@ -149,15 +148,15 @@ impl RowSource {
         let mut push =
             |row: Vec<SqlValue>| page.push_row(row.iter().map(|it| (it, &SqlType::Text)));
         match &self.form {
-            RowForm::Document => push(self.read_document(&document)?),
+            RowForm::Document => push(self.read_document(&document, findings)),
             RowForm::OtherUser if !is_uuid(id) => {
                 let hash = read_hash(findings)?;
-                push(self.read_document(&document)?.into_iter().chain([hash]).collect());
+                push(self.read_document(&document, findings).into_iter().chain([hash]).collect());
             }
             RowForm::Identities if is_uuid(id) => {
                 for identity in document.get("identities").and_then(Value::as_array).unwrap_or(&[])
                 {
-                    push(read_identity(id, identity)?);
+                    push(read_identity(id, identity, findings));
                 }
             }
             RowForm::OtherUser | RowForm::Identities => {}
@@ -195,17 +194,17 @@ impl RowSource {
     }
 
     /// The values of [`DOCUMENT_COLUMNS`].
-    fn read_document(&self, document: &Value) -> Result<Vec<SqlValue>, Problem> {
+    fn read_document(&self, document: &Value, findings: &mut RowFindings) -> Vec<SqlValue> {
         let id = read_text(document, "id");
         let number = parse_integer_id(id).filter(|_| self.collection.integer_ids);
         let members = document.as_object().unwrap_or_default().iter();
         let fields = members.filter(|(name, _)| name != "id" && !name.starts_with('_'));
-        Ok(vec![
+        vec![
             number.map_or_else(|| SqlValue::text(id), SqlValue::Int),
-            convert_json(&Value::Object(fields.cloned().collect()))?,
+            convert_json(&Value::Object(fields.cloned().collect()), findings),
             SqlValue::text(read_text(document, "_created_at")),
             SqlValue::text(read_text(document, "_updated_at")),
-        ])
+        ]
     }
 }
 
@@ -225,20 +224,20 @@ fn read_password_hash(
 }
 
 /// The values of [`IDENTITY_COLUMNS`].
-fn read_identity(user: &str, identity: &Value) -> Result<Vec<SqlValue>, Problem> {
+fn read_identity(user: &str, identity: &Value, findings: &mut RowFindings) -> Vec<SqlValue> {
     let read_time = |name: &str| {
         let millis = identity.get(name).and_then(Value::as_u64);
         millis.map_or(SqlValue::Null, |millis| SqlValue::text(aerodb_engine::rfc3339(millis)))
     };
     let id = SqlValue::parse(read_text(identity, "identity_id"), &SqlType::Uuid);
-    Ok(vec![
+    vec![
         id.unwrap_or_else(|_| generate_uuid()),
         SqlValue::text(user),
         SqlValue::text(read_text(identity, "provider")),
         SqlValue::text(read_text(identity, "id")),
-        convert_json(identity.get("identity_data").unwrap_or(&Value::empty_object()))?,
+        convert_json(identity.get("identity_data").unwrap_or(&Value::empty_object()), findings),
         read_time("created_ms"),
         read_time("updated_ms"),
         read_time("last_sign_in_ms"),
-    ])
+    ]
 }

@@ -75,7 +75,7 @@ def _prepare_services(server: PostgresServer) -> None:
 
 
 def _load_dump(server: PostgresServer, dump: Path, route: RouteResult) -> None:
-    command = [server.bin_dir / "psql", "-Xq", "--file", dump, server.make_dsn("postgres")]
+    command = [str(server.bin_dir / "psql"), "-Xq", f"--file={dump}", server.make_dsn("postgres")]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     messages = [line.split(": ", 1)[-1] for line in done.stderr.splitlines()]
     route.notes += [message for message in messages if message.startswith("WARNING")]

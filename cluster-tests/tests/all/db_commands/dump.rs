@@ -68,7 +68,7 @@ async fn a_dump_equals_the_project_on_postgres() -> Result<()> {
     // A restriction that the dump cannot express closes its operation.
     let service = node.cluster.client(1);
     let policy = json!({
-        "name": "only red", "operation": "select", "roles": ["anon"], "restrictive": true,
+        "name": "only red", "operation": "select", "roles": ["anon"], "kind": "restrictive",
         "using": { "name": "red" },
     });
     service.post("/admin/collections/teams/policies", &policy).await?.ok()?;

@@ -6,6 +6,7 @@
 //! skip and report it, and close the access that it restricted. `aerodb check` uses
 //! [`check_migrations`], which reports all of it.
 
+mod copy_rows;
 mod definitions;
 mod lexer;
 mod plan;
@@ -19,6 +20,7 @@ pub use definitions::{
     CollectionColumn, ColumnKind, collection_columns, describe_custom_settings, document_id,
     is_app_schema, is_translated_policy, plan_project,
 };
+pub use lexer::SqlLexer;
 pub use plan::{BucketPlan, CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 pub use server::{
     AccessOptions, AdoptionPlan, IdCounter, KeyCheck, SourceDatabase, SourceKind, plan_adoption,

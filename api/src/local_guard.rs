@@ -20,16 +20,24 @@ const LOOPBACK_ALIASES: [&str; 2] = ["host.docker.internal", "10.0.2.2"];
 pub(crate) fn check_request(mode: &LocalMode, request: &Request) -> Result<(), Problem> {
     let headers = request.headers();
     let target = request.uri().authority().map(Authority::as_str);
-    let mut hosts = headers.get_all(header::HOST).iter().map(read_text).chain(target);
-    if let Some(host) = hosts.find(|host| !is_local(host)) {
-        let detail = format!(
-            "the host {host:?} is not allowed: a local development node responds only at \
-             127.0.0.1 and localhost"
-        );
-        return Err(Problem::new(Code::Forbidden, detail));
+    let mut alias = None;
+    for host in headers.get_all(header::HOST).iter().map(read_text).chain(target) {
+        alias = parse_host(host).filter(|name| LOOPBACK_ALIASES.contains(&name.as_str()));
+        if alias.is_none() && !is_local(host) {
+            let detail = format!(
+                "the host {host:?} is not allowed: a local development node responds only at \
+                 127.0.0.1 and localhost"
+            );
+            return Err(Problem::new(Code::Forbidden, detail));
+        }
     }
+    // An alias can also be another machine, unless the client has reached this node by it.
+    let is_own = |page: &str| is_local(page) || (alias.is_some() && parse_host(page) == alias);
+    // The node's own page for email links sends no referrer, so its form has the origin `null`.
+    let is_same_origin = headers.get("sec-fetch-site").is_some_and(|site| site == "same-origin");
     let is_allowed = |origin: &str| {
-        origin.split_once("://").is_some_and(|(_, authority)| is_local(authority))
+        origin.split_once("://").is_some_and(|(_, authority)| is_own(authority))
+            || (origin == "null" && is_same_origin)
             || mode.origins.iter().any(|allowed| allowed == origin)
     };
     match headers.get_all(header::ORIGIN).iter().map(read_text).find(|it| !is_allowed(it)) {
@@ -48,14 +56,17 @@ fn read_text(value: &HeaderValue) -> &str {
     value.to_str().unwrap_or_default()
 }
 
-/// Whether `authority` is a host, with an optional port, that no public DNS server controls.
+/// The lowercase host in `authority`, which can have a port.
+fn parse_host(authority: &str) -> Option<String> {
+    let parsed = authority.parse::<Authority>().ok().filter(|_| !authority.contains('@'))?;
+    Some(parsed.host().trim_matches(['[', ']']).to_ascii_lowercase())
+}
+
+/// Whether `authority` always means the client's own machine.
 fn is_local(authority: &str) -> bool {
-    let parsed = authority.parse::<Authority>().ok().filter(|_| !authority.contains('@'));
-    parsed.is_some_and(|parsed| {
-        let host = parsed.host().trim_matches(['[', ']']).to_ascii_lowercase();
+    parse_host(authority).is_some_and(|host| {
         host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
             || host.rsplit('.').next() == Some("localhost")
-            || LOOPBACK_ALIASES.contains(&host.as_str())
     })
 }
 

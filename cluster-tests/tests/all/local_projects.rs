@@ -193,6 +193,10 @@ async fn start_applies_a_supabase_directory_and_reset_keeps_the_keys() {
     assert!(app.run(&["start"], 1).contains("already running"));
     app.run(&["stop"], 0);
     app.run(&["status"], 3);
+    app.run(&["db", "reset"], 3);
+    assert!(app.locate(DATA_DIR).exists());
+    app.run(&["stop", "--no-backup"], 0);
+    assert!(!app.locate(DATA_DIR).exists());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -207,6 +211,7 @@ async fn local_node_admits_only_local_pages_and_calls_only_its_functions() {
             ("origin", "https://app.example"),
             ("origin", "http://localhost.example"),
             ("origin", "null"),
+            ("origin", "http://10.0.2.2:3000"),
             ("host", "rebound.example"),
         ] {
             let response = service.request(Method::GET, path).header(name, value).send().await;
@@ -218,6 +223,13 @@ async fn local_node_admits_only_local_pages_and_calls_only_its_functions() {
     let local = service.request(Method::GET, "/admin/project").header("origin", origin);
     let response = local.send().await.unwrap().ok().unwrap();
     assert_eq!(response.header("access-control-allow-origin"), Some(origin));
+
+    // As a browser submits the form of an email link, and a form in a sandboxed frame.
+    for (site, is_refused) in [("same-origin", false), ("cross-site", true)] {
+        let form = service.request(Method::POST, "/auth/v1/verify").header("origin", "null");
+        let response = form.header("sec-fetch-site", site).send().await.unwrap();
+        assert_eq!(response.code() == Some("forbidden"), is_refused, "{site}");
+    }
 
     let neighbor = TcpListener::bind("127.0.0.1:0").unwrap();
     neighbor.set_nonblocking(true).unwrap();

@@ -180,9 +180,9 @@ async fn delete_data(state: &StateDirectory) -> anyhow::Result<()> {
 pub(crate) async fn reset(command: ResetCommand, output: CommandOutput) -> anyhow::Result<()> {
     let state = StateDirectory::of(&command.location.find()?);
     if !state.is_running() {
-        delete_data(&state).await?;
-        let text = "deleted the local data; `aerodb start` creates it again";
-        return Ok(output.result(&json!({ "running": false }), || text.to_owned())?);
+        return Err(UserError::unavailable("the project is not running")
+            .remedy("run `aerodb start`, or delete its data with `aerodb stop --no-backup`")
+            .into());
     }
     let request = state.run_dir().join(random_key()).with_extension(REQUEST);
     write_atomically(&request, &ResetRequest { skips_seed: command.no_seed })?;
@@ -196,5 +196,5 @@ pub(crate) async fn reset(command: ResetCommand, output: CommandOutput) -> anyho
     if let Some(error) = outcome.error {
         return Err(UserError::failed(error).into());
     }
-    Ok(output.result(&json!({ "running": true }), || "reset the local database".to_owned())?)
+    Ok(output.result(&json!({ "reset": true }), || "reset the local database".to_owned())?)
 }

@@ -83,7 +83,7 @@ impl RunningNode {
             return Ok(Self { process, url, client });
         }
         Err(UserError::failed("the node did not start")
-            .remedy("fix the error above, or delete the local data with `aerodb db reset`")
+            .remedy("fix the error above, or delete the local data with `aerodb stop --no-backup`")
             .into())
     }
 

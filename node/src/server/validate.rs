@@ -417,7 +417,7 @@ fn check_networks(config: &ServerConfig) -> Result<(), UserError> {
             if let Err(shape) = network.parse::<IpNetwork>() {
                 let advice =
                     UserError::usage(format!("invalid IP address or network '{network}' in {key}"));
-                return Err(advice.remedy(format!("use {shape}")));
+                return Err(advice.why(shape));
             }
         }
     }

@@ -14,8 +14,6 @@ const DEFAULT_PORT: u16 = 54_321;
 const DEFAULT_SEED: &str = "seed.sql";
 /// The highest value of an hourly auth limit. Test suites sign up many users from one address.
 const HOURLY_LIMIT_MAX: u64 = 1_000_000;
-/// The longest lifetime of an access token that the auth settings accept.
-const ACCESS_TOKEN_SECONDS_MAX: u64 = 86_400;
 
 /// The result of expanding `db.seed.sql_paths`.
 #[derive(Default)]
@@ -132,8 +130,6 @@ impl SupabaseConfig {
                 rule.setting[1..].split('/').fold(&mut settings, |it, name| &mut it[name]);
             *setting = rule.exact_value();
         }
-        let seconds = settings["access_token_seconds"].as_u64().min(Some(ACCESS_TOKEN_SECONDS_MAX));
-        settings["access_token_seconds"] = seconds.into();
         settings
     }
 }

@@ -2,6 +2,7 @@
 //! gets their restrictions, through `changes`.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use anyhow::Context;
 use serde_json::{Map, Value, json};
@@ -12,6 +13,9 @@ use super::{CONFIG_FILE, SupabaseConfig, find_variable_name, keys};
 use crate::shared::client::{ApiRequest, ClusterClient, Error, segment};
 use crate::shared::output::CommandOutput;
 use crate::tools::postgres_rules::read_json;
+
+/// The lifetimes of an access token that the auth settings accept.
+const ACCESS_TOKEN_SECONDS: RangeInclusive<u64> = 60..=86_400;
 
 /// Applies the file after each save, and reports each problem once.
 pub(crate) struct LocalConfigurator {
@@ -67,12 +71,26 @@ impl LocalConfigurator {
         client: &ClusterClient,
     ) -> anyhow::Result<()> {
         let mut settings = config.build_local_auth_settings();
-        let key = "auth.site_url";
-        if let Some(url) = self.read_optional(key, config.values.read_string(key)) {
-            settings["site_url"] = url.into();
+        let wanted = settings["access_token_seconds"].as_u64().unwrap_or_default();
+        let seconds = wanted.clamp(*ACCESS_TOKEN_SECONDS.start(), *ACCESS_TOKEN_SECONDS.end());
+        if seconds != wanted {
+            self.warn("auth.jwt_expiry", &format!("the nearest supported value is {seconds}"));
+            settings["access_token_seconds"] = seconds.into();
         }
         let key = "auth.additional_redirect_urls";
-        let urls = self.read_optional(key, config.values.read_list(key)).unwrap_or_default();
+        let mut urls = self.read_optional(key, config.values.read_list(key)).unwrap_or_default();
+        let key = "auth.site_url";
+        match self.read_optional(key, config.values.read_string(key)) {
+            Some(url) if url.starts_with("http://") || url.starts_with("https://") => {
+                settings["site_url"] = url.into();
+            }
+            // Mobile apps use their own URL scheme.
+            Some(url) => {
+                self.warn(key, "it is not an HTTP URL, so it applies only as a `redirectTo`");
+                urls.extend([format!("{}/**", url.trim_end_matches('/')), url]);
+            }
+            None => {}
+        }
         if let Some(local) = settings["redirect_urls"].as_array_mut() {
             local.extend(urls.into_iter().map(Value::from));
         }

@@ -111,6 +111,8 @@ impl MigrationProject {
         }
         if !is_dry_run {
             self.rules.enable(client, output).await?;
+        } else if self.has_defaults && self.rules == PostgresRules::Pending {
+            output.note("the cluster is empty: switching aerodb.postgres_rules on (dry run)");
         }
         let Some(mut config) = config else {
             return apply_pending(session, &self.files, include_all, is_dry_run).await;

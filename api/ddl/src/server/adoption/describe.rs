@@ -270,7 +270,7 @@ impl SourceDatabase {
         }
         for (role, operation) in table.grants.iter().filter(|(role, _)| role != "service_role") {
             if !self.assumes_grants(key, table) || self.is_stated(key, role, operation, true) {
-                grants.push(describe(role, *operation, false));
+                grants.push(describe(role, operation, false));
             }
         }
         grants.extend(table.column_grants.describe(key));

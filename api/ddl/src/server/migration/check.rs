@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_engine::sql::SqlSchema;
+use aerodb_proto::{Index, IndexField};
 use aerodb_sql::{SqlError, SqlFunction, SqlResult, SqlStatement};
 use serde::Serialize;
 
@@ -19,6 +21,7 @@ use crate::server::lenient::{
 };
 use crate::server::model::DefinitionModel;
 use crate::server::reader::DefinitionReader;
+use crate::server::records::{describe_definitions, list_collections};
 use crate::server::table_copies::expand_script;
 use crate::server::{
     DefinitionPlan, POSTGRES_RULES_ON, ScriptStatement, SqlFile, StatementKind, StoredCatalog,
@@ -134,6 +137,33 @@ fn describe(file: &str, start: u64, object: &str, error: &SqlError) -> SqlDiagno
         alternative: error.hint.clone().or(general.map(str::to_owned)),
         caused_by: None,
     }
+}
+
+/// Compiles the definitions with their unique indexes, which `ON CONFLICT` needs.
+fn compile_with_indexes(stored: &StoredState<'_>) -> SqlSchema {
+    let mut collections = list_collections(&stored.model);
+    for collection in &mut collections {
+        let Some(plan) = stored.plan.collections.iter().find(|it| it.name == collection.name)
+        else {
+            continue;
+        };
+        for body in plan.indexes.iter().filter(|body| body["unique"] == true) {
+            let fields = body["fields"].as_array().into_iter().flatten().map(|field| IndexField {
+                path: field["path"].as_str().unwrap_or_default().to_owned(),
+                descending: false,
+            });
+            // Binding only asks whether there is a filter.
+            let filter: &'static str = if body["filter"].is_null() { "" } else { "{}" };
+            collection.indexes.push(Index {
+                name: body["name"].as_str().unwrap_or_default().to_owned(),
+                fields: fields.collect(),
+                unique: true,
+                filter: filter.into(),
+                ..Index::default()
+            });
+        }
+    }
+    SqlSchema::compile(&collections, &describe_definitions(&stored.model), None)
 }
 
 impl<'f> MigrationChecker<'f> {
@@ -265,8 +295,8 @@ impl<'f> MigrationChecker<'f> {
     }
 
     fn bind_functions(&mut self) -> SqlResult<()> {
-        self.load_reader()?;
-        let compiled = self.lenient.reader.compile()?.clone();
+        let stored = StoredState::load(&self.catalog).map_err(|failure| failure.error)?;
+        let compiled = compile_with_indexes(&stored);
         let catalog = compiled.catalog();
         for function in catalog.functions() {
             let ((schema, name), source) = (function.name(), function.source());
@@ -343,7 +373,7 @@ mod tests {
 
     #[test]
     fn statements_of_functions_are_bound_even_if_no_call_reaches_them() {
-        let report = check(&["create table notes (id bigint primary key, body text);
+        let report = check(&["create table notes (id bigint primary key, body text unique);
              create function f() returns void language plpgsql as $$
              declare r record;
              begin
@@ -353,6 +383,7 @@ mod tests {
                end loop;
                execute 'select 1 as one' into r;
                perform r.one;
+               insert into notes values (1, '') on conflict (body) do nothing;
              end $$;"]);
         assert!(report.refused.is_empty(), "{report:?}");
         let expected = [("1.sql", 6, None), ("1.sql", 7, None)];

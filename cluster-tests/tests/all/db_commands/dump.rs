@@ -54,7 +54,8 @@ async fn a_dump_equals_the_project_on_postgres() -> Result<()> {
     let restored = describe("restored")?;
     // The databases share their roles.
     let project = PROJECT.replace("create role editor;", "create publication supabase_realtime;");
-    run_psql(&server, "original", &["-f", &path("empty.sql"), "-c", &project])?;
+    run_psql(&server, "original", &["-f", &path("empty.sql")])?;
+    run_psql(&server, "original", &["-c", &project])?;
     let original = describe("original")?;
     let difference = original.lines().zip(restored.lines()).find(|(a, b)| a != b);
     assert_eq!((difference, original.len()), (None, restored.len()));

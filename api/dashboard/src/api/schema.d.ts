@@ -226,6 +226,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/admin/backups/dump": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Streams the definitions, rows and users at one revision, as SQL that PostgreSQL loads.
+         * @description `aerodb db dump` calls this route. The script is one transaction, and ends with comments that
+         *     list what it omits.
+         */
+        get: operations["dumpAsSql"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/backups/now": {
         parameters: {
             query?: never;
@@ -1566,6 +1587,26 @@ export interface paths {
          *     nothing. `aerodb move` calls this route after it has copied the data.
          */
         post: operations["adoptSqlTables"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/admin/sql/calls": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Calls a SQL function as a client with the given claims. The call can write.
+         * @description Only a fork serves this route, and only to the service key. `aerodb test db` calls it.
+         */
+        post: operations["callSqlWithClaims"];
         delete?: never;
         options?: never;
         head?: never;
@@ -7536,6 +7577,20 @@ export interface components {
             name: string;
             type: string;
         };
+        /** @description A call, and its caller. */
+        SqlAssumedCall: {
+            /** @description The named arguments. */
+            arguments: Record<string, never>;
+            /** @description The caller's JWT claims. `role` is `anon`, `service_role` or the role of a user. */
+            claims: Record<string, never>;
+            name: string;
+            schema: string;
+        };
+        /** @description The result of a call. */
+        SqlAssumedResult: {
+            /** @description What the function returned. */
+            result: unknown;
+        };
         /** @description SQL definitions from a backup. */
         SqlBackupScripts: {
             /** @description The statements that define the backup's functions, types and sequences. */
@@ -7563,8 +7618,15 @@ export interface components {
             source: string;
             type: string;
         };
+        /** @description A composite type. */
+        SqlCompositeDescription: {
+            fields: components["schemas"]["SqlTypedName"][];
+            name: string;
+            schema: string;
+        };
         /** @description The SQL definitions of a cluster. */
         SqlDefinitionList: {
+            composite_types: components["schemas"]["SqlCompositeDescription"][];
             enums: components["schemas"]["SqlEnumDescription"][];
             /** @description The schemas that `/rest/v1` serves, starting with the default one. */
             exposed_schemas: string[];
@@ -7581,6 +7643,8 @@ export interface components {
             max_rows?: number | null;
             /** @description Whether the setting `aerodb.postgres_rules` is on. */
             postgres_rules: boolean;
+            /** @description The foreign keys between tables. */
+            relationships: components["schemas"]["SqlRelationshipDescription"][];
             /** Format: int64 */
             revision: number;
             sequences: components["schemas"]["SqlSequenceDescription"][];
@@ -7614,7 +7678,10 @@ export interface components {
             is_definer: boolean;
             is_trigger: boolean;
             name: string;
-            /** @description The type of the result, or of each of its rows. */
+            /**
+             * @description The type of the result, or of each of its rows. It is `record` for any row that is not of a
+             *     composite type.
+             */
             result: string;
             /** @description The collection, if the function returns the rows of a table. */
             result_collection?: string | null;
@@ -7635,6 +7702,10 @@ export interface components {
         SqlMigrationRequest: {
             /** @enum {string} */
             action: "check";
+            files: components["schemas"]["SqlMigrationFile"][];
+        } | {
+            /** @enum {string} */
+            action: "diff";
             files: components["schemas"]["SqlMigrationFile"][];
         } | {
             /** @enum {string} */
@@ -7681,10 +7752,25 @@ export interface components {
             dangers: string[];
             /** @description For `check`, whether a file rewrites a table, changes buckets or has a planned block. */
             needs_migration: boolean;
-            /** @description For `check`, the notices about the definitions. For `start`, why an atomic file needs steps. */
+            /**
+             * @description For `check`, the notices about the definitions. For `start`, why an atomic file needs steps.
+             *     For `diff`, what to check in `script`.
+             */
             notices: string[];
             /** @description For `revert`, the collections to restore from the snapshot. */
             restores: string[];
+            /** @description For `diff`, the statements. */
+            script: string;
+        };
+        /** @description A foreign key. */
+        SqlRelationshipDescription: {
+            collection: string;
+            columns: string[];
+            /** @description Whether `columns` are the primary key, or those of a unique constraint. */
+            is_one_to_one: boolean;
+            name: string;
+            referenced_collection: string;
+            referenced_columns: string[];
         };
         /** @description A SQL script to run. */
         SqlScript: {
@@ -9419,6 +9505,81 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["RestoredBackupDocuments"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    dumpAsSql: {
+        parameters: {
+            query?: {
+                /** @description Omit the rows, users and sequence values */
+                schema_only?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/sql": string;
                 };
             };
             /** @description The API key or access token is missing or invalid */
@@ -16936,6 +17097,82 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["SqlAdoptionResult"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    callSqlWithClaims: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SqlAssumedCall"];
+            };
+        };
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SqlAssumedResult"];
                 };
             };
             /** @description The API key or access token is missing or invalid */

@@ -173,6 +173,7 @@ impl AdoptionPlanner<'_> {
             && refuse_level_9_forms(&self.lenient.reader.model).is_ok();
         let mut catalog = StoredCatalog { is_below_level_9, ..StoredCatalog::default() };
         self.reduce(&StoredState::load(&catalog)?)?;
+        self.relax_plain_columns();
         self.close_guarded_writes()?;
         self.close_view_writes(is_below_level_9)?;
         let native = self.list_native();
@@ -312,6 +313,26 @@ impl AdoptionPlanner<'_> {
         }
     }
 
+    /// The columns whose generation is left out.
+    fn list_plain_columns(&self) -> Vec<StatementSubject> {
+        let parts = self.lenient.list_current(ObjectKind::Column);
+        let generated =
+            parts.filter(|it| TokenCursor(&tokenize(&it.text)).contains("generated always as ("));
+        generated.map(|part| part.subject.clone()).collect()
+    }
+
+    /// Allows null in the columns that are no longer generated, because dumps lack their values.
+    fn relax_plain_columns(&mut self) {
+        for StatementSubject { key, name, .. } in self.list_plain_columns() {
+            let Some(table) = self.lenient.reader.model.tables.get_mut(&key) else { continue };
+            let is_in_key = table.primary_key.contains(&name);
+            for column in table.columns.iter_mut().filter(|it| it.name == name) {
+                column.is_not_null &= is_in_key;
+            }
+            self.lenient.reader.is_stale = true;
+        }
+    }
+
     /// The operations that skipped guards restrict, by table, each with the reason.
     fn list_guarded_operations(&self) -> Vec<(ObjectKey, Vec<&'static str>, String)> {
         let (source, lenient) = (self.source, &self.lenient);
@@ -335,13 +356,10 @@ impl AdoptionPlanner<'_> {
         }
         // Callers could write a column that is no longer generated, although a policy trusts it.
         let trusted = policy_columns(&source.schema);
-        for part in lenient.list_current(ObjectKind::Column) {
-            let StatementSubject { key, name, .. } = &part.subject;
-            if TokenCursor(&tokenize(&part.text)).contains("generated always as (")
-                && trusted.contains(&(key.1.clone(), name.clone()))
-            {
+        for StatementSubject { key, name, .. } in self.list_plain_columns() {
+            if trusted.contains(&(key.1.clone(), name.clone())) {
                 let reason = format!("a policy reads {name}, which is no longer generated");
-                guarded.push((key.clone(), vec!["insert", "update"], reason));
+                guarded.push((key, vec!["insert", "update"], reason));
             }
         }
         guarded

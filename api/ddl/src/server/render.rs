@@ -14,7 +14,7 @@ use super::postgres_rules::{CLIENT_HISTORY, POSTGRES_RULES_ON};
 use super::publications::PUBLICATION;
 use super::routines::find_signature;
 use super::row_constraints::is_generated;
-use crate::{PolicyStatement, ROW_OPERATIONS};
+use crate::{ForeignKey, PolicyStatement, ROW_OPERATIONS};
 
 /// PostgreSQL's reserved words, and others that start a clause where a name can stand.
 const RESERVED_WORDS: &str = "all analyse analyze and any array as asc asymmetric authorization \
@@ -227,21 +227,25 @@ pub(super) fn render_constraints(table: &ModelTable) -> Vec<String> {
         }
     }
     for key in &table.foreign_keys {
-        let (columns, target) = (list_names(&key.columns), quote_key(&key.table));
-        let mut definition = format!("foreign key ({columns}) references {target}");
-        if !key.referred.is_empty() {
-            definition += &format!(" ({})", list_names(&key.referred));
-        }
-        if key.on_delete != "no action" {
-            definition += &format!(" on delete {}", key.on_delete);
-        }
-        if key.on_update != "no action" {
-            definition += &format!(" on update {}", key.on_update);
-        }
-        add(&key.name, definition);
+        add(&key.name, render_foreign_key(key));
     }
     constraints.extend(table.checks.iter().map(render_check));
     constraints
+}
+
+pub(super) fn render_foreign_key(key: &ForeignKey) -> String {
+    let (columns, target) = (list_names(&key.columns), quote_key(&key.table));
+    let mut definition = format!("foreign key ({columns}) references {target}");
+    if !key.referred.is_empty() {
+        definition += &format!(" ({})", list_names(&key.referred));
+    }
+    if key.on_delete != "no action" {
+        definition += &format!(" on delete {}", key.on_delete);
+    }
+    if key.on_update != "no action" {
+        definition += &format!(" on update {}", key.on_update);
+    }
+    definition
 }
 
 fn render_exclusion(index: &ModelIndex) -> String {

@@ -2,12 +2,14 @@
 //! Supabase's own tables.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use aerodb_sql::{SourcePosition, SqlError, SqlResult};
 
 use super::super::cursor::{StatementCursor, refuse};
-use super::super::model::describe_key;
-use super::super::render::quote_always;
+use super::super::foreign_keys::has_reference;
+use super::super::model::{DefinitionModel, describe_key};
+use super::super::render::{quote_always, quote_key, render_foreign_key};
 use super::super::{ScriptStatement, StatementKind};
 use crate::definitions::tokens::tokenize;
 use crate::{RowTarget, SqlLexer, copy_target, split_copy_row};
@@ -94,7 +96,7 @@ fn convert_rows<'s>(
         }
     }
     if rows.is_empty() {
-        return Ok(format!("{line_breaks}\n\n"));
+        return Ok(format!("{line_breaks}\n"));
     }
     let quote_all = |names: Vec<&String>, separator: &str| {
         names.into_iter().map(|it| quote_always(it)).collect::<Vec<_>>().join(separator)
@@ -104,7 +106,7 @@ fn convert_rows<'s>(
     let columns = if columns.is_empty() { columns } else { format!(" ({columns})") };
     let rows = rows.join(",\n");
     Ok(format!(
-        "insert into {table}{columns} overriding system value values{line_breaks}\n{rows}\n;\n"
+        "insert into {table}{columns} overriding system value values{line_breaks}{rows}\n;\n"
     ))
 }
 
@@ -129,8 +131,8 @@ fn quote_on_one_line(text: &str) -> String {
     format!("e'{}'", text.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r"))
 }
 
-/// The parts of a file in which `session_replication_role` is `replica`. There, triggers do not fire
-/// and foreign keys are not checked.
+/// The parts of a file in which `session_replication_role` is `replica`. There, triggers do not
+/// fire, and rows can come before those that they reference.
 #[derive(Default)]
 pub(super) struct ReplicaSections {
     /// Each position at which the setting changes, in order, and whether it becomes `replica`.
@@ -180,6 +182,38 @@ fn read_switch(statement: &ScriptStatement<'_>) -> Option<(bool, bool)> {
         "origin" | "local" | "default" => Some((false, is_local)),
         _ => None,
     }
+}
+
+/// The statements that drop, and that add again, each foreign key whose target gets rows after the
+/// key's own table does. A reference is checked even without triggers, so it would refuse them.
+pub(super) fn list_postponed_keys(
+    model: &DefinitionModel,
+    statements: &[ScriptStatement<'_>],
+) -> (Vec<String>, Vec<String>) {
+    // The positions of the first and the last `INSERT` into each table.
+    let mut inserts = BTreeMap::new();
+    for (at, statement) in statements.iter().enumerate() {
+        let tokens = tokenize(statement.text);
+        let mut cursor = StatementCursor::new(statement.text, &tokens);
+        if cursor.eat("insert into")
+            && let Ok(key) = cursor.read_key()
+        {
+            inserts.entry(key).or_insert((at, at)).1 = at;
+        }
+    }
+    let (mut drops, mut additions) = (Vec::new(), Vec::new());
+    for (key, (first, _)) in &inserts {
+        for foreign in model.tables.get(key).into_iter().flat_map(|it| &it.foreign_keys) {
+            let is_early = inserts.get(&foreign.table).is_some_and(|(_, last)| last >= first);
+            if is_early && has_reference(model, foreign) {
+                let (table, name) = (quote_key(key), quote_always(&foreign.name));
+                let definition = render_foreign_key(foreign);
+                drops.push(format!("alter table {table} drop constraint {name}"));
+                additions.push(format!("alter table {table} add constraint {name} {definition}"));
+            }
+        }
+    }
+    (drops, additions)
 }
 
 /// Why a statement of a dump is not run.

@@ -20,6 +20,7 @@ pub use check::{CheckReport, SqlDiagnostic, check_migrations};
 pub(super) use data::check_statement;
 pub use data::list_write_targets;
 
+use super::changes::StoredState;
 use super::cursor::{StatementCursor, refuse};
 use super::script::{START, classify_statement};
 use super::{
@@ -59,7 +60,7 @@ pub enum StepAction {
     },
     /// One transaction of data statements.
     Run(Vec<String>),
-    /// Like `Run`, without triggers and foreign key checks. It needs feature level 9.
+    /// Like `Run`, without triggers. It needs feature level 9.
     Load(Vec<String>),
     /// An `UPDATE` or `DELETE`, in batches.
     Write {
@@ -195,9 +196,14 @@ impl MigrationPlanner<'_, '_> {
             ScriptStatement { text, position: *position, kind, command: command.to_uppercase() }
         });
         let rest: Vec<_> = rest.collect();
-        for group in rest.chunk_by(|a, b| a.kind == b.kind) {
+        let classify =
+            |it: &ScriptStatement<'_>| (it.kind, self.replica_sections.contains(it.position));
+        let groups: Vec<_> = rest.chunk_by(|a, b| classify(a) == classify(b)).collect();
+        for group in groups {
             if group[0].kind == StatementKind::Definition {
                 self.plan_definitions(group)?;
+            } else if self.replica_sections.contains(group[0].position) {
+                self.plan_load(group)?;
             } else {
                 self.plan_data(group)?;
             }
@@ -228,6 +234,16 @@ impl MigrationPlanner<'_, '_> {
             self.push_definition(position, Vec::new(), None);
         }
         Ok(())
+    }
+
+    /// Plans data statements in `replica` mode.
+    fn plan_load(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
+        let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
+        let (drops, additions) = dumps::list_postponed_keys(&stored.model, group);
+        let place = |all: Vec<String>| all.into_iter().map(|it| (it, group[0].position)).collect();
+        self.flush(place(drops))?;
+        self.plan_data(group)?;
+        self.flush(place(additions))
     }
 
     fn skip_service_rows(&mut self, statements: &mut Vec<ScriptStatement<'_>>) -> SqlResult<()> {

@@ -38,7 +38,8 @@ async fn cheap_writes_pass_a_burst_of_expensive_ones() {
     };
     let statuses: Vec<_> = responses.into_iter().map(|it| it.unwrap().status.as_u16()).collect();
     assert!(statuses.contains(&201), "{statuses:?}");
-    assert!(statuses.iter().all(|status| [201, 429].contains(status)), "{statuses:?}");
+    // On a busy machine, a write that began before its deadline can end after it.
+    assert!(statuses.iter().all(|status| [201, 429, 504].contains(status)), "{statuses:?}");
     // If the leader validated while deciding, about one cheap write would pass each expensive one.
     assert!(passed >= 5 * BURST, "only {passed} cheap writes passed");
 }

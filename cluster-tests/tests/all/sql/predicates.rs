@@ -57,7 +57,7 @@ async fn policies_with_predicates_apply_on_every_route() {
         ("embedding and the feed", check_other_reads(&ann.client).await),
         ("writes", check_writes(&ann.client, &ben.client).await),
         ("files", check_files(&service, &ann.client, &ben.client).await),
-        ("offline sync", check_offline_sync(&service, &ben.client).await),
+        ("offline sync", check_offline_sync(&cluster, &service, &ben.client).await),
         ("a change does not authorize itself", check_own_seat(&ann.client).await),
     ]);
 }
@@ -110,12 +110,21 @@ async fn check_files(service: &TestClient, ann: &TestClient, ben: &TestClient) -
     Ok(())
 }
 
-async fn check_offline_sync(service: &TestClient, ben: &TestClient) -> Result<()> {
+async fn check_offline_sync(
+    cluster: &Cluster,
+    service: &TestClient,
+    ben: &TestClient,
+) -> Result<()> {
     let path = "/offline/v1/cards/pull";
-    let first = ben.post(path, &json!({})).await?.ok()?;
-    ensure!(first.body["documents"].as_array().map(Vec::len) == Some(1), "{first}");
-    let next = json!({ "since": first.body["revision"], "access": first.body["access"] });
-    ensure!(ben.post(path, &next).await?.ok()?.body["compare"] == false);
+    // A change of the catalog, such as the end of an index build, also asks for a comparison.
+    let settle = || async {
+        let first = ben.post(path, &json!({})).await?.ok()?;
+        ensure!(first.body["documents"].as_array().map(Vec::len) == Some(1), "{first}");
+        let next = json!({ "since": first.body["revision"], "access": first.body["access"] });
+        ensure!(ben.post(path, &next).await?.ok()?.body["compare"] == false);
+        Ok(next)
+    };
+    let next = cluster.wait_until(super::SOON, "a stable access digest", settle).await?;
     service.delete("/api/seats/ben").await?.ok()?;
     ensure!(ben.post(path, &next).await?.ok()?.body["compare"] == true);
     Ok(())

@@ -192,6 +192,6 @@ async fn text_searches_select_the_rows_that_postgresql_selects() -> Result<()> {
     };
     cluster.wait_until(SOON, "the text index", uses_index).await?;
     let malformed = client.run_sql("update plain set typed = 'a: b'").await?;
-    expect_sqlstate(&malformed, "42601")?;
+    assert_eq!(malformed.body["sql"]["sqlstate"], "42601");
     expect_sqlstate(&client.delete("/rest/v1/plain?body=fts(finnish).talo").await?, "0A000")
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
-use tokio::process::{ChildStdout, Command};
+use tokio::process::{self, Command};
 
 use crate::shared::client::{ApiRequest, ClusterClient, Options};
 use crate::shared::dev_project::build_dev_auth_settings;
@@ -26,7 +26,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 struct NodeProcess {
     child: Child,
     /// Has a line when the node is ready, and ends when it exits.
-    lines: Lines<BufReader<ChildStdout>>,
+    lines: Lines<BufReader<process::ChildStdout>>,
 }
 
 impl NodeProcess {
@@ -39,7 +39,7 @@ impl NodeProcess {
         // A blocking handle, so that `drop` can wait until the ports and files are released.
         let mut child = command.as_std_mut().spawn()?;
         let pipe = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        Ok(Self { child, lines: BufReader::new(ChildStdout::from_std(pipe)?).lines() })
+        Ok(Self { child, lines: BufReader::new(process::ChildStdout::from_std(pipe)?).lines() })
     }
 }
 

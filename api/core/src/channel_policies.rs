@@ -14,6 +14,8 @@ pub struct ChannelVerdict {
     pub receives: [bool; 2],
     /// Whether the caller can send them.
     pub sends: [bool; 2],
+    /// Whether `_messages` has policies too.
+    pub has_native_policies: bool,
 }
 
 /// `None` if no such policy exists, or policies do not bind the caller. A policy that raises an
@@ -34,6 +36,8 @@ pub async fn evaluate_channel_policies(
         return Ok(None);
     }
     let (who, now_ms, topic) = (caller.who(&view)?, state.now_ms(), quote_string(topic));
+    let native = view.system_collection("_messages");
+    let has_native_policies = native.is_some_and(|collection| !collection.policies.is_empty());
     let run = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
         let context = SqlReadContext { who: &who, now_ms, seed: rand::random(), is_cancelled };
         let evaluate = |operation: &str| {
@@ -48,8 +52,9 @@ pub async fn evaluate_channel_policies(
                 [1_usize, 2].map(|at| results.get(at).is_some_and(|result| result.row_count == 1))
             })
         };
-        evaluate("select")
-            .and_then(|receives| evaluate("insert").map(|sends| ChannelVerdict { receives, sends }))
+        evaluate("select").and_then(|receives| {
+            evaluate("insert").map(|sends| ChannelVerdict { receives, sends, has_native_policies })
+        })
     };
     state.blocking_of(Some(caller), run).await.map(Some)
 }

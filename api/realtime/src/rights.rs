@@ -62,8 +62,7 @@ impl ChannelRights {
             });
         }
         let verdict = evaluate_channel_policies(state, caller, &channel.topic).await?;
-        let native = state.local()?.system_collection(MESSAGES);
-        if verdict.is_some() && native.is_none_or(|collection| collection.policies.is_empty()) {
+        if verdict.is_some_and(|it| !it.has_native_policies) {
             let (hears, sends) = (DocumentAccess::Open, DocumentAccess::Open);
             return Ok(Self { hears, sends, verdict, may_change: false });
         }

@@ -107,7 +107,7 @@ fn is_of_documents(caller: &proto::Caller, command: &Command) -> bool {
             | Op::Bulk(_)
             | Op::Transaction(_),
         ) => true,
-        Some(Op::RunSql(run)) => run.call.is_some(),
+        Some(Op::RunSql(run)) => run.call.is_some() || run.is_generated,
         _ => false,
     }
 }
@@ -165,8 +165,8 @@ fn is_allowed(who: &Principal, caller: &proto::Caller, command: &Command) -> boo
                 None => false,
             }
         }),
-        // Grants, and the caller's rights on each table, are checked while a call runs.
-        Op::RunSql(run) => run.call.is_some() || who.is_developer(),
+        // Grants, and the caller's rights on each table, are checked while the SQL runs.
+        Op::RunSql(run) => run.call.is_some() || run.is_generated || who.is_developer(),
         Op::ChangeCatalog(change) => who.is_developer() && is_sql_change(change),
         Op::ApplyMigration(apply) => {
             who.is_developer() && apply.catalog.as_ref().is_some_and(is_sql_change)

@@ -60,7 +60,7 @@ fn new_tokenizer_requires_feature_level_8() {
     assert_eq!(read_versions(&leader), [1, 2]);
 
     let mut unknown = read_indexes(&leader).swap_remove(0);
-    unknown.text.as_mut().unwrap().analysis_version = 4;
+    unknown.text.as_mut().unwrap().analysis_version = 99;
     assert!(matches!(CompiledIndex::compile(unknown), Err(crate::Error::UnknownOperation(_))));
 }
 

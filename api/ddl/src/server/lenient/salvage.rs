@@ -39,6 +39,29 @@ fn split_options(cursor: &mut StatementCursor<'_>) -> Vec<String> {
     }
 }
 
+/// A foreign key with `NO ACTION` in place of `SET DEFAULT` and `SET NULL (columns)`, if it has
+/// one. It then still guards its rows and embeds its target.
+fn replace_key_actions(definition: &str) -> Option<String> {
+    let tokens = tokenize(definition);
+    let (mut replaced, mut copied) = (String::new(), 0);
+    for at in TokenCursor(&tokens).positions() {
+        let mut cursor = StatementCursor::new(definition, at.0);
+        if cursor.eat_any(&["on delete", "on update"]).is_none() {
+            continue;
+        }
+        let start = cursor.offset();
+        if cursor.eat("set default") || cursor.is_at("set null (") && cursor.eat("set null") {
+            if cursor.is_at("(") {
+                cursor.take_group().ok()?;
+            }
+            replaced += &definition[copied..start];
+            replaced += "no action ";
+            copied = cursor.offset();
+        }
+    }
+    (copied > 0).then(|| replaced + &definition[copied..])
+}
+
 impl LenientReader {
     /// Applies the supported parts of a statement about a table that failed with `error`, and
     /// records the others. Returns false if it has done neither.
@@ -133,6 +156,11 @@ impl LenientReader {
     fn salvage_action(&mut self, key: &ObjectKey, action: &str, place: (&str, usize)) {
         let statement = format!("alter table {} {action}", quote_key(key));
         let Err(error) = self.try_apply(&statement) else { return };
+        if replace_key_actions(&statement).is_some_and(|it| self.try_apply(&it).is_ok()) {
+            let alternative = "The key refuses such a change instead; use a trigger.";
+            let error = refuse("this action of a foreign key", alternative);
+            return self.skip_clause(key, &statement, locate(error, place.0, place.1));
+        }
         let subject = StatementSubject::read(&statement);
         if !subject.is(StatementAction::Create, ObjectKind::Column)
             || self.salvage_column(key, action, place).is_err()

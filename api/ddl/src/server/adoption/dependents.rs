@@ -181,9 +181,17 @@ fn list_missing_names(
             None if it.name.starts_with("pg_") => Some(it.name.clone()),
             _ => None,
         });
-        missing.extend(calls.chain(relations).next().map(|name| (unit.text.clone(), name)));
+        let worst = calls.chain(relations).min_by_key(|name| is_http_call(name));
+        missing.extend(worst.map(|name| (unit.text.clone(), name)));
     }
     Ok(missing)
+}
+
+/// A call of the extension `http` fails as it does without a network, which its handlers expect.
+fn is_http_call(name: &str) -> bool {
+    let name = name.strip_prefix("extensions.").unwrap_or(name);
+    ["http", "http_delete", "http_get", "http_head", "http_patch", "http_post", "http_put"]
+        .contains(&name)
 }
 
 fn remove_unit(lenient: &mut LenientReader, unit: &CodeUnit) {
@@ -240,7 +248,7 @@ fn list_problems(
     let handlers = units.iter().enumerate().filter(|it| it.1.has_handler).map(|it| (it.0, ()));
     let handlers = handlers.filter(|_| !missing.is_empty()).collect();
     for at in spread(units, handlers, |user, used| is_used_by(used, user)).into_keys() {
-        if let Some(name) = missing.get(&units[at].text) {
+        if let Some(name) = missing.get(&units[at].text).filter(|name| !is_http_call(name)) {
             problems.entry(at).or_insert(format!("it uses {name}, which is not available"));
         }
     }

@@ -240,10 +240,23 @@ impl MigrationPlanner<'_, '_> {
     fn plan_load(&mut self, group: &[ScriptStatement<'_>]) -> SqlResult<()> {
         let stored = StoredState::load(self.catalog).map_err(|failure| failure.error)?;
         let (drops, additions) = dumps::list_postponed_keys(&stored.model, group);
-        let place = |all: Vec<String>| all.into_iter().map(|it| (it, group[0].position)).collect();
-        self.flush(place(drops))?;
+        self.plan_key_statements(&drops, group[0].position)?;
         self.plan_data(group)?;
-        self.flush(place(additions))
+        self.plan_key_statements(&additions, group[0].position)
+    }
+
+    fn plan_key_statements(&mut self, texts: &[String], position: SourcePosition) -> SqlResult<()> {
+        let statements = texts.iter().map(|text| ScriptStatement {
+            text,
+            position,
+            kind: StatementKind::Definition,
+            command: "ALTER TABLE".to_owned(),
+        });
+        if texts.is_empty() {
+            Ok(())
+        } else {
+            self.plan_definitions(&statements.collect::<Vec<_>>())
+        }
     }
 
     fn skip_service_rows(&mut self, statements: &mut Vec<ScriptStatement<'_>>) -> SqlResult<()> {

@@ -12,10 +12,11 @@ use crate::backups::aerodb;
 /// The keys form a cycle, and each team has a row in `history` that its trigger wrote.
 const SCHEMA: &str = r#"
 create table history (id int generated always as identity primary key, team text);
-create table "Teams" (name text primary key, lead int, "odd ""name" bytea, tags text[]);
+create table "Teams" (name text primary key, lead text, "odd ""name" bytea, tags text[]);
 create table people (
   id serial primary key, team text references "Teams", boss int references people, note text);
-alter table "Teams" add foreign key (lead) references people;
+create table leads (name text primary key, team text references "Teams");
+alter table "Teams" add foreign key (lead) references leads;
 create table unused (id int primary key);
 create function remember() returns trigger language plpgsql as $$
   begin insert into public.history (team) values (new.name); return new; end $$;
@@ -26,7 +27,8 @@ insert into "Teams" values ('red', null, '\x00ff5c', array['a "b"', null]), ('it
 insert into people (team, note) select 'red', repeat('x', 40) || n from generate_series(1, 400) n;
 update people set boss = 401 - id;
 insert into people (note) values (e'a\tb\r\n\\.\n'), ('\N'), (''), (null), ('COPY t FROM stdin;');
-update "Teams" set lead = 400;
+insert into leads values ('ada', 'red');
+update "Teams" set lead = 'ada';
 "#;
 const SERVICE_ROWS: &str = r#"
 INSERT INTO "auth"."sessions" ("id") VALUES ('00000000-0000-4000-8000-000000000002');

@@ -132,8 +132,9 @@ fn split_insert(model: &DefinitionModel, text: &str, is_replica: bool) -> Option
     cursor.eat("insert into").then_some(())?;
     let key = cursor.read_key().ok()?;
     // A row must not see, or depend on, other rows of the same statement.
-    let is_recursive =
-        !is_replica && model.tables.get(&key)?.foreign_keys.iter().any(|it| it.table == key);
+    let table = model.tables.get(&key);
+    (table.is_some() || is_replica).then_some(())?;
+    let is_recursive = table.is_some_and(|it| it.foreign_keys.iter().any(|it| it.table == key));
     let reads_itself = cursor.tokens.read_tables().any(|name| name.resolve() == key);
     if !cursor.is_at("values") {
         cursor.take_until(&["values", "select", "with"]);

@@ -9,6 +9,7 @@ use aerodb_sql::{SourcePosition, SqlError, SqlResult};
 use super::super::cursor::{StatementCursor, refuse};
 use super::super::foreign_keys::has_reference;
 use super::super::model::{DefinitionModel, describe_key};
+use super::super::records::describe_table;
 use super::super::render::{quote_always, quote_key, render_foreign_key};
 use super::super::{ScriptStatement, StatementKind};
 use crate::definitions::tokens::tokenize;
@@ -203,9 +204,14 @@ pub(super) fn list_postponed_keys(
     }
     let (mut drops, mut additions) = (Vec::new(), Vec::new());
     for (key, (first, _)) in &inserts {
-        for foreign in model.tables.get(key).into_iter().flat_map(|it| &it.foreign_keys) {
+        let Some(table) = model.tables.get(key) else { continue };
+        let record = describe_table(model, key, table);
+        for foreign in &table.foreign_keys {
             let is_early = inserts.get(&foreign.table).is_some_and(|(_, last)| last >= first);
-            if is_early && has_reference(model, foreign) {
+            let mut columns = record.columns.iter().filter(|it| foreign.columns.contains(&it.name));
+            // Integers are stored differently without their key, so it cannot be added again.
+            if is_early && has_reference(model, foreign) && !columns.any(|it| it.stores_integer_id)
+            {
                 let (table, name) = (quote_key(key), quote_always(&foreign.name));
                 let definition = render_foreign_key(foreign);
                 drops.push(format!("alter table {table} drop constraint {name}"));

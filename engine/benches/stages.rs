@@ -43,10 +43,29 @@ fn body() -> Vec<u8> {
         .into_bytes()
 }
 
+/// A leader that has only the documents `warm-*` in its caches. Reading them allocates the first
+/// segment of each shard, whose cost depends on the allocator's state and would hide all others.
+fn restart_with_allocated_cache() -> BenchLeader {
+    const WARM_DOCUMENTS: usize = 1_024;
+    let mut leader = filled();
+    leader.submit(&build_puts("warm", WARM_DOCUMENTS));
+    let leader = leader.restarted();
+    let view = leader.engine.view().unwrap();
+    let collection = view.collection("c").expect("it was created");
+    for n in 0..WARM_DOCUMENTS {
+        assert!(view.get(&collection, &format!("warm-{n}")).unwrap().is_some());
+    }
+    leader
+}
+
 fn puts() -> Vec<Command> {
+    build_puts("document", COMMANDS)
+}
+
+fn build_puts(prefix: &str, count: usize) -> Vec<Command> {
     let put = |n: usize| {
         let document =
-            Some(prepare::put(&format!("document-{n}"), &body(), &Limits::default()).unwrap());
+            Some(prepare::put(&format!("{prefix}-{n}"), &body(), &Limits::default()).unwrap());
         let put = proto::PutDocument {
             collection: "c".into(),
             document,
@@ -54,7 +73,7 @@ fn puts() -> Vec<Command> {
         };
         command(Op::Put(put))
     };
-    (0..COMMANDS).map(put).collect()
+    (0..count).map(put).collect()
 }
 
 fn decided() -> BenchLeader {
@@ -110,7 +129,7 @@ fn stage(name: &str) {
             });
         }
         "get_recent" => get(&filled()),
-        "get_from_tables" => get(&filled().restarted()),
+        "get_from_tables" => get(&restart_with_allocated_cache()),
         "filter" => {
             let (filter, body) = filter();
             let limits = prepare::json_limits(&limits);

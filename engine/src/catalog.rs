@@ -119,7 +119,14 @@ impl Catalog {
                     && self.sql_definitions().is_some_and(|all| !all.service_triggers.is_empty())
             }
         };
-        has_triggers && self.sql().has_triggers(collection.id, operation)
+        let fires_on = |operation| self.sql().has_triggers(collection.id, operation);
+        // A new user's confirmation counts as an update.
+        let may_confirm = || {
+            operation == RowOperation::Insert
+                && collection.name == USERS.name
+                && self.has_postgres_rules()
+        };
+        has_triggers && (fires_on(operation) || (may_confirm() && fires_on(RowOperation::Update)))
     }
 
     /// The collection called `name`.

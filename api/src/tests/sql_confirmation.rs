@@ -23,6 +23,18 @@ async fn a_confirmed_user_is_inserted_and_then_confirmed() {
     let seen = api.done("GET", "/rest/v1/seen?order=id", Some(KEY), &Value::Null).await;
     let expected = [("INSERT", false), ("UPDATE", true)]
         .map(|(id, it)| json!({ "id": id, "is_confirmed": it }));
-    assert_eq!(seen, json!(expected));
+    assert_eq!(seen, json!(&expected));
+
+    // The update also fires if the insert has no trigger.
+    api.run_sql(
+        "drop trigger noted on auth.users;
+         create trigger noted after update on auth.users for each row execute function note_user()",
+    )
+    .await;
+    api.run_sql("delete from seen").await;
+    let user = json!({ "email": "bob@example.com", "email_confirm": true });
+    api.done("POST", "/auth/v1/admin/users", Some(KEY), &user).await;
+    let seen = api.done("GET", "/rest/v1/seen", Some(KEY), &Value::Null).await;
+    assert_eq!(seen, json!([expected[1]]));
     api.end().await;
 }

@@ -21,7 +21,7 @@ use crate::shared::output::CommandOutput;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const PID_FILE: &str = "pid";
-/// The extensions of a request's file, and of the file with its [`Outcome`].
+/// The extensions of a request's file, and of the file with its [`SessionOutcome`].
 const REQUEST: &str = "request";
 const OUTCOME: &str = "outcome";
 
@@ -55,7 +55,7 @@ pub(super) struct ResetRequest {
 
 /// The result of a reset or a start.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Outcome {
+pub(super) struct SessionOutcome {
     pub(super) error: Option<String>,
 }
 
@@ -115,11 +115,11 @@ impl SessionControl {
 
 fn write_outcome(request: &Path, result: &anyhow::Result<()>) -> io::Result<()> {
     let error = result.as_ref().err().map(|error| format!("{error:#}"));
-    write_atomically(&request.with_extension(OUTCOME), &Outcome { error })
+    write_atomically(&request.with_extension(OUTCOME), &SessionOutcome { error })
 }
 
 /// The outcome of the start of process `pid`, once it has applied the project.
-pub(super) fn read_start_outcome(state: &StateDirectory, pid: u32) -> Option<Outcome> {
+pub(super) fn read_start_outcome(state: &StateDirectory, pid: u32) -> Option<SessionOutcome> {
     read_file(&state.run_dir().join(format!("{pid}.{OUTCOME}")))
 }
 
@@ -190,7 +190,7 @@ pub(crate) async fn reset(command: ResetCommand, output: CommandOutput) -> anyho
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     let file = request.with_extension(OUTCOME);
-    let outcome: Outcome = read_file(&file)
+    let outcome: SessionOutcome = read_file(&file)
         .ok_or_else(|| UserError::failed("`aerodb start` exited before it finished the reset"))?;
     fs::remove_file(file)?;
     if let Some(error) = outcome.error {

@@ -1,8 +1,8 @@
 //! The lenient mode of [`DefinitionReader`], which skips a refused statement instead of stopping.
 //!
 //! A refused table is defined part by part ([`salvage`]), and [`settle`] removes what the planner
-//! would refuse after the last statement. This mode only records what it skips. Whoever installs
-//! the result must close the access that the skipped parts restrict.
+//! would refuse after the last statement. This mode only records what it skips. The caller must
+//! close the access that the skipped parts restrict.
 
 mod salvage;
 mod settle;

@@ -23,7 +23,7 @@ struct KeyHolder {
     columns: Vec<Value>,
 }
 
-pub(super) struct Relationships(Vec<ForeignKey>);
+pub(super) struct RelationshipIndex(Vec<ForeignKey>);
 
 /// The column that a field of a collection is.
 fn name_column<'v>(collection: &'v Value, field: &'v str) -> &'v str {
@@ -73,7 +73,7 @@ fn list_holders(sql: &SqlDefinitions, collection: &Value, columns: &Value) -> Ve
     holders
 }
 
-impl Relationships {
+impl RelationshipIndex {
     pub(super) fn find(collections: &[Value], sql: &SqlDefinitions) -> Self {
         let mut keys: Vec<Value> = list(&sql.listing["relationships"]).cloned().collect();
         let members = ["collection", "columns", "referenced_collection"];

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::relationships::Relationships;
+use super::relationships::RelationshipIndex;
 use super::typescript::{RowTypeKind, key};
 
 /// The schema of all collections that SQL did not create.
@@ -124,7 +124,7 @@ impl SqlDefinitions {
     pub(super) fn render_views(
         &self,
         schema: &str,
-        relationships: &Relationships,
+        relationships: &RelationshipIndex,
         mut others: BTreeMap<&str, String>,
     ) -> String {
         others.retain(|name, _| self.list_members("views", schema).all(|it| it["name"] != *name));

@@ -4,7 +4,7 @@
 use serde_json::{Map, Value};
 
 use super::native_calls::NativeCalls;
-use super::relationships::Relationships;
+use super::relationships::RelationshipIndex;
 use super::sql_definitions::{PUBLIC, SqlDefinitions};
 
 /// Schemas within schemas are written out this deep; below that a value is `Json`.
@@ -17,7 +17,8 @@ const HELPERS: &str = include_str!("helpers.ts.in");
 
 /// The whole module.
 pub(super) fn database(collections: &[Value], sql: &SqlDefinitions, calls: &NativeCalls) -> String {
-    let (relationships, no_calls) = (Relationships::find(collections, sql), NativeCalls::default());
+    let (relationships, no_calls) =
+        (RelationshipIndex::find(collections, sql), NativeCalls::default());
     let (mut types, mut constants) = (String::new(), String::new());
     for schema in &sql.schemas {
         let (calls, name) = (if schema == PUBLIC { calls } else { &no_calls }, key(schema));
@@ -42,7 +43,7 @@ fn render_tables(
     collections: &[Value],
     sql: &SqlDefinitions,
     schema: &str,
-    relationships: &Relationships,
+    relationships: &RelationshipIndex,
 ) -> String {
     let has_integer_ids = |name: &Value| {
         collections

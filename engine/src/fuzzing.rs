@@ -1,14 +1,14 @@
 //! Entry points for the fuzz targets (`fuzz/`) into private functions. Not part of the interface.
 
 use crate::apply::{self, ApplyEntry, ApplyResult};
+use crate::base::limits::Limits;
+use crate::document::filter::Filter;
+use crate::document::index::bounds::{self, KeyInterval};
+use crate::document::index::encode;
+use crate::document::json::{FieldPath, Value};
 use crate::engine::Engine;
-use crate::error::Error;
-use crate::filter::Filter;
-use crate::index::bounds::{self, KeyInterval};
-use crate::index::encode;
-use crate::json::{FieldPath, Value};
-use crate::limits::Limits;
 use crate::prepare::{self, InsertBody};
+use crate::storage::error::Error;
 
 /// A half-open range of index keys.
 #[derive(Clone, Debug, PartialEq, Eq)]

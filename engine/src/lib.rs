@@ -4,71 +4,42 @@
 //! A write passes through [`prepare`] (on any node, in parallel), [`decide`] (on the leader,
 //! serially), the Raft log, and [`Engine::apply`] (identically on every node). Reads use a
 //! [`StateView`], which is a consistent snapshot.
+//!
+//! Each directory is a layer, which imports only those before it: `base`, `storage`, `document`,
+//! `catalog`, `prepare`, `query`, `apply`, `engine`, `decide`.
 
 pub mod apply;
-pub mod audit_chain;
-mod body;
+mod base;
 mod catalog;
-pub mod column_changes;
-pub mod credential;
-mod date_time;
 pub mod decide;
-pub mod delayed_jobs;
-mod derived_cache;
-mod document_cache;
+mod document;
 mod engine;
-mod error;
-mod event_revisions;
-mod exact;
-pub mod field_access;
-pub mod file_fields;
-pub mod filter;
 #[doc(hidden)]
 pub mod fuzzing;
-mod garbage_collection;
-pub mod ids;
-pub mod index;
-mod index_usage;
-pub mod json;
-pub mod kv;
-pub mod levels;
-mod limits;
-mod maps;
-mod matcher;
-pub mod order;
-mod packed_keys;
-pub mod patch;
-pub mod planted;
-pub mod policy;
 pub mod prepare;
-pub mod projection;
-mod ranges;
-mod scan_threads;
-pub mod schedule;
-pub mod schema;
-mod shared_folder;
-pub mod snapshots;
-pub mod sql;
-mod state;
-mod state_dir;
+mod query;
+mod storage;
 #[cfg(test)]
 mod testing;
-mod time;
-pub mod update;
-pub mod view;
-pub mod work;
 
-pub use body::BodyHeader;
+pub use base::limits::Limits;
+pub use base::ranges::RangeSet;
+pub use base::time::rfc3339;
+pub use base::{levels, planted, schedule, work};
 pub use catalog::{API_KEYS_NAME, Catalog};
-pub use date_time::InCollection;
+pub use catalog::{
+    column_changes, credential, delayed_jobs, field_access, file_fields, policy, schema, snapshots,
+};
+pub use document::body::BodyHeader;
+pub use document::date_time::InCollection;
+pub use document::matcher::FilterMatcher;
+pub use document::{audit_chain, filter, ids, index, json, order, patch, projection, update};
 pub use engine::{CheckpointContents, Engine, PairVisitor, StateLoader};
-pub use error::Error;
-pub use limits::Limits;
-pub use matcher::FilterMatcher;
-pub use ranges::RangeSet;
-pub use scan_threads::{begin_helper_thread, is_helper_thread};
-pub use shared_folder::SharedFolder;
-pub use time::rfc3339;
-pub use view::StateView;
+pub use query::scan_threads::{begin_helper_thread, is_helper_thread};
+pub use query::view::StateView;
+pub use query::{sql, view};
+pub use storage::error::Error;
+pub use storage::kv;
+pub use storage::shared_dir::SharedDir;
 
 pub use aerodb_search as search;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aerodb_engine::{CheckpointContents, Engine, PairVisitor, SharedFolder};
+use aerodb_engine::{CheckpointContents, Engine, PairVisitor, SharedDir};
 
 use crate::error::Error;
 use crate::handle::Handle;
@@ -19,7 +19,7 @@ const FOLDER: &str = "backups";
 /// A checkpoint of the state. Its files are deleted when the last clone is dropped.
 #[derive(Clone)]
 pub struct Checkpoint {
-    folder: Arc<SharedFolder>,
+    folder: Arc<SharedDir>,
     engine: Arc<Engine>,
     /// Contents of the copy.
     pub contents: CheckpointContents,
@@ -73,7 +73,7 @@ impl Handle {
         let node = self.node();
         let (engine, time_ms) = (node.storage.engine.clone(), node.upkeep.clock.now_ms());
         let root = root(&node.options.data_dir);
-        let folder = Arc::new(SharedFolder::new(root.join(name)));
+        let folder = Arc::new(SharedDir::new(root.join(name)));
         // Deleted with its last owner, also if the copy fails.
         folder.retire();
         let made =

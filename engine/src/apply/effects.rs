@@ -8,14 +8,16 @@ use proto::{CollectionCounts, Effects, IdempotencyRecord, StateMeta, effect::Kin
 
 use super::indexes::IndexWrites;
 use super::sessions::SessionOutcomes;
+use crate::base::hash_maps::HashMap;
+use crate::base::packed_keys::PackedKeys;
 use crate::catalog;
-use crate::document_cache::DocumentCache;
-use crate::error::Error;
-use crate::kv::{KvStore, WriteBatch};
-use crate::maps::HashMap;
-use crate::packed_keys::PackedKeys;
-use crate::state::record::{self, ChangeKind, ChangeRecord, DocumentRecord, HistoryRecord};
-use crate::state::{self, CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
+use crate::storage::document_cache::DocumentCache;
+use crate::storage::error::Error;
+use crate::storage::kv::{KvStore, WriteBatch};
+use crate::storage::state::record::{
+    self, ChangeKind, ChangeRecord, DocumentRecord, HistoryRecord,
+};
+use crate::storage::state::{self, CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
 
 /// Collects the writes of a run of entries.
 pub(super) struct EffectWriter<'a> {

@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, btree_map};
 
 use super::effects::put_figures;
-use crate::error::Error;
-use crate::index::EntryRole;
-use crate::kv::{KvStore, WriteBatch};
-use crate::maps::HashMap;
-use crate::state::record::IndexEntry;
-use crate::state::{self, INDEX, INDEX_HISTORY, META, keys};
+use crate::base::hash_maps::HashMap;
+use crate::document::index::EntryRole;
+use crate::storage::error::Error;
+use crate::storage::kv::{KvStore, WriteBatch};
+use crate::storage::state::record::IndexEntry;
+use crate::storage::state::{self, INDEX, INDEX_HISTORY, META, keys};
 use aerodb_proto::effect::Kind;
 use aerodb_proto::{Effect, IndexChange, IndexCounts};
 

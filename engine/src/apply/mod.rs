@@ -13,11 +13,11 @@ use bytes::Bytes;
 use prost::Message;
 use proto::StateMeta;
 
-use crate::document_cache::DocumentCache;
-use crate::error::Error;
-use crate::kv::{KvStore, WriteBatch};
 use crate::planted;
-use crate::state::{META, keys};
+use crate::storage::document_cache::DocumentCache;
+use crate::storage::error::Error;
+use crate::storage::kv::{KvStore, WriteBatch};
+use crate::storage::state::{META, keys};
 use effects::EffectWriter;
 
 /// A committed entry of the Raft log.

@@ -6,9 +6,9 @@ use aerodb_proto as proto;
 use prost::Message;
 
 use super::effects::EffectWriter;
-use crate::error::Error;
-use crate::ranges::RangeSet;
-use crate::state::{META, keys, record};
+use crate::base::ranges::RangeSet;
+use crate::storage::error::Error;
+use crate::storage::state::{META, keys, record};
 
 /// Outcomes in a run of entries that is not written yet.
 #[derive(Default)]

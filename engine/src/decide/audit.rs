@@ -1,6 +1,6 @@
 //! Writes the audit log entries and snapshots that accompany a change. They are decided after the
 //! change and in the same command, so they commit together. This includes the entries for document
-//! writes in audited collections. Every entry is linked into the [hash chain](crate::audit_chain).
+//! writes in audited collections. Every entry is linked into the [hash chain](crate::document::audit_chain).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use serde::{Deserialize, Serialize};
 use super::documents::{CommitStamp, DecideError, OverlayWriter, TargetCollection, parse_stored};
 use super::upkeep::DONE;
 use super::{OperationDecision, system};
-use crate::audit_chain::{AUDIT_CHAIN, AUDIT_CHAIN_END, audit_entry_hash};
-use crate::body;
-use crate::credential::{Principal, USERS};
-use crate::error::Error;
+use crate::base::time::rfc3339;
+use crate::catalog::credential::{Principal, USERS};
+use crate::document::audit_chain::{AUDIT_CHAIN, AUDIT_CHAIN_END, audit_entry_hash};
+use crate::document::body;
 use crate::prepare::fields_of;
-use crate::time::rfc3339;
+use crate::storage::error::Error;
 
 const AUDIT: &str = "_audit";
 /// The maximum number of document IDs in one entry.

@@ -14,9 +14,9 @@ use super::documents::{CREATE_IT, DecideError, OverlayWriter, TargetCollection, 
 use super::upkeep::DONE;
 use super::upsert::check_bytes;
 use super::{OperationDecision, refusal};
+use crate::document::{body, json};
 use crate::prepare::fields_of;
-use crate::state::record::DocumentRecord;
-use crate::{body, json};
+use crate::storage::state::record::DocumentRecord;
 
 pub(super) fn restore_documents(
     writer: &mut OverlayWriter<'_>,

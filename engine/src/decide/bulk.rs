@@ -15,7 +15,7 @@ use super::change::DocumentPatch;
 use super::documents::{CREATE_IT, DecideError, OverlayWriter, TargetCollection};
 use super::overlay::FETCHED_MAX;
 use super::{OperationDecision, references, refusal};
-use crate::credential::AccessOperation;
+use crate::catalog::credential::AccessOperation;
 
 pub(super) fn write(
     writer: &mut OverlayWriter<'_>,
@@ -55,7 +55,7 @@ pub(super) fn write(
         // An older node may have prepared the request with an older tokenizer.
         filter
             .check_bulk_level(collection, writer.overlay.feature_level())
-            .map_err(|detail| refusal(crate::levels::UPGRADE_UNFINISHED, detail))?;
+            .map_err(|detail| refusal(crate::base::levels::UPGRADE_UNFINISHED, detail))?;
     }
     let filter = writer.with_policies(&to, filter, operation)?;
     let max = match bulk.max_affected {

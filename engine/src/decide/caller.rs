@@ -8,8 +8,8 @@ use proto::{Command, Refusal};
 use super::overlay::Overlay;
 use super::refusal;
 use crate::catalog::API_KEYS;
-use crate::credential::{AccessOperation, Principal, SERVICE_KEYS, identify};
-use crate::error::Error;
+use crate::catalog::credential::{AccessOperation, Principal, SERVICE_KEYS, identify};
+use crate::storage::error::Error;
 
 /// The caller, or a refusal. If policies apply to the caller, they decide for each document.
 /// `now_ms` is the leader's clock.
@@ -183,5 +183,5 @@ fn is_sql_change(change: &proto::ChangeCatalog) -> bool {
     let transactions = change.documents.iter().flat_map(|write| &write.transaction);
     let mut operations = transactions.flat_map(|transaction| &transaction.operations);
     matches!(last, Some(proto::catalog_change::Change::ChangeSql(_)))
-        && operations.all(|operation| operation.collection == crate::sql::MIGRATIONS.name)
+        && operations.all(|operation| operation.collection == crate::catalog::sql::MIGRATIONS.name)
 }

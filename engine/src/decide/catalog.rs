@@ -7,11 +7,10 @@ use proto::{Collection, Effect, effect::Kind, outcome};
 
 use super::documents::{self, CommitStamp, DecideError, OverlayWriter, TargetCollection};
 use super::overlay::Overlay;
-use super::{
-    OperationDecision, date_times, numbers, references, refusal, schema, snapshots, system,
-};
+use super::{OperationDecision, numbers, references, refusal, schema, snapshots, system};
+use crate::base::limits::Limits;
+use crate::catalog::index_replacements;
 use crate::catalog::{API_KEYS, API_KEYS_NAME, is_system};
-use crate::limits::Limits;
 
 pub(super) fn create(
     overlay: &mut Overlay,
@@ -76,7 +75,7 @@ pub(super) fn create(
         ..Collection::default()
     };
     references::create_references(overlay, &mut collection, &create.references, place, limits)?;
-    date_times::settle(&mut collection, overlay.feature_level(), place.revision)?;
+    index_replacements::settle(&mut collection, overlay.feature_level(), place.revision)?;
     overlay.take_collection_id();
     overlay.catalog_mut().insert(collection.clone())?;
     let info = proto::CollectionInfo { collection: Some(Box::new(collection.clone())) };

@@ -4,10 +4,11 @@ use aerodb_proto::Refusal;
 use bytes::Bytes;
 
 use super::refusal;
-use crate::json::{SpliceResult, Value};
-use crate::limits::Limits;
-use crate::update::DocumentUpdate;
-use crate::{body, json, patch, prepare};
+use crate::base::limits::Limits;
+use crate::document::json::{SpliceResult, Value};
+use crate::document::update::DocumentUpdate;
+use crate::document::{body, json, patch};
+use crate::prepare;
 
 /// Steps that applying a patch costs for each of its bytes.
 const PATCH_BYTE_STEPS: usize = 8;

@@ -4,10 +4,10 @@ use aerodb_proto::NewDocument;
 
 use super::documents::{DecideError, OverlayWriter, TargetCollection};
 use super::refusal;
-use crate::credential::Principal;
-use crate::json::{self, Value};
-use crate::limits::Limits;
-use crate::policy::PolicyVariables;
+use crate::base::limits::Limits;
+use crate::catalog::credential::Principal;
+use crate::catalog::policy::PolicyVariables;
+use crate::document::json::{self, Value};
 use crate::prepare;
 
 impl OverlayWriter<'_> {

@@ -30,13 +30,13 @@ use super::{
     CommandVerdict, Decider, OperationDecision, audit, caller, idempotency, quota, refusal, system,
     without_bodies,
 };
-use crate::body;
-use crate::credential::Principal;
+use crate::base::limits::Limits;
+use crate::base::work::WorkMeter;
+use crate::catalog::credential::Principal;
+use crate::document::body;
 use crate::engine::Engine;
-use crate::error::Error;
-use crate::limits::Limits;
-use crate::view::StateView;
-use crate::work::WorkMeter;
+use crate::query::view::StateView;
+use crate::storage::error::Error;
 pub use journal::WriteHold;
 pub(super) use journal::WriteJournal;
 use read_set::ReadSet;

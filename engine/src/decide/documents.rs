@@ -12,18 +12,20 @@ use super::guard::PolicyGuard;
 use super::overlay::{FETCHED_MAX, Overlay};
 use super::sql::native::{InsertOptions, WriteOrigin};
 use super::{OperationDecision, audit, references, refusal, schema, snapshots};
+use crate::base::limits::Limits;
+use crate::base::work::{WorkExceeded, WorkMeter};
+use crate::catalog::credential::{AccessOperation, Principal, USERS};
 use crate::catalog::is_system;
-use crate::credential::{AccessOperation, Principal, USERS};
-use crate::date_time::InCollection;
-use crate::error::Error;
-use crate::filter::Filter;
-use crate::json::{SpliceResult, Value};
-use crate::limits::Limits;
-use crate::matcher::FilterMatcher;
+use crate::document::body::estimate_parse_steps;
+use crate::document::date_time::InCollection;
+use crate::document::filter::Filter;
+use crate::document::json::{SpliceResult, Value};
+use crate::document::matcher::FilterMatcher;
+use crate::document::{body, json};
+use crate::planted;
 use crate::prepare::{self, fields_of};
-use crate::state::record::DocumentRecord;
-use crate::work::{WorkExceeded, WorkMeter, estimate_parse_steps};
-use crate::{body, json, planted};
+use crate::storage::error::Error;
+use crate::storage::state::record::DocumentRecord;
 
 /// The revision and the time that a command gets if it changes anything.
 #[derive(Clone, Copy)]

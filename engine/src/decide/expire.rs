@@ -12,7 +12,7 @@ use super::OperationDecision;
 use super::documents::{DecideError, OverlayWriter, TargetCollection, parse_stored};
 use super::references::ReferenceChecks;
 use super::refusal;
-use crate::state::record::DocumentRecord;
+use crate::storage::state::record::DocumentRecord;
 
 /// SQL steps after which the remaining documents are left to the next command. The triggers of each
 /// document therefore have at least half of the command's budget.

@@ -12,14 +12,14 @@ use super::documents::{DecideError, OverlayWriter, TargetCollection, parse_store
 use super::refusal;
 use super::sql::native::InsertOptions;
 use crate::catalog::Catalog;
-use crate::credential::AccessOperation;
-use crate::error::Error;
-use crate::field_access::{FieldAccess, FieldDenied, has_field_policies};
-use crate::filter::Filter;
-use crate::json::{self, Value};
+use crate::catalog::credential::AccessOperation;
+use crate::catalog::field_access::{FieldAccess, FieldDenied, has_field_policies};
+use crate::document::body::estimate_parse_steps;
+use crate::document::filter::Filter;
+use crate::document::json::{self, Value};
 use crate::prepare::fields_of;
-use crate::state::record::DocumentRecord;
-use crate::work::estimate_parse_steps;
+use crate::storage::error::Error;
+use crate::storage::state::record::DocumentRecord;
 
 /// Schema keywords whose messages name fields and quote no values.
 const NAMING_KEYWORDS: [&str; 2] = ["required", "dependentRequired"];

@@ -13,15 +13,15 @@ use super::guard::PolicyGuard;
 use super::overlay::Overlay;
 use super::policy_lookups::{SCANNED_MAX, candidate_ids, scan};
 use super::refusal;
-use crate::body;
-use crate::credential::{AccessOperation, Principal};
-use crate::error::Error;
-use crate::file_fields::FileField;
-use crate::filter::{FieldTest, Filter, FilterCondition};
-use crate::json::{FieldPath, MemberNames, Value};
-use crate::matcher::FilterMatcher;
-use crate::policy::{PolicySide, TrialOutcome};
-use crate::state::record::DocumentRecord;
+use crate::catalog::credential::{AccessOperation, Principal};
+use crate::catalog::file_fields::FileField;
+use crate::catalog::policy::{PolicySide, TrialOutcome};
+use crate::document::body;
+use crate::document::filter::{FieldTest, Filter, FilterCondition};
+use crate::document::json::{FieldPath, MemberNames, Value};
+use crate::document::matcher::FilterMatcher;
+use crate::storage::error::Error;
+use crate::storage::state::record::DocumentRecord;
 
 /// The collection of files, with an index on these two members.
 pub(super) const OBJECTS: &str = "_objects";

@@ -18,15 +18,17 @@ use super::file_names::FileNameLookups;
 use super::overlay::Overlay;
 use super::policy_lookups::{LookupCache, StatementLookup};
 use super::refusal;
+use crate::base::work::WorkMeter;
+use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::is_system;
-use crate::credential::{AccessOperation, Principal};
-use crate::error::Error;
-use crate::filter::Filter;
-use crate::matcher::FilterMatcher;
-use crate::policy::{self, AccessPath, DocumentAccess, PolicySide, TrialOutcome, check_document};
-use crate::state::record::{DocumentRecord, HistoryRecord};
-use crate::state::{DOC, HISTORY, keys};
-use crate::work::WorkMeter;
+use crate::catalog::policy::{
+    self, AccessPath, DocumentAccess, PolicySide, TrialOutcome, check_document,
+};
+use crate::document::filter::Filter;
+use crate::document::matcher::FilterMatcher;
+use crate::storage::error::Error;
+use crate::storage::state::record::{DocumentRecord, HistoryRecord};
+use crate::storage::state::{DOC, HISTORY, keys};
 
 /// Steps that it costs to resolve one policy for a caller.
 const POLICY_STEPS: usize = 10_000;
@@ -132,8 +134,8 @@ impl<'w> PolicyGuard<'w> {
         if let Some(known) = self.known.borrow().get(&key) {
             return Ok(known.clone());
         }
-        crate::sql::check_available(overlay.catalog(), &to.name, self.who)
-            .map_err(|error| crate::sql::to_refusal(&error))?;
+        crate::query::sql::check_available(overlay.catalog(), &to.name, self.who)
+            .map_err(|error| crate::catalog::sql::to_refusal(&error))?;
         let Some(policies) = overlay.catalog().policies(to.id) else {
             return Ok(Rc::new(DocumentAccess::Closed));
         };
@@ -145,7 +147,7 @@ impl<'w> PolicyGuard<'w> {
         let mut access = rules.access();
         // Defaults and BEFORE triggers run before PostgreSQL rejects the row.
         if operation == AccessOperation::Insert
-            && crate::sql::affects_no_rows(overlay.catalog(), &to.name, self.who, operation)
+            && crate::query::sql::affects_no_rows(overlay.catalog(), &to.name, self.who, operation)
         {
             access = access.or_match_nothing();
         }

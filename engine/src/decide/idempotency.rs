@@ -6,8 +6,8 @@ use sha2::{Digest, Sha256};
 
 use super::overlay::Overlay;
 use super::refusal;
-use crate::error::Error;
 use crate::planted;
+use crate::storage::error::Error;
 
 /// State of a command's idempotency key.
 pub(super) enum IdempotencyState {
@@ -57,7 +57,7 @@ impl IdempotencyDigest {
 /// The issuer and subject of a third-party JWT, which stay the same when the token is renewed.
 fn name_third_party_user(caller: &aerodb_proto::Caller) -> Option<String> {
     let claims = Some(caller.external_claims.as_bytes()).filter(|claims| !claims.is_empty())?;
-    let claims = crate::json::parse(claims, &crate::json::STORED).ok()?;
+    let claims = crate::document::json::parse(claims, &crate::document::json::STORED).ok()?;
     let (issuer, subject) = (claims.get("iss")?.as_str()?, claims.get("sub")?.as_str()?);
     Some(format!("{} {issuer} {subject}", issuer.len()))
 }

@@ -1,7 +1,7 @@
 //! Tokenizer versions of text indexes, and rebuilds that move an index to the latest one.
 //!
 //! A rebuild adds a replacement index, which is built like any other index. Searches use the
-//! original until `date_times::settle` swaps the two.
+//! original until `index_replacements::settle` swaps the two.
 
 use aerodb_proto as proto;
 use aerodb_search::text::TokenizerVersion;
@@ -74,20 +74,4 @@ pub(super) fn begin_rebuild(
         ..original
     });
     indexes::replace_collection(overlay, collection, stamp, cleared, Vec::new())
-}
-
-/// The IDs of requested rebuilds that have failed. They stay in the catalog to report the failure,
-/// but their originals still work, so the collection's other replacements need not wait for them.
-pub(super) fn find_failed_rebuilds(collection: &Collection) -> Vec<u32> {
-    let has_usable_original = |replacement: &Index| {
-        collection.indexes.iter().any(|original| {
-            original.id == replacement.replaces
-                && !original.lacks_entries
-                && original.date_time_fields == replacement.date_time_fields
-        })
-    };
-    let failed = collection.indexes.iter().filter(|index| {
-        index.text.is_some() && index.state() == IndexState::Failed && has_usable_original(index)
-    });
-    failed.map(|index| index.id).collect()
 }

@@ -17,15 +17,16 @@ use proto::{
 
 use super::documents::{CommitStamp, DecideError, TargetCollection};
 use super::overlay::Overlay;
-use super::{OperationDecision, date_times, index_rebuilds, recent_changes, references, refusal};
-use crate::body::BodyReader;
-use crate::error::Error;
-use crate::index::{CompiledIndex, EntryRole, IndexEntries, IndexingError};
-use crate::json::{MemberNames, Value};
-use crate::limits::Limits;
+use super::{OperationDecision, index_rebuilds, recent_changes, references, refusal};
+use crate::base::limits::Limits;
+use crate::catalog::index_replacements;
+use crate::document::body::BodyReader;
+use crate::document::index::{CompiledIndex, EntryRole, IndexEntries, IndexingError};
+use crate::document::json::{MemberNames, Value};
 use crate::planted;
-use crate::state::keys;
-use crate::state::record::DocumentRecord;
+use crate::storage::error::Error;
+use crate::storage::state::keys;
+use crate::storage::state::record::DocumentRecord;
 
 /// The maximum number of events to check since a build step was read. Beyond it, the step is read
 /// again.
@@ -276,10 +277,10 @@ pub(super) fn create(
     if new.text.is_some() || new.place.is_some() || new.vector.is_some() {
         overlay.require_level(proto::FEATURE_LEVEL_7, "A search index")?;
     }
-    if let Some(level) = crate::index::find_function_level(&new) {
+    if let Some(level) = crate::document::index::find_function_level(&new) {
         overlay.require_level(level, "An index with a function")?;
     }
-    let date_time_fields = date_times::read_by(&new, collection.date_time_fields())?;
+    let date_time_fields = index_replacements::read_by(&new, collection.date_time_fields())?;
     collection.next_index_id += 1;
     collection.indexes.push(proto::Index {
         id: collection.next_index_id,
@@ -486,7 +487,7 @@ pub(super) fn replace_collection(
     mut effects: Vec<Effect>,
 ) -> Result<OperationDecision, DecideError> {
     let level = overlay.feature_level();
-    cleared_indexes.extend(date_times::settle(&mut collection, level, place.revision)?);
+    cleared_indexes.extend(index_replacements::settle(&mut collection, level, place.revision)?);
     for index in &cleared_indexes {
         overlay.forget_owners(keys::index_prefix(collection.id, *index));
     }

@@ -7,8 +7,9 @@ use proto::{Command, Refusal, outcome};
 use super::documents::DecideError;
 use super::overlay::Overlay;
 use super::{OperationDecision, refusal};
-use crate::policy::has_custom_claim;
-use crate::{json, levels};
+use crate::base::levels;
+use crate::catalog::policy::has_custom_claim;
+use crate::document::json;
 
 /// Whether the command may raise the level. It then starts a new entry, which is applied at the new
 /// level.

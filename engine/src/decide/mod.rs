@@ -15,7 +15,6 @@ mod caller;
 mod catalog;
 mod catalog_change;
 mod change;
-pub(crate) mod date_times;
 mod defaults;
 mod detached;
 mod documents;
@@ -60,12 +59,12 @@ use prost::Message;
 use proto::command::Op;
 use proto::{Batch, Command, Effect, Effects, Outcome, Refusal};
 
+use crate::base::limits::Limits;
+use crate::base::work::WorkMeter;
 use crate::catalog::Catalog;
-use crate::credential::Principal;
+use crate::catalog::credential::Principal;
 use crate::engine::Engine;
-use crate::error::Error;
-use crate::limits::Limits;
-use crate::work::WorkMeter;
+use crate::storage::error::Error;
 use detached::WriteJournal;
 pub use detached::{DetachedRun, WriteHold};
 use documents::{DecideError, OnMissing, TargetCollection};
@@ -73,11 +72,9 @@ use guard::PolicyGuard;
 pub use numbers::{NUMBER_MAX, is_made_up, read_last_id, take_ids, take_ids_before, taken_ids};
 use overlay::Overlay;
 pub use preview::{preview_insert, preview_update};
-pub(crate) use references::name_reference;
 pub use sessions::CommandNumber;
 pub use sql::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub use sql_definitions::detach_copy;
-pub(crate) use times::CLOCK_FALL_MS_MIN;
 pub use work_shares::{CallerKind, CommandDeferral, DenialReason, SharedVerdict, WorkGrant};
 
 /// Outcome of a command.

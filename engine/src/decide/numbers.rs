@@ -1,6 +1,6 @@
 //! Integer IDs, which number the documents of a collection in insertion order.
 //!
-//! [`crate::ids`] defines the stored form. The last number of each collection is a document of
+//! [`crate::document::ids`] defines the stored form. The last number of each collection is a document of
 //! [`SEQUENCES`]. Only `setval` lowers it, so otherwise no number is assigned twice.
 
 use aerodb_proto as proto;
@@ -11,13 +11,14 @@ use proto::{
 
 use super::documents::{DecideError, OverlayWriter, TargetCollection, read};
 use super::refusal;
+use crate::catalog::credential::AccessOperation;
 use crate::catalog::is_system;
-use crate::credential::AccessOperation;
-use crate::ids::{INTEGER_ID_DIGITS, format_integer_id, parse_integer_id};
-use crate::json::{self, MemberNames, Value};
-use crate::order::list_sql_columns;
+use crate::document::ids::{INTEGER_ID_DIGITS, format_integer_id, parse_integer_id};
+use crate::document::json::{self, MemberNames, Value};
+use crate::document::order::list_sql_columns;
+use crate::document::query_error::QueryError;
 use crate::prepare::check_id;
-use crate::view::{QueryError, StateView};
+use crate::query::view::StateView;
 
 /// Steps for skipping an ID that is taken.
 const SKIP_STEPS: usize = 500;

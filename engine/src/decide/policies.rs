@@ -9,7 +9,7 @@ use super::documents::{CommitStamp, DecideError, no_collection};
 use super::overlay::Overlay;
 use super::{OperationDecision, indexes, refusal, system};
 use crate::catalog::is_system;
-use crate::policy::{self, POLICIES_MAX, SYSTEM_COLLECTIONS};
+use crate::catalog::policy::{self, POLICIES_MAX, SYSTEM_COLLECTIONS};
 
 /// `comes` returns whether the same command later creates a collection with the given name.
 pub(super) fn change(

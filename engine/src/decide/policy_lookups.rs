@@ -13,17 +13,19 @@ use super::documents::{DecideError, TargetCollection, read};
 use super::overlay::Overlay;
 use super::refusal;
 use super::snapshots::under_restore;
+use crate::base::work::WorkMeter;
+use crate::catalog::credential::Principal;
 use crate::catalog::is_system;
-use crate::credential::Principal;
-use crate::date_time::InCollection;
-use crate::error::Error;
-use crate::filter::{FieldTest, Filter, FilterCondition, MembershipQuery, PredicateOutcome};
-use crate::json::{FieldPath, MemberNames, Value};
-use crate::matcher::FilterMatcher;
-use crate::policy::{self, CollectionPolicies, MembershipLookup};
-use crate::state::record::DocumentRecord;
-use crate::state::{DOC, keys};
-use crate::work::WorkMeter;
+use crate::catalog::policy::{self, CollectionPolicies, MembershipLookup};
+use crate::document::date_time::InCollection;
+use crate::document::filter::{
+    FieldTest, Filter, FilterCondition, MembershipQuery, PredicateOutcome,
+};
+use crate::document::json::{FieldPath, MemberNames, Value};
+use crate::document::matcher::FilterMatcher;
+use crate::storage::error::Error;
+use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::{DOC, keys};
 
 /// The most documents that a lookup scans when no index serves it.
 pub(super) const SCANNED_MAX: usize = 1_000;

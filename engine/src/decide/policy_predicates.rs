@@ -13,15 +13,16 @@ use super::policy_lookups::StatementLookup;
 use super::refusal;
 use super::sql::source::OverlaySource;
 use crate::catalog::Catalog;
-use crate::error::Error;
-use crate::filter::MembershipQuery;
-use crate::index::{CompiledIndex, EntryRole};
-use crate::json::Value;
-use crate::kv::KvSnapshot;
-use crate::policy::{CurrentState, MembershipLookup, PredicateRun};
-use crate::sql::ScanSource;
-use crate::state::keys;
-use crate::view::QueryError;
+use crate::catalog::policy::MembershipLookup;
+use crate::document::filter::MembershipQuery;
+use crate::document::index::{CompiledIndex, EntryRole};
+use crate::document::json::Value;
+use crate::document::query_error::QueryError;
+use crate::query::predicates::{CurrentState, PredicateRun};
+use crate::query::sql::ScanSource;
+use crate::storage::error::Error;
+use crate::storage::kv::KvSnapshot;
+use crate::storage::state::keys;
 
 /// Steps of the command's `WorkMeter` that take as long as one SQL step.
 const WORK_STEPS_PER_SQL_STEP: u64 = 12;

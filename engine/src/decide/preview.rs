@@ -2,10 +2,10 @@
 
 use super::change::DocumentPatch;
 use super::defaults::add_defaults;
-use crate::credential::Principal;
-use crate::json::Value;
-use crate::limits::Limits;
-use crate::policy::PolicyVariables;
+use crate::base::limits::Limits;
+use crate::catalog::credential::Principal;
+use crate::catalog::policy::PolicyVariables;
+use crate::document::json::Value;
 
 /// `document` with the `defaults` that an insert by `who` at `now_ms` adds.
 pub fn preview_insert(

@@ -9,11 +9,11 @@ use proto::operation::Action;
 use super::documents::DecideError;
 use super::overlay::Overlay;
 use super::refusal;
+use crate::base::hash_maps::HashMap;
 use crate::catalog::Catalog;
-use crate::error::Error;
-use crate::maps::HashMap;
-use crate::state::record::DocumentRecord;
-use crate::state::{self, DOC, META, keys};
+use crate::storage::error::Error;
+use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::{self, DOC, META, keys};
 
 /// A document that a command writes: its collection, and its versions before and after.
 pub(super) type StagedVersions<'a> = (u32, Option<&'a DocumentRecord>, Option<&'a DocumentRecord>);

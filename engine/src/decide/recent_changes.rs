@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use super::documents::DecideError;
 use super::overlay::Overlay;
 use super::refusal;
-use crate::error::Error;
-use crate::state::{self, CHANGE, keys, record};
+use crate::storage::error::Error;
+use crate::storage::state::{self, CHANGE, keys, record};
 
 /// The documents of a collection that changed after `revision` in the applied state.
 /// [`Overlay::pending_since`] has the unapplied changes.

@@ -20,7 +20,6 @@ use std::sync::Arc;
 use aerodb_proto as proto;
 use proto::{Refusal, Violation};
 
-pub(crate) use declare::name_reference;
 pub(super) use declare::{create_references, replace_references};
 pub(super) use pending::{PendingReferrers, ReferenceEntry, ReferrerScan, entries, referring};
 
@@ -28,14 +27,14 @@ use super::documents::{DecideError, OverlayWriter, read};
 use super::overlay::Overlay;
 use super::refusal;
 use super::snapshots::under_restore;
+use crate::base::limits::Limits;
 use crate::catalog::Catalog;
-use crate::error::Error;
-use crate::index::reference::ReferencedIds;
-use crate::index::{CompiledIndex, INDEX_ENTRIES_MAX};
-use crate::kv::KvSnapshot;
-use crate::limits::Limits;
+use crate::document::index::reference::ReferencedIds;
+use crate::document::index::{CompiledIndex, INDEX_ENTRIES_MAX};
 use crate::prepare::ID_BYTES_MAX;
-use crate::state::record::DocumentRecord;
+use crate::storage::error::Error;
+use crate::storage::kv::KvSnapshot;
+use crate::storage::state::record::DocumentRecord;
 
 /// Applies the deletion rules and checks the references of a command whose operations are all
 /// staged.

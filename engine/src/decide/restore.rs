@@ -22,16 +22,16 @@ use super::snapshots::{
 };
 use super::upkeep::DONE;
 use super::{OperationDecision, refusal, restore_sql, sql_definitions};
-use crate::body;
-use crate::catalog::{Catalog, is_system};
-use crate::order::list_sql_columns;
-use crate::snapshots::{
+use crate::base::time::rfc3339;
+use crate::catalog::snapshots::{
     FILE_COLLECTIONS, NamedSnapshot, RESTORES, RestoreJob, RestoreObstacle, RestoreState,
     RestoreTarget, SnapshotCollection, hidden_name, is_of_files, obstacle_message, stored_fields,
 };
-use crate::state::record::DocumentRecord;
-use crate::state::{self, META};
-use crate::time::rfc3339;
+use crate::catalog::{Catalog, is_system};
+use crate::document::body;
+use crate::document::order::list_sql_columns;
+use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::{self, META};
 
 /// How long a job's record is kept after it has ended.
 const JOB_KEPT_MS: u64 = 24 * 3_600 * 1_000;

@@ -13,12 +13,12 @@ use aerodb_proto::{self as proto, ChangeCatalog, Collection, Effect, NewDocument
 use super::documents::{DecideError, OverlayWriter, TargetCollection, parse_stored};
 use super::overlay::Overlay;
 use super::{OperationDecision, catalog_change, refusal, sql_definitions};
-use crate::field_access::name_field;
-use crate::ids::parse_integer_id;
-use crate::json::{self, Value};
-use crate::order::list_sql_columns;
-use crate::snapshots::{NamedSnapshot, RestoreJob, SnapshotCollection, pack_message};
-use crate::sql::{DEFINITIONS_DIFFER, RowLayout, SQL_COLLECTION};
+use crate::catalog::field_access::name_field;
+use crate::catalog::snapshots::{NamedSnapshot, RestoreJob, SnapshotCollection, pack_message};
+use crate::catalog::sql::{DEFINITIONS_DIFFER, RowLayout, SQL_COLLECTION};
+use crate::document::ids::parse_integer_id;
+use crate::document::json::{self, Value};
+use crate::document::order::list_sql_columns;
 
 /// The field of a sequence's document that has its last value.
 const LAST: &str = "last";

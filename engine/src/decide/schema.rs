@@ -17,11 +17,13 @@ use proto::{
 
 use super::documents::{CommitStamp, DecideError, TargetCollection};
 use super::overlay::Overlay;
-use super::{OperationDecision, date_times, indexes, references, refusal, sql_definitions};
-use crate::limits::Limits;
-use crate::schema::{Schema, ValidationFailure, integer_references};
-use crate::state::keys::SCHEMA_WALK;
-use crate::work::{WorkExceeded, WorkMeter, estimate_parse_steps};
+use super::{OperationDecision, indexes, references, refusal, sql_definitions};
+use crate::base::limits::Limits;
+use crate::base::work::{WorkExceeded, WorkMeter};
+use crate::catalog::index_replacements;
+use crate::catalog::schema::{Schema, ValidationFailure, integer_references};
+use crate::document::body::estimate_parse_steps;
+use crate::storage::state::keys::SCHEMA_WALK;
 
 /// The maximum number of violating documents that are listed.
 const OFFENDERS_MAX: usize = 20;
@@ -122,7 +124,7 @@ pub(super) fn change(
         cleared.extend(references::replace_references(overlay, &mut after, wanted, place, limits)?);
     }
     if change.schema.is_some() {
-        cleared.extend(date_times::retry_failed(&mut after));
+        cleared.extend(index_replacements::retry_failed(&mut after));
     }
     for index in after.indexes.iter_mut().filter(|it| change.lacking_indexes.contains(&it.id)) {
         index.lacks_entries = true;
@@ -138,7 +140,11 @@ pub(super) fn change(
     }
     // After an upgrade, the leader sends an empty change to replace the indexes that an older
     // version built.
-    cleared.extend(date_times::settle(&mut after, overlay.feature_level(), place.revision)?);
+    cleared.extend(index_replacements::settle(
+        &mut after,
+        overlay.feature_level(),
+        place.revision,
+    )?);
     if after == before {
         let info = proto::CollectionInfo { collection: Some(Box::new(after)) };
         return Ok(OperationDecision::Noop {

@@ -10,10 +10,10 @@ use proto::{NumberRange, OpenSession, Outcome, effect::Kind};
 use super::documents::DecideError;
 use super::overlay::Overlay;
 use super::{OperationDecision, refusal};
-use crate::error::Error;
+use crate::base::ranges::RangeSet;
 use crate::planted;
-use crate::ranges::RangeSet;
-use crate::state::{META, keys, record};
+use crate::storage::error::Error;
+use crate::storage::state::{META, keys, record};
 
 /// A command's session and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -16,17 +16,17 @@ use super::documents::{CREATE_IT, DecideError, OverlayWriter, TargetCollection, 
 use super::overlay::Overlay;
 use super::upkeep::DONE;
 use super::{OperationDecision, refusal, restore_sql, system};
+use crate::base::time::rfc3339;
 use crate::catalog::Catalog;
-use crate::credential::Principal;
-use crate::error::Error;
-use crate::prepare::{self, SystemWrite};
-use crate::snapshots::{
+use crate::catalog::credential::Principal;
+use crate::catalog::snapshots::{
     FILE_COLLECTIONS, NamedSnapshot, RESTORES, RestoreJob, SNAPSHOTS, SnapshotCollection,
     SnapshotSummary, hidden_name, in_order_of_removal, is_covered, is_of_files, stored_fields,
 };
-use crate::state::record::DocumentRecord;
-use crate::state::{DOC, keys};
-use crate::time::rfc3339;
+use crate::prepare::{self, SystemWrite};
+use crate::storage::error::Error;
+use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::{DOC, keys};
 
 /// The reasons for automatic snapshots, which are part of their names.
 pub(super) const BEFORE_RESTORE: &str = "restore";

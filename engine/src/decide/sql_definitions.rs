@@ -13,14 +13,14 @@ use prost::Message;
 use super::documents::{self, CommitStamp, DecideError, OverlayWriter};
 use super::overlay::Overlay;
 use super::{refusal, snapshots, system};
+use crate::base::levels;
+use crate::catalog::column_changes::{self, ColumnChangeError};
+use crate::catalog::field_access::name_field;
 use crate::catalog::is_system;
-use crate::column_changes::{self, ColumnChangeError};
-use crate::engine::decode_meta;
-use crate::field_access::name_field;
-use crate::levels;
-use crate::order::list_sql_columns;
-use crate::sql::{SQL_COLLECTION, SqlSchema, sql_collection, to_refusal};
-use crate::state::{self, META, keys};
+use crate::catalog::sql::{SQL_COLLECTION, SqlSchema, sql_collection, to_refusal};
+use crate::document::order::list_sql_columns;
+use crate::query::engine_state::decode_meta;
+use crate::storage::state::{self, META, keys};
 
 /// The size of the definitions that belong to no collection. The leader parses those that change
 /// while other writes wait, and each change logs all of them.

@@ -2,11 +2,12 @@
 //! `docs/design/replication.md` names the code that enforces the rule, without which it fails.
 
 use super::*;
+use crate::Limits;
 use crate::apply::ApplyResult;
 use crate::catalog::API_KEYS;
-use crate::state::record::DocumentRecord;
+use crate::query::view;
+use crate::storage::state::record::DocumentRecord;
 use crate::testing::{SeededRandom, TestEngine, TestLeader, check, check_with, outcome, put, show};
-use crate::{Limits, view};
 
 impl Decider {
     /// Adds or removes an API key in the overlay, as a pending command would.

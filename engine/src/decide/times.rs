@@ -1,12 +1,8 @@
 //! The timestamps of commands. They come from the leader's clock, which can be corrected backwards,
 //! but the time that nodes check never decreases.
 
+use crate::base::time::CLOCK_FALL_MS_MIN;
 use aerodb_proto as proto;
-
-/// If the clock is behind the last assigned time by less than this, that time is reused until the
-/// clock catches up. Clocks of successive leaders differ slightly, and `_updated_at` should not go
-/// backwards because of that. A larger difference means that a clock was wrong.
-pub(crate) const CLOCK_FALL_MS_MIN: u64 = 10_000;
 
 /// Whether `time_ms` is so far ahead that it came from a wrong clock.
 pub(super) fn lies_ahead(time_ms: u64, now_ms: u64) -> bool {

@@ -15,12 +15,12 @@ use super::documents::{
 use super::overlay::Overlay;
 use super::sql::native::InsertOptions;
 use super::{OperationDecision, references, refusal};
+use crate::catalog::credential::AccessOperation as Right;
 use crate::catalog::is_system;
-use crate::credential::AccessOperation as Right;
-use crate::error::Error;
 use crate::planted;
-use crate::state::record::{DocumentRecord, HistoryRecord};
-use crate::state::{self, HISTORY, keys};
+use crate::storage::error::Error;
+use crate::storage::state::record::{DocumentRecord, HistoryRecord};
+use crate::storage::state::{self, HISTORY, keys};
 
 /// Finds the collection of an operation: [`TargetCollection::of`] for callers,
 /// [`TargetCollection::of_any`] for services.

@@ -8,8 +8,8 @@ use super::OperationDecision;
 use super::documents::CommitStamp;
 use super::overlay::Overlay;
 use super::times;
-use crate::error::Error;
-use crate::state::keys;
+use crate::storage::error::Error;
+use crate::storage::state::keys;
 
 pub(super) const DONE: outcome::Result =
     outcome::Result::Done(proto::Done { kept: Vec::new(), kept_because: String::new() });

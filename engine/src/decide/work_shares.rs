@@ -11,9 +11,9 @@ use aerodb_proto::{self as proto, Command, Refusal};
 use super::detached::{DetachedRun, WriteHold, can_detach, may_write_large};
 use super::documents::DecideError;
 use super::{CommandNumber, CommandVerdict, Decider, OperationDecision, caller, refusal, sql};
-use crate::credential::Principal;
-use crate::error::Error;
-use crate::sql::SQL_ERROR;
+use crate::catalog::credential::Principal;
+use crate::catalog::sql::SQL_ERROR;
+use crate::storage::error::Error;
 
 /// The fractions of the work limit for [`WorkGrant::Minimal`], [`WorkGrant::Small`] and
 /// [`WorkGrant::Large`].

@@ -13,12 +13,12 @@ use prost::Message;
 
 use super::{Engine, current_of};
 use crate::apply::{ApplyEntry, ApplyPayload};
-use crate::error::Error;
-use crate::kv::WriteBatch;
-use crate::limits::Limits;
-use crate::state::{META, SPEC, keys};
-use crate::state_dir::StateDir;
-use crate::view::StateView;
+use crate::base::limits::Limits;
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+use crate::storage::kv::WriteBatch;
+use crate::storage::state::{META, SPEC, keys};
+use crate::storage::state_dir::StateDir;
 
 /// The increase of the revision, so that the new cluster never issues a revision that a client of
 /// the former cluster has seen.

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::Engine;
-use crate::error::Error;
-use crate::kv::{Cf, KvScan, KvStore, StoreEnv};
-use crate::state::SPEC;
+use crate::storage::error::Error;
+use crate::storage::kv::{Cf, KvScan, KvStore, StoreEnv};
+use crate::storage::state::SPEC;
 
 /// Greater than every key: a collection number has four bytes, and no ID starts with 0xff.
 const KEYS_END: [u8; 5] = [u8::MAX; 5];
@@ -75,8 +75,8 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::kv::{self, KeyValue};
-    use crate::limits::Limits;
+    use crate::base::limits::Limits;
+    use crate::storage::kv::{self, KeyValue};
     use crate::testing::{TestLeader, env, put};
 
     type Pair = (Vec<u8>, Vec<u8>);

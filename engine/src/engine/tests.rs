@@ -7,7 +7,7 @@ use proto::command::Op;
 use tempfile::TempDir;
 
 use super::*;
-use crate::kv;
+use crate::storage::kv;
 use crate::testing::{
     SeededRandom, TestEngine, TestLeader, command, copy_dir, create, env, put, random,
 };
@@ -306,11 +306,13 @@ fn corruption_of_any_byte_is_detected() {
             fs::write(&file, bytes).unwrap();
             let digest = Engine::open(env(), copy.path(), Limits::default())
                 .and_then(|engine| engine.view())
-                .map_err(crate::view::QueryError::from)
+                .map_err(crate::document::query_error::QueryError::from)
                 .and_then(|view| view.digest());
             match digest {
                 Ok(digest) => assert_eq!(digest, expected, "{file:?} at {position} of {size}"),
-                Err(crate::view::QueryError::Storage(Error::Storage(_))) => noticed += 1,
+                Err(crate::document::query_error::QueryError::Storage(Error::Storage(_))) => {
+                    noticed += 1
+                }
                 Err(error) => panic!("{error}"),
             }
         }

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use super::Engine;
-use crate::error::Error;
-use crate::kv::{self, StoreEnv};
-use crate::state::SPEC;
-use crate::state_dir::StateDir;
+use crate::storage::error::Error;
+use crate::storage::kv::{self, StoreEnv};
+use crate::storage::state::SPEC;
+use crate::storage::state_dir::StateDir;
 
 impl Engine {
     /// Verifies every block of the state in `dir`, which must not be open.

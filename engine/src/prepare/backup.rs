@@ -3,9 +3,9 @@
 use aerodb_proto::{BackupDocument, NewDocument};
 
 use super::{Error, InputErrorKind, body, document};
-use crate::json::Value;
-use crate::limits::Limits;
-use crate::time::{rfc3339, unix_ms};
+use crate::base::limits::Limits;
+use crate::base::time::{rfc3339, unix_ms};
+use crate::document::json::Value;
 
 /// Prepares a document in the form in which it was stored, for `collection`.
 ///

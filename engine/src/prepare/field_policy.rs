@@ -3,8 +3,8 @@
 use aerodb_proto::{Policy, PolicyOperation};
 
 use super::{Error, InputErrorKind};
-use crate::field_access::POLICY_FIELDS_MAX;
-use crate::json::{PATH_BYTES_MAX, Value};
+use crate::catalog::field_access::POLICY_FIELDS_MAX;
+use crate::document::json::{PATH_BYTES_MAX, Value};
 
 fn invalid(path: &str, message: impl Into<String>) -> Error {
     Error::new(InputErrorKind::Malformed, "invalid_policy", path, message)

@@ -6,11 +6,11 @@ mod text;
 use aerodb_proto as proto;
 
 use super::{Error, InputErrorKind, body, check_collection_name};
-use crate::filter::Filter;
-use crate::index::{INDEX_FIELDS_MAX, find_function_problem, split_key_functions};
-use crate::json::{FieldPath, Value};
-use crate::limits::Limits;
-use crate::order::{SortDirection, SortKey};
+use crate::base::limits::Limits;
+use crate::document::filter::Filter;
+use crate::document::index::{INDEX_FIELDS_MAX, find_function_problem, split_key_functions};
+use crate::document::json::{FieldPath, Value};
+use crate::document::order::{SortDirection, SortKey};
 
 /// A hundred years.
 const TTL_SECONDS_MAX: u64 = 100 * 366 * 86_400;

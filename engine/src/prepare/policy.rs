@@ -4,11 +4,11 @@ use aerodb_proto as proto;
 use proto::PolicyOperation;
 
 use super::{Error, InputErrorKind, NAME_BYTES_MAX, body, check_collection_name, check_fields};
-use crate::credential::ADMIN;
-use crate::filter::{DECIDED_TESTS_MAX, Filter, ResolvedFilter};
-use crate::json::Value;
-use crate::limits::Limits;
-use crate::policy::{ANON, AUTHENTICATED, PolicyValidation, known_variable};
+use crate::base::limits::Limits;
+use crate::catalog::credential::ADMIN;
+use crate::catalog::policy::{ANON, AUTHENTICATED, PolicyValidation, known_variable};
+use crate::document::filter::{DECIDED_TESTS_MAX, Filter, ResolvedFilter};
+use crate::document::json::Value;
 
 /// The maximum size of a collection's defaults.
 const DEFAULTS_BYTES_MAX: usize = 16 << 10;
@@ -242,7 +242,7 @@ fn check_filter(path: &str, value: &Value) -> Result<(), Error> {
             format!("a policy can have at most {DECIDED_TESTS_MAX} comparisons and list values");
         return Err(Error::new(InputErrorKind::Malformed, "filter_too_large", path, message));
     }
-    for source in crate::policy::list_predicates(value) {
+    for source in crate::catalog::policy::list_predicates(value) {
         aerodb_sql::RowCondition::check_syntax(source)
             .map_err(|error| invalid(path, format!("`$sql`: {}", error.message)))?;
     }

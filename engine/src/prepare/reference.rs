@@ -3,9 +3,9 @@
 use aerodb_proto as proto;
 
 use super::{Error, InputErrorKind, body, check_collection_name};
-use crate::credential::USERS;
-use crate::json::{FieldPath, Value};
-use crate::limits::Limits;
+use crate::base::limits::Limits;
+use crate::catalog::credential::USERS;
+use crate::document::json::{FieldPath, Value};
 
 /// The references that a body asks for:
 /// `[{"field":"author_id","collection":"users","on_delete":"restrict"}]`.

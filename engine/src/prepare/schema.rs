@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::{Error, InputErrorKind};
-use crate::json::{self, Value};
-use crate::limits::Limits;
-use crate::schema::{self, SCHEMA_BYTES_MAX};
+use crate::base::limits::Limits;
+use crate::catalog::schema::{self, SCHEMA_BYTES_MAX};
+use crate::document::json::{self, Value};
 
 /// Validates a schema, and returns its stored form, which is canonical JSON.
 ///

@@ -10,9 +10,9 @@ use proto::{Operation, Precondition, Transaction};
 use super::{
     Error, InputErrorKind, body, change, check_collection_name, check_id_within, document,
 };
-use crate::filter::Filter;
-use crate::json::{Value, has_more_items};
-use crate::limits::Limits;
+use crate::base::limits::Limits;
+use crate::document::filter::Filter;
+use crate::document::json::{Value, has_more_items};
 
 /// Parses a transaction. `new_id` generates the IDs of documents that are inserted without one.
 ///

@@ -8,9 +8,10 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use sha2::{Digest, Sha256};
 
-use crate::credential::{SESSIONS, USERS};
-use crate::limits::Limits;
-use crate::{prepare, view};
+use crate::base::limits::Limits;
+use crate::catalog::credential::{SESSIONS, USERS};
+use crate::prepare;
+use crate::query::view;
 
 /// The service key that [`bootstrap`] makes.
 pub(crate) const SECRET: &str = "secret";

@@ -7,12 +7,13 @@ use proto::{Command, LogId, Outcome};
 
 use super::{TestEngine, bootstrap, create};
 use crate::apply::{ApplyEntry, ApplyPayload, ApplyResult};
+use crate::base::limits::Limits;
+use crate::catalog::snapshots::RestoreJob;
 use crate::decide::{CommandNumber, CommandVerdict, Decider, DetachedRun, WriteHold};
-use crate::filter::Filter;
-use crate::limits::Limits;
-use crate::snapshots::RestoreJob;
-use crate::view::RestoreWork;
-use crate::{json, prepare};
+use crate::document::filter::Filter;
+use crate::document::json;
+use crate::prepare;
+use crate::query::view::RestoreWork;
 
 /// Start of the leader's clock, in milliseconds since the epoch.
 pub(crate) const START_MS: u64 = 1_700_000_000_000;

@@ -8,9 +8,9 @@ use tempfile::TempDir;
 
 use super::SeededRandom;
 use crate::apply::{ApplyEntry, ApplyResult};
-use crate::kv::rocks::RocksEnv;
-use crate::limits::Limits;
-use crate::view::EngineDigest;
+use crate::base::limits::Limits;
+use crate::query::view::EngineDigest;
+use crate::storage::kv::rocks::RocksEnv;
 use crate::{Engine, Error, StateView};
 
 /// The production storage, with a small cache.

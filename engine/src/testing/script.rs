@@ -49,13 +49,13 @@ use super::{
     drop_index, drop_policy, insert, keyed, patch, patch_or_create, policy, put, relate,
     set_schema, sign_in, transact, upsert, user_caller, when,
 };
+use crate::base::limits::Limits;
 use crate::decide::{CommandNumber, CommandVerdict};
-use crate::filter::Filter;
-use crate::json::{self, Value};
-use crate::limits::Limits;
-use crate::order::SortOrder;
+use crate::document::filter::Filter;
+use crate::document::json::{self, Value};
+use crate::document::order::SortOrder;
 use crate::prepare::fields_of;
-use crate::view::{AccessPath, IndexInfo, ListQuery};
+use crate::query::view::{AccessPath, IndexInfo, ListQuery};
 
 /// Plays `script` and compares every `=>`.
 #[track_caller]
@@ -279,7 +279,7 @@ fn decide(leader: &mut TestLeader, words: &[&str]) -> String {
             }
             Some(("by", secret)) => Command {
                 caller: Some(proto::Caller {
-                    key_id: crate::view::api_key_id(secret),
+                    key_id: crate::query::view::api_key_id(secret),
                     ..Default::default()
                 }),
                 ..command

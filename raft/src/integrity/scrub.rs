@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_engine::kv::{KvStore, StoreEnv};
-use aerodb_engine::{Engine, SharedFolder};
+use aerodb_engine::{Engine, SharedDir};
 use tokio::time::{sleep, timeout};
 
 use super::{RepairUrgency, digests};
@@ -117,7 +117,7 @@ async fn scrub(node: &Arc<RaftNode>, env: &Arc<dyn StoreEnv>) {
 async fn verify_all(node: &RaftNode, env: &Arc<dyn StoreEnv>) -> io::Result<u64> {
     let (storage, rate) = (&node.storage, node.options.scrub_bytes_per_second.max(1));
     let snapshot = node.consensus.raft.get_snapshot().await.map_err(io::Error::other)?;
-    let copies = SharedFolder::new(checkpoint::root(&node.options.data_dir).join("scrub"));
+    let copies = SharedDir::new(checkpoint::root(&node.options.data_dir).join("scrub"));
     // Deleted when it is dropped.
     copies.retire();
     let stores = ScrubbedStores {

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use aerodb_engine::SharedFolder;
+use aerodb_engine::SharedDir;
 use aerodb_proto as proto;
 
 use crate::types::TypeConfig;
@@ -24,7 +24,7 @@ pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotDir>;
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotDir {
     /// The directory that holds its files.
-    folder: Arc<SharedFolder>,
+    folder: Arc<SharedDir>,
     /// List of the files.
     pub(crate) manifest: proto::SnapshotManifest,
     /// The result of verifying its block checksums: a description of the damage, if there is any.
@@ -33,7 +33,7 @@ pub(crate) struct SnapshotDir {
 
 impl SnapshotDir {
     pub(crate) fn new(path: PathBuf, manifest: proto::SnapshotManifest) -> Self {
-        Self { folder: Arc::new(SharedFolder::new(path)), manifest, verdict: Arc::default() }
+        Self { folder: Arc::new(SharedDir::new(path)), manifest, verdict: Arc::default() }
     }
 
     pub(crate) fn path(&self) -> &Path {

@@ -1,7 +1,7 @@
 //! Entries that apply rejects. A log that contradicts the state stops the node.
 
 use super::*;
-use crate::state::{DOC, keys};
+use crate::storage::state::{DOC, keys};
 
 /// The counters after [`TestLeader::new`]: index 3, `seq` 2, revision 2; the collection `c` is
 /// number 2.

@@ -8,17 +8,17 @@ use std::collections::{BTreeSet, HashSet};
 
 use aerodb_proto::{BulkWrite, Candidate};
 
-use crate::credential::AccessOperation;
+use crate::base::work::{WorkExceeded, WorkMeter};
+use crate::catalog::credential::AccessOperation;
 use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection};
 use crate::decide::overlay::{FETCHED_MAX, Overlay};
 use crate::decide::{recent_changes, refusal};
-use crate::error::Error;
-use crate::filter::Filter;
-use crate::index::{CompiledIndex, EntryRoles, IndexScan};
-use crate::matcher::FilterMatcher;
-use crate::state::{self, INDEX, META, keys};
-use crate::view::QueryError;
-use crate::work::{WorkExceeded, WorkMeter};
+use crate::document::filter::Filter;
+use crate::document::index::{CompiledIndex, EntryRoles, IndexScan};
+use crate::document::matcher::FilterMatcher;
+use crate::document::query_error::QueryError;
+use crate::storage::error::Error;
+use crate::storage::state::{self, INDEX, META, keys};
 
 /// The maximum number of events to check since the search. Beyond it, the search is repeated.
 const EVENTS_MAX: usize = 2_000;

@@ -7,12 +7,11 @@ use proto::catalog_change::Change;
 use proto::{CatalogChange, ChangeCatalog, Collection, IndexState, NewReference};
 
 use super::effects::CatalogEffects;
+use crate::catalog::index_replacements;
 use crate::decide::documents::{CommitStamp, DecideError, OverlayWriter};
 use crate::decide::overlay::Overlay;
-use crate::decide::{
-    OperationDecision, catalog, date_times, indexes, policies, refusal, schema, snapshots,
-};
-use crate::error::Error;
+use crate::decide::{OperationDecision, catalog, indexes, policies, refusal, schema, snapshots};
+use crate::storage::error::Error;
 
 /// The state of a command's changes so far.
 pub(super) struct CatalogChanges<'c> {
@@ -225,7 +224,7 @@ fn completed(
                 index.ready_revision = stamp.revision;
             }
         }
-        date_times::settle(&mut collection, feature_level, stamp.revision)?;
+        index_replacements::settle(&mut collection, feature_level, stamp.revision)?;
     }
     Ok(collection)
 }

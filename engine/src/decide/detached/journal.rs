@@ -8,12 +8,12 @@ use aerodb_proto::{Effect, IndexChange};
 use bytes::Bytes;
 
 use super::read_set::{KeySpace, PLANNED_ROLES, ReadSet, role_key};
+use crate::base::hash_maps::HashMap;
+use crate::base::work::WorkMeter;
 use crate::decide::documents::DecideError;
-use crate::error::Error;
-use crate::maps::HashMap;
-use crate::matcher::FilterMatcher;
-use crate::state::{DOC, INDEX, META, keys};
-use crate::work::WorkMeter;
+use crate::document::matcher::FilterMatcher;
+use crate::storage::error::Error;
+use crate::storage::state::{DOC, INDEX, META, keys};
 
 /// The maximum size of a journal. If it overflows, the run conflicts.
 const JOURNAL_BYTES_MAX: usize = 64 << 20;

@@ -8,12 +8,12 @@ use aerodb_proto::IndexCounts;
 use parking_lot::Mutex;
 use prost::Message;
 
-use crate::filter::Filter;
-use crate::index::{EntryRole, EntryRoles};
-use crate::kv::{self, Cf, KeyValue, KvScan, KvSnapshot, StoreErrorKind};
-use crate::maps::HashMap;
+use crate::base::hash_maps::HashMap;
+use crate::document::filter::Filter;
+use crate::document::index::{EntryRole, EntryRoles};
 use crate::planted;
-use crate::state::{CHANGE, DOC, INDEX, META, keys};
+use crate::storage::kv::{self, Cf, KeyValue, KvScan, KvSnapshot, StoreErrorKind};
+use crate::storage::state::{CHANGE, DOC, INDEX, META, keys};
 
 /// The maximum size of a read set. Beyond it, the largest part counts as a read of its whole
 /// collection.

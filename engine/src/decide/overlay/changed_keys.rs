@@ -9,12 +9,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::Overlay;
+use crate::base::hash_maps::{DocRef, HashMap};
 use crate::decide::documents::read;
-use crate::error::Error;
-use crate::index::{CompiledIndex, EntryRole};
-use crate::maps::{DocRef, HashMap};
-use crate::state::keys;
-use crate::state::record::DocumentRecord;
+use crate::document::index::{CompiledIndex, EntryRole};
+use crate::storage::error::Error;
+use crate::storage::state::keys;
+use crate::storage::state::record::DocumentRecord;
 
 /// The roles that restrict how an index can be scanned.
 const TRACKED_ROLES: [EntryRole; 2] = [EntryRole::Member, EntryRole::Unsortable];

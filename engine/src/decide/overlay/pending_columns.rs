@@ -1,8 +1,8 @@
 //! Keeps the documents that are decided but not yet applied in their table's current columns.
 
 use super::Overlay;
-use crate::column_changes::upgrade_body;
-use crate::error::Error;
+use crate::catalog::column_changes::upgrade_body;
+use crate::storage::error::Error;
 
 impl Overlay {
     /// Applies the column changes that the command at `revision` has staged for `collection` to its

@@ -4,13 +4,13 @@ use aerodb_proto::effect::Kind;
 use aerodb_proto::{Effect, IndexChange};
 
 use super::{Overlay, StagedDocument};
-use crate::body;
+use crate::base::hash_maps::{DocKey, HashMap, IndexMap};
 use crate::catalog::{Catalog, is_system};
 use crate::decide::documents::CommitStamp;
 use crate::decide::references::ReferenceEntry;
-use crate::error::Error;
-use crate::maps::{DocKey, HashMap, IndexMap};
+use crate::document::body;
 use crate::prepare::SYSTEM_FIELDS;
+use crate::storage::error::Error;
 
 /// What a command has staged, with the results of computing its effects.
 pub(in crate::decide) struct StagedWrites {

@@ -6,9 +6,9 @@
 use std::cell::Cell;
 
 use super::Overlay;
-use crate::error::Error;
-use crate::maps::DocRef;
-use crate::state::record::DocumentRecord;
+use crate::base::hash_maps::DocRef;
+use crate::storage::error::Error;
+use crate::storage::state::record::DocumentRecord;
 
 /// The log of one command.
 #[derive(Default)]

@@ -4,17 +4,13 @@
 use aerodb_proto as proto;
 use proto::{Collection, IndexState, NewReference, Refusal};
 
+use crate::base::limits::Limits;
+use crate::catalog::credential::USERS;
 use crate::catalog::is_system;
-use crate::credential::USERS;
+use crate::catalog::reference_names::name_reference;
 use crate::decide::documents::{CREATE_IT, CommitStamp, no_collection};
 use crate::decide::overlay::Overlay;
 use crate::decide::refusal;
-use crate::limits::Limits;
-
-/// Prefix of the names of references' indexes. User indexes cannot begin with it.
-const NAME_PREFIX: &str = "_ref_";
-/// The maximum number of characters of the field in an index name.
-const NAME_FIELD_MAX: usize = 48;
 
 /// Gives a new collection its references. It has no documents, so they are ready at once.
 pub(in crate::decide) fn create_references(
@@ -150,16 +146,6 @@ fn add(
         ..proto::Index::default()
     };
     collection.indexes.push(index);
-}
-
-/// An unused index name derived from the field.
-pub(crate) fn name_reference(collection: &Collection, field: &str) -> String {
-    let plain = |c: char| if c.is_ascii_alphanumeric() || c == '_' || c == '-' { c } else { '_' };
-    let stem: String = field.chars().take(NAME_FIELD_MAX).map(plain).collect();
-    let taken = |name: &String| collection.indexes.iter().any(|index| index.name == *name);
-    let first = format!("{NAME_PREFIX}{stem}");
-    let others = (2..).map(|number: u32| format!("{NAME_PREFIX}{stem}_{number}"));
-    std::iter::once(first).chain(others).find(|name| !taken(name)).unwrap_or_default()
 }
 
 fn check_bounds(collection: &Collection, limits: &Limits) -> Result<(), Refusal> {

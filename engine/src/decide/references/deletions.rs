@@ -13,14 +13,14 @@ use aerodb_proto::{NewDocument, OnDelete, Refusal};
 use aerodb_sql::SqlError;
 
 use super::{ReferenceChecks, check_settled, name};
+use crate::base::hash_maps::DocKey;
 use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection, parse_stored, read};
 use crate::decide::refusal;
 use crate::decide::sql::native::refuse_sql;
-use crate::error::Error;
-use crate::index::CompiledIndex;
-use crate::maps::DocKey;
+use crate::document::body::estimate_parse_steps;
+use crate::document::index::CompiledIndex;
 use crate::prepare::fields_of;
-use crate::work::estimate_parse_steps;
+use crate::storage::error::Error;
 
 /// Ids that a document loses, by the index of the reference.
 type LostReferences = Vec<(Arc<CompiledIndex>, BTreeSet<String>)>;

@@ -6,10 +6,10 @@ use aerodb_proto::IndexChange;
 use bytes::Bytes;
 
 use crate::catalog::Catalog;
-use crate::error::Error;
-use crate::index::{CompiledIndex, encode};
-use crate::kv::{self, KvScan, KvSnapshot};
-use crate::state::{INDEX, keys};
+use crate::document::index::{CompiledIndex, encode};
+use crate::storage::error::Error;
+use crate::storage::kv::{self, KvScan, KvSnapshot};
+use crate::storage::state::{INDEX, keys};
 
 /// An index entry of a reference: its key prefix (see [`CompiledIndex::referrers_key`]) and the
 /// referring document's ID.

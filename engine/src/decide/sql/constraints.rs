@@ -10,14 +10,15 @@ use aerodb_proto::OnDelete;
 use aerodb_sql::{CascadeAction, SqlError, SqlMeter, SqlValue, StoredRow};
 
 use super::host::{HostError, OverlayHost};
+use crate::catalog::sql::MappedTable;
 use crate::decide::documents::{parse_stored, read};
 use crate::decide::references::{check_settled, exists, is_vouched_for, name};
-use crate::error::Error;
-use crate::index::{CompiledIndex, INDEX_ENTRIES_MAX};
-use crate::json::Value;
-use crate::sql::{MappedTable, ScanSource};
-use crate::state::keys;
-use crate::state::record::DocumentRecord;
+use crate::document::index::{CompiledIndex, INDEX_ENTRIES_MAX};
+use crate::document::json::Value;
+use crate::query::sql::ScanSource;
+use crate::storage::error::Error;
+use crate::storage::state::keys;
+use crate::storage::state::record::DocumentRecord;
 
 /// SQL steps for one lookup in the store.
 const LOOKUP_STEPS: usize = 48;
@@ -129,7 +130,7 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<Option<StoredRow>, HostError> {
         meter.spend(LOOKUP_STEPS)?;
-        if table.kind == crate::sql::TableKind::AuthIdentities {
+        if table.kind == crate::catalog::sql::TableKind::AuthIdentities {
             return self.find_duplicate_identity((table, position), values, meter);
         }
         let mut holder = table.derive_id(values)?;

@@ -6,11 +6,14 @@ use aerodb_sql::{
 };
 
 use super::host::{HostError, OverlayHost, stage_system_document};
+use crate::catalog::policy::DocumentAccess;
+use crate::catalog::sql::{
+    CRON_JOBS, CRON_JOBS_MAX, CronJob, JobSchedule, SQL_COLLECTION, TableKind,
+};
 use crate::decide::numbers::number_text;
-use crate::error::Error;
-use crate::policy::DocumentAccess;
 use crate::prepare::SystemCollection;
-use crate::sql::{self, CRON_JOBS, CRON_JOBS_MAX, CronJob, JobSchedule, SQL_COLLECTION, TableKind};
+use crate::query::sql;
+use crate::storage::error::Error;
 
 /// The size of a job's command.
 const COMMAND_BYTES_MAX: usize = 8 << 10;

@@ -4,12 +4,13 @@
 use aerodb_sql::{NewJob, SqlError, SqlMeter};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
-use crate::delayed_jobs::{
+use crate::catalog::delayed_jobs::{
     InvalidJob, JobTarget, PENDING_JOBS, PendingJob, STARTED_JOBS, check_job_capacity,
     compute_job_id,
 };
-use crate::error::Error;
-use crate::state::{self, record::DocumentRecord};
+use crate::storage::error::Error;
+use crate::storage::state;
+use crate::storage::state::record::DocumentRecord;
 
 /// The SQL steps for looking up a document, and the bytes of it that cost one more.
 const LOOKUP_STEPS: usize = 16;

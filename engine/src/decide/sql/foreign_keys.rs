@@ -15,8 +15,9 @@ use aerodb_sql::{
 };
 
 use super::host::{HostError, OverlayHost};
-use crate::policy::DocumentAccess;
-use crate::sql::{self, MappedTable, SqlSchema};
+use crate::catalog::policy::DocumentAccess;
+use crate::catalog::sql::{MappedTable, SqlSchema};
+use crate::query::sql;
 
 /// The rows that one page of a lookup asks for.
 const PAGE_ROWS_MAX: usize = 256;

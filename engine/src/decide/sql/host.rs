@@ -13,16 +13,17 @@ use aerodb_sql::{
 use super::constraints::StatementWrites;
 use super::shares::ACCESS_STEPS_MAX;
 use super::source::AppliedState;
-use crate::body;
-use crate::credential::AccessOperation;
+use crate::catalog::credential::AccessOperation;
+use crate::catalog::policy::PolicySide;
+use crate::catalog::sql::SqlSchema;
 use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection};
 use crate::decide::overlay::OverlaySavepoint;
 use crate::decide::refusal;
-use crate::error::Error;
-use crate::policy::PolicySide;
+use crate::document::body;
 use crate::prepare::{SystemCollection, SystemWrite};
-use crate::sql::{self, NoticeLog, ScanError, SqlSchema};
-use crate::state::record::DocumentRecord;
+use crate::query::sql::{self, NoticeLog, ScanError};
+use crate::storage::error::Error;
+use crate::storage::state::record::DocumentRecord;
 
 /// The caller of the triggers of a node's own writes, such as sign-ups and expiry.
 static NODE_CALLER: LazyLock<SqlCaller> =
@@ -295,7 +296,7 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn authorize_setting(&mut self, name: &str) -> SqlResult<()> {
-        crate::policy::record_setting_change(name)
+        crate::catalog::policy::record_setting_change(name)
     }
 
     fn report_notice(&mut self, level: &str, message: &str) {

@@ -31,8 +31,9 @@ use proto::{Command, Effect, RunSql, outcome};
 use super::audit::DocumentReads;
 use super::documents::{DecideError, OverlayWriter};
 use super::{OperationDecision, system};
-use crate::credential::{AccessOperation, Principal};
-use crate::sql::{NoticeLog, SqlOutput, SqlRandom, SqlSchema, WRITE_RESULT_BYTES_MAX, execute};
+use crate::catalog::credential::{AccessOperation, Principal};
+use crate::catalog::sql::SqlSchema;
+use crate::query::sql::{NoticeLog, SqlOutput, SqlRandom, WRITE_RESULT_BYTES_MAX, execute};
 use host::OverlayHost;
 pub use outbox::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub(super) use shares::identify;
@@ -267,10 +268,10 @@ mod tests {
     use aerodb_sql::SqlStatement;
 
     use super::*;
+    use crate::base::limits::Limits;
+    use crate::base::work::{WORK_STEPS_MAX, WorkMeter};
     use crate::decide::documents::CommitStamp;
-    use crate::limits::Limits;
     use crate::testing::{TestLeader, insert};
-    use crate::work::{WORK_STEPS_MAX, WorkMeter};
 
     #[test]
     fn a_panic_refuses_the_command_and_the_next_one_succeeds() {

@@ -17,13 +17,13 @@ use aerodb_sql::{
 
 use super::foreign_keys::KeyChange;
 use super::with_session;
-use crate::credential::{ADMIN, USERS};
+use crate::catalog::credential::{ADMIN, USERS};
+use crate::catalog::sql::{MappedTable, SQL_ERROR, TableKind, to_refusal};
 use crate::decide::change::DocumentPatch;
 use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection};
 use crate::decide::file_names::OBJECTS;
-use crate::json::{MemberNames, Value};
-use crate::sql::{MappedTable, SQL_ERROR, TableKind, to_refusal};
-use crate::state::record::DocumentRecord;
+use crate::document::json::{MemberNames, Value};
+use crate::storage::state::record::DocumentRecord;
 
 /// The rows whose AFTER triggers share a session, and so its limits on rows and memory. Steps are
 /// limited for the whole command.
@@ -242,6 +242,6 @@ fn is_conflict(refusal: &Refusal) -> bool {
 fn is_operator(user: &[u8]) -> bool {
     let mut members = MemberNames::default();
     members.add_name("role");
-    let found = crate::body::read(user, &members);
+    let found = crate::document::body::read(user, &members);
     found.is_ok_and(|user| user.get("role").and_then(Value::as_str) == Some(ADMIN))
 }

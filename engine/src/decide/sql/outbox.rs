@@ -6,9 +6,9 @@ use aerodb_sql::{ChannelMessage, ErrorKind, HttpRequest, JsonValue, SqlError};
 use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::decide::documents::DecideError;
 use crate::decide::refusal;
-use crate::json;
+use crate::document::json;
 use crate::prepare::{self, SystemCollection};
-use crate::state;
+use crate::storage::state;
 
 /// The jobs of HTTP requests from SQL. They have their own outbox, so that a backlog does not delay
 /// authentication emails.

@@ -12,15 +12,17 @@ use bytes::Bytes;
 
 use super::constraints::{RowChange, violate_unique};
 use super::host::{HostError, OverlayHost};
-use crate::credential::{AccessOperation, Principal};
+use crate::catalog::credential::{AccessOperation, Principal};
+use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
+use crate::catalog::sql::{MappedTable, TableKind};
 use crate::decide::detached::BATCH_ADVICE;
 use crate::decide::documents::{DecideError, TargetCollection, parse_stored};
 use crate::decide::numbers::number_text;
 use crate::decide::refusal;
-use crate::policy::{AccessPath, DocumentAccess, PolicySide};
-use crate::sql::{self, MappedTable, TableKind};
-use crate::state::record::DocumentRecord;
-use crate::{body, prepare};
+use crate::document::body;
+use crate::prepare;
+use crate::query::sql;
+use crate::storage::state::record::DocumentRecord;
 
 /// SQL steps for converting and staging a row, and for each index that it has entries in.
 const WRITE_STEPS: usize = 48;
@@ -160,7 +162,7 @@ impl OverlayHost<'_, '_> {
             return Err(violate_policy(table));
         }
         if table.kind == TableKind::AuthUsers {
-            self.ensure_collection(&crate::credential::USERS)?;
+            self.ensure_collection(&crate::catalog::credential::USERS)?;
         }
         // An ID column is nullable only if the host assigns it.
         let columns = &table.table.definition.columns;
@@ -287,7 +289,7 @@ impl OverlayHost<'_, '_> {
         if self.writer.overlay.sql.skips_triggers
             && table.kind == TableKind::Collection
             && !definition.is_schemaless
-            && let crate::json::Value::Object(members) = &mut fields
+            && let crate::document::json::Value::Object(members) = &mut fields
         {
             // A migration rewrites rows to remove the values of dropped columns.
             members.retain(|(name, _)| table.find_column(name).is_some());

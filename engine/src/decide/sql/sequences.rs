@@ -7,10 +7,10 @@ use aerodb_proto::FEATURE_LEVEL_9;
 use aerodb_sql::SqlError;
 
 use super::host::{HostError, OverlayHost, stage_system_document};
+use crate::catalog::sql::SQL_COLLECTION;
 use crate::decide::NUMBER_MAX;
 use crate::decide::documents::{DecideError, TargetCollection, parse_stored};
-use crate::json::Value;
-use crate::sql::SQL_COLLECTION;
+use crate::document::json::Value;
 
 const LAST: &str = "last";
 

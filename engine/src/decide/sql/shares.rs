@@ -13,7 +13,7 @@ use std::collections::HashMap;
 use aerodb_proto::{Caller, Refusal};
 use aerodb_sql::SqlLimits;
 
-use crate::credential::Principal;
+use crate::catalog::credential::Principal;
 
 /// The steps of a command, without those for its rows: about 10 ms.
 const COMMAND_STEPS_MAX: u64 = SqlLimits::WRITING.steps_max;

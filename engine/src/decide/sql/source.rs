@@ -8,10 +8,10 @@ use bytes::Bytes;
 use super::host::OverlayHost;
 use crate::catalog::Catalog;
 use crate::decide::overlay::Overlay;
-use crate::error::Error;
-use crate::index::{CompiledIndex, EntryRole};
-use crate::kv::KvSnapshot;
-use crate::sql::ScanSource;
+use crate::document::index::{CompiledIndex, EntryRole};
+use crate::query::sql::ScanSource;
+use crate::storage::error::Error;
+use crate::storage::kv::KvSnapshot;
 
 /// The applied state and a lower bound of its revision. Lookups by ID never need it. Entries that
 /// are applied after it is taken stay in the overlay until the command ends.

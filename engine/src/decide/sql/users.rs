@@ -5,13 +5,13 @@ use aerodb_sql::{HIDDEN_PASSWORD_HASH, SqlError, SqlMeter, SqlValue, StoredRow, 
 
 use super::constraints::RowChange;
 use super::host::{HostError, OverlayHost, stage_system_document};
-use crate::credential::{SESSIONS, USER_SECRETS, USERS};
-use crate::decide::documents::parse_stored;
-use crate::json::Value;
-use crate::sql::{
+use crate::catalog::credential::{SESSIONS, USER_SECRETS, USERS};
+use crate::catalog::sql::{
     MappedTable, TableKind, raise_session_epoch, read_identities, refuse_operator, write_identities,
 };
-use crate::state::record::DocumentRecord;
+use crate::decide::documents::parse_stored;
+use crate::document::json::Value;
+use crate::storage::state::record::DocumentRecord;
 
 /// The other collections that have a document with a user's ID.
 const USER_COLLECTIONS: [&str; 2] = [USER_SECRETS.name, "_sign_in_networks"];

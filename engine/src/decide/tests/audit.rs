@@ -4,11 +4,11 @@ use proto::AuditScope;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::audit_chain::{AUDIT_CHAIN, AUDIT_CHAIN_END, audit_entry_hash};
-use crate::order::SortOrder;
+use crate::document::audit_chain::{AUDIT_CHAIN, AUDIT_CHAIN_END, audit_entry_hash};
+use crate::document::order::SortOrder;
 use crate::prepare::{SystemCollection, SystemWrite};
+use crate::query::view::ListQuery;
 use crate::testing::{caller, command, create, insert, patch, transact};
-use crate::view::ListQuery;
 
 const AUDIT: SystemCollection =
     SystemCollection { name: "_audit", indexes: &[], history_seconds: 0 };

@@ -1,10 +1,10 @@
 //! Tests of writes by filter, with pending writes.
 
 use super::*;
-use crate::filter::Filter;
-use crate::json::{self, Value};
+use crate::document::filter::Filter;
+use crate::document::json::{self, Value};
+use crate::query::view::ListQuery;
 use crate::testing::{at_least, create_index, drop_index, random, seeds};
-use crate::view::ListQuery;
 
 #[test]
 fn bulk_writes_change_all_matches_at_one_revision() {

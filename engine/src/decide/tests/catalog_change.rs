@@ -6,9 +6,9 @@ use serde_json::json;
 
 use super::*;
 use crate::apply::ApplyPayload;
-use crate::credential::USERS;
+use crate::catalog::credential::USERS;
+use crate::catalog::snapshots::RestoreState;
 use crate::prepare::{SystemCollection, SystemWrite};
-use crate::snapshots::RestoreState;
 use crate::testing::{
     IDS, at_least, create, create_index, create_with, delete, drop, drop_index, policy,
     random_catalog_changes, relate, restore, seeds, set_schema, sign_in, together, transact,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use super::*;
-use crate::column_changes::{COLUMN_CHANGES_MAX, follow_field};
+use crate::catalog::column_changes::{COLUMN_CHANGES_MAX, follow_field};
 use crate::testing::{command, create_index, patch, restore, snapshot};
 
 type Rows = BTreeMap<String, Map<String, Value>>;

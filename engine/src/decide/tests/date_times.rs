@@ -28,7 +28,7 @@ fn date_times_are_compared_as_moments_where_the_schema_says_so() {
     );
 }
 
-/// Fields and indexes switch at one revision (`date_times::settle`).
+/// Fields and indexes switch at one revision (`index_replacements::settle`).
 #[test]
 fn date_times_are_compared_as_texts_until_their_indexes_are_ready() {
     view::CHEAP.set(view::TestCosts::Fetches);

@@ -58,7 +58,7 @@ fn steps(seed: u64) -> Vec<HistoryStep> {
 fn play(
     steps: &[HistoryStep],
     mut delay: impl FnMut() -> u64,
-) -> (String, crate::view::EngineDigest) {
+) -> (String, crate::query::view::EngineDigest) {
     let mut leader = TestLeader::new();
     let mut verdicts = String::new();
     for (n, step) in steps.iter().enumerate() {

@@ -63,7 +63,7 @@ fn clock_correction_reaches_document_times_and_idempotency_keys() {
     for (mut leader, follows) in [(TestLeader::new(), true), (TestLeader::at_first_level(), false)]
     {
         let created = |leader: &TestLeader, id: &str| {
-            let key = crate::state::keys::doc(2, id.as_bytes());
+            let key = crate::storage::state::keys::doc(2, id.as_bytes());
             leader.node.engine().current().document(&key).unwrap().unwrap().created_ms - START_MS
         };
         let use_key = |leader: &mut TestLeader, id: &str| {

@@ -4,16 +4,16 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::credential::{AccessOperation, Principal};
-use crate::filter::Filter;
-use crate::json::Value;
-use crate::json::tests::value;
-use crate::policy::PolicySide;
+use crate::catalog::credential::{AccessOperation, Principal};
+use crate::catalog::policy::PolicySide;
+use crate::document::filter::Filter;
+use crate::document::json::Value;
+use crate::document::json::tests::value;
+use crate::query::view::{Aggregate, CountMode, Grouping, ListQuery, VersionsQuery};
 use crate::testing::{
     at_least, create_index, delete, drop_policy, insert, patch, policy, seeds, sign_in, upsert,
     user_caller,
 };
-use crate::view::{Aggregate, CountMode, Grouping, ListQuery, VersionsQuery};
 
 const USERS: [(&str, &str, &str); 3] = [
     ("ann", "authenticated", r#"{"team":"red"}"#),

@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
-use crate::json::{self, Value};
+use crate::document::json::{self, Value};
+use crate::query::view::ListQuery;
 use crate::testing::{at_least, create, create_with, delete, insert, relate, seeds, transact};
-use crate::view::ListQuery;
 
 const IDS: [&str; 4] = ["a", "ab", "b", "ü"];
 

@@ -264,7 +264,7 @@ fn schema_in_force_fits_all_documents() {
                 continue;
             };
             in_force += 1;
-            let schema = crate::schema::Schema::new((**strict).clone());
+            let schema = crate::catalog::schema::Schema::new((**strict).clone());
             let page = view.list(&collection, &view::ListQuery::of(100), &|| false).unwrap();
             for body in page.items {
                 assert_eq!(

@@ -157,7 +157,7 @@ fn session_outcomes_are_found_among_others() {
 /// grow.
 #[test]
 fn session_outcomes_are_forgotten() {
-    use crate::state::{META, keys};
+    use crate::storage::state::{META, keys};
     let mut leader = check(
         r#"
         session 1

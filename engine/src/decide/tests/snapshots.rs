@@ -3,8 +3,8 @@
 use aerodb_search::vectors::PackedVector;
 
 use super::*;
+use crate::catalog::snapshots::RestoreState;
 use crate::prepare::{SystemCollection, SystemWrite};
-use crate::snapshots::RestoreState;
 use crate::testing::{
     command, create_index, create_with, delete, drop, policy, relate, restore, set_schema, snapshot,
 };
@@ -223,7 +223,8 @@ fn leader_that_lags_removes_nothing_that_a_snapshot_needs() {
     // The snapshot that needs it is decided but not applied, so the proposal is based on an older
     // state.
     let forget = crate::prepare::SystemWrite::new();
-    let forget = forget.delete(&crate::snapshots::SNAPSHOTS, &dropped).unwrap().command(None);
+    let forget =
+        forget.delete(&crate::catalog::snapshots::SNAPSHOTS, &dropped).unwrap().command(None);
     assert!(show(&leader.decide(&purge)).starts_with("unchanged"));
     leader.decide(&restore("r", &dropped, "c", ""));
     leader.decide(&forget);

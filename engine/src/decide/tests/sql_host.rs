@@ -262,7 +262,8 @@ fn scoped_keys_stay_in_their_scope_and_cannot_call_definers() {
         ],
     );
     let key = serde_json::json!({"kind": "scoped", "collections": ["c"]});
-    let write = crate::prepare::SystemWrite::new().put(&crate::credential::CLIENT_KEYS, "k", &key);
+    let write =
+        crate::prepare::SystemWrite::new().put(&crate::catalog::credential::CLIENT_KEYS, "k", &key);
     leader.submit(&write.unwrap().command(None));
     let caller = Some(proto::Caller { client_key_id: "k".to_owned(), ..Default::default() });
     for (name, expected) in [("inside", "1"), ("outside", "42501"), ("definer", "42501")] {
@@ -421,7 +422,8 @@ fn a_batch_with_sql_effects_applies_identically_on_a_follower() {
 /// Creates a scoped key with these `operations` on `c`, and returns its call of `function`.
 fn call_with_key(leader: &mut TestLeader, operations: &[&str], function: &str) -> Command {
     let key = serde_json::json!({"kind": "scoped", "collections": ["c"], "operations": operations});
-    let write = crate::prepare::SystemWrite::new().put(&crate::credential::CLIENT_KEYS, "k", &key);
+    let write =
+        crate::prepare::SystemWrite::new().put(&crate::catalog::credential::CLIENT_KEYS, "k", &key);
     leader.submit(&write.unwrap().command(None));
     let caller = Some(proto::Caller { client_key_id: "k".to_owned(), ..Default::default() });
     Command { caller, ..call_as("", function) }
@@ -511,7 +513,7 @@ fn prepare_with_job_target(functions: &[&str]) -> TestLeader {
 
 #[test]
 fn delayed_jobs_are_staged_like_rows() {
-    use crate::delayed_jobs::{PENDING_JOBS, PendingJob, compute_job_id};
+    use crate::catalog::delayed_jobs::{PENDING_JOBS, PendingJob, compute_job_id};
     let mut leader = prepare_with_job_target(&[]);
     let undone = "do $$ begin
         begin perform jobs.schedule('remind', key => 'undone'); raise exception 'no';

@@ -4,13 +4,13 @@ use proto::precondition::Kind as Condition;
 use serde_json::json;
 
 use super::*;
-use crate::filter::Filter;
+use crate::document::filter::Filter;
 use crate::prepare::{SystemCollection, SystemWrite};
+use crate::query::view::ListQuery;
 use crate::testing::{
     SECRET, caller, command, create, create_index, delete, drop, drop_policy, patch, policy,
     transact,
 };
-use crate::view::ListQuery;
 
 const PEOPLE: SystemCollection = SystemCollection {
     name: "_people",
@@ -27,7 +27,8 @@ fn found(leader: &TestLeader, email: &str) -> Vec<String> {
     let view = leader.node.view();
     let people = view.system_collection("_people").unwrap();
     let filter =
-        Filter::parse(&crate::json::tests::value(&json!({ "email": email }).to_string())).unwrap();
+        Filter::parse(&crate::document::json::tests::value(&json!({ "email": email }).to_string()))
+            .unwrap();
     let page = view
         .list(&people, &ListQuery { filter: Some(filter), ..ListQuery::of(10) }, &|| false)
         .unwrap();

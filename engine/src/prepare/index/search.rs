@@ -4,7 +4,7 @@ use aerodb_proto as proto;
 use aerodb_search::vectors::{DIMENSIONS_MAX, VectorDistance};
 
 use super::invalid;
-use crate::json::{FieldPath, Value};
+use crate::document::json::{FieldPath, Value};
 use crate::prepare::Error;
 
 /// Whether this is a text, geospatial or vector index.

@@ -4,8 +4,8 @@ use aerodb_proto as proto;
 use aerodb_search::text::{TextLanguage, TokenizerVersion};
 
 use super::{INDEX_FIELDS_MAX, invalid};
-use crate::filter::read_language;
-use crate::json::{FieldPath, Value};
+use crate::document::filter::read_language;
+use crate::document::json::{FieldPath, Value};
 use crate::prepare::Error;
 
 /// The maximum weight of a field.

@@ -6,12 +6,12 @@ use aerodb_sql::{HostWrite, IndexDefinition, IndexKind, SqlError};
 
 use super::refuse_sql;
 use super::rows::parse_fields;
-use crate::credential::AccessOperation;
+use crate::catalog::credential::AccessOperation;
+use crate::catalog::sql::MappedTable;
 use crate::decide::change::DocumentPatch;
 use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection, WrittenDocument};
 use crate::decide::refusal;
-use crate::json::Value;
-use crate::sql::MappedTable;
+use crate::document::json::Value;
 
 impl OverlayWriter<'_> {
     /// The ID of the document that has the key of the prepared row.

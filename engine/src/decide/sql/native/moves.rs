@@ -7,8 +7,8 @@ use aerodb_proto::operation::Action;
 
 use crate::decide::documents::{DecideError, OverlayWriter};
 use crate::decide::file_names::OBJECTS;
-use crate::json::{MemberNames, Value};
-use crate::state::record::DocumentRecord;
+use crate::document::json::{MemberNames, Value};
+use crate::storage::state::record::DocumentRecord;
 
 /// The member that identifies a file, whatever its name is.
 const OBJECT_ID: &str = "object_id";
@@ -53,5 +53,5 @@ impl OverlayWriter<'_> {
 fn read_object_id(object: &[u8]) -> Option<Value> {
     let mut members = MemberNames::default();
     members.add_name(OBJECT_ID);
-    crate::body::read(object, &members).ok()?.get(OBJECT_ID).cloned()
+    crate::document::body::read(object, &members).ok()?.get(OBJECT_ID).cloned()
 }

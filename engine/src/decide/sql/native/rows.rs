@@ -9,16 +9,17 @@ use aerodb_sql::{
 
 use super::super::foreign_keys::KeyChange;
 use super::{WriteOrigin, refuse_sql};
-use crate::credential::AccessOperation;
+use crate::catalog::credential::AccessOperation;
+use crate::catalog::sql::{MappedTable, TableKind};
 use crate::decide::documents::{
     DecideError, OverlayWriter, TargetCollection, WrittenDocument, already_exists, parse_stored,
 };
 use crate::decide::{references, refusal};
-use crate::json::{self, Value};
-use crate::sql::{MappedTable, TableKind};
-use crate::state::record::DocumentRecord;
-use crate::work::estimate_parse_steps;
-use crate::{body, prepare};
+use crate::document::body;
+use crate::document::body::estimate_parse_steps;
+use crate::document::json::{self, Value};
+use crate::prepare;
+use crate::storage::state::record::DocumentRecord;
 
 impl OverlayWriter<'_> {
     /// Writes `sent` over `existing`, as the SQL of `table` leaves it.

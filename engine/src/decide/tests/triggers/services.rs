@@ -1,7 +1,7 @@
 //! Triggers on `auth.users` and `storage.objects`.
 
 use super::*;
-use crate::credential::USERS;
+use crate::catalog::credential::USERS;
 use crate::prepare::{SystemCollection, SystemWrite};
 
 const ANN: &str = "00000000-0000-4000-8000-000000000001";

@@ -1,0 +1,12 @@
+//! Limits, work budgets, time and small data structures. Nothing here knows about documents.
+
+pub(crate) mod exact_sum;
+pub(crate) mod hash_maps;
+pub mod levels;
+pub(crate) mod limits;
+pub(crate) mod packed_keys;
+pub mod planted;
+pub(crate) mod ranges;
+pub mod schedule;
+pub(crate) mod time;
+pub mod work;

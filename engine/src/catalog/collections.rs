@@ -1,0 +1,387 @@
+//! The collections, as of one revision of the catalog.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aerodb_proto::{Collection, ColumnChange, RevisionRange, SqlDefinitions};
+use aerodb_sql::RowOperation;
+use prost::Message;
+
+use crate::catalog::column_changes;
+use crate::catalog::credential::USERS;
+use crate::catalog::policy::CollectionPolicies;
+use crate::catalog::schema::Schema;
+use crate::catalog::schema::versions::SchemaVersions;
+use crate::catalog::sql::{OBJECTS_COLLECTION, SQL_COLLECTION, SchemaCache, SqlSchema};
+use crate::document::date_time::InCollection;
+use crate::document::index::CompiledIndex;
+use crate::document::json::{self, MemberNames, Value};
+use crate::document::order::list_sql_columns;
+use crate::storage::error::Error;
+use crate::storage::kv::KvSnapshot;
+use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::{META, keys};
+
+/// The id of the system collection of API keys.
+pub(crate) const API_KEYS: u32 = 1;
+/// The name of the system collection of API keys.
+pub const API_KEYS_NAME: &str = "_api_keys";
+
+/// True for the names of collections that belong to the system.
+pub(crate) fn is_system(name: &str) -> bool {
+    name.starts_with('_')
+}
+
+/// The collections by name. Immutable: a change makes a new one.
+#[derive(Clone, Debug, Default)]
+pub struct Catalog {
+    /// The revision of the last change.
+    pub revision: u64,
+    collections: BTreeMap<String, Arc<Collection>>,
+    /// The same collections, by ID.
+    by_id: BTreeMap<u32, Arc<Collection>>,
+    /// The indexes of each collection that has some, by the collection's id.
+    indexes: BTreeMap<u32, CollectionIndexes>,
+    /// The schemas of each collection that has some, by the collection's id.
+    schemas: BTreeMap<u32, SchemaVersions>,
+    /// The policies of each collection that has some, by the collection's id.
+    policies: BTreeMap<u32, Arc<CollectionPolicies>>,
+    /// The default fields of each collection that has some, by the collection's ID.
+    defaults: BTreeMap<u32, Arc<Value>>,
+    /// References to each collection, by its id: the referring collection and its index.
+    referrers: BTreeMap<u32, Vec<(u32, Arc<CompiledIndex>)>>,
+    /// The revision ranges in which a restore was incomplete, by the collection's ID.
+    unsettled: BTreeMap<u32, Vec<RevisionRange>>,
+    /// The column changes that alter stored versions, for each table that has some, by its ID.
+    column_changes: BTreeMap<u32, Arc<[ColumnChange]>>,
+    sql: SchemaCache,
+}
+
+/// The indexes of a collection.
+#[derive(Clone, Debug)]
+struct CollectionIndexes {
+    all: Arc<[Arc<CompiledIndex>]>,
+    /// The fields that all indexes need.
+    members: Arc<MemberNames>,
+}
+
+impl Catalog {
+    /// Reads the catalog that `snapshot` holds.
+    pub(crate) fn load(snapshot: &dyn KvSnapshot, revision: u64) -> Result<Self, Error> {
+        let (from, to) = keys::collections();
+        let mut catalog = Self { revision, ..Self::default() };
+        let mut scan = snapshot.scan(META, &from, &to, false);
+        while let Some((_, value)) = scan.next()? {
+            let collection =
+                Collection::decode(value).map_err(|e| Error::malformed("a collection", e))?;
+            catalog.insert(collection)?;
+        }
+        Ok(catalog)
+    }
+
+    /// This catalog, reusing what `previous` has compiled of its SQL definitions.
+    pub(crate) fn following(self, previous: &Self) -> Self {
+        Self { sql: previous.sql.succeed(), ..self }
+    }
+
+    /// The compiled SQL definitions. The first call after a change compiles them.
+    pub fn sql(&self) -> &Arc<SqlSchema> {
+        self.sql.load(self.iter().map(|collection| &**collection), || self.sql_definitions())
+    }
+
+    /// The stored SQL definitions that belong to no collection.
+    pub fn sql_definitions(&self) -> Option<&SqlDefinitions> {
+        self.get(SQL_COLLECTION)?.sql_definitions.as_deref()
+    }
+
+    /// Whether the setting `aerodb.postgres_rules` is on.
+    pub fn has_postgres_rules(&self) -> bool {
+        self.sql_definitions().is_some_and(|definitions| definitions.postgres_rules)
+    }
+
+    /// Whether columns, checks or triggers apply to this kind of write. It is also true if a
+    /// trigger does not compile, so that the write is refused. Nothing is compiled for a collection
+    /// without triggers.
+    pub fn has_sql_behavior(&self, collection: &Collection, operation: RowOperation) -> bool {
+        let has_triggers = match &collection.sql_table {
+            // A dropped collection is hidden under a system name, and SQL does not know it.
+            Some(_) if is_system(&collection.name) => false,
+            Some(table) => {
+                let has_columns = !table.columns.is_empty() || !table.checks.is_empty();
+                let is_referenced = !table.referenced_by.is_empty();
+                if has_columns && (is_referenced || operation != RowOperation::Delete) {
+                    return true;
+                }
+                !table.triggers.is_empty()
+            }
+            None => {
+                (collection.name == USERS.name || collection.name == OBJECTS_COLLECTION)
+                    && self.sql_definitions().is_some_and(|all| !all.service_triggers.is_empty())
+            }
+        };
+        let fires_on = |operation| self.sql().has_triggers(collection.id, operation);
+        // A new user's confirmation counts as an update.
+        let may_confirm = || {
+            operation == RowOperation::Insert
+                && collection.name == USERS.name
+                && self.has_postgres_rules()
+        };
+        has_triggers && (fires_on(operation) || (may_confirm() && fires_on(RowOperation::Update)))
+    }
+
+    /// The collection called `name`.
+    pub fn get(&self, name: &str) -> Option<&Arc<Collection>> {
+        self.collections.get(name)
+    }
+
+    /// All collections, by name; system collections (their names begin with `_`) too.
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<Collection>> {
+        self.collections.values()
+    }
+
+    /// The number of collections.
+    pub fn len(&self) -> usize {
+        self.collections.len()
+    }
+
+    /// True when there is none.
+    pub fn is_empty(&self) -> bool {
+        self.collections.is_empty()
+    }
+
+    /// The collection of this id.
+    pub(crate) fn by_id(&self, id: u32) -> Option<&Arc<Collection>> {
+        self.by_id.get(&id)
+    }
+
+    /// The dropped collection that had this name at `revision`, if a snapshot still needs it.
+    pub(crate) fn dropped_at(&self, name: &str, revision: u64) -> Option<&Arc<Collection>> {
+        let had_name = |collection: &&Arc<Collection>| {
+            let dropped = collection.dropped().filter(|dropped| dropped.name == name);
+            dropped.is_some_and(|dropped| {
+                (collection.created_revision..=dropped.revision).contains(&revision)
+                    && !collection.was_absent(revision)
+            })
+        };
+        self.collections.values().find(had_name)
+    }
+
+    /// The revision at which a read of `revision` actually runs. During a restore, readers see the
+    /// state before it, never a part of it.
+    pub(crate) fn settled_revision(&self, collection: u32, revision: u64) -> u64 {
+        let Some(unsettled) = self.unsettled.get(&collection) else { return revision };
+        let range = unsettled.iter().find(|range| (range.first..=range.last).contains(&revision));
+        range.map_or(revision, |range| range.first - 1)
+    }
+
+    /// The changes that [`column_changes::upgrade_body`] applies to the versions of a collection.
+    #[inline]
+    pub(crate) fn column_changes(&self, collection: u32) -> &[ColumnChange] {
+        self.column_changes.get(&collection).map_or(&[], |changes| changes)
+    }
+
+    /// A stored version with the collection's current columns.
+    #[inline]
+    pub(crate) fn upgrade_record(
+        &self,
+        collection: u32,
+        mut record: Option<DocumentRecord>,
+    ) -> Result<Option<DocumentRecord>, Error> {
+        if let Some(record) = &mut record {
+            column_changes::upgrade_record(self.column_changes(collection), record)?;
+        }
+        Ok(record)
+    }
+
+    /// A catalog through which the rows of `collection` have the columns that they had at
+    /// `revision`. The indexes and policies of that collection do not match them.
+    pub(crate) fn with_columns_at(&self, collection: u32, revision: u64) -> Self {
+        let earlier = self.column_changes(collection).iter().filter(|it| it.revision <= revision);
+        let mut catalog = self.clone();
+        catalog.column_changes.insert(collection, earlier.cloned().collect());
+        catalog
+    }
+
+    /// Whether a restore is writing to a collection.
+    pub(crate) fn is_restoring(&self, collection: u32) -> bool {
+        let unsettled = self.unsettled.get(&collection).and_then(|unsettled| unsettled.last());
+        unsettled.is_some_and(|range| range.last == u64::MAX)
+    }
+
+    /// The indexes of a collection, whatever their state.
+    pub(crate) fn indexes(&self, collection: u32) -> &[Arc<CompiledIndex>] {
+        self.indexes.get(&collection).map_or(&[], |indexes| &*indexes.all)
+    }
+
+    /// The fields that the indexes of a collection need.
+    pub(crate) fn indexed_members(&self, collection: u32) -> Option<&MemberNames> {
+        self.indexes.get(&collection).map(|indexes| &*indexes.members)
+    }
+
+    /// The first index that is being built, and its collection.
+    pub(crate) fn building(&self) -> Option<(u32, &Arc<CompiledIndex>)> {
+        let all = self
+            .indexes
+            .iter()
+            .flat_map(|(&id, indexes)| indexes.all.iter().map(move |index| (id, index)));
+        { all }.find(|(_, index)| index.is_building())
+    }
+
+    /// References to a collection: the referring collections and their indexes.
+    pub(crate) fn referrers(&self, target: u32) -> &[(u32, Arc<CompiledIndex>)] {
+        self.referrers.get(&target).map_or(&[], Vec::as_slice)
+    }
+
+    /// True when there is any reference.
+    pub(crate) fn has_references(&self) -> bool {
+        !self.referrers.is_empty()
+    }
+
+    /// Updates `referrers` with a collection's current references. Those of a dropped collection
+    /// restrict nothing.
+    fn relate(&mut self, collection: u32, is_dropped: bool) {
+        for referrers in self.referrers.values_mut() {
+            referrers.retain(|(referrer, _)| *referrer != collection);
+        }
+        let indexes = self.indexes.get(&collection).filter(|_| !is_dropped);
+        for index in indexes.iter().flat_map(|indexes| indexes.all.iter()) {
+            if let Some(reference) = index.reference() {
+                self.referrers
+                    .entry(reference.collection_id)
+                    .or_default()
+                    .push((collection, index.clone()));
+            }
+        }
+        self.referrers.retain(|_, referrers| !referrers.is_empty());
+        // Sort deterministically, because this determines the order of a command's effects.
+        for referrers in self.referrers.values_mut() {
+            referrers.sort_by_key(|(referrer, index)| (*referrer, index.definition.id));
+        }
+    }
+
+    /// Schemas of a collection, if it has any.
+    pub(crate) fn schemas(&self, collection: u32) -> Option<&SchemaVersions> {
+        self.schemas.get(&collection)
+    }
+
+    /// Policies of a collection, if it has any.
+    pub(crate) fn policies(&self, collection: u32) -> Option<&Arc<CollectionPolicies>> {
+        self.policies.get(&collection)
+    }
+
+    /// The default fields of new documents in a collection.
+    pub(crate) fn defaults(&self, collection: u32) -> Option<&Arc<Value>> {
+        self.defaults.get(&collection)
+    }
+
+    /// The first schema that waits for its check, and the id of its collection.
+    pub(crate) fn unchecked_schema(&self) -> Option<(u32, &Arc<Schema>)> {
+        self.schemas.iter().find_map(|(&id, schemas)| Some((id, schemas.unchecked()?)))
+    }
+
+    /// Adds or replaces a collection.
+    ///
+    /// # Errors
+    /// When an index of it is damaged.
+    pub(crate) fn insert(&mut self, collection: Collection) -> Result<(), Error> {
+        // Reuse compiled indexes, because one command can change a collection many times.
+        let known = self.indexes(collection.id);
+        let compile = |definition: &aerodb_proto::Index| {
+            let known = known.iter().find(|known| known.definition == *definition);
+            let new = || CompiledIndex::compile(definition.clone()).map(Arc::new);
+            known.map_or_else(new, |known| Ok(known.clone()))
+        };
+        let all: Arc<[Arc<CompiledIndex>]> =
+            collection.indexes.iter().map(compile).collect::<Result<_, _>>()?;
+        let references = |indexes: &[Arc<CompiledIndex>]| {
+            let references = indexes.iter().filter(|index| index.reference().is_some());
+            references.map(Arc::as_ptr).collect::<Vec<_>>()
+        };
+        let former = self.collections.get(&collection.name);
+        let has_same_references = former.is_some_and(|former| {
+            (former.id, &former.past) == (collection.id, &collection.past)
+                && references(known) == references(&all)
+        });
+        match all.is_empty() {
+            true => drop(self.indexes.remove(&collection.id)),
+            false => {
+                let mut members = MemberNames::default();
+                all.iter().for_each(|index| members.extend(&index.members));
+                self.indexes
+                    .insert(collection.id, CollectionIndexes { all, members: Arc::new(members) });
+            }
+        }
+        match SchemaVersions::of(&collection, self.schemas.get(&collection.id)) {
+            Some(schemas) => drop(self.schemas.insert(collection.id, schemas)),
+            None => drop(self.schemas.remove(&collection.id)),
+        }
+        let has_same_policies = self.collections.get(&collection.name).is_some_and(|former| {
+            (former.id, &former.policies, &former.date_times)
+                == (collection.id, &collection.policies, &collection.date_times)
+                && list_sql_columns(former) == list_sql_columns(&collection)
+        });
+        match collection.policies.is_empty() {
+            true => drop(self.policies.remove(&collection.id)),
+            false if has_same_policies => {}
+            false => {
+                let former = self.policies.get(&collection.id).cloned().unwrap_or_default();
+                let policies = former.changed_to(&collection.policies)?;
+                self.policies.insert(collection.id, Arc::new(policies.in_collection(&collection)));
+            }
+        }
+        match &collection.defaults {
+            None => drop(self.defaults.remove(&collection.id)),
+            Some(defaults) => {
+                let defaults = json::parse(&defaults.json, &json::STORED);
+                let defaults = defaults.map_err(|e| Error::malformed("defaults", e))?;
+                self.defaults.insert(collection.id, Arc::new(defaults));
+            }
+        }
+        let mut unsettled =
+            collection.past.as_ref().map_or_else(Vec::new, |past| past.unsettled.clone());
+        if let Some(restore) = collection.restore() {
+            unsettled.push(RevisionRange { first: restore.before + 1, last: u64::MAX });
+        }
+        match unsettled.is_empty() {
+            true => drop(self.unsettled.remove(&collection.id)),
+            false => drop(self.unsettled.insert(collection.id, unsettled)),
+        }
+        let changes = collection.column_changes.iter().filter(|it| column_changes::alters_rows(it));
+        let changes: Arc<[ColumnChange]> = changes.cloned().collect();
+        if changes.is_empty() {
+            self.column_changes.remove(&collection.id);
+        } else {
+            self.column_changes.insert(collection.id, changes);
+        }
+        // `relate` scans the references of all collections, so avoid it if possible.
+        if !has_same_references {
+            // While a dropped collection is being restored, the targets of its references must
+            // remain.
+            let is_dropped = collection.dropped().is_some() && collection.restore().is_none();
+            self.relate(collection.id, is_dropped);
+        }
+        let collection = Arc::new(collection);
+        if let Some(former) = self.collections.insert(collection.name.clone(), collection.clone())
+            && self.by_id.get(&former.id).is_some_and(|it| it.name == former.name)
+        {
+            self.by_id.remove(&former.id);
+        }
+        self.by_id.insert(collection.id, collection);
+        self.sql = self.sql.succeed();
+        Ok(())
+    }
+
+    pub(crate) fn remove(&mut self, name: &str) {
+        if let Some(collection) = self.collections.remove(name) {
+            self.by_id.remove(&collection.id);
+            self.indexes.remove(&collection.id);
+            self.schemas.remove(&collection.id);
+            self.policies.remove(&collection.id);
+            self.defaults.remove(&collection.id);
+            self.unsettled.remove(&collection.id);
+            self.column_changes.remove(&collection.id);
+            self.relate(collection.id, true);
+            self.sql = self.sql.succeed();
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! Adds, renames and drops the columns of a table without rewriting its rows.
+//!
+//! The collection's record lists the changes with their revisions. Every reader passes stored
+//! versions through [`upgrade_body`], so that all other code sees only the current columns.
+//! `docs/design/sql.md` describes the design.
+
+mod definitions;
+
+use aerodb_proto::{Collection, ColumnChange};
+
+use crate::document::body::BodyHeader;
+use crate::document::json::{self, write_string};
+use crate::storage::error::Error;
+use crate::storage::state::record::DocumentRecord;
+
+pub use definitions::{ColumnChangeError, change_columns};
+
+/// The maximum number of changes in a collection's record. Reading a row that is older than all of
+/// them applies each one.
+pub const COLUMN_CHANGES_MAX: usize = 1_600;
+/// Their size, including the values of added columns.
+pub const COLUMN_CHANGES_BYTES_MAX: usize = 256 << 10;
+
+/// Whether `change` alters any version. An added column without a value is simply absent.
+pub fn alters_rows(change: &ColumnChange) -> bool {
+    !change.from.is_empty() || !change.value.is_empty()
+}
+
+/// The changes that were made after a version was written.
+#[derive(Clone, Copy)]
+struct LaterChanges<'c> {
+    changes: &'c [ColumnChange],
+    /// The revision of the version.
+    revision: u64,
+}
+
+impl<'c> LaterChanges<'c> {
+    fn new(all: &'c [ColumnChange], revision: u64) -> Self {
+        Self { changes: &all[all.partition_point(|it| it.revision <= revision)..], revision }
+    }
+
+    fn applies(self, change: &ColumnChange) -> bool {
+        change.first_revision <= self.revision && alters_rows(change)
+    }
+
+    /// `None` if the version loses `field`. Otherwise its new name, if it gets one.
+    #[inline]
+    fn follow(self, field: &[u8]) -> Option<Option<&'c str>> {
+        let mut renamed: Option<&'c str> = None;
+        for change in self.changes {
+            let (from, to) = (change.from.as_bytes(), change.to.as_bytes());
+            let name = renamed.map_or(field, str::as_bytes);
+            if (from == name || to == name) && !name.is_empty() && self.applies(change) {
+                if from != name || to.is_empty() {
+                    return None;
+                }
+                renamed = Some(change.to.as_str());
+            }
+        }
+        Some(renamed)
+    }
+
+    /// Appends the added columns to the members in `body`, and closes it.
+    fn finish(self, mut body: Vec<u8>) -> Vec<u8> {
+        for (at, change) in self.changes.iter().enumerate() {
+            let rest = Self { changes: &self.changes[at + 1..], ..self };
+            if change.from.is_empty()
+                && self.applies(change)
+                && let Some(renamed) = rest.follow(change.to.as_bytes())
+            {
+                write_member(renamed.unwrap_or(change.to.as_str()), &change.value, &mut body);
+            }
+        }
+        body.push(b'}');
+        body
+    }
+}
+
+/// The field that now serves what `field` held at `revision`. `None` if its column was dropped.
+pub fn follow_field<'a>(
+    collection: &'a Collection,
+    field: &'a str,
+    revision: u64,
+) -> Option<&'a str> {
+    let renamed = LaterChanges::new(&collection.column_changes, revision).follow(field.as_bytes());
+    Some(renamed?.unwrap_or(field))
+}
+
+/// The JSON of a version that was written at `revision`, with the columns that `changes` leave.
+/// `None` if no change applies to it.
+#[inline]
+pub(crate) fn upgrade_body(
+    changes: &[ColumnChange],
+    revision: u64,
+    body: &[u8],
+) -> Result<Option<Vec<u8>>, Error> {
+    if changes.last().is_none_or(|last| last.revision <= revision) {
+        return Ok(None);
+    }
+    write_upgraded(LaterChanges::new(changes, revision), body).map(Some)
+}
+
+/// Applies [`upgrade_body`] to a decoded version.
+#[inline]
+pub(crate) fn upgrade_record(
+    changes: &[ColumnChange],
+    record: &mut DocumentRecord,
+) -> Result<(), Error> {
+    if let Some(body) = upgrade_body(changes, record.revision, &record.body)? {
+        record.body = body.into();
+    }
+    Ok(())
+}
+
+fn write_upgraded(later: LaterChanges<'_>, stored: &[u8]) -> Result<Vec<u8>, Error> {
+    let growth = later.changes.iter().map(|it| it.to.len() + it.value.len() + r#","":"#.len());
+    let mut body = Vec::with_capacity(stored.len() + growth.sum::<usize>());
+    if let Some(head) = BodyHeader::of(stored) {
+        body.extend_from_slice(&stored[..head.end]);
+        let scanned = json::each_member(stored, head.end, |member| {
+            match later.follow(member.name) {
+                Some(Some(name)) => write_member(name, member.value, &mut body),
+                Some(None) => {
+                    body.push(b',');
+                    body.extend_from_slice(member.text);
+                }
+                None => {}
+            }
+            true
+        });
+        if scanned.is_some() {
+            return Ok(later.finish(body));
+        }
+    }
+    // The ID or a name has an escape.
+    let document = json::parse(stored, &json::STORED)
+        .map_err(|error| Error::malformed("a document", error))?;
+    body.clear();
+    body.push(b'{');
+    for (name, value) in document.as_object().unwrap_or_default() {
+        if let Some(renamed) = later.follow(name.as_bytes()) {
+            write_member(renamed.unwrap_or(name.as_str()), &value.to_bytes(), &mut body);
+        }
+    }
+    Ok(later.finish(body))
+}
+
+fn write_member(name: &str, value: &[u8], body: &mut Vec<u8>) {
+    if body.len() > 1 {
+        body.push(b',');
+    }
+    write_string(name, body);
+    body.push(b':');
+    body.extend_from_slice(value);
+}

@@ -1,0 +1,19 @@
+//! The caller that the service key stands in for in a database test. The API accepts this only on a
+//! fork, and the claims are not verified, because the service key can do everything anyway.
+
+use super::third_party::build_claims_user;
+use super::{ADMIN, CredentialError, Principal};
+use crate::catalog::policy::ANON;
+use crate::document::json::{self, Value};
+
+/// The caller with `claims`. A user need not exist, and is never an operator.
+pub(super) fn assume_claims(claims: &str) -> Result<Principal, CredentialError> {
+    let claims = json::parse(claims.as_bytes(), &json::STORED).unwrap_or(Value::Null);
+    let text = |name: &str| claims.get(name).and_then(Value::as_str);
+    match text("role") {
+        None | Some(ADMIN) => Err(CredentialError::Role),
+        Some(ANON) => Ok(Principal::Anonymous),
+        Some("service_role") => Ok(Principal::Service),
+        Some(role) => Ok(build_claims_user(text("sub").unwrap_or_default(), role, &claims)),
+    }
+}

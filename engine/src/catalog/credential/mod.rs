@@ -1,0 +1,583 @@
+//! Identifies the caller of a credential in one state.
+//!
+//! Reads and decide ask the same function. So a key that was revoked, a session that has ended, a
+//! ban and a changed role count for both, on every node, from the revision that wrote them.
+
+mod assumed;
+mod third_party;
+
+use std::sync::LazyLock;
+
+use aerodb_proto as proto;
+use bytes::Bytes;
+
+use crate::catalog::API_KEYS_NAME;
+use crate::document::body;
+use crate::document::input::SystemCollection;
+use crate::document::json::{MemberNames, Value};
+use crate::storage::error::Error;
+
+/// Service keys. Whatever is stored here has full access, also for a leader that knows no other
+/// callers.
+pub const SERVICE_KEYS: SystemCollection =
+    SystemCollection { name: API_KEYS_NAME, indexes: &[], history_seconds: 0 };
+
+/// Publishable, scoped and read-only keys, by the digest of the key ([`crate::query::view::api_key_id`]).
+/// They are deleted at `expires_at`.
+pub const CLIENT_KEYS: SystemCollection = SystemCollection {
+    name: "_client_keys",
+    indexes: &[r#"{"name":"expiry","fields":["expires_at"],"ttl_seconds":0}"#],
+    history_seconds: 0,
+};
+
+/// The users of apps, by id. Secrets are kept in another collection, so that no answer can contain
+/// them.
+pub const USERS: SystemCollection = SystemCollection {
+    name: "_users",
+    indexes: &[
+        r#"{"name":"email","fields":["email"],"unique":true}"#,
+        r#"{"name":"identity","fields":["identity_keys"],"unique":true}"#,
+        r#"{"name":"new_email","fields":["new_email"]}"#,
+    ],
+    // Triggers for sign-ups read it after a change of the leader.
+    history_seconds: 3_600,
+};
+
+/// Password hashes and MFA factors by user ID. They are kept apart from users, so that no response
+/// can contain them.
+pub const USER_SECRETS: SystemCollection =
+    SystemCollection { name: "_user_secrets", indexes: &[], history_seconds: 0 };
+
+/// Where a user is signed in: a document for each time, until the user signs out or has not been
+/// there for long.
+pub const SESSIONS: SystemCollection = SystemCollection {
+    name: "_sessions",
+    indexes: &[
+        r#"{"name":"user","fields":["user"]}"#,
+        r#"{"name":"expiry","fields":["expires_at"],"ttl_seconds":0}"#,
+    ],
+    history_seconds: 0,
+};
+
+/// The collection and the id of the settings of users and sign-in. They say whether admins need a
+/// second factor.
+pub const SIGN_IN_SETTINGS: (&str, &str) = ("_settings", "auth");
+
+/// The role that opens `/admin`, `/cluster` and all documents.
+pub const ADMIN: &str = "admin";
+
+/// The caller.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Principal {
+    /// A caller with a publishable key, or without any.
+    Anonymous,
+    /// A signed-in user.
+    User(SessionUser),
+    /// A key for some collections and operations.
+    Scoped(KeyScope),
+    /// The service key: it may do everything.
+    Service,
+}
+
+/// A signed-in user.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SessionUser {
+    /// The user's id.
+    pub id: String,
+    /// The id of the session that asks. Empty for the holder of a third-party JWT.
+    pub session_id: String,
+    /// `authenticated`, `admin`, or a role of the app.
+    pub role: String,
+    /// Rights over `/admin` and `/cluster`, of a user with the role `admin`. An admin who has yet
+    /// to show the second factor has none.
+    pub operator: Option<OperatorRole>,
+    /// The user's second factor in this session.
+    pub factor: SecondFactor,
+    /// The user's document, as it is stored.
+    pub user: Bytes,
+    /// The session's.
+    pub session: Bytes,
+}
+
+/// The second factor of a user, as a session knows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SecondFactor {
+    /// The user has none.
+    Absent,
+    /// The session has not shown it yet.
+    Awaited,
+    /// The session has shown it.
+    Shown,
+}
+
+/// What an operator may do. Admins without a role of their own are owners.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OperatorRole {
+    /// Everything.
+    Owner,
+    /// Collections with their documents and policies, functions, files.
+    Developer,
+    /// Users, and reading documents.
+    Support,
+    /// Metrics, logs and the state of the cluster.
+    Viewer,
+}
+
+impl OperatorRole {
+    /// All of them.
+    pub const ALL: [Self; 4] = [Self::Owner, Self::Developer, Self::Support, Self::Viewer];
+
+    /// The word for it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Owner => "owner",
+            Self::Developer => "developer",
+            Self::Support => "support",
+            Self::Viewer => "viewer",
+        }
+    }
+
+    /// The role of this name. One of a newer version gives the least rights.
+    pub fn named(name: &str) -> Self {
+        Self::ALL.into_iter().find(|role| role.name() == name).unwrap_or(Self::Viewer)
+    }
+
+    /// Whether it covers `operation` on documents, whatever policies say.
+    fn covers(self, operation: AccessOperation) -> bool {
+        match self {
+            Self::Owner | Self::Developer => true,
+            Self::Support => operation == AccessOperation::Select,
+            Self::Viewer => false,
+        }
+    }
+}
+
+/// Collections and operations that a scoped key allows.
+#[derive(Clone, Debug, PartialEq)]
+pub struct KeyScope {
+    /// Names of collections; `None`: all of users' collections.
+    collections: Option<Vec<String>>,
+    /// `select`, `insert`, `update`, `delete`; `None`: all of them.
+    operations: Option<Vec<String>>,
+    /// Whether this is a read-only key, which can also inspect schemas and run SQL queries.
+    is_read_only_key: bool,
+}
+
+/// Why a credential identifies no caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CredentialError {
+    /// There is no such key, or no longer.
+    Key,
+    /// The session has ended.
+    Session,
+    /// The user is banned.
+    Banned,
+    /// The issuer of a third-party JWT is not trusted.
+    Issuer,
+    /// A third-party JWT was issued for another app.
+    Audience,
+    /// A third-party JWT does not name a signed-in user.
+    Subject,
+    /// The subject of a third-party JWT is the ID of a local user.
+    LocalSubject,
+    /// A third-party JWT names a role that its issuer cannot assign.
+    Role,
+}
+
+impl CredentialError {
+    /// The code of the refusal.
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::Key
+            | Self::Issuer
+            | Self::Audience
+            | Self::Subject
+            | Self::LocalSubject
+            | Self::Role => "unauthorized",
+            Self::Session => "session_not_found",
+            Self::Banned => "user_banned",
+        }
+    }
+
+    /// The refusal in words.
+    pub fn detail(self) -> &'static str {
+        match self {
+            Self::Key => "the API key is invalid, expired or revoked",
+            Self::Session => "the session has expired or was revoked: sign in again",
+            Self::Banned => "the user is banned",
+            Self::Issuer => "invalid third-party token: its issuer is not trusted",
+            Self::Audience => "invalid third-party token: it names none of the accepted audiences",
+            Self::Subject => {
+                "invalid third-party token: `sub` must have 1 to 255 bytes, and `role` must not \
+                 be `anon`"
+            }
+            Self::LocalSubject => "invalid third-party token: `sub` is the ID of a local user",
+            Self::Role => "invalid third-party token: the issuer's `roles` do not list its `role`",
+        }
+    }
+}
+
+/// An operation on documents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum AccessOperation {
+    /// Read them.
+    Select,
+    /// Write new ones.
+    Insert,
+    /// Change those that are there.
+    Update,
+    /// Delete them.
+    Delete,
+}
+
+impl AccessOperation {
+    /// All of them.
+    pub const ALL: [Self; 4] = [Self::Select, Self::Insert, Self::Update, Self::Delete];
+
+    /// The word for it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Select => "select",
+            Self::Insert => "insert",
+            Self::Update => "update",
+            Self::Delete => "delete",
+        }
+    }
+}
+
+impl Principal {
+    /// The rights of an operator, if the caller is one: the service key has those of an owner.
+    pub fn operator(&self) -> Option<OperatorRole> {
+        match self {
+            Self::Service => Some(OperatorRole::Owner),
+            Self::User(user) => user.operator,
+            Self::Anonymous | Self::Scoped(_) => None,
+        }
+    }
+
+    /// The service key, or an owner: nothing is closed to them.
+    pub fn is_owner(&self) -> bool {
+        self.operator() == Some(OperatorRole::Owner)
+    }
+
+    /// Whether the caller may work with collections, functions and files of all users.
+    pub fn is_developer(&self) -> bool {
+        matches!(self.operator(), Some(OperatorRole::Owner | OperatorRole::Developer))
+    }
+
+    /// Whether the caller has a read-only key. The leader refuses all of its commands.
+    pub fn is_read_only_key(&self) -> bool {
+        matches!(self, Self::Scoped(scope) if scope.is_read_only_key)
+    }
+
+    /// Whether policies say what this caller may do to documents. They never do for operators and
+    /// scoped keys.
+    pub fn is_bound_by_policies(&self) -> bool {
+        match self {
+            Self::Anonymous => true,
+            Self::User(user) => user.operator.is_none(),
+            Self::Scoped(_) | Self::Service => false,
+        }
+    }
+
+    /// Whether this caller may do `operation` to documents of `collection`, whatever policies say.
+    pub fn may(&self, operation: AccessOperation, collection: &str) -> bool {
+        match self {
+            Self::Scoped(scope) => scope.holds(operation, collection),
+            _ => self.operator().is_some_and(|role| role.covers(operation)),
+        }
+    }
+}
+
+impl KeyScope {
+    fn holds(&self, operation: AccessOperation, collection: &str) -> bool {
+        let has = |list: &Option<Vec<String>>, wanted: &str| {
+            list.as_ref().is_none_or(|list| list.iter().any(|one| one == wanted))
+        };
+        has(&self.collections, collection) && has(&self.operations, operation.name())
+    }
+}
+
+/// The members that identify the caller, for each sort of document.
+static OF_SESSION: LazyLock<MemberNames> =
+    LazyLock::new(|| members(&["user", "epoch", "aal", "role"]));
+static OF_USER: LazyLock<MemberNames> = LazyLock::new(|| {
+    members(&["role", "operator_role", "factors", "session_epoch", "banned_until_ms"])
+});
+static OF_SETTINGS: LazyLock<MemberNames> = LazyLock::new(|| members(&["operators_need_factor"]));
+static OF_KEY: LazyLock<MemberNames> =
+    LazyLock::new(|| members(&["kind", "collections", "operations"]));
+
+fn members(names: &[&str]) -> MemberNames {
+    let mut members = MemberNames::default();
+    names.iter().for_each(|name| members.add_name(name));
+    members
+}
+
+/// Identifies `caller`. `find` returns the stored form of a document, by the names of its
+/// collection and its id.
+pub(crate) fn identify<E: From<Error>>(
+    caller: &proto::Caller,
+    now_ms: u64,
+    has_postgres_rules: bool,
+    find: impl Fn(&str, &str) -> Result<Option<Bytes>, E>,
+) -> Result<Result<Principal, CredentialError>, E> {
+    let proto::Caller { key_id, session_id, client_key_id, external_claims, operates: _ } = caller;
+    if !key_id.is_empty() {
+        return Ok(match find(SERVICE_KEYS.name, key_id)? {
+            None => Err(CredentialError::Key),
+            Some(_) if external_claims.is_empty() => Ok(Principal::Service),
+            Some(_) => assumed::assume_claims(external_claims),
+        });
+    }
+    if !external_claims.is_empty() {
+        return third_party::identify_third_party(external_claims, has_postgres_rules, find);
+    }
+    if !client_key_id.is_empty() {
+        let Some(key) = find(CLIENT_KEYS.name, client_key_id)? else {
+            return Ok(Err(CredentialError::Key));
+        };
+        let key = read(&key, &OF_KEY)?;
+        return Ok(match key.get("kind").and_then(Value::as_str) {
+            Some("publishable") => Ok(Principal::Anonymous),
+            Some("scoped") => Ok(Principal::Scoped(KeyScope {
+                collections: words(&key, "collections"),
+                operations: words(&key, "operations"),
+                is_read_only_key: false,
+            })),
+            Some("read_only") => Ok(Principal::Scoped(KeyScope {
+                collections: None,
+                operations: Some(vec![AccessOperation::Select.name().to_owned()]),
+                is_read_only_key: true,
+            })),
+            // A kind of a newer version.
+            _ => Err(CredentialError::Key),
+        });
+    }
+    if session_id.is_empty() {
+        return Ok(Ok(Principal::Anonymous));
+    }
+    let Some(session) = find(SESSIONS.name, session_id)? else {
+        return Ok(Err(CredentialError::Session));
+    };
+    let of_session = read(&session, &OF_SESSION)?;
+    let id = of_session.get("user").and_then(Value::as_str).unwrap_or_default();
+    let Some(user) = find(USERS.name, id)? else { return Ok(Err(CredentialError::Session)) };
+    let of_user = read(&user, &OF_USER)?;
+    let number = |value: &Value, name: &str| value.get(name).and_then(Value::as_u64).unwrap_or(0);
+    // To sign out everywhere raises the user's epoch; sessions that began before are over.
+    if number(&of_session, "epoch") < number(&of_user, "session_epoch") {
+        return Ok(Err(CredentialError::Session));
+    }
+    if number(&of_user, "banned_until_ms") > now_ms {
+        return Ok(Err(CredentialError::Banned));
+    }
+    let mut user = SessionUser::of(
+        (id, session_id),
+        &of_user,
+        of_session.get("aal").and_then(Value::as_str) == Some("aal2"),
+        (user, session),
+    );
+    // An access token hook can give a session another role, but cannot make or unmake an admin.
+    if let Some(role) = of_session.get("role").and_then(Value::as_str)
+        && role != ADMIN
+        && user.role != ADMIN
+    {
+        role.clone_into(&mut user.role);
+    }
+    if user.operator.is_some() && user.factor == SecondFactor::Absent {
+        let settings = find(SIGN_IN_SETTINGS.0, SIGN_IN_SETTINGS.1)?;
+        let settings = settings.map(|settings| read(&settings, &OF_SETTINGS)).transpose()?;
+        let needs_factor = settings.and_then(|all| all.get("operators_need_factor").cloned());
+        if needs_factor == Some(Value::Bool(true)) {
+            user.operator = None;
+        }
+    }
+    Ok(Ok(Principal::User(user)))
+}
+
+impl SessionUser {
+    fn of(
+        (id, session_id): (&str, &str),
+        of_user: &Value,
+        has_shown_factor: bool,
+        (user, session): (Bytes, Bytes),
+    ) -> Self {
+        let text = |name: &str| of_user.get(name).and_then(Value::as_str).unwrap_or_default();
+        let factor = match (has_second_factor(of_user), has_shown_factor) {
+            (false, _) => SecondFactor::Absent,
+            (true, false) => SecondFactor::Awaited,
+            (true, true) => SecondFactor::Shown,
+        };
+        let is_operator = text("role") == ADMIN && factor != SecondFactor::Awaited;
+        let operator = is_operator.then(|| match text("operator_role") {
+            "" => OperatorRole::Owner,
+            name => OperatorRole::named(name),
+        });
+        Self {
+            id: id.to_owned(),
+            session_id: session_id.to_owned(),
+            role: text("role").to_owned(),
+            operator,
+            factor,
+            user,
+            session,
+        }
+    }
+
+    /// The user of this document as if signed in, with the second factor if there is one: to see
+    /// what the user would see.
+    ///
+    /// # Errors
+    /// When the document is damaged.
+    pub fn assumed(id: &str, user: Bytes) -> Result<Self, Error> {
+        let of_user = read(&user, &OF_USER)?;
+        let session = Bytes::from_static(br#"{"aal":"aal1"}"#);
+        Ok(Self::of((id, ""), &of_user, true, (user, session)))
+    }
+}
+
+/// Whether the user has a second factor that counts.
+fn has_second_factor(user: &Value) -> bool {
+    let factors = user.get("factors").and_then(Value::as_array).map_or(&[][..], |all| all);
+    factors.iter().any(|factor| factor.get("status").and_then(Value::as_str) == Some("verified"))
+}
+
+fn read(document: &[u8], members: &MemberNames) -> Result<Value, Error> {
+    body::read(document, members).map_err(|error| {
+        Error::malformed("the stored record of an API key, session or user", error)
+    })
+}
+
+/// The texts of an array; `None` where there is no array.
+fn words(value: &Value, name: &str) -> Option<Vec<String>> {
+    let items = value.get(name)?.as_array()?;
+    Some(items.iter().filter_map(Value::as_str).map(str::to_owned).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The caller with this session and user in the state.
+    fn check(
+        caller: &proto::Caller,
+        session: &str,
+        user: &str,
+    ) -> Result<Principal, CredentialError> {
+        let find = |collection: &str, id: &str| {
+            let found = match (collection, id) {
+                ("_sessions", "s1") => session,
+                ("_users", "u1") => user,
+                ("_api_keys", "k1") => "{}",
+                ("_settings", "auth") if session.contains("strict") => {
+                    r#"{"operators_need_factor":true}"#
+                }
+                ("_client_keys", "web") => r#"{"kind":"publishable"}"#,
+                ("_client_keys", "job") => {
+                    r#"{"kind":"scoped","collections":["notes"],"operations":["select"]}"#
+                }
+                ("_client_keys", "new") => r#"{"kind":"of a newer version"}"#,
+                _ => return Ok::<_, Error>(None),
+            };
+            Ok(Some(Bytes::copy_from_slice(found.as_bytes())))
+        };
+        identify(caller, 1_000, false, find).unwrap()
+    }
+
+    #[test]
+    fn session_user_follows_the_current_documents() {
+        let caller = proto::Caller { session_id: "s1".into(), ..Default::default() };
+        let session = r#"{"user":"u1","epoch":2}"#;
+        for (user, expected) in [
+            (r#"{"role":"authenticated"}"#, Ok(("authenticated", false))),
+            (r#"{"role":"admin","session_epoch":2}"#, Ok(("admin", true))),
+            (r#"{"role":"admin","session_epoch":3}"#, Err(CredentialError::Session)),
+            (r#"{"role":"admin","banned_until_ms":1001}"#, Err(CredentialError::Banned)),
+            (r#"{"role":"editor","banned_until_ms":1000}"#, Ok(("editor", false))),
+        ] {
+            let found = check(&caller, session, user);
+            let shown = found.map(|who| {
+                let operates = who.is_owner() && who.may(AccessOperation::Delete, "notes");
+                let Principal::User(user) = who else { panic!("{who:?}") };
+                assert_eq!((user.id.as_str(), user.session_id.as_str()), ("u1", "s1"));
+                (user.role, operates)
+            });
+            assert_eq!(
+                shown,
+                expected.map(|(role, operates)| (role.to_owned(), operates)),
+                "{user}"
+            );
+        }
+        assert_eq!(check(&caller, r#"{"user":"gone"}"#, "{}"), Err(CredentialError::Session));
+        let other = proto::Caller { session_id: "s2".into(), ..Default::default() };
+        assert_eq!(check(&other, session, "{}"), Err(CredentialError::Session));
+    }
+
+    #[test]
+    fn admin_operates_within_a_role_and_only_with_the_second_factor() {
+        let caller = proto::Caller { session_id: "s1".into(), ..Default::default() };
+        let may = |session: &str, user: &str| {
+            let who = check(&caller, session, user).unwrap();
+            let operations = [AccessOperation::Select, AccessOperation::Delete];
+            (who.operator(), operations.map(|operation| who.may(operation, "notes")))
+        };
+        let (weak, strong) = (r#"{"user":"u1"}"#, r#"{"user":"u1","aal":"aal2"}"#);
+        let with_factor = r#"{"role":"admin","factors":[{"status":"verified"}]}"#;
+        for (session, user, expected) in [
+            (weak, r#"{"role":"admin"}"#, (Some(OperatorRole::Owner), [true, true])),
+            (weak, with_factor, (None, [false, false])),
+            (strong, with_factor, (Some(OperatorRole::Owner), [true, true])),
+            (
+                weak,
+                r#"{"role":"admin","factors":[{"status":"unverified"}]}"#,
+                (Some(OperatorRole::Owner), [true, true]),
+            ),
+            (
+                weak,
+                r#"{"role":"admin","operator_role":"developer"}"#,
+                (Some(OperatorRole::Developer), [true, true]),
+            ),
+            (
+                weak,
+                r#"{"role":"admin","operator_role":"support"}"#,
+                (Some(OperatorRole::Support), [true, false]),
+            ),
+            (
+                weak,
+                r#"{"role":"admin","operator_role":"of a newer version"}"#,
+                (Some(OperatorRole::Viewer), [false, false]),
+            ),
+            (weak, r#"{"role":"editor","operator_role":"owner"}"#, (None, [false, false])),
+            (r#"{"user":"u1","strict":1}"#, r#"{"role":"admin"}"#, (None, [false, false])),
+            (
+                r#"{"user":"u1","strict":1,"aal":"aal2"}"#,
+                with_factor,
+                (Some(OperatorRole::Owner), [true, true]),
+            ),
+        ] {
+            assert_eq!(may(session, user), expected, "{session} {user}");
+        }
+    }
+
+    #[test]
+    fn api_key_scope_is_enforced() {
+        let key = |id: &str| proto::Caller { client_key_id: id.into(), ..Default::default() };
+        assert_eq!(check(&proto::Caller::default(), "", ""), Ok(Principal::Anonymous));
+        assert_eq!(check(&key("web"), "", ""), Ok(Principal::Anonymous));
+        assert_eq!(check(&key("new"), "", ""), Err(CredentialError::Key));
+        assert_eq!(
+            check(&key("k1"), "", ""),
+            Err(CredentialError::Key),
+            "a service key is looked for among service keys"
+        );
+        let service = proto::Caller { key_id: "k1".into(), ..Default::default() };
+        assert_eq!(check(&service, "", ""), Ok(Principal::Service));
+        let scoped = check(&key("job"), "", "").unwrap();
+        assert!(scoped.may(AccessOperation::Select, "notes") && !scoped.is_owner());
+        assert!(
+            !scoped.may(AccessOperation::Select, "other")
+                && !scoped.may(AccessOperation::Insert, "notes")
+        );
+    }
+}

@@ -1,0 +1,322 @@
+//! Field-level permissions: which top-level fields of a document a caller can read and write.
+//!
+//! A *field policy* is a policy with a list of `fields`. It is stored as a restrictive policy that
+//! matches every document, so it has no effect on rows. Once a collection has an enabled field
+//! policy for an operation, a caller gets the union of the lists of its roles, and a caller without
+//! any list gets no field. The result never depends on a document, so a query can be refused before
+//! it reads one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use aerodb_proto::{Collection, Policy, PolicyOperation, SqlColumn};
+use bytes::Bytes;
+
+use crate::catalog::credential::{AccessOperation, Principal};
+use crate::catalog::policy::has_role;
+use crate::document::date_time::InCollection;
+use crate::document::filter::Filter;
+use crate::document::input::SYSTEM_FIELDS;
+use crate::document::json::{self, FieldPath, Value};
+
+/// The entry of a list that stands for all fields.
+pub const ALL_FIELDS: &str = "*";
+/// The maximum number of fields in one list. PostgreSQL allows a table this many columns.
+pub const POLICY_FIELDS_MAX: usize = 1_600;
+/// How the message of a [`FieldDenied`] begins.
+pub const DENIAL_PREFIX: &str = "permission denied for field";
+/// The system fields that say when a document was written.
+const STAMP_FIELDS: [&str; 3] = ["_revision", "_created_at", "_updated_at"];
+/// The characters of a field name that an error quotes.
+const QUOTED_CHARS_MAX: usize = 64;
+
+/// A request uses a field in a way that no field policy allows.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{DENIAL_PREFIX} {field:?} of {collection:?}: this caller cannot {verb} it")]
+pub struct FieldDenied {
+    field: String,
+    collection: String,
+    verb: &'static str,
+}
+
+/// The fields to which a caller can apply one operation. The default is all fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FieldAccess(Option<Arc<FieldList>>);
+
+#[derive(Debug, PartialEq, Eq)]
+struct FieldList {
+    collection: String,
+    operation: AccessOperation,
+    names: BTreeSet<String>,
+    /// The [`STAMP_FIELDS`] are not readable. Only then can `names` be [`ALL_FIELDS`].
+    hides_stamps: bool,
+}
+
+/// Whether `collection` has an enabled field policy.
+pub fn has_field_policies(collection: &Collection) -> bool {
+    collection.policies.iter().any(is_field_policy)
+}
+
+fn is_field_policy(policy: &Policy) -> bool {
+    !policy.fields.is_empty() && !policy.disabled
+}
+
+fn covers_operation(policy: &Policy, operation: AccessOperation) -> bool {
+    match policy.operation() {
+        PolicyOperation::Select => operation == AccessOperation::Select,
+        PolicyOperation::Insert => operation == AccessOperation::Insert,
+        PolicyOperation::Update => operation == AccessOperation::Update,
+        PolicyOperation::Delete => false,
+        PolicyOperation::All | PolicyOperation::Unknown => true,
+    }
+}
+
+/// The field that stores `column`.
+pub(crate) fn name_field(column: &SqlColumn) -> &String {
+    if column.field.is_empty() { &column.name } else { &column.field }
+}
+
+/// The top-level field that `path` begins with.
+fn top_field(path: &FieldPath) -> &str {
+    path.segments().first().map_or("", |segment| segment.name())
+}
+
+impl FieldAccess {
+    /// The fields of `collection` to which `who` can apply `operation`.
+    pub fn of(collection: &Collection, who: &Principal, operation: AccessOperation) -> Self {
+        let applies =
+            |policy: &&Policy| is_field_policy(policy) && covers_operation(policy, operation);
+        let mut policies = collection.policies.iter().filter(applies).peekable();
+        if policies.peek().is_none() || !who.is_bound_by_policies() {
+            return Self::default();
+        }
+        // An operation of a newer version restricts everything and allows nothing.
+        let own = policies.filter(|policy| {
+            policy.operation() != PolicyOperation::Unknown
+                && policy.roles.iter().any(|role| has_role(who, role))
+        });
+        let names: BTreeSet<String> = own.flat_map(|policy| &policy.fields).cloned().collect();
+        if names.contains(ALL_FIELDS) {
+            return Self::default();
+        }
+        Self(Some(Arc::new(FieldList {
+            collection: collection.name.clone(),
+            operation,
+            names,
+            hides_stamps: false,
+        })))
+    }
+
+    /// This read access without the fields that are not columns, if `collection` is a SQL table.
+    /// Earlier versions of its rows can have the fields of dropped columns.
+    #[must_use]
+    pub fn limit_to_columns(self, collection: &Collection) -> Self {
+        let columns = crate::document::order::list_sql_columns(collection);
+        if columns.is_empty() {
+            return self;
+        }
+        let fields = columns.iter().map(name_field).filter(|name| self.allows(name));
+        let (names, collection) = (fields.cloned().collect(), collection.name.clone());
+        let hides_stamps = self.0.as_ref().is_some_and(|list| list.hides_stamps);
+        let operation = AccessOperation::Select;
+        Self(Some(Arc::new(FieldList { collection, operation, names, hides_stamps })))
+    }
+
+    /// This read access without the revision and the timestamps, which PostgreSQL's rows lack.
+    #[must_use]
+    pub fn hide_stamps(self, collection: &Collection) -> Self {
+        let names =
+            self.names().cloned().unwrap_or_else(|| BTreeSet::from([ALL_FIELDS.to_owned()]));
+        let (collection, operation) = (collection.name.clone(), AccessOperation::Select);
+        Self(Some(Arc::new(FieldList { collection, operation, names, hides_stamps: true })))
+    }
+
+    /// Whether every field is allowed, except perhaps the revision and the timestamps.
+    pub fn has_all_content(&self) -> bool {
+        self.names().is_none_or(|names| names.contains(ALL_FIELDS))
+    }
+
+    /// Whether no field is excluded.
+    pub fn is_all(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// The listed fields, or `None` if no field is excluded.
+    pub fn names(&self) -> Option<&BTreeSet<String>> {
+        self.0.as_ref().map(|list| &list.names)
+    }
+
+    /// Whether the top-level field `name` is allowed. The ID and the system fields need not
+    /// be listed to be readable.
+    pub fn allows(&self, name: &str) -> bool {
+        self.0.as_ref().is_none_or(|list| {
+            if list.hides_stamps && STAMP_FIELDS.contains(&name) {
+                return false;
+            }
+            list.names.contains(name)
+                || list.names.contains(ALL_FIELDS)
+                || (list.operation == AccessOperation::Select
+                    && (name == "id" || SYSTEM_FIELDS.contains(&name)))
+        })
+    }
+
+    /// Checks the top-level field `name`.
+    ///
+    /// # Errors
+    /// If it is not allowed.
+    pub fn check(&self, name: &str) -> Result<(), FieldDenied> {
+        let Some(list) = self.0.as_ref().filter(|_| !self.allows(name)) else { return Ok(()) };
+        let verb =
+            if list.operation == AccessOperation::Select { "read" } else { list.operation.name() };
+        let field = name.chars().take(QUOTED_CHARS_MAX).collect();
+        Err(FieldDenied { field, collection: list.collection.clone(), verb })
+    }
+
+    /// Checks the fields that a caller's own filter reads.
+    ///
+    /// # Errors
+    /// If one of them is hidden, or shares a text index with a hidden field that is searched.
+    pub fn check_filter(
+        &self,
+        collection: &Collection,
+        filter: &Filter,
+    ) -> Result<(), FieldDenied> {
+        if self.is_all() {
+            return Ok(());
+        }
+        // This resolves a search of a whole text index to the index's fields.
+        let filter = filter.clone().in_collection(collection);
+        let mut result = Ok(());
+        filter.each_path(&mut |path| {
+            if result.is_ok() {
+                result = self.check(top_field(path));
+            }
+        });
+        result?;
+        // Relevance and spelling corrections come from the statistics of the whole index.
+        let searched: Vec<String> =
+            filter.searched_fields(collection).iter().map(ToString::to_string).collect();
+        for index in collection.indexes.iter().filter_map(|index| index.text.as_ref()) {
+            if index.fields.iter().any(|field| searched.contains(&field.path)) {
+                for field in &index.fields {
+                    self.check(field.path.split('.').next().unwrap_or_default())?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the hidden fields from a stored document. Anything else becomes empty.
+    pub fn mask(&self, document: &mut Bytes) {
+        if self.is_all() || document.is_empty() {
+            return;
+        }
+        let masked = self.copy_members(document).or_else(|| self.parse_members(document));
+        *document = masked.unwrap_or_default().into();
+    }
+
+    /// Copies the readable members without parsing them. `None` if a name contains an escape.
+    fn copy_members(&self, document: &[u8]) -> Option<Vec<u8>> {
+        let mut masked = vec![b'{'];
+        for (name, value) in json::members_as_text(document)? {
+            if self.allows(name) {
+                if masked.len() > 1 {
+                    masked.push(b',');
+                }
+                json::write_string(name, &mut masked);
+                masked.push(b':');
+                masked.extend_from_slice(value);
+            }
+        }
+        masked.push(b'}');
+        Some(masked)
+    }
+
+    fn parse_members(&self, document: &[u8]) -> Option<Vec<u8>> {
+        let Ok(Value::Object(mut members)) = json::parse(document, &json::STORED) else {
+            return None;
+        };
+        members.retain(|(name, _)| self.allows(name));
+        Some(Value::Object(members).to_bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::limits::Limits;
+    use crate::document::json::tests::value;
+    use crate::document::order::SortOrder;
+    use crate::document::projection::Projection;
+    use crate::prepare;
+    use crate::query::view::ListQuery;
+
+    fn build_collection(lists: &[(&str, &str, &str)]) -> Collection {
+        let policies = lists.iter().map(|(operation, role, fields)| {
+            let body = format!(
+                r#"{{"name":"p","operation":"{operation}","roles":["{role}"],"fields":{fields}}}"#
+            );
+            prepare::policy(body.as_bytes(), &Limits::default()).unwrap()
+        });
+        Collection { name: "c".into(), policies: policies.collect(), ..Collection::default() }
+    }
+
+    fn find_readable(collection: &Collection) -> FieldAccess {
+        FieldAccess::of(collection, &Principal::Anonymous, AccessOperation::Select)
+    }
+
+    #[test]
+    fn callers_get_the_union_of_their_lists_and_nothing_without_one() {
+        for (lists, expected) in [
+            (&[][..], [true, true]),
+            (&[("update", "anon", r#"["a"]"#)][..], [true, true]),
+            (&[("select", "anon", r#"["a"]"#)][..], [true, false]),
+            (&[("select", "anon", r#"["a"]"#), ("all", "anon", r#"["b"]"#)][..], [true, true]),
+            (&[("select", "anon", r#"["a"]"#), ("select", "anon", r#"["*"]"#)][..], [true, true]),
+            (&[("select", "authenticated", r#"["*"]"#)][..], [false, false]),
+        ] {
+            let collection = build_collection(lists);
+            let readable = find_readable(&collection);
+            assert_eq!(["a", "b"].map(|name| readable.allows(name)), expected, "{lists:?}");
+            assert!(readable.allows("id") && readable.allows("_revision"));
+            assert!(
+                FieldAccess::of(&collection, &Principal::Service, AccessOperation::Select).is_all()
+            );
+        }
+    }
+
+    #[test]
+    fn masks_keep_readable_members_in_order() {
+        let readable = find_readable(&build_collection(&[("select", "anon", r#"["b","a"]"#)]));
+        for (stored, expected) in [
+            (r#"{"id":"1","a":{"s":1},"s":[2],"b":"}"}"#, r#"{"id":"1","a":{"s":1},"b":"}"}"#),
+            (r#"{"id":"1","s\"":2,"a":1}"#, r#"{"id":"1","a":1}"#),
+            ("[1]", ""),
+        ] {
+            let mut document = Bytes::from_static(stored.as_bytes());
+            readable.mask(&mut document);
+            assert_eq!(document, expected.as_bytes());
+        }
+    }
+
+    #[test]
+    fn queries_cannot_use_hidden_fields() {
+        let collection = build_collection(&[("select", "anon", r#"["a"]"#)]);
+        let readable = find_readable(&collection);
+        for (name, is_allowed) in [("a", true), ("s", false)] {
+            let filter = value(&format!(r#"{{"$or":[{{"id":"1"}},{{"$not":{{"{name}.x":1}}}}]}}"#));
+            for query in [
+                ListQuery { filter: Some(Filter::parse(&filter).unwrap()), ..ListQuery::of(1) },
+                ListQuery { order: SortOrder::parse(name).unwrap(), ..ListQuery::of(1) },
+                ListQuery { select: Some(Projection::parse(name).unwrap()), ..ListQuery::of(1) },
+                ListQuery { excerpts: vec![FieldPath::parse(name).unwrap()], ..ListQuery::of(1) },
+            ] {
+                assert_eq!(
+                    readable.check_query(&collection, &query).is_ok(),
+                    is_allowed,
+                    "{query:?}"
+                );
+            }
+        }
+    }
+}

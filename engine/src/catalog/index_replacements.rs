@@ -1,0 +1,197 @@
+//! Updates which fields of a collection are compared as timestamps: those that its schema declares
+//! as `date-time`. This module also replaces indexes, either for that reason, because they lack
+//! entries, or because a vector index has new centroids.
+//!
+//! An index stores values in the form in which they are compared. When a schema changes the set of
+//! `date-time` fields, every index that reads one of them gets a replacement, which is built like
+//! any other index. Queries and writes compare the fields as before until the last replacement is
+//! ready, and then everything switches at one revision. A replacement fails if a unique index has
+//! two strings for the same timestamp. Nothing changes then, and the index reports the reason.
+
+use aerodb_proto as proto;
+use proto::{Collection, DateTimeFields, Index, IndexState, VectorCenters, VectorIndex};
+
+use crate::document::date_time::fields_of_schema;
+use crate::document::filter::Filter;
+use crate::document::json;
+use crate::storage::error::Error;
+
+/// Moves `collection` towards its schema at `revision`, as far as its indexes allow. Returns the
+/// IDs of the removed indexes. Calling it again changes nothing.
+pub(crate) fn settle(
+    collection: &mut Collection,
+    feature_level: u32,
+    revision: u64,
+) -> Result<Vec<u32>, Error> {
+    // Older nodes would compare the fields as strings.
+    if feature_level < proto::FEATURE_LEVEL_7 {
+        return Ok(Vec::new());
+    }
+    let wanted = wanted(collection);
+    let changes =
+        collection.indexes.iter().any(|index| index.replaces != 0 || is_made_again(index));
+    if wanted == collection.date_time_fields() && !changes {
+        return Ok(Vec::new());
+    }
+    let mut gone = drop_useless(collection, &wanted)?;
+    gone.extend(build_references_again(collection, revision));
+    let mut new = Vec::new();
+    for index in collection.indexes.iter().filter(|index| is_replaceable(index)) {
+        let reads = read_by(index, &wanted)?;
+        let is_replaced = collection.indexes.iter().any(|other| other.replaces == index.id);
+        if (reads != index.date_time_fields || is_made_again(index)) && !is_replaced {
+            collection.next_index_id += 1;
+            new.push(Index {
+                id: collection.next_index_id,
+                state: IndexState::Building.into(),
+                created_revision: revision,
+                ready_revision: 0,
+                tells_values: true,
+                reads_times: true,
+                date_time_fields: reads,
+                replaces: index.id,
+                lacks_entries: false,
+                vector: index.vector.clone().map(with_next_centers),
+                ..index.clone()
+            });
+        }
+    }
+    collection.indexes.extend(new);
+    let failed = find_failed_rebuilds(collection);
+    let is_pending = |index: &Index| index.replaces != 0 && !failed.contains(&index.id);
+    let mut replacements = collection.indexes.iter().filter(|index| is_pending(index));
+    if !replacements.all(|index| index.state() == IndexState::Ready) {
+        return Ok(gone);
+    }
+    let (replacements, mut indexes): (Vec<_>, Vec<_>) =
+        std::mem::take(&mut collection.indexes).into_iter().partition(is_pending);
+    for replacement in replacements {
+        if let Some(replaced) = indexes.iter_mut().find(|index| index.id == replacement.replaces) {
+            gone.push(replaced.id);
+            *replaced = Index { replaces: 0, ..replacement };
+        }
+    }
+    collection.indexes = indexes;
+    if collection.date_time_fields() != wanted {
+        collection.date_times = Some(Box::new(DateTimeFields { paths: wanted, revision }));
+    }
+    Ok(gone)
+}
+
+/// The fields that the active schema declares as `date-time`, except references, which always hold
+/// IDs.
+fn wanted(collection: &Collection) -> Vec<String> {
+    let Some(schema) = &collection.schema else { return Vec::new() };
+    let mut fields = fields_of_schema(&schema.json);
+    let references = collection.indexes.iter().filter(|index| index.reference.is_some());
+    let referring: Vec<&str> =
+        references.flat_map(|index| index.fields.iter().map(|field| field.path.as_str())).collect();
+    fields.retain(|field| !referring.contains(&field.as_str()));
+    fields
+}
+
+/// Whether an index can be replaced: it is not a replacement, a reference or a failed index.
+fn is_replaceable(index: &Index) -> bool {
+    index.replaces == 0 && index.reference.is_none() && index.state() != IndexState::Failed
+}
+
+/// Whether an index needs a rebuild regardless of its fields.
+fn is_made_again(index: &Index) -> bool {
+    index.lacks_entries || index.vector.as_ref().is_some_and(|vector| vector.next.is_some())
+}
+
+fn with_next_centers(vector: VectorIndex) -> VectorIndex {
+    match vector.next {
+        Some(VectorCenters { centers, trained_documents }) => {
+            VectorIndex { centers, trained_documents, next: None, ..vector }
+        }
+        None => vector,
+    }
+}
+
+/// Removes obsolete replacements: those of dropped indexes, and those for a schema that is no
+/// longer active.
+fn drop_useless(collection: &mut Collection, wanted: &[String]) -> Result<Vec<u32>, Error> {
+    let mut gone = Vec::new();
+    for replacement in collection.indexes.iter().filter(|index| index.replaces != 0) {
+        let replaced = collection
+            .indexes
+            .iter()
+            .find(|index| index.id == replacement.replaces && is_replaceable(index));
+        let is_needed = match replaced {
+            Some(index) => {
+                let reads = read_by(index, wanted)?;
+                // A text index may also be rebuilt on request.
+                let has_reason = is_made_again(index) || index.text.is_some();
+                reads == replacement.date_time_fields
+                    && (reads != index.date_time_fields || has_reason)
+            }
+            None => false,
+        };
+        if !is_needed {
+            gone.push(replacement.id);
+        }
+    }
+    collection.indexes.retain(|index| !gone.contains(&index.id));
+    Ok(gone)
+}
+
+/// Restarts the build of each reference whose index lacks entries, and returns the former IDs. This
+/// happens in place, because two references on one field would both act on a delete.
+fn build_references_again(collection: &mut Collection, revision: u64) -> Vec<u32> {
+    let mut gone = Vec::new();
+    for index in &mut collection.indexes {
+        if index.reference.is_some() && index.lacks_entries {
+            gone.push(index.id);
+            collection.next_index_id += 1;
+            index.id = collection.next_index_id;
+            (index.created_revision, index.ready_revision) = (revision, 0);
+            (index.state, index.lacks_entries) = (IndexState::Building.into(), false);
+        }
+    }
+    gone
+}
+
+/// Removes replacements that have failed, so that they are tried again; returns their ids.
+pub(crate) fn retry_failed(collection: &mut Collection) -> Vec<u32> {
+    let has_failed = |index: &Index| index.replaces != 0 && index.state() == IndexState::Failed;
+    let failed = collection.indexes.iter().filter(|index| has_failed(index));
+    let failed: Vec<u32> = failed.map(|index| index.id).collect();
+    collection.indexes.retain(|index| !has_failed(index));
+    failed
+}
+
+/// The `fields` that an index reads, as indexed fields or in its filter.
+pub(crate) fn read_by(index: &Index, fields: &[String]) -> Result<Vec<String>, Error> {
+    let mut members = Vec::new();
+    if !index.filter.is_empty() {
+        let filter = json::parse(&index.filter, &json::STORED)
+            .map_err(|error| Error::malformed("the filter of an index", error))?;
+        let filter = Filter::parse_of_index(&filter, true)
+            .map_err(|error| Error::malformed("the filter of an index", error))?;
+        filter.each_path(&mut |path| {
+            members.extend(path.segments().first().map(|first| first.name().to_owned()));
+        });
+    }
+    let is_read = |field: &&String| {
+        index.fields.iter().any(|own| own.path == **field)
+            || members.iter().any(|member| field.split('.').next() == Some(member))
+    };
+    Ok(fields.iter().filter(is_read).cloned().collect())
+}
+
+/// The IDs of requested rebuilds that have failed. They stay in the catalog to report the failure,
+/// but their originals still work, so the collection's other replacements need not wait for them.
+pub(crate) fn find_failed_rebuilds(collection: &Collection) -> Vec<u32> {
+    let has_usable_original = |replacement: &Index| {
+        collection.indexes.iter().any(|original| {
+            original.id == replacement.replaces
+                && !original.lacks_entries
+                && original.date_time_fields == replacement.date_time_fields
+        })
+    };
+    let failed = collection.indexes.iter().filter(|index| {
+        index.text.is_some() && index.state() == IndexState::Failed && has_usable_original(index)
+    });
+    failed.map(|index| index.id).collect()
+}

@@ -1,0 +1,17 @@
+//! The definitions that govern documents: collections, schemas, SQL tables, policies and
+//! credentials.
+
+mod collections;
+pub mod column_changes;
+pub mod credential;
+pub mod delayed_jobs;
+pub mod field_access;
+pub mod file_fields;
+pub(crate) mod index_replacements;
+pub mod policy;
+pub(crate) mod reference_names;
+pub mod schema;
+pub mod snapshots;
+pub(crate) mod sql;
+
+pub use collections::*;

@@ -1,0 +1,72 @@
+//! Fails a request that both sets a custom parameter and has a policy read it.
+//!
+//! Policies run in their own sessions and their results are cached, so they never see the values of
+//! `set_config`. Ignoring such a value could admit rows that PostgreSQL hides. A request and all
+//! its policies run on one thread without yielding, so the names are collected in a thread-local.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use aerodb_sql::{ErrorKind, SqlError, SqlResult};
+
+/// The maximum number of names recorded of each kind. A full set is assumed to contain every name.
+const NAMES_MAX: usize = 256;
+/// The number of leading characters by which names are compared.
+const NAME_CHARS_MAX: usize = 128;
+
+#[derive(Default)]
+struct SettingUses {
+    changed: BTreeSet<String>,
+    read_by_policies: BTreeSet<String>,
+}
+
+thread_local! {
+    static USES: RefCell<Option<SettingUses>> = const { RefCell::new(None) };
+}
+
+/// Collects the uses of one request until it is dropped.
+pub(crate) struct SettingScope {
+    outer: Option<SettingUses>,
+}
+
+impl SettingScope {
+    pub(crate) fn begin() -> Self {
+        Self { outer: USES.replace(Some(SettingUses::default())) }
+    }
+}
+
+impl Drop for SettingScope {
+    fn drop(&mut self) {
+        USES.set(self.outer.take());
+    }
+}
+
+fn record_use(name: &str, own: &mut BTreeSet<String>, other: &BTreeSet<String>) -> SqlResult<()> {
+    let name: String = name.chars().take(NAME_CHARS_MAX).collect();
+    if other.len() >= NAMES_MAX || other.contains(&name) {
+        let message = format!("a request cannot set \"{name}\" if one of its policies reads it");
+        let mut error = SqlError::new("0A000", message);
+        error.hint = Some("Base the policy on the caller's claims or on a table.".to_owned());
+        return Err(error.with_kind(ErrorKind::Unsupported));
+    }
+    if own.len() < NAMES_MAX {
+        own.insert(name);
+    }
+    Ok(())
+}
+
+/// Records that the request sets the parameter `name`. Fails if a policy has read it.
+pub(crate) fn record_setting_change(name: &str) -> SqlResult<()> {
+    USES.with_borrow_mut(|uses| {
+        let Some(uses) = uses else { return Ok(()) };
+        record_use(name, &mut uses.changed, &uses.read_by_policies)
+    })
+}
+
+/// Records that a policy reads the parameter `name`. Fails if the request has set it.
+pub(crate) fn record_policy_read(name: &str) -> SqlResult<()> {
+    USES.with_borrow_mut(|uses| {
+        let Some(uses) = uses else { return Ok(()) };
+        record_use(name, &mut uses.read_by_policies, &uses.changed)
+    })
+}

@@ -1,0 +1,188 @@
+//! The variables of policies: the caller, and the time.
+
+use std::cell::{OnceCell, RefCell};
+
+use crate::base::time::rfc3339;
+use crate::catalog::credential::{Principal, SessionUser};
+use crate::catalog::policy::ANON;
+use crate::document::filter::{MembershipQuery, VariableScope};
+use crate::document::json::{self, Value};
+
+/// The member of a session with the claims that an access token hook added or changed.
+pub(super) const CUSTOM_CLAIMS: &str = "claims";
+
+/// The top-level claims that every access token has.
+pub(super) const CLAIMS: [&str; 10] = [
+    "sub",
+    "email",
+    "phone",
+    "role",
+    "aal",
+    "amr",
+    "session_id",
+    "is_anonymous",
+    "app_metadata",
+    "user_metadata",
+];
+
+/// The variables of one caller at one time. Documents of the caller are read when a policy asks.
+pub(crate) struct PolicyVariables<'a> {
+    who: &'a Principal,
+    now_ms: u64,
+    user: OnceCell<Value>,
+    session: OnceCell<Value>,
+}
+
+impl<'a> PolicyVariables<'a> {
+    pub(crate) fn of(who: &'a Principal, now_ms: u64) -> Self {
+        Self { who, now_ms, user: OnceCell::new(), session: OnceCell::new() }
+    }
+
+    /// The value of `$auth.uid` and its like; `None` if it has none. Null and the empty text are no
+    /// values: they would equal what a document lacks.
+    pub(crate) fn value(&self, name: &str) -> Result<Option<Value>, String> {
+        check_variable_name(name)?;
+        let value = match (name, self.who) {
+            ("$now", _) => Some(Value::from(rfc3339(self.now_ms))),
+            ("$auth.role", Principal::Anonymous) => Some(Value::from(ANON)),
+            (_, Principal::User(user)) => {
+                let claim = name.strip_prefix("$auth.").unwrap_or(name);
+                self.claim(user, claim.strip_prefix("claims.").unwrap_or(claim))
+            }
+            _ => None,
+        };
+        Ok(value.filter(|value| !value.is_null() && value.as_str() != Some("")))
+    }
+
+    /// The claims of a signed-in user that have a value.
+    pub(crate) fn list_claims(&self) -> Vec<(String, Value)> {
+        let Principal::User(user) = self.who else { return Vec::new() };
+        let read_claim = |name: &&str| Some(((*name).to_owned(), self.claim(user, name)?));
+        let custom = self.read_custom_claims(user).and_then(Value::as_object).unwrap_or_default();
+        let custom = custom.iter().filter(|(name, _)| !CLAIMS.contains(&name.as_str()));
+        CLAIMS.iter().filter_map(read_claim).chain(custom.cloned()).collect()
+    }
+
+    fn read_custom_claims(&self, user: &SessionUser) -> Option<&Value> {
+        self.session.get_or_init(|| read(&user.session)).get(CUSTOM_CLAIMS)
+    }
+
+    /// `value` with its variables replaced; `None` for one without a value. Within arrays and
+    /// objects such a one is null.
+    pub(crate) fn resolved(&self, value: &Value) -> Option<Value> {
+        let within = |value: &Value| self.resolved(value).unwrap_or(Value::Null);
+        match value {
+            Value::String(text) if text.starts_with("$$") => Some(Value::from(&text[1..])),
+            Value::String(name) if name.starts_with('$') => self.value(name).ok().flatten(),
+            Value::Array(items) => Some(Value::Array(items.iter().map(within).collect())),
+            Value::Object(entries) => Some(Value::Object(
+                entries.iter().map(|(name, value)| (name.clone(), within(value))).collect(),
+            )),
+            other => Some(other.clone()),
+        }
+    }
+
+    fn claim(&self, user: &SessionUser, path: &str) -> Option<Value> {
+        let (top, rest) =
+            path.split_once('.').map_or((path, None), |(top, rest)| (top, Some(rest)));
+        let of = |document: &Value| {
+            let mut value = document.get(top)?;
+            for name in rest.into_iter().flat_map(|rest| rest.split('.')) {
+                value = value.get(name)?;
+            }
+            Some(value.clone())
+        };
+        match (top, rest) {
+            ("uid" | "sub", None) => (!user.id.is_empty()).then(|| Value::from(user.id.as_str())),
+            ("role", None) => Some(Value::from(user.role.as_str())),
+            ("session_id", None) => Some(Value::from(user.session_id.as_str())),
+            ("aal" | "amr", None) => of(self.session.get_or_init(|| read(&user.session))),
+            // An address that nobody has proved to read may be another person's.
+            ("email", None) => {
+                let user = self.user.get_or_init(|| read(&user.user));
+                let is_set = |name: &str| user.get(name).is_some_and(|value| !value.is_null());
+                let is_proved = is_set("email_confirmed_ms")
+                    && user.get("email_unproven") != Some(&Value::Bool(true));
+                if is_proved { of(user) } else { None }
+            }
+            ("phone", None) => {
+                let user = self.user.get_or_init(|| read(&user.user));
+                user.get("phone_confirmed_ms").filter(|at| !at.is_null()).and_then(|_| of(user))
+            }
+            ("is_anonymous", None) => of(self.user.get_or_init(|| read(&user.user))),
+            ("app_metadata" | "user_metadata", _) => {
+                let custom = self.read_custom_claims(user).filter(|all| all.get(top).is_some());
+                of(custom.unwrap_or_else(|| self.user.get_or_init(|| read(&user.user))))
+            }
+            _ => of(self.read_custom_claims(user)?),
+        }
+    }
+}
+
+/// A document that cannot be read gives no variable a value.
+fn read(document: &[u8]) -> Value {
+    json::parse(document, &json::STORED).unwrap_or(Value::Null)
+}
+
+/// Whether a filter or the defaults of a collection name a claim other than the standard ones.
+pub(crate) fn has_custom_claim(template: &Value) -> bool {
+    let is_custom = |name: &str| {
+        let top = name.strip_prefix("$auth.claims.").and_then(|path| path.split('.').next());
+        top.is_some_and(|top| !CLAIMS.contains(&top))
+    };
+    match template {
+        Value::String(name) => is_custom(name),
+        Value::Array(items) => items.iter().any(has_custom_claim),
+        Value::Object(entries) => {
+            entries.iter().any(|(name, value)| is_custom(name) || has_custom_claim(value))
+        }
+        _ => false,
+    }
+}
+
+/// Refuses the name of a variable that there is not.
+pub(crate) fn check_variable_name(name: &str) -> Result<(), String> {
+    let is_known = match name.strip_prefix("$auth.") {
+        Some("uid" | "role" | "email" | "aal") => true,
+        Some(claim) => claim.strip_prefix("claims.").is_some_and(|claim| {
+            let top = claim.split('.').next().unwrap_or_default();
+            let has_members =
+                matches!(top, "app_metadata" | "user_metadata") || !CLAIMS.contains(&top);
+            (top == claim || has_members) && !claim.split('.').any(str::is_empty)
+        }),
+        None => name == "$now",
+    };
+    if is_known {
+        return Ok(());
+    }
+    let shown: String = name.chars().take(64).collect();
+    Err(match shown.strip_prefix("$auth.claims.") {
+        Some(_) => format!(
+            "invalid claim `{shown}`; expected a name, or a path into metadata or a custom claim, \
+             such as `$auth.claims.app_metadata.team`"
+        ),
+        None => format!(
+            "unknown variable `{shown}`; expected $auth.uid, $auth.role, $auth.email, $auth.aal, \
+             $now, or a claim such as $auth.claims.app_metadata.team. Use `$$` for a string that \
+             starts with `$`"
+        ),
+    })
+}
+
+/// Takes every variable that there is, for a policy that is checked before it is stored. Notes the
+/// memberships that it meets.
+#[derive(Default)]
+pub(crate) struct PolicyValidation {
+    pub(crate) memberships: RefCell<Vec<MembershipQuery>>,
+}
+
+impl VariableScope for PolicyValidation {
+    fn value(&self, name: &str) -> Result<Option<Value>, String> {
+        check_variable_name(name).map(|()| None)
+    }
+
+    fn members(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, String> {
+        self.memberships.borrow_mut().push(of.clone());
+        Ok(None)
+    }
+}

@@ -1,0 +1,153 @@
+//! `pattern` and `patternProperties`, with a cost that depends only on the pattern and the string.
+//!
+//! A search by the `jsonschema` crate can take the size of the pattern times the length of the
+//! string, and cannot be interrupted. `pattern` is therefore matched here. The crate also needs
+//! `patternProperties` for other keywords, so it keeps matching those, and each member name is
+//! charged beforehand.
+
+use std::collections::BTreeSet;
+use std::sync::OnceLock;
+
+use jsonschema::json::Node;
+use jsonschema::{Keyword, ValidationError, Validator};
+use jsonschema_regex::Search;
+use regex_automata::nfa::thompson::{self, NFA, WhichCaptures};
+use serde_json::{Value, json};
+
+use super::PATTERN_BYTES_MAX;
+use super::metered::{MeteredJson, MeteredValue};
+use super::pattern_table::PatternTable;
+use crate::base::work::{Metering, WorkExceeded, WorkMeter};
+use crate::document::filter::simulate_nfa;
+
+/// The keyword that [`SchemaPattern`] implements.
+pub(super) const PATTERN_KEYWORD: &str = "pattern";
+
+/// The NFA simulation of filters overstates its cost by this factor. Schemas are charged the real
+/// cost, so that no write that validates in about a second is rejected.
+const SIMULATION_DISCOUNT: usize = 8;
+
+/// A member name up to this length is charged like a search with a DFA, if the pattern has one. If
+/// the crate uses a slower engine, the length still bounds how much slower it is.
+const SHORT_NAME_BYTES_MAX: usize = 64;
+
+/// A compiled pattern.
+pub(super) struct SchemaPattern {
+    source: String,
+    matcher: PatternMatcher,
+}
+
+enum PatternMatcher {
+    /// A literal or a repeated character class, which the crate matches in one pass.
+    Scan(Box<Validator>),
+    /// The table is built on first use, and is `None` if it would be too large.
+    Automaton { nfa: NFA, table: OnceLock<Option<Box<PatternTable>>> },
+}
+
+#[derive(Clone, Copy)]
+struct DiscountedMeter<'a>(&'a WorkMeter<'a>);
+
+impl Metering for DiscountedMeter<'_> {
+    fn allows(self, steps: usize) -> bool {
+        self.0.allows(steps.div_ceil(SIMULATION_DISCOUNT))
+    }
+}
+
+impl SchemaPattern {
+    /// Compiles an ECMA-262 pattern, with the crate's translation; `None` if it is invalid.
+    pub(super) fn compile(source: &str) -> Option<Self> {
+        Some(Self { source: source.to_owned(), matcher: compile_matcher(source)? })
+    }
+
+    /// The patterns of every `patternProperties` in `schema`.
+    pub(super) fn of_member_names(schema: &Value) -> Vec<Self> {
+        let mut sources = BTreeSet::new();
+        let mut pending = vec![schema];
+        while let Some(value) = pending.pop() {
+            let patterns = value["patternProperties"].as_object();
+            sources.extend(patterns.into_iter().flat_map(|patterns| patterns.keys()));
+            pending.extend(value.as_object().into_iter().flat_map(|members| members.values()));
+            pending.extend(value.as_array().into_iter().flatten());
+        }
+        // The crate rejects an invalid pattern unless it is mere data, as in a `const`.
+        sources.into_iter().filter_map(|source| Self::compile(source)).collect()
+    }
+
+    /// Charges the crate's search in `name`.
+    pub(super) fn charge_name(
+        &self,
+        name: &str,
+        meter: &WorkMeter<'_>,
+    ) -> Result<(), WorkExceeded> {
+        match &self.matcher {
+            PatternMatcher::Scan(_) => meter.spend(name.len()),
+            PatternMatcher::Automaton { nfa, table } => {
+                if name.len() <= SHORT_NAME_BYTES_MAX
+                    && let Some(table) = build_table_once(nfa, table)
+                {
+                    return meter.spend(table.search(name).scanned_bytes);
+                }
+                simulate_nfa(nfa, name, DiscountedMeter(meter));
+                meter.unless_exceeded(())
+            }
+        }
+    }
+}
+
+fn build_table_once<'a>(
+    nfa: &NFA,
+    table: &'a OnceLock<Option<Box<PatternTable>>>,
+) -> Option<&'a PatternTable> {
+    table.get_or_init(|| PatternTable::build(nfa).map(Box::new)).as_deref()
+}
+
+fn compile_matcher(source: &str) -> Option<PatternMatcher> {
+    let scan = || {
+        let options = jsonschema::options().with_pattern_options(super::pattern_options());
+        let validator = options.build(&json!({ PATTERN_KEYWORD: source })).ok()?;
+        Some(PatternMatcher::Scan(Box::new(validator)))
+    };
+    if jsonschema_regex::analyze_pattern(source).is_some() {
+        return scan();
+    }
+    let translated = jsonschema_regex::to_rust_regex(source).ok()?;
+    let regex = match jsonschema_regex::search_form(source, &translated) {
+        Some(Search::RepeatedClass(_)) => return scan(),
+        Some(Search::Collapsed(collapsed)) => collapsed,
+        None => translated.into_owned(),
+    };
+    // Without captures it is smaller than the crate's, which has the same limit.
+    let config = thompson::Config::new()
+        .nfa_size_limit(Some(PATTERN_BYTES_MAX))
+        .which_captures(WhichCaptures::None);
+    let nfa = thompson::Compiler::new().configure(config).build(&regex).ok()?;
+    Some(PatternMatcher::Automaton { nfa, table: OnceLock::new() })
+}
+
+impl<'i> Keyword<'i, MeteredJson> for SchemaPattern {
+    fn validate(&self, instance: MeteredValue<'i>) -> Result<(), ValidationError<'i>> {
+        if self.is_valid(instance) {
+            return Ok(());
+        }
+        Err(ValidationError::custom(format!(
+            r#"{} does not match "{}""#,
+            instance.value, self.source
+        )))
+    }
+
+    fn is_valid(&self, instance: MeteredValue<'i>) -> bool {
+        // This charges one pass over the string.
+        let Some(text) = instance.as_string() else { return true };
+        let (nfa, table) = match &self.matcher {
+            PatternMatcher::Scan(validator) => return validator.is_valid(instance.value),
+            PatternMatcher::Automaton { nfa, table } => (nfa, table),
+        };
+        if let Some(table) = build_table_once(nfa, table) {
+            return table.search(&text).is_match;
+        }
+        let is_match = simulate_nfa(nfa, &text, DiscountedMeter(instance.run.meter));
+        // Aborts if the simulation was cut short.
+        instance.run.spend(0);
+        is_match
+    }
+}

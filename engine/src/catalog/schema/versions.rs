@@ -1,0 +1,161 @@
+//! The schemas of a collection: the active one, and a new one that is being checked.
+
+use std::sync::Arc;
+
+use aerodb_proto::{self as proto, NewDocument, Validation, Violation};
+use bytes::Bytes;
+
+use super::{Schema, integer_references};
+use crate::base::work::{WORK_STEPS_MAX, WorkMeter, WorkNeed, offload};
+use crate::catalog::Catalog;
+use crate::catalog::file_fields::{FileField, file_fields};
+
+/// The steps that prevalidation may spend on any request: about 2 ms. Expensive validation is left
+/// to the leader.
+const PREVALIDATION_BASE_STEPS: u64 = 1_000_000;
+/// The further steps that it may spend for each byte of the documents.
+const PREVALIDATION_BYTE_STEPS: u64 = 16;
+/// Documents up to this size in total are validated on the request's own thread.
+const INLINE_BYTES_MAX: usize = 16 << 10;
+
+/// The schemas of a collection.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SchemaVersions {
+    /// The active schema.
+    pub(crate) current: Option<Arc<Schema>>,
+    /// The schema that replaces it once all documents are found to be valid.
+    pub(crate) next: Option<Arc<Schema>>,
+    /// The latest version number. A document that satisfies all schemas stays valid until it
+    /// changes.
+    pub(crate) version: u64,
+    /// The fields whose files are deleted with their document, according to the active schema.
+    pub(crate) file_fields: Vec<FileField>,
+}
+
+impl SchemaVersions {
+    /// The schemas of `collection`, reusing the unchanged ones from `former`.
+    pub(crate) fn of(collection: &proto::Collection, former: Option<&Self>) -> Option<Self> {
+        let known = former.into_iter().flat_map(|former| former.current.iter().chain(&former.next));
+        let known: Vec<_> = known.collect();
+        let references = integer_references(collection);
+        let schema = |definition: &proto::Schema| {
+            let new = Schema::with_references(definition.clone(), &references);
+            let is_same = |known: &&&Arc<Schema>| {
+                known.definition == *definition && known.numbers == new.numbers
+            };
+            known.iter().find(is_same).map_or_else(|| Arc::new(new), |same| Arc::clone(same))
+        };
+        let (current, next) = (
+            collection.schema.as_deref().map(schema),
+            collection.next_schema.as_deref().map(schema),
+        );
+        let any = current.is_some() || next.is_some();
+        any.then(|| Self {
+            current,
+            next,
+            version: collection.schema_version,
+            file_fields: file_fields(collection),
+        })
+    }
+
+    /// The schemas that every write must satisfy: both, while a new one is being checked.
+    pub(crate) fn binding(&self) -> impl Iterator<Item = &Arc<Schema>> {
+        let next = self.next.iter().filter(|next| !next.definition.failed);
+        self.current.iter().chain(next).filter(|schema| schema.is_strict())
+    }
+
+    /// The schema that waits for its check: a new one first, then one that only warns.
+    pub(crate) fn unchecked(&self) -> Option<&Arc<Schema>> {
+        let next = self.next.as_ref().filter(|next| !next.definition.failed);
+        next.or_else(|| self.current.as_ref().filter(|current| current.definition.awaits_check()))
+    }
+}
+
+/// Steps for each byte of the documents that one request checks against a schema that only warns.
+const WARNING_BYTE_STEPS: u64 = 50;
+
+impl Catalog {
+    /// Prevalidates `documents` within a small budget. Returns the version of the collection's
+    /// schemas (0 without a schema) and the indexes of the documents that the leader must validate,
+    /// because they are invalid or the budget ran out.
+    pub fn checked(&self, collection: &str, documents: &[NewDocument]) -> (u64, Vec<u32>) {
+        let schemas = self.get(collection).and_then(|collection| self.schemas(collection.id));
+        let Some(schemas) = schemas else { return (0, Vec::new()) };
+        let bytes: usize = documents.iter().map(|document| document.fields.len()).sum();
+        let steps = PREVALIDATION_BASE_STEPS + bytes as u64 * PREVALIDATION_BYTE_STEPS;
+        let list_unfit = || -> Vec<u32> {
+            let meter = WorkMeter::with_limit(steps.min(WORK_STEPS_MAX));
+            let fits = |document: &NewDocument| {
+                schemas.binding().all(|schema| schema.is_satisfied_by(&document.fields, &meter))
+            };
+            let unfit = documents.iter().zip(0..).filter(|(document, _)| !fits(document));
+            unfit.map(|(_, index)| index).collect()
+        };
+        let is_inline = bytes <= INLINE_BYTES_MAX || schemas.binding().next().is_none();
+        let unfit =
+            if is_inline { Some(list_unfit()) } else { offload(WorkNeed::Optional, list_unfit) };
+        // Without a verdict, the leader validates all documents.
+        unfit.map_or((0, Vec::new()), |unfit| (schemas.version, unfit))
+    }
+
+    /// A document's violations of the schemas that every write must satisfy.
+    pub fn violations(&self, collection: &str, document: &NewDocument) -> Vec<Violation> {
+        let schemas = self.get(collection).and_then(|collection| self.schemas(collection.id));
+        let binding = schemas.into_iter().flat_map(SchemaVersions::binding);
+        let meter = WorkMeter::with_limit(WORK_STEPS_MAX);
+        binding.flat_map(|schema| schema.violations(&document.fields, &meter)).flatten().collect()
+    }
+
+    /// The first violation of a `warn` schema in each of the stored documents `bodies`.
+    pub fn warnings(&self, collection: u32, bodies: &[Bytes]) -> Vec<Violation> {
+        let schema = self.schemas(collection).and_then(|schemas| schemas.current.as_ref());
+        let warning = schema.filter(|schema| schema.definition.validation() == Validation::Warn);
+        let Some(schema) = warning else { return Vec::new() };
+        let bytes: usize = bodies.iter().map(Bytes::len).sum();
+        let list = || -> Vec<Violation> {
+            let steps = PREVALIDATION_BASE_STEPS + bytes as u64 * WARNING_BYTE_STEPS;
+            let meter = WorkMeter::with_limit(steps);
+            bodies
+                .iter()
+                .filter_map(|body| schema.first_violation_within(body, &meter).unwrap_or_default())
+                .collect()
+        };
+        if bytes <= INLINE_BYTES_MAX {
+            list()
+        } else {
+            offload(WorkNeed::Optional, list).unwrap_or_default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn expensive_validation_is_left_to_the_leader() {
+        // Only the last branch accepts the value 1.
+        let branches: Vec<_> = (1..=500).rev().map(|least| json!({ "minimum": least })).collect();
+        let schema = json!({ "properties": { "n": { "items": { "anyOf": branches } } } });
+        let schema = proto::Schema {
+            json: schema.to_string().into(),
+            validation: Validation::Strict.into(),
+            ..proto::Schema::default()
+        };
+        let collection = proto::Collection {
+            name: "c".to_owned(),
+            schema: Some(Box::new(schema)),
+            schema_version: 7,
+            ..proto::Collection::default()
+        };
+        let mut catalog = Catalog::default();
+        catalog.insert(collection).unwrap();
+        let documents = [10_usize, 2_000].map(|count| NewDocument {
+            id: count.to_string(),
+            fields: json!({ "n": vec![1; count] }).to_string().into(),
+        });
+        assert_eq!(catalog.checked("c", &documents), (7, vec![1]));
+    }
+}

@@ -1,0 +1,85 @@
+//! An in-memory summary of the snapshots, which every large write and every round of garbage
+//! collection needs. Their documents also contain settings, and can be large.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use serde::Deserialize;
+
+use crate::storage::error::Error;
+use crate::storage::kv::KvSnapshot;
+use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::{self, DOC, META, keys};
+
+/// A snapshot without the settings of its collections.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct SnapshotSummary {
+    /// Its name.
+    #[serde(rename = "id")]
+    pub(crate) name: String,
+    /// The revision that it pins.
+    pub(crate) revision: u64,
+    /// When it was made, RFC 3339.
+    #[serde(rename = "_created_at")]
+    pub(crate) created_at: String,
+    /// For an automatic snapshot, the operation that it precedes.
+    #[serde(default)]
+    pub(crate) before: Option<String>,
+    /// The collections that it covers.
+    pub(crate) collections: Vec<CollectionSummary>,
+}
+
+/// A collection of a snapshot.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct CollectionSummary {
+    /// Its id; 0: there was no collection of this name.
+    pub(crate) id: u32,
+}
+
+impl SnapshotSummary {
+    pub(crate) fn decode(body: &[u8]) -> Result<Self, Error> {
+        serde_json::from_slice(body).map_err(|e| Error::malformed("a snapshot", e))
+    }
+}
+
+/// Caches the snapshots of a state until one is created or deleted.
+#[derive(Default)]
+pub(crate) struct SnapshotIndex(Mutex<Option<IndexedSnapshots>>);
+
+struct IndexedSnapshots {
+    /// The history bytes that the snapshots' collection had written at the time. They grow with
+    /// every change.
+    history_bytes_written: u64,
+    /// By name.
+    all: Arc<[SnapshotSummary]>,
+}
+
+impl SnapshotIndex {
+    /// The snapshots in `state`, by name; `collection` is the id of their collection.
+    pub(crate) fn all(
+        &self,
+        state: &dyn KvSnapshot,
+        collection: u32,
+    ) -> Result<Arc<[SnapshotSummary]>, Error> {
+        let counts = state::collection_counts(&|key| state.get(META, key), collection)?;
+        let history_bytes_written = counts.history_bytes_written;
+        let known = self.0.lock().as_ref().and_then(|known| {
+            (known.history_bytes_written == history_bytes_written).then(|| known.all.clone())
+        });
+        if let Some(all) = known {
+            return Ok(all);
+        }
+        // Scan without the lock, because readers that must not wait for the disk also take it.
+        let (from, to) = (keys::collection_prefix(collection), keys::collection_end(collection));
+        let mut scan = state.scan(DOC, &from, &to, false);
+        let mut found = Vec::new();
+        while let Some((_, value)) = scan.next()? {
+            let (_, body) = DocumentRecord::split(value)?;
+            // Skipping an unreadable snapshot would let garbage collection delete its data.
+            found.push(SnapshotSummary::decode(body)?);
+        }
+        let all: Arc<[SnapshotSummary]> = found.into();
+        *self.0.lock() = Some(IndexedSnapshots { history_bytes_written, all: all.clone() });
+        Ok(all)
+    }
+}

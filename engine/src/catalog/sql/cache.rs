@@ -1,0 +1,100 @@
+//! Compiles a catalog's SQL schema on first use, and carries it over to later catalogs.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use aerodb_proto::{Collection, Index, IndexState, Schema, SqlDefinitions};
+use parking_lot::Mutex;
+
+use super::{OBJECTS_COLLECTION, SqlSchema};
+use crate::catalog::credential::USERS;
+use crate::catalog::is_system;
+
+/// A schema and what it was compiled from.
+struct CompiledSchema {
+    collections: Vec<Collection>,
+    definitions: SqlDefinitions,
+    schema: Arc<SqlSchema>,
+}
+
+/// The SQL schema of one catalog.
+#[derive(Clone, Default)]
+pub(crate) struct SchemaCache {
+    current: OnceLock<Arc<SqlSchema>>,
+    /// The last compilation of any catalog that descends from the same one.
+    latest: Arc<Mutex<Option<CompiledSchema>>>,
+}
+
+impl SchemaCache {
+    /// The cache of a changed catalog.
+    pub(crate) fn succeed(&self) -> Self {
+        Self { current: OnceLock::new(), latest: self.latest.clone() }
+    }
+
+    /// The schema of `collections` and `definitions`, which must be the same for every call.
+    pub(crate) fn load<'c>(
+        &self,
+        collections: impl Iterator<Item = &'c Collection>,
+        definitions: impl FnOnce() -> Option<&'c SqlDefinitions>,
+    ) -> &Arc<SqlSchema> {
+        self.current.get_or_init(|| {
+            let collections: Vec<_> = collections.filter_map(extract_inputs).collect();
+            let empty = SqlDefinitions::default();
+            let definitions = definitions().unwrap_or(&empty);
+            let mut latest = self.latest.lock();
+            if let Some(latest) = &*latest
+                && latest.collections == collections
+                && latest.definitions == *definitions
+            {
+                return latest.schema.clone();
+            }
+            let previous = latest.as_ref().map(|latest| &*latest.schema);
+            let schema = Arc::new(SqlSchema::compile(&collections, definitions, previous));
+            let definitions = definitions.clone();
+            *latest = Some(CompiledSchema { collections, definitions, schema: schema.clone() });
+            schema
+        })
+    }
+}
+
+impl fmt::Debug for SchemaCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SchemaCache").finish_non_exhaustive()
+    }
+}
+
+/// The parts of a collection that compiling reads. Changes to policies, settings and the progress
+/// of an index build leave them equal, so they keep the compiled schema and its cached plans.
+fn extract_inputs(collection: &Collection) -> Option<Collection> {
+    let name = collection.name.as_str();
+    if is_system(name) && name != USERS.name && name != OBJECTS_COLLECTION {
+        return None;
+    }
+    let indexes = collection.indexes.iter().filter(|index| index.state() != IndexState::Failed);
+    let indexes = indexes.map(|index| Index {
+        id: index.id,
+        name: index.name.clone(),
+        fields: index.fields.clone(),
+        unique: index.unique,
+        filter: index.filter.clone(),
+        reference: index.reference.clone(),
+        replaces: index.replaces,
+        ..Index::default()
+    });
+    let schema = collection.schema.as_ref().filter(|_| !collection.date_time_fields().is_empty());
+    let schema = schema.map(|schema| {
+        let (json, validation) = (schema.json.clone(), schema.validation);
+        Box::new(Schema { json, validation, ..Schema::default() })
+    });
+    Some(Collection {
+        id: collection.id,
+        name: name.to_owned(),
+        indexes: indexes.collect(),
+        schema,
+        integer_ids: collection.integer_ids,
+        date_times: collection.date_times.clone(),
+        id_name: collection.id_name.clone(),
+        sql_table: collection.sql_table.clone(),
+        ..Collection::default()
+    })
+}

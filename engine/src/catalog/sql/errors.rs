@@ -1,0 +1,96 @@
+//! Conversion between SQL errors and refusals.
+
+use aerodb_proto::{Refusal, SqlFailure};
+use aerodb_sql::{ErrorKind, SourcePosition, SqlError};
+
+/// The code of a refusal that SQL raised.
+pub const SQL_ERROR: &str = "sql_error";
+
+/// The size of each string of a [`SqlFailure`]. Messages can quote values of any size.
+const FAILURE_TEXT_BYTES_MAX: usize = 4 << 10;
+
+/// `text`, shortened to `bytes_max` and an ellipsis.
+pub(crate) fn truncate_text(text: &str, bytes_max: usize) -> String {
+    if text.len() <= bytes_max {
+        return text.to_owned();
+    }
+    let end = (0..=bytes_max).rfind(|end| text.is_char_boundary(*end)).unwrap_or(0);
+    format!("{}…", &text[..end])
+}
+
+/// An error with a hint that says what to do.
+pub(crate) fn with_hint(mut error: SqlError, hint: &str) -> SqlError {
+    error.hint = Some(hint.to_owned());
+    error
+}
+
+/// The refusal of a missing feature, which exception blocks cannot catch.
+pub(crate) fn unsupported(message: impl Into<String>, hint: &str) -> SqlError {
+    with_hint(SqlError::new("0A000", message), hint).with_kind(ErrorKind::Unsupported)
+}
+
+/// The wire form of an error.
+pub fn to_failure(error: &SqlError) -> SqlFailure {
+    let shorten = |text: &str| truncate_text(text, FAILURE_TEXT_BYTES_MAX);
+    let optional = |text: &Option<String>| text.as_deref().map(shorten).unwrap_or_default();
+    let position = error.position.unwrap_or_default();
+    SqlFailure {
+        sqlstate: shorten(&error.code),
+        message: shorten(&error.message),
+        detail: optional(&error.detail),
+        hint: optional(&error.hint),
+        constraint: optional(&error.constraint),
+        line: position.line,
+        column: position.column,
+        audited_collections: Vec::new(),
+        message_template: shorten(&error.message_template),
+    }
+}
+
+/// The refusal of a command or read that failed with `error`.
+pub fn to_refusal(error: &SqlError) -> Refusal {
+    let failure = to_failure(error);
+    Refusal {
+        code: SQL_ERROR.to_owned(),
+        detail: failure.message.clone(),
+        sql: Some(Box::new(failure)),
+        ..Refusal::default()
+    }
+}
+
+/// The error that SQL sees for a refusal. Exception blocks can catch only violated constraints and
+/// privileges, because the others depend on limits or on the state of the cluster.
+pub fn from_refusal(refusal: &Refusal) -> SqlError {
+    if let Some(failure) = &refusal.sql {
+        let optional = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+        let mut error = SqlError::new(&failure.sqlstate, &*failure.message)
+            .with_template(failure.message_template.clone());
+        error.detail = optional(&failure.detail);
+        error.hint = optional(&failure.hint);
+        error.constraint = optional(&failure.constraint);
+        let position = SourcePosition { line: failure.line, column: failure.column };
+        error.position = Some(position).filter(|position| position.line > 0);
+        return error;
+    }
+    let (sqlstate, kind) = match refusal.code.as_str() {
+        "unique_violation" | "already_exists" => ("23505", ErrorKind::Ordinary),
+        "reference_violation" => ("23503", ErrorKind::Ordinary),
+        "schema_violation" => ("23514", ErrorKind::Ordinary),
+        "forbidden" | "policy_violation" => ("42501", ErrorKind::Ordinary),
+        "invalid_id" | "invalid_field_name" | "reserved_field" => ("22023", ErrorKind::Ordinary),
+        "collection_not_found" => ("42P01", ErrorKind::Ordinary),
+        "quota_exceeded" => ("53100", ErrorKind::Limit),
+        "restoring" => ("55006", ErrorKind::Limit),
+        "document_too_large"
+        | "index_entry_too_large"
+        | "nesting_too_deep"
+        | "query_too_expensive"
+        | "too_large" => ("54000", ErrorKind::Limit),
+        _ => ("55000", ErrorKind::Limit),
+    };
+    SqlError::new(sqlstate, &*refusal.detail).with_kind(kind)
+}
+
+pub(crate) fn refuse_object_write() -> SqlError {
+    unsupported("SQL cannot change storage.objects", "Use the storage API at /storage/v1.")
+}

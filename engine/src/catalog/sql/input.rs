@@ -1,0 +1,136 @@
+//! The values of a write that their columns do not store as they are given.
+
+use aerodb_sql::{SqlError, SqlResult, SqlType, SqlValue, StoredRow};
+
+use super::tables::MappedTable;
+use crate::document::json::Value;
+use crate::document::sql_values::write_value;
+use crate::document::update::DocumentUpdate;
+
+/// The least float that may have lost digits of its whole part when it was parsed.
+const INEXACT_FLOAT_MIN: f64 = 1e15;
+
+fn resolve_times(value: &mut Value, column_type: &SqlType, now_micros: i64) {
+    match value {
+        // Each relative word has one of these letters, and an ISO 8601 timestamp has none.
+        Value::String(text) if text.contains(['o', 'O', 'y', 'Y']) => {
+            if let Some(resolved) = column_type.resolve_relative_times(text, now_micros) {
+                *text = resolved;
+            }
+        }
+        Value::Array(items) => {
+            items.iter_mut().for_each(|item| resolve_times(item, column_type, now_micros));
+        }
+        _ => {}
+    }
+}
+
+impl MappedTable {
+    /// Replaces words such as `now` in the date and time columns of a request's `fields`.
+    pub(crate) fn resolve_relative_times(&self, fields: &mut Value, now_ms: u64) {
+        let definition = &self.table.definition;
+        let (Value::Object(members), false) = (fields, definition.is_schemaless) else { return };
+        let now_micros = now_ms.cast_signed().saturating_mul(1_000);
+        for (column, storage) in definition.columns.iter().zip(&self.layout.columns) {
+            if let Some((_, value)) = members.iter_mut().find(|(name, _)| *name == storage.field) {
+                resolve_times(value, &column.column_type, now_micros);
+            }
+        }
+    }
+
+    /// Reads each changed `tsvector` as a literal. Only a stored one can be source text.
+    pub(crate) fn parse_sent_vectors(
+        &self,
+        old: Option<&StoredRow>,
+        new: &mut [SqlValue],
+    ) -> SqlResult<()> {
+        for (at, column) in self.table.definition.columns.iter().enumerate() {
+            if column.column_type == SqlType::TEXT_VECTOR
+                && !new[at].is_null()
+                && old.is_none_or(|old| old.values[at] != new[at])
+            {
+                new[at] = SqlValue::parse(&new[at].to_string(), &column.column_type)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Repeats each `$inc` of a `numeric` column in decimal, because `update` has added floats.
+    pub(crate) fn add_exactly(
+        &self,
+        update: &DocumentUpdate,
+        old: &[SqlValue],
+        new: &mut [SqlValue],
+    ) -> SqlResult<()> {
+        let columns = self.table.definition.columns.iter().zip(&self.layout.columns);
+        for (at, (column, storage)) in columns.enumerate() {
+            if let SqlValue::Numeric(before) = &old[at]
+                && let Some(by) = update.find_increment(&storage.field).and_then(Value::to_decimal)
+            {
+                new[at] = SqlValue::parse(&before.add(&by)?.to_string(), &column.column_type)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A message for each `numeric` value of a row that its column would round.
+    pub(crate) fn describe_rounding(&self, values: &[SqlValue]) -> Vec<String> {
+        let is_rounded = |at: &usize| {
+            let (storage, column) =
+                (&self.layout.columns[*at], &self.table.definition.columns[*at]);
+            let element = match &column.column_type {
+                SqlType::Array(element) => &**element,
+                other => other,
+            };
+            !storage.is_exact
+                && matches!(element, SqlType::Numeric(_))
+                && write_value(&values[*at], &column.column_type, storage.form)
+                    .is_ok_and(|stored| stored.has_decimal(|_| true))
+        };
+        (0..self.layout.columns.len())
+            .filter(is_rounded)
+            .map(|at| self.describe_limit(at))
+            .collect()
+    }
+
+    fn describe_limit(&self, at: usize) -> String {
+        let (table, column) = (&self.table.definition.name, &self.table.definition.columns[at]);
+        format!(
+            "column \"{0}\" of \"{table}\" stores 64-bit numbers, which cannot hold this value \
+             exactly: round it, or convert the column with ALTER COLUMN \"{0}\" TYPE {1}",
+            column.name, column.column_type
+        )
+    }
+
+    /// Refuses the numbers in a request's `fields` that would lose digits. `new` is their row.
+    pub(crate) fn check_sent_numbers(
+        &self,
+        fields: &Value,
+        old: Option<&StoredRow>,
+        new: &[SqlValue],
+    ) -> SqlResult<()> {
+        let refuse = |message: String| Err(SqlError::new("22003", message));
+        let columns = self.table.definition.columns.iter().zip(&self.layout.columns);
+        for (at, (column, storage)) in columns.enumerate() {
+            let sent = || fields.get(&storage.field).unwrap_or(&Value::Null);
+            if matches!(column.column_type, SqlType::Numeric(Some((16.., 0))))
+                && matches!(sent(), Value::Float(float) if float.abs() >= INEXACT_FLOAT_MIN)
+                && old.is_none_or(|old| old.values[at] != new[at])
+            {
+                return refuse(format!(
+                    "the value of column \"{}\" may have been rounded: send it as an integer \
+                     without a fraction or an exponent, or as a string",
+                    column.name
+                ));
+            }
+            // Clients print floats with surplus digits, so a fraction in JSON is not refused.
+            if matches!(column.column_type, SqlType::Json | SqlType::Jsonb)
+                && !storage.is_exact
+                && sent().has_decimal(|it| !it.digits().contains('.'))
+            {
+                return refuse(self.describe_limit(at));
+            }
+        }
+        self.describe_rounding(new).pop().map_or(Ok(()), refuse)
+    }
+}

@@ -1,0 +1,44 @@
+//! Collections as SQL tables: the compiled definitions, and the conversion between documents and
+//! rows.
+
+pub(crate) mod cache;
+pub(crate) mod cron_jobs;
+pub(crate) mod errors;
+pub(crate) mod input;
+pub(crate) mod migration_history;
+pub(crate) mod named_types;
+pub(crate) mod row_layout;
+pub(crate) mod rows;
+pub(crate) mod schema;
+pub(crate) mod service_views;
+pub(crate) mod tables;
+pub(crate) mod typed_column;
+pub(crate) mod user_rows;
+
+pub(crate) use cache::SchemaCache;
+pub use cron_jobs::{CRON_JOBS, CRON_JOBS_MAX, CRON_RUNS, CronJob, JobSchedule};
+pub use errors::{SQL_ERROR, from_refusal, to_failure, to_refusal};
+pub use migration_history::{MIGRATION_LEDGER_ID, MIGRATIONS};
+pub use row_layout::{DEFINITIONS_DIFFER, RowLayout};
+pub use schema::{DefinitionProblem, SqlSchema};
+pub use tables::{MappedTable, TableKind};
+pub use typed_column::{TypedColumn, translate_like};
+pub(crate) use user_rows::{
+    raise_session_epoch, read_identities, refuse_operator, write_identities,
+};
+
+/// The system collection whose record holds the SQL definitions, and whose documents hold the last
+/// value of each sequence.
+pub const SQL_COLLECTION: &str = "_sql";
+
+/// The schema and name of the generated function that has the policies of `realtime.messages`. It
+/// takes a topic, an extension and `select` or `insert`, and returns whether they allow that.
+pub const CHANNEL_POLICY_FUNCTION: (&str, &str) = ("pg_constraints", "allows_channel");
+
+/// The system collection that `storage.objects` shows.
+pub(crate) const OBJECTS_COLLECTION: &str = "_objects";
+
+/// The declaration of [`SQL_COLLECTION`].
+pub fn sql_collection() -> aerodb_proto::SystemCollection {
+    aerodb_proto::SystemCollection { name: SQL_COLLECTION.to_owned(), ..Default::default() }
+}

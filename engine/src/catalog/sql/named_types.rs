@@ -1,0 +1,58 @@
+//! Adds the stored domains and composite types to an interpreter catalog that has the enums.
+
+use aerodb_proto::{SqlColumn, SqlCompositeType, SqlDefinitions, SqlDomain};
+use aerodb_sql::{RowType, SqlCatalog, SqlResult, SqlType};
+
+use super::DefinitionProblem;
+
+fn describe_problem(schema: &str, name: &str, added: SqlResult<()>) -> Option<DefinitionProblem> {
+    added.err().map(|error| DefinitionProblem { object: format!("type {schema}.{name}"), error })
+}
+
+/// Returns the problems of the domains that could not be added.
+pub(crate) fn add_domains(
+    catalog: &mut SqlCatalog,
+    definitions: &SqlDefinitions,
+) -> Vec<DefinitionProblem> {
+    let domains = definitions.domains.iter();
+    domains
+        .filter_map(|it| describe_problem(&it.schema, &it.name, add_domain(catalog, it)))
+        .collect()
+}
+
+/// Adds the composite types that need no table, and returns the others. Adding them first keeps
+/// their names from collections that are created later.
+pub(crate) fn add_early_composites<'d>(
+    catalog: &mut SqlCatalog,
+    definitions: &'d SqlDefinitions,
+) -> Vec<&'d SqlCompositeType> {
+    definitions.composite_types.iter().filter(|it| add_composite(catalog, it).is_err()).collect()
+}
+
+/// Adds the composite types that had to wait for the tables, and returns their problems.
+pub(crate) fn add_late_composites(
+    catalog: &mut SqlCatalog,
+    types: Vec<&SqlCompositeType>,
+) -> Vec<DefinitionProblem> {
+    let add =
+        |it: &SqlCompositeType| describe_problem(&it.schema, &it.name, add_composite(catalog, it));
+    types.into_iter().filter_map(add).collect()
+}
+
+fn add_domain(catalog: &mut SqlCatalog, domain: &SqlDomain) -> SqlResult<()> {
+    let base = catalog.parse_type(&domain.base_type)?;
+    let checks = domain.checks.iter().map(|it| (it.name.clone(), it.expression.clone())).collect();
+    catalog.add_domain(
+        (domain.schema.as_str(), domain.name.as_str()),
+        base,
+        domain.not_null,
+        checks,
+    )
+}
+
+fn add_composite(catalog: &mut SqlCatalog, composite: &SqlCompositeType) -> SqlResult<()> {
+    let resolve =
+        |field: &SqlColumn| catalog.parse_type(&field.sql_type).map(|it| (field.name.clone(), it));
+    let fields = composite.fields.iter().map(resolve).collect::<SqlResult<_>>()?;
+    catalog.add_type(&composite.schema, &composite.name, SqlType::Row(RowType::new(fields)?))
+}

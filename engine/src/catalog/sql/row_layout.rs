@@ -1,0 +1,206 @@
+//! Decides whether rows that were saved under one definition of a table can be restored under
+//! another. Restores write stored rows as they are, without defaults, conversions or checks.
+
+use std::collections::BTreeMap;
+
+use aerodb_proto::{Collection, SqlColumnSource, SqlTableSchema};
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::column_changes::follow_field;
+use crate::catalog::field_access::name_field;
+
+/// The code of the refusal of a restore whose rows do not fit the current definitions.
+pub const DEFINITIONS_DIFFER: &str = "definitions_differ";
+/// How the triggers begin that enforce constraints.
+const CONSTRAINT_TRIGGER: &str = "create trigger \"!";
+
+/// What the stored rows of a SQL table mean, and what is known to be true of them.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RowLayout {
+    columns: Vec<LayoutColumn>,
+    primary_key: Vec<String>,
+    /// The name and the definition of each constraint that a restore does not check.
+    constraints: Vec<(String, String)>,
+    /// For a backup: the ID and the creation time of the collection, and the backup's revision.
+    origin: Option<(u32, u64, u64)>,
+    /// The names of the saved columns that are known to have been dropped.
+    #[serde(skip)]
+    dropped: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct LayoutColumn {
+    name: String,
+    field: String,
+    sql_type: String,
+    stores_integer_id: bool,
+    is_not_null: bool,
+    has_default: bool,
+    /// The expression of a generated column.
+    generation: Option<String>,
+    enum_labels: Vec<String>,
+}
+
+/// The names that columns have now, by their earlier names.
+type RenamedColumns<'a> = BTreeMap<&'a str, &'a str>;
+
+impl RowLayout {
+    /// The layout of `table`, unless SQL has only added triggers to a collection.
+    pub fn of(table: Option<&SqlTableSchema>) -> Option<Self> {
+        let table = table.filter(|table| !table.columns.is_empty())?;
+        let columns = table.columns.iter().map(|column| LayoutColumn {
+            name: column.name.clone(),
+            field: name_field(column).clone(),
+            sql_type: column.sql_type.clone(),
+            stores_integer_id: column.stores_integer_id,
+            is_not_null: column.not_null,
+            has_default: column.source() != SqlColumnSource::Plain,
+            generation: (column.source() == SqlColumnSource::Generated)
+                .then(|| column.expression.clone()),
+            enum_labels: column.enum_labels.clone(),
+        });
+        let checks = table.checks.iter().map(|it| (it.name.clone(), it.expression.clone()));
+        let keys = table.foreign_keys.iter().filter(|key| !key.has_reference).map(|key| {
+            (key.name.clone(), format!("{} -> {}", key.columns.join(", "), key.collection))
+        });
+        let triggers = table.triggers.iter().filter_map(|source| {
+            let (name, _) = source.strip_prefix(CONSTRAINT_TRIGGER)?.split_once('"')?;
+            Some((name.to_owned(), name.to_owned()))
+        });
+        Some(Self {
+            columns: columns.collect(),
+            primary_key: table.primary_key.clone(),
+            constraints: checks.chain(keys).chain(triggers).collect(),
+            ..Self::default()
+        })
+    }
+
+    /// The layout of `collection` in a backup at `revision`.
+    pub fn of_backup(collection: &Collection, revision: u64) -> Option<Self> {
+        let origin = Some((collection.id, collection.created_ms, revision));
+        Some(Self { origin, ..Self::of(collection.sql_table.as_deref())? })
+    }
+
+    /// If `collection` is the one that was backed up, notes the columns that have lost their names
+    /// since. Other columns can have taken these.
+    pub fn note_replaced_columns(&mut self, collection: &Collection) {
+        let Some((id, created_ms, revision)) = self.origin else { return };
+        if (id, created_ms) == (collection.id, collection.created_ms) {
+            let is_kept = |field: &str| follow_field(collection, field, revision) == Some(field);
+            let replaced = self.columns.iter().filter(|column| !is_kept(&column.field));
+            self.dropped = replaced.map(|column| column.name.clone()).collect();
+        }
+    }
+
+    /// Applies the column changes that `collection`, whose layout is `current`, has recorded since
+    /// `revision`. Readers apply them to the saved rows too.
+    pub(crate) fn follow_changes(
+        &mut self,
+        current: &Self,
+        collection: &Collection,
+        revision: u64,
+    ) {
+        for mut column in std::mem::take(&mut self.columns) {
+            if let Some(field) = follow_field(collection, &column.field, revision) {
+                column.field = field.to_owned();
+                self.columns.push(column);
+            } else {
+                self.dropped.push(column.name);
+            }
+        }
+        let added = current.columns.iter().filter(|it| is_filled(collection, &it.field, revision));
+        self.columns.extend(added.filter(|it| it.generation.is_none()).cloned());
+    }
+
+    fn find(&self, field: &str) -> Option<&LayoutColumn> {
+        self.columns.iter().find(|column| column.field == field)
+    }
+
+    /// The changes from this layout to `current` that its rows do not fit, or `None` if they fit.
+    pub fn describe_difference(&self, current: &Self) -> Option<String> {
+        let (mut differences, mut renamed) = (Vec::new(), RenamedColumns::new());
+        for saved in &self.columns {
+            let name = &saved.name;
+            match current.find(&saved.field) {
+                Some(column) => drop(renamed.insert(name, &column.name)),
+                None => differences.push(format!("column \"{name}\" was dropped or renamed")),
+            }
+        }
+        for column in &current.columns {
+            let saved = self.find(&column.field);
+            let change = if self.dropped.contains(&column.name) {
+                Some("was replaced by another column of that name".to_owned())
+            } else {
+                column.describe_change(saved, &renamed)
+            };
+            differences.extend(change.map(|it| format!("column \"{}\" {it}", column.name)));
+        }
+        if !is_same_sql(&self.primary_key.join(","), &current.primary_key.join(","), &renamed) {
+            differences.push("the primary key was changed".to_owned());
+        }
+        for (name, definition) in &current.constraints {
+            if !self.constraints.iter().any(|(_, saved)| is_same_sql(saved, definition, &renamed)) {
+                differences.push(format!("constraint \"{name}\" was added or changed"));
+            }
+        }
+        (!differences.is_empty()).then(|| differences.join(", "))
+    }
+}
+
+impl LayoutColumn {
+    /// Why the values of `saved` do not fit this column. Rows without the column read as null.
+    fn describe_change(
+        &self,
+        saved: Option<&Self>,
+        renamed: &RenamedColumns<'_>,
+    ) -> Option<String> {
+        let Some(saved) = saved else {
+            return (self.has_default || self.is_not_null).then(|| "was added".to_owned());
+        };
+        let is_computed_alike = self.generation.as_ref().is_none_or(|expression| {
+            saved.generation.as_ref().is_some_and(|it| is_same_sql(it, expression, renamed))
+        });
+        if saved.sql_type != self.sql_type {
+            Some(format!("was changed from {} to {}", saved.sql_type, self.sql_type))
+        } else if let Some(label) =
+            saved.enum_labels.iter().find(|it| !self.enum_labels.contains(it))
+        {
+            Some(format!("has lost the enum label \"{label}\""))
+        } else if saved.stores_integer_id != self.stores_integer_id {
+            Some("has gained or lost a key".to_owned())
+        } else if !is_computed_alike {
+            Some("has another generation expression".to_owned())
+        } else {
+            (self.is_not_null && !saved.is_not_null).then(|| "was made NOT NULL".to_owned())
+        }
+    }
+}
+
+/// Whether `field` was added after `revision` with a value for the rows of that revision.
+fn is_filled<'a>(collection: &'a Collection, mut field: &'a str, revision: u64) -> bool {
+    let changes = collection.column_changes.iter().rev();
+    for change in changes.filter(|it| it.revision > revision && it.first_revision <= revision) {
+        if change.to == field {
+            if change.from.is_empty() {
+                return !change.value.is_empty();
+            }
+            field = &change.from;
+        }
+    }
+    false
+}
+
+/// Whether two expressions differ at most in the names of renamed columns.
+fn is_same_sql(saved: &str, current: &str, renamed: &RenamedColumns<'_>) -> bool {
+    let is_separator = |it: char| !it.is_alphanumeric() && it != '_';
+    let (mut translated, mut is_in_string) = (String::new(), false);
+    for part in saved.split_inclusive(is_separator) {
+        let word = part.strip_suffix(is_separator).unwrap_or(part);
+        translated.push_str(renamed.get(word).copied().filter(|_| !is_in_string).unwrap_or(word));
+        translated.push_str(&part[word.len()..]);
+        is_in_string ^= part.ends_with('\'');
+    }
+    translated.replace('"', "") == current.replace('"', "")
+}

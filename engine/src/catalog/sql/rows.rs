@@ -1,0 +1,360 @@
+//! Conversion between documents and rows, and the IDs that primary keys give.
+
+use aerodb_sql::{
+    ConversionCharge, ErrorKind, JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow,
+    TableField,
+};
+
+use super::service_views;
+use super::tables::{ID_FIELD, MappedTable, TableKind};
+use crate::document::ids::join_key;
+use crate::document::input::{check_id, check_key};
+use crate::document::json::{self, Value};
+use crate::document::sql_values::{
+    StoredForm, from_sql_json, read_value_within, store_value, to_sql_json, to_sql_json_within,
+};
+
+pub(crate) fn parse_document(body: &[u8]) -> SqlResult<Value> {
+    json::parse(body, &json::STORED).map_err(|error| {
+        let error = SqlError::new("XX001", format!("a stored document is corrupted: {error}"));
+        error.with_kind(ErrorKind::Unsupported)
+    })
+}
+
+fn list_members(object: &Value) -> &[(String, Value)] {
+    object.as_object().unwrap_or_default()
+}
+
+/// Whether a member of a stored document is its ID or a system field.
+pub(crate) fn is_header(name: &str) -> bool {
+    name == ID_FIELD || name.starts_with('_')
+}
+
+impl MappedTable {
+    /// The row that a stored document represents.
+    ///
+    /// # Errors
+    /// When a field does not have its column's type.
+    pub fn read_row(&self, body: &[u8]) -> SqlResult<StoredRow> {
+        self.read_row_within(body, &mut |_| Ok(()))
+    }
+
+    /// Like [`Self::read_row`], within the budget of `charge`.
+    pub(crate) fn read_row_within(
+        &self,
+        body: &[u8],
+        charge: ConversionCharge<'_>,
+    ) -> SqlResult<StoredRow> {
+        let document = parse_document(body)?;
+        let id = document.get(ID_FIELD).and_then(Value::as_str);
+        let mut values = self.read_values_within(id, &document, charge).map_err(|mut error| {
+            // The cause quotes the value, and policies may hide the row from the caller.
+            if error.kind != ErrorKind::Limit {
+                "a stored value does not have its column's type".clone_into(&mut error.message);
+            }
+            error
+        })?;
+        self.restore_json_nulls(&mut values, &document, &[]);
+        Ok(StoredRow { values, key: id.unwrap_or("").into() })
+    }
+
+    /// A `NOT NULL` column stores `null` only for the JSON value `null`. Puts that value into
+    /// `values`, except where a request has `assigned` the field, and so means `NULL`.
+    pub(crate) fn restore_json_nulls(
+        &self,
+        values: &mut [SqlValue],
+        fields: &Value,
+        assigned: &[TableField],
+    ) {
+        let columns = self.table.definition.columns.iter().zip(&self.layout.columns);
+        for (at, (column, storage)) in columns.enumerate() {
+            if column.is_not_null
+                && matches!(column.column_type, SqlType::Json | SqlType::Jsonb)
+                && matches!(fields.get(&storage.field), Some(Value::Null))
+                && !assigned.iter().any(|it| matches!(it, TableField::Column(own) if *own == at))
+            {
+                values[at] = SqlValue::Json(JsonValue::Null);
+            }
+        }
+    }
+
+    /// The row of a document with this ID and these fields. Absent fields are `NULL`.
+    ///
+    /// # Errors
+    /// When a field does not have its column's type.
+    pub fn read_values(&self, id: Option<&str>, fields: &Value) -> SqlResult<Vec<SqlValue>> {
+        self.read_values_within(id, fields, &mut |_| Ok(()))
+    }
+
+    /// Like [`Self::read_values`], within the budget of `charge`.
+    pub(crate) fn read_values_within(
+        &self,
+        id: Option<&str>,
+        fields: &Value,
+        charge: ConversionCharge<'_>,
+    ) -> SqlResult<Vec<SqlValue>> {
+        let definition = &self.table.definition;
+        let mut values = Vec::with_capacity(definition.columns.len() + 2);
+        for (at, storage) in self.layout.columns.iter().enumerate() {
+            let value = if storage.form == StoredForm::Computed {
+                service_views::compute_column(&definition.columns[at].name, fields)
+            } else if storage.field == ID_FIELD {
+                id.map_or(Ok(SqlValue::Null), |id| self.read_column(at, &Value::from(id)))
+            } else {
+                self.read_column_within(
+                    at,
+                    fields.get(&storage.field).unwrap_or(&Value::Null),
+                    charge,
+                )
+            };
+            values.push(value?);
+        }
+        if definition.is_schemaless {
+            let rest = list_members(fields).iter().filter(|(name, _)| self.is_undeclared(name));
+            let rest = rest.map(|(name, value)| {
+                Ok((name.as_str().into(), to_sql_json_within(value, charge)?))
+            });
+            values.push(SqlValue::Json(JsonValue::object(rest.collect::<SqlResult<_>>()?)));
+        }
+        Ok(values)
+    }
+
+    fn is_undeclared(&self, name: &str) -> bool {
+        !is_header(name) && self.table.definition.columns.iter().all(|column| column.name != name)
+    }
+
+    fn read_column(&self, at: usize, stored: &Value) -> SqlResult<SqlValue> {
+        self.read_column_within(at, stored, &mut |_| Ok(()))
+    }
+
+    fn read_column_within(
+        &self,
+        at: usize,
+        stored: &Value,
+        charge: ConversionCharge<'_>,
+    ) -> SqlResult<SqlValue> {
+        let (definition, form) = (&self.table.definition, self.layout.columns[at].form);
+        let column = &definition.columns[at];
+        read_value_within(stored, &column.column_type, form, charge).map_err(|mut error| {
+            error.detail =
+                Some(format!("In column \"{}\" of \"{}\".", column.name, definition.name));
+            error
+        })
+    }
+
+    /// The typed values of the members that a native write sent, and of its ID if it sent one.
+    ///
+    /// # Errors
+    /// When a member is not a column, or does not have its column's type.
+    pub fn read_assignments(
+        &self,
+        id: Option<&str>,
+        fields: &Value,
+    ) -> SqlResult<Vec<(TableField, SqlValue)>> {
+        let mut assignments = Vec::with_capacity(list_members(fields).len() + 1);
+        if let Some((id, at)) = id.zip(self.id_column()) {
+            assignments.push((TableField::Column(at), self.read_column(at, &Value::from(id))?));
+        }
+        for (name, stored) in list_members(fields).iter().filter(|(name, _)| !is_header(name)) {
+            match self.find_column(name) {
+                Some(TableField::Column(at)) => {
+                    assignments.push((TableField::Column(at), self.read_column(at, stored)?));
+                }
+                Some(field) => assignments.push((field, SqlValue::Json(to_sql_json(stored)))),
+                // A member that a view does not show, or that the name of the ID hides.
+                None if self.kind != TableKind::Collection
+                    || self.table.definition.is_schemaless => {}
+                None => {
+                    let table = &self.table.definition.name;
+                    let message =
+                        format!("column \"{name}\" of relation \"{table}\" does not exist");
+                    return Err(SqlError::new("42703", message));
+                }
+            }
+        }
+        Ok(assignments)
+    }
+
+    /// The document ID that the primary key gives, as `aerodb move` derives it. `None` if the table
+    /// has no primary key, or if its ID column is `NULL`.
+    ///
+    /// # Errors
+    /// When the key cannot be an ID.
+    pub fn derive_id(&self, values: &[SqlValue]) -> SqlResult<Option<String>> {
+        let id = match self.layout.primary_key[..] {
+            [] => return Ok(None),
+            [at] => match self.write_column(at, &values[at])? {
+                Value::Null => return Ok(None),
+                Value::String(id) => id,
+                other => {
+                    let message = format!("a document ID must be a string, not {other}");
+                    return Err(SqlError::new("22023", message));
+                }
+            },
+            ref key => join_key(&key.iter().map(|at| values[*at].to_string()).collect::<Vec<_>>()),
+        };
+        let is_typed = self.kind == TableKind::Collection && !self.table.definition.is_schemaless;
+        let checked = if is_typed { check_key(&id) } else { check_id(&id) };
+        checked.map_err(|error| {
+            let table = &self.table.definition.name;
+            SqlError::new("22023", format!("invalid primary key for \"{table}\": {error}"))
+        })?;
+        Ok(Some(id))
+    }
+
+    /// Sets the ID column, if there is one, to an ID that the host assigned.
+    ///
+    /// # Errors
+    /// When the ID does not have the column's type.
+    pub fn set_id(&self, values: &mut [SqlValue], id: &str) -> SqlResult<()> {
+        if let Some(at) = self.id_column() {
+            values[at] = self.read_column(at, &Value::from(id))?;
+        }
+        Ok(())
+    }
+
+    /// The JSON that stores `value` in the column at position `at`.
+    ///
+    /// # Errors
+    /// When the value cannot be stored.
+    pub fn write_column(&self, at: usize, value: &SqlValue) -> SqlResult<Value> {
+        let column_type = &self.table.definition.columns[at].column_type;
+        let storage = &self.layout.columns[at];
+        store_value(value, column_type, storage.form, storage.is_exact)
+    }
+
+    /// Whether `stored` can stay as it is for a column whose value is `value`. Other spellings of a
+    /// value are normalized, because indexes compare what is stored.
+    fn can_keep(&self, at: usize, stored: &Value, value: &SqlValue) -> bool {
+        let definition = &self.table.definition;
+        let is_comparable = match (&definition.columns[at].column_type, stored) {
+            (SqlType::Dynamic, Value::Int(_) | Value::Array(_)) => false,
+            _ if definition.is_schemaless => true,
+            (SqlType::Json | SqlType::Jsonb | SqlType::Vector(_), _) => true,
+            (SqlType::Numeric(None) | SqlType::Float8, Value::Int(_) | Value::Float(_)) => {
+                self.layout.columns[at].form == StoredForm::Plain
+            }
+            _ => false,
+        };
+        // Equality ignores the scale of a number and the order of keys.
+        let is_same = |old: SqlValue| match (&definition.columns[at].column_type, &old, value) {
+            (SqlType::Json, SqlValue::Json(old), SqlValue::Json(new)) => {
+                format!("{old:#}") == format!("{new:#}")
+            }
+            (_, SqlValue::Numeric(old), SqlValue::Numeric(new)) => {
+                old == new && old.scale() == new.scale()
+            }
+            _ => old == *value,
+        };
+        is_comparable && self.read_column(at, stored).is_ok_and(is_same)
+    }
+
+    /// The fields of the document that stores a row, without its ID. Members of `old` keep their
+    /// order, and a `NULL` that was absent stays absent. A value that is stored less precisely is
+    /// replaced in `values`.
+    ///
+    /// # Errors
+    /// When a value cannot be stored, or the row changes a read-only column of a view.
+    pub fn write_fields(&self, values: &mut [SqlValue], old: Option<&[u8]>) -> SqlResult<Value> {
+        self.write_fields_over(values, old.map(parse_document).transpose()?)
+    }
+
+    /// Like [`Self::write_fields`], for an `old` document that is already parsed.
+    pub(crate) fn write_fields_over(
+        &self,
+        values: &mut [SqlValue],
+        old: Option<Value>,
+    ) -> SqlResult<Value> {
+        if self.kind != TableKind::Collection {
+            return service_views::write_fields(self, values, old);
+        }
+        let is_schemaless = self.table.definition.is_schemaless;
+        let find_old = |name: &str| old.as_ref().and_then(|old| old.get(name));
+        let mut members = Vec::with_capacity(values.len());
+        for (at, storage) in self.layout.columns.iter().enumerate() {
+            let stored = match find_old(&storage.field) {
+                _ if storage.field == ID_FIELD => continue,
+                None if values[at].is_null() && (old.is_some() || is_schemaless) => continue,
+                Some(stored) if self.can_keep(at, stored, &values[at]) => stored.clone(),
+                _ => {
+                    let stored = self.write_column(at, &values[at])?;
+                    if matches!(
+                        values[at],
+                        SqlValue::Numeric(_) | SqlValue::Json(_) | SqlValue::Array(_)
+                    ) && !self.is_stored_verbatim(at, &stored)
+                    {
+                        values[at] = self.read_column(at, &stored)?;
+                    }
+                    stored
+                }
+            };
+            members.push((storage.field.clone(), stored));
+        }
+        let old_members = old.as_ref().map_or(&[][..], list_members);
+        if let (true, Some(rest)) = (is_schemaless, values.last_mut()) {
+            self.write_undeclared(rest, old_members, &mut members)?;
+        }
+        // SQL cannot see these members, so it must not remove them.
+        let hidden = old_members
+            .iter()
+            .filter(|(name, _)| !is_header(name) && self.find_column(name).is_none());
+        members.extend(hidden.cloned());
+        if !old_members.is_empty() {
+            let positions = index_members(old_members);
+            members.sort_by_cached_key(|(name, _)| {
+                positions.get(name.as_str()).copied().unwrap_or(usize::MAX)
+            });
+        }
+        Ok(Value::Object(members))
+    }
+
+    /// Whether `stored` is a `jsonb` object that reads back as the value that was written.
+    fn is_stored_verbatim(&self, at: usize, stored: &Value) -> bool {
+        self.table.definition.columns[at].column_type == SqlType::Jsonb
+            && matches!(stored, Value::Object(_))
+            && has_only_small_integers(stored)
+    }
+
+    /// Appends the undeclared fields of a schemaless row, and replaces `rest` by what is stored.
+    fn write_undeclared(
+        &self,
+        rest: &mut SqlValue,
+        old: &[(String, Value)],
+        members: &mut Vec<(String, Value)>,
+    ) -> SqlResult<()> {
+        let SqlValue::Json(json) = rest else { return Ok(()) };
+        let (positions, mut as_stored) = (index_members(old), Vec::new());
+        for (name, value) in json.members() {
+            if !self.is_undeclared(name) {
+                return Err(SqlError::new(
+                    "42939",
+                    format!("the field name \"{name}\" is reserved"),
+                ));
+            }
+            let kept = positions.get(&**name).map(|at| &old[*at].1);
+            let kept = kept.filter(|stored| to_sql_json(stored) == *value);
+            let stored = kept.cloned().map_or_else(|| from_sql_json(value), Ok)?;
+            let value = if kept.is_some() { value.clone() } else { to_sql_json(&stored) };
+            as_stored.push((name.clone(), value));
+            members.push((name.to_string(), stored));
+        }
+        *json = JsonValue::object(as_stored);
+        Ok(())
+    }
+}
+
+/// Whether storing `value` has changed the digits of none of its numbers.
+fn has_only_small_integers(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(_) | Value::String(_) => true,
+        Value::Int(number) => i32::try_from(*number).is_ok(),
+        Value::UInt(_) | Value::Float(_) | Value::Decimal(_) => false,
+        Value::Array(items) => items.iter().all(has_only_small_integers),
+        Value::Object(members) => members.iter().all(|(_, it)| has_only_small_integers(it)),
+    }
+}
+
+/// The position of each member, by name.
+fn index_members(members: &[(String, Value)]) -> std::collections::BTreeMap<&str, usize> {
+    members.iter().enumerate().map(|(at, (name, _))| (name.as_str(), at)).collect()
+}

@@ -1,0 +1,433 @@
+//! Collections as tables: their columns, the fields that store them, and their indexes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aerodb_proto::{
+    Collection, Index, IndexState, SqlColumn, SqlColumnSource, SqlForeignKey, SqlTableSchema,
+};
+use aerodb_sql::{
+    ColumnDefinition, ColumnSource, ErrorKind, IndexDefinition, IndexKind, SqlCatalog, SqlError,
+    SqlResult, SqlTable, SqlType, TableDefinition, TableField,
+};
+
+use super::errors::with_hint;
+use crate::base::limits::Limits;
+use crate::document::index::has_key_function;
+use crate::document::json::{self, Value};
+use crate::document::sql_values::StoredForm;
+
+/// The field of a document's ID.
+pub(crate) const ID_FIELD: &str = "id";
+
+/// What a table shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TableKind {
+    /// A user collection.
+    Collection,
+    /// `auth.users`, a view of `_users`.
+    AuthUsers,
+    /// `storage.objects`, a view of `_objects`.
+    StorageObjects,
+    /// `auth.identities`, a view of the identities inside the documents of `_users`.
+    AuthIdentities,
+    /// `auth.mfa_factors`, a view of the public part of the factors in the documents of `_users`.
+    AuthFactors,
+    /// `storage.buckets`, a view of `_buckets`.
+    StorageBuckets,
+    /// `cron.job`, a view of `_cron_jobs`.
+    CronJobs,
+    /// `cron.job_run_details`, a view of `_cron_runs`.
+    CronRuns,
+    /// `supabase_migrations.schema_migrations`, a view of the ledger in `_sql_migrations`.
+    MigrationHistory,
+}
+
+impl TableKind {
+    /// Whether every write to such a table fires its triggers.
+    pub(crate) fn can_have_triggers(self) -> bool {
+        matches!(self, Self::Collection | Self::AuthUsers | Self::StorageObjects)
+    }
+}
+
+/// Where and how a column is stored.
+#[derive(Clone, Debug)]
+pub(crate) struct ColumnStorage {
+    pub(crate) field: String,
+    pub(crate) form: StoredForm,
+    /// It stores numbers that exceed 64 bits instead of rounding them.
+    pub(crate) is_exact: bool,
+}
+
+/// How a table's rows and keys are stored.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TableLayout {
+    /// One for each column.
+    pub(crate) columns: Vec<ColumnStorage>,
+    /// The columns that a document's ID is derived from.
+    pub(crate) primary_key: Vec<usize>,
+    primary_key_name: String,
+    id_sequence: Option<String>,
+    /// The native index of each of the definition's indexes.
+    native_indexes: Vec<Option<u32>>,
+    constraint_names: BTreeMap<String, String>,
+    foreign_keys: Vec<SqlForeignKey>,
+    referenced_by: Vec<String>,
+}
+
+/// A table and the collection that stores it.
+#[derive(Clone, Debug)]
+pub struct MappedTable {
+    /// The table as the interpreter sees it.
+    pub table: Arc<SqlTable>,
+    /// The name of the collection.
+    pub collection: String,
+    /// What the table shows.
+    pub kind: TableKind,
+    /// SQL can reach it even if its schema is not exposed.
+    pub(crate) is_internal: bool,
+    pub(crate) layout: TableLayout,
+    /// Why its columns do not compile. It can then be neither read nor written.
+    pub(crate) column_failure: Option<SqlError>,
+    /// Why one of its triggers does not compile. It then cannot be written.
+    pub(crate) trigger_failure: Option<SqlError>,
+}
+
+impl MappedTable {
+    /// The ID of the collection. It can be a placeholder for a view of a system collection.
+    pub fn id(&self) -> u32 {
+        self.table.definition.id
+    }
+
+    /// Fails closed: without all of its checks and triggers, a table takes no writes.
+    ///
+    /// # Errors
+    /// `55000` if one of the table's stored definitions does not compile.
+    pub fn check_writable(&self) -> SqlResult<()> {
+        self.check_readable()?;
+        self.trigger_failure.as_ref().map_or(Ok(()), |cause| Err(self.refuse("a trigger", cause)))
+    }
+
+    pub(crate) fn check_readable(&self) -> SqlResult<()> {
+        self.column_failure
+            .as_ref()
+            .map_or(Ok(()), |cause| Err(self.refuse("a column or check", cause)))
+    }
+
+    fn refuse(&self, what: &str, cause: &SqlError) -> SqlError {
+        let message = format!(
+            "table \"{}\" is unavailable because {what} does not compile: {}",
+            self.table.definition.name, cause.message
+        );
+        let error = SqlError::new("55000", message).with_kind(ErrorKind::Unsupported);
+        with_hint(error, "Create the missing object, or replace or drop the definition.")
+    }
+
+    /// The column that is stored as the document's ID.
+    pub fn id_column(&self) -> Option<usize> {
+        self.layout.columns.iter().position(|column| column.field == ID_FIELD)
+    }
+
+    /// The schema and name of the sequence that the collection's counter of IDs stands for.
+    pub(crate) fn id_sequence(&self) -> Option<(&str, &str)> {
+        Some((self.table.definition.schema.as_str(), self.layout.id_sequence.as_deref()?))
+    }
+
+    /// The document field that stores `field`.
+    pub fn field_name<'a>(&'a self, field: &'a TableField) -> &'a str {
+        match field {
+            TableField::Column(at) => &self.layout.columns[*at].field,
+            TableField::Undeclared(name) => name,
+        }
+    }
+
+    /// The column or undeclared field that a top-level document field stores.
+    pub fn find_column(&self, document_field: &str) -> Option<TableField> {
+        self.layout.find_column(&self.table.definition, document_field)
+    }
+
+    /// The ID of the native index behind `definition.indexes[position]`. `None` stands for the
+    /// document ID.
+    pub fn native_index(&self, position: usize) -> Option<u32> {
+        self.layout.native_indexes.get(position).copied().flatten()
+    }
+
+    /// The name by which SQL knows a native index or reference.
+    pub fn constraint_name<'a>(&'a self, native_index_name: &'a str) -> &'a str {
+        self.layout
+            .constraint_names
+            .get(native_index_name)
+            .map_or(native_index_name, String::as_str)
+    }
+
+    /// The foreign keys that a native reference does not enforce, or not completely.
+    pub(crate) fn foreign_keys(&self) -> &[SqlForeignKey] {
+        &self.layout.foreign_keys
+    }
+
+    /// The collections that have such a key to this table.
+    pub(crate) fn referenced_by(&self) -> &[String] {
+        &self.layout.referenced_by
+    }
+
+    /// The limits for this table's documents. A typed JSON column can have any key.
+    pub(crate) fn adjust_limits(&self, limits: &Limits) -> Limits {
+        let allows_any_nested_names = !self.table.definition.is_schemaless;
+        // New values are already rounded where they must be, and stored ones must not change.
+        Limits { allows_any_nested_names, keeps_digits: true, ..limits.clone() }
+    }
+
+    /// The name of the primary key constraint.
+    pub fn primary_key_name(&self) -> &str {
+        &self.layout.primary_key_name
+    }
+}
+
+impl TableLayout {
+    fn find_column(&self, definition: &TableDefinition, field: &str) -> Option<TableField> {
+        let is_stored = |column: &ColumnStorage| column.form != StoredForm::Computed;
+        let declared = self.columns.iter().position(|it| it.field == field && is_stored(it));
+        if let Some(at) = declared {
+            return Some(TableField::Column(at));
+        }
+        let is_undeclared = definition.is_schemaless
+            && !field.starts_with('_')
+            && !field.contains('.')
+            && definition.columns.iter().all(|column| column.name != field);
+        is_undeclared.then(|| TableField::Undeclared(field.to_owned()))
+    }
+}
+
+/// A table before it is added to a catalog.
+pub(crate) struct TableDraft {
+    pub(crate) definition: TableDefinition,
+    pub(crate) layout: TableLayout,
+}
+
+impl TableDraft {
+    pub(crate) fn new(id: u32, schema: &str, name: &str) -> Self {
+        let (schema, primary_key_name) = (schema.to_owned(), format!("{name}_pkey"));
+        Self {
+            definition: TableDefinition { id, schema, name: name.to_owned(), ..Default::default() },
+            layout: TableLayout { primary_key_name, ..TableLayout::default() },
+        }
+    }
+
+    /// An empty table with the name that `collection` has in SQL.
+    fn named_after(collection: &Collection) -> Self {
+        let stored = collection.sql_table.as_deref();
+        let schema = stored.map(|table| &*table.schema).filter(|schema| !schema.is_empty());
+        let name = stored.map(|table| &*table.name).filter(|name| !name.is_empty());
+        Self::new(collection.id, schema.unwrap_or("public"), name.unwrap_or(&collection.name))
+    }
+
+    /// The table of a user collection. `catalog` resolves types.
+    pub(crate) fn describe(collection: &Collection, catalog: &SqlCatalog) -> SqlResult<Self> {
+        let stored = collection.sql_table.as_deref();
+        let mut draft = match stored.filter(|table| !table.columns.is_empty()) {
+            Some(table) => Self::describe_columns(collection, table, catalog)?,
+            None => Self::describe_schemaless(collection),
+        };
+        if let Some(table) = stored {
+            let checks = table.checks.iter().map(|it| (it.name.clone(), it.expression.clone()));
+            draft.definition.checks = checks.collect();
+            draft.layout.constraint_names.clone_from(&table.constraint_names);
+            draft.layout.foreign_keys.clone_from(&table.foreign_keys);
+            draft.layout.referenced_by.clone_from(&table.referenced_by);
+            if !table.primary_key_name.is_empty() {
+                draft.layout.primary_key_name.clone_from(&table.primary_key_name);
+            }
+        }
+        draft.add_indexes(&collection.indexes);
+        Ok(draft)
+    }
+
+    /// Adds a nullable column without a default.
+    pub(crate) fn add_column(
+        &mut self,
+        name: &str,
+        column_type: SqlType,
+        field: &str,
+        form: StoredForm,
+    ) {
+        self.definition.columns.push(ColumnDefinition {
+            name: name.to_owned(),
+            column_type,
+            is_not_null: false,
+            source: ColumnSource::Plain,
+        });
+        self.layout.columns.push(ColumnStorage { field: field.to_owned(), form, is_exact: false });
+    }
+
+    /// Declares only the fields whose stored JSON would otherwise mislead: the ID, references to
+    /// integer IDs, and date-times.
+    pub(crate) fn describe_schemaless(collection: &Collection) -> Self {
+        let mut draft = Self::named_after(collection);
+        draft.definition.is_schemaless = true;
+        let id_name = if collection.id_name.is_empty() { ID_FIELD } else { &collection.id_name };
+        if collection.integer_ids {
+            draft.add_column(id_name, SqlType::Int8, ID_FIELD, StoredForm::IntegerId);
+        } else {
+            // Dynamic, so that it compares with both `text` and `uuid`.
+            draft.add_column(id_name, SqlType::Dynamic, ID_FIELD, StoredForm::TextId);
+        }
+        draft.layout.primary_key = vec![0];
+        let references = list_references(collection).filter(|(_, is_integer)| *is_integer);
+        let references =
+            references.map(|(field, _)| (field, SqlType::Dynamic, StoredForm::IntegerId));
+        let date_times = list_date_times(collection).into_iter();
+        let date_times = date_times.map(|field| (field, SqlType::TimestampTz, StoredForm::Plain));
+        for (field, column_type, form) in references.chain(date_times) {
+            if let Some(TableField::Undeclared(_)) =
+                draft.layout.find_column(&draft.definition, field)
+            {
+                draft.add_column(field, column_type, field, form);
+            }
+        }
+        draft
+    }
+
+    fn describe_columns(
+        collection: &Collection,
+        table: &SqlTableSchema,
+        catalog: &SqlCatalog,
+    ) -> SqlResult<Self> {
+        let mut draft = Self::named_after(collection);
+        for column in &table.columns {
+            let column_type = catalog.parse_type(&column.sql_type)?;
+            let is_id = matches!(&table.primary_key[..], [only] if *only == column.name);
+            let field = match column.field.as_str() {
+                _ if is_id => ID_FIELD,
+                "" => &column.name,
+                field => field,
+            };
+            let is_taken = draft.layout.columns.iter().any(|other| other.field == field);
+            if is_taken || !is_id && (field == ID_FIELD || field.starts_with('_')) {
+                let message = format!("column \"{}\" cannot be stored as {field:?}", column.name);
+                return Err(SqlError::new("42701", message));
+            }
+            let reference = list_references(collection).find(|(path, _)| *path == field);
+            let is_integer = matches!(column_type, SqlType::Int2 | SqlType::Int4 | SqlType::Int8);
+            let form = match reference {
+                _ if column.stores_integer_id || is_id && is_integer => StoredForm::IntegerId,
+                _ if is_id => StoredForm::TextId,
+                Some((_, true)) => StoredForm::IntegerId,
+                Some(_) if !matches!(column_type, SqlType::Array(_)) => StoredForm::TextId,
+                _ => StoredForm::Plain,
+            };
+            // The host fills this ID from the collection's counter, after `NOT NULL` is checked.
+            let is_counted = is_id && collection.integer_ids && column.expression.is_empty();
+            let is_key = table.primary_key.contains(&column.name);
+            if is_counted && column.source() != SqlColumnSource::Plain {
+                draft.layout.id_sequence =
+                    Some(format!("{}_{}_seq", draft.definition.name, column.name));
+            }
+            let is_exact = column.is_exact;
+            draft.layout.columns.push(ColumnStorage { field: field.to_owned(), form, is_exact });
+            draft.definition.columns.push(ColumnDefinition {
+                name: column.name.clone(),
+                column_type,
+                is_not_null: (column.not_null || is_key) && !is_counted,
+                source: read_source(column)?,
+            });
+        }
+        for name in &table.primary_key {
+            let at = table.columns.iter().position(|column| column.name == *name);
+            draft.layout.primary_key.push(at.ok_or_else(|| {
+                SqlError::new("42703", format!("column \"{name}\" named in key does not exist"))
+            })?);
+        }
+        Ok(draft)
+    }
+
+    /// Declares the primary key, and the native indexes whose fields are all columns.
+    pub(crate) fn add_indexes(&mut self, indexes: &[Index]) {
+        let Self { definition, layout } = self;
+        let key: Vec<_> = layout.primary_key.iter().copied().map(TableField::Column).collect();
+        if !key.is_empty() {
+            let (name, fields) = (layout.primary_key_name.clone(), key.clone());
+            let kind = IndexKind::Primary;
+            definition.indexes.push(IndexDefinition { name, fields, kind, is_partial: false });
+            layout.native_indexes.push(None);
+        }
+        for index in indexes {
+            let is_partial = !index.filter.is_empty();
+            if index.state() == IndexState::Failed
+                || index.replaces != 0
+                || is_partial && !index.unique
+            {
+                continue;
+            }
+            // An expression is no column, but `ON CONFLICT` without a target needs its index.
+            let fields = index.fields.iter().map(|it| {
+                let path = it.path.trim_end_matches(".$nulls");
+                // The index of a `citext` column holds its values in lowercase.
+                if let Some(field) = path.strip_suffix(".$lower")
+                    && let Some(TableField::Column(at)) = layout.find_column(definition, field)
+                    && definition.columns[at].column_type == SqlType::Citext
+                {
+                    return Some(TableField::Column(at));
+                }
+                let expression = has_key_function(path).then(|| path.to_owned());
+                expression
+                    .map(TableField::Undeclared)
+                    .or_else(|| layout.find_column(definition, path))
+            });
+            let Some(fields) = fields.collect::<Option<Vec<_>>>().filter(|all| !all.is_empty())
+            else {
+                continue;
+            };
+            // Documents that were inserted with their own IDs collide only in this index.
+            if key.len() > 1 && fields == key && index.unique && !is_partial {
+                layout.native_indexes[0] = Some(index.id);
+                layout.constraint_names.insert(index.name.clone(), layout.primary_key_name.clone());
+                continue;
+            }
+            let name = layout.constraint_names.get(&index.name).unwrap_or(&index.name).clone();
+            let kind = if index.unique { IndexKind::Unique } else { IndexKind::Plain };
+            definition.indexes.push(IndexDefinition { name, fields, kind, is_partial });
+            layout.native_indexes.push(Some(index.id));
+        }
+    }
+}
+
+fn read_source(column: &SqlColumn) -> SqlResult<ColumnSource> {
+    let expression = column.expression.clone();
+    Ok(match SqlColumnSource::try_from(column.source) {
+        Err(_) => {
+            let message = format!("column \"{}\" was defined by a newer version", column.name);
+            return Err(SqlError::new("0A000", message));
+        }
+        Ok(_) if expression.is_empty() => ColumnSource::Plain,
+        Ok(SqlColumnSource::Plain) => ColumnSource::Plain,
+        Ok(SqlColumnSource::Default) => ColumnSource::Default(expression),
+        Ok(SqlColumnSource::Identity) => ColumnSource::Identity(expression),
+        Ok(SqlColumnSource::Generated) => ColumnSource::Generated(expression),
+    })
+}
+
+/// The field of each reference, and whether its target has integer IDs.
+fn list_references(collection: &Collection) -> impl Iterator<Item = (&str, bool)> {
+    collection.indexes.iter().filter_map(|index| {
+        Some((index.fields.first()?.path.as_str(), index.reference.as_ref()?.integer_ids))
+    })
+}
+
+/// The top-level fields that an enforced JSON Schema restricts to one date-time or null.
+fn list_date_times(collection: &Collection) -> Vec<&str> {
+    let fields = collection.date_time_fields();
+    let schema = collection.schema.as_deref().filter(|schema| {
+        !fields.is_empty() && schema.validation() == aerodb_proto::Validation::Strict
+    });
+    let Some(schema) = schema.and_then(|it| json::parse(&it.json, &json::STORED).ok()) else {
+        return Vec::new();
+    };
+    let is_scalar = |name: &Value| matches!(name.as_str(), Some("string" | "null"));
+    let is_date_time = |field: &&str| {
+        let property = schema.get("properties").and_then(|properties| properties.get(field));
+        property.and_then(|property| property.get("type")).is_some_and(|types| {
+            types.as_array().map_or_else(|| is_scalar(types), |all| all.iter().all(is_scalar))
+        })
+    };
+    fields.iter().map(String::as_str).filter(is_date_time).collect()
+}

@@ -1,0 +1,339 @@
+//! Converts rows of `auth.users` and `auth.identities` to the documents of the auth service. SQL
+//! can never create, change or delete an operator, because a developer could then become an owner.
+
+use aerodb_sql::{JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow};
+
+use super::errors::{unsupported, with_hint};
+use super::rows::{is_header, parse_document};
+use super::service_views::{MILLIS_MAX, read_millis};
+use super::tables::{ID_FIELD, MappedTable, TableKind};
+use crate::catalog::credential::ADMIN;
+use crate::catalog::policy::AUTHENTICATED;
+use crate::document::json::Value;
+use crate::document::sql_values::{StoredForm, from_sql_json, read_value, to_sql_json};
+
+/// The size of each kind of user metadata, which access tokens carry. The auth API has the same
+/// limit. It also applies to the data of an identity.
+const METADATA_BYTES_MAX: usize = 4 << 10;
+/// The size of an email address, and of a provider's name or ID.
+const NAME_BYTES_MAX: usize = 254;
+/// The size of a role's name, as in the auth API.
+const ROLE_BYTES_MAX: usize = 64;
+/// The identities that SQL can give one user.
+const IDENTITIES_MAX: usize = 32;
+const ADMIN_API_HINT: &str = "Use the admin API at /auth/v1/admin/users.";
+
+/// The members of a document without its ID and system fields.
+struct UserFields(Vec<(String, Value)>);
+
+impl UserFields {
+    fn of(user: &Value) -> Self {
+        let members = user.as_object().unwrap_or_default().iter();
+        Self(members.filter(|(name, _)| !is_header(name)).cloned().collect())
+    }
+
+    /// `null` removes the member.
+    fn set(&mut self, name: &str, value: Value) {
+        match (self.0.iter().position(|(known, _)| known == name), value) {
+            (Some(at), Value::Null) => drop(self.0.remove(at)),
+            (Some(at), value) => self.0[at].1 = value,
+            (None, Value::Null) => {}
+            (None, value) => self.0.push((name.to_owned(), value)),
+        }
+    }
+}
+
+/// Whether Supabase keeps a pending token or phone number in the column. Here it is always empty.
+pub(crate) fn is_token_column(column: &str) -> bool {
+    column.contains("_token") && column != "path_tokens" || column == "phone_change"
+}
+
+/// The rows that the document of a user gives to a view of `auth`. As in Supabase, operators
+/// are not users of the application. Neither is a user whose ID is not a UUID.
+pub(crate) fn read_user_rows(view: &MappedTable, body: &[u8]) -> SqlResult<Vec<StoredRow>> {
+    let user = parse_document(body)?;
+    let id = read_text(&user, ID_FIELD);
+    if read_text(&user, "role") == ADMIN || uuid::Uuid::parse_str(id).is_err() {
+        return Ok(Vec::new());
+    }
+    if view.kind == TableKind::AuthIdentities {
+        return read_identities(&user);
+    }
+    if view.kind == TableKind::AuthFactors {
+        return Ok(read_factors(&user));
+    }
+    Ok(vec![StoredRow { key: id.into(), values: view.read_values(Some(id), &user)? }])
+}
+
+/// Fails if `user` is the document of an operator.
+pub(crate) fn refuse_operator(user: &Value) -> SqlResult<()> {
+    if user.get("role").and_then(Value::as_str) == Some(ADMIN) {
+        let error = SqlError::new("42501", "SQL cannot change an operator");
+        return Err(with_hint(error, ADMIN_API_HINT));
+    }
+    Ok(())
+}
+
+/// The fields of `user` with the next session epoch, which ends all its sessions.
+pub(crate) fn raise_session_epoch(user: &Value) -> Value {
+    let epoch = user.get("session_epoch").and_then(Value::as_u64).unwrap_or(0);
+    let mut fields = UserFields::of(user);
+    fields.set("session_epoch", Value::Int(epoch.cast_signed().saturating_add(1)));
+    Value::Object(fields.0)
+}
+
+fn store_millis(value: &SqlValue) -> Value {
+    match value {
+        SqlValue::TimestampTz(micros) => {
+            Value::Int((micros / 1_000).clamp(0, MILLIS_MAX.cast_signed()))
+        }
+        _ => Value::Null,
+    }
+}
+
+fn store_metadata(column: &str, value: &SqlValue) -> SqlResult<Value> {
+    let metadata = match value {
+        SqlValue::Null => Value::empty_object(),
+        SqlValue::Json(json @ JsonValue::Object(_)) => from_sql_json(json)?,
+        _ => return Err(SqlError::new("22023", format!("{column} must be a JSON object"))),
+    };
+    let bytes = metadata.to_bytes().len();
+    if bytes > METADATA_BYTES_MAX {
+        let message = format!("{column} is {bytes} bytes, but the limit is {METADATA_BYTES_MAX}");
+        return Err(SqlError::new("22001", message));
+    }
+    Ok(metadata)
+}
+
+fn store_role(role: &str) -> SqlResult<Value> {
+    let is_word = role.starts_with(|it: char| it.is_ascii_lowercase())
+        && role.len() <= ROLE_BYTES_MAX
+        && role.chars().all(|it| matches!(it, 'a'..='z' | '0'..='9' | '_' | '-'));
+    match role {
+        "" => Ok(Value::from(AUTHENTICATED)),
+        _ if is_word && ![ADMIN, "anon", "service", "service_role"].contains(&role) => {
+            Ok(Value::from(role))
+        }
+        _ => Err(unsupported(
+            format!("SQL cannot give a user the role {role:?}"),
+            "Use a lowercase name other than admin, anon and service_role.",
+        )),
+    }
+}
+
+/// The auth service looks addresses up in lowercase.
+fn store_email(email: &str) -> SqlResult<Value> {
+    let is_valid = email.len() <= NAME_BYTES_MAX
+        && !email.contains(|it: char| it.is_whitespace() || it.is_control() || "<>,".contains(it))
+        && email.split_once('@').is_some_and(|(name, domain)| {
+            !name.is_empty() && !domain.is_empty() && !domain.contains('@')
+        });
+    if !is_valid {
+        return Err(SqlError::new("22023", format!("invalid email address {email:?}")));
+    }
+    Ok(Value::from(email.to_lowercase()))
+}
+
+fn create_blank_user() -> Value {
+    let members = [("role", Value::from(AUTHENTICATED)), ("session_epoch", Value::Int(0))];
+    Value::Object(members.map(|(name, value)| (name.to_owned(), value)).into())
+}
+
+/// The fields of the user `old`, or of a new one, with the changes that `values` makes. `values`
+/// becomes the row that is stored. The host has already taken a new password hash from it.
+pub(crate) fn write_user(
+    view: &MappedTable,
+    values: &mut [SqlValue],
+    old: Option<Value>,
+) -> SqlResult<Value> {
+    let (is_new, old) = (old.is_none(), old.unwrap_or_else(create_blank_user));
+    // Even a write that changes no column would give the operator's document a new version.
+    refuse_operator(&old)?;
+    let old_values = view.read_values(old.get(ID_FIELD).and_then(Value::as_str), &old)?;
+    let (columns, mut user) = (&view.table.definition.columns, UserFields::of(&old));
+    for ((column, value), old_value) in columns.iter().zip(&*values).zip(&old_values) {
+        let text = if let SqlValue::Text(text) = value { &**text } else { "" };
+        let is_empty = matches!(value, SqlValue::Null | SqlValue::Bool(false) | SqlValue::Int(0))
+            || *value == SqlValue::text("");
+        match column.name.as_str() {
+            _ if value == old_value || is_new && is_empty => {}
+            // These are derived, or describe emails that were not sent from here.
+            "updated_at" | "confirmed_at" | "instance_id" => {}
+            name if name.ends_with("_sent_at") => {}
+            // A dump has the tokens of emails that another server sent. They are never valid here.
+            name if is_new && is_token_column(name) => {}
+            // `old` is a document that has not been stored yet.
+            "id" if old_value.is_null() => {}
+            "encrypted_password" if is_new => {}
+            "email" => {
+                user.set("email", if is_empty { Value::Null } else { store_email(text)? });
+                user.set("email_unproven", Value::Bool(true));
+            }
+            "is_anonymous" if is_new => user.set("is_anonymous", Value::Bool(true)),
+            "role" => user.set("role", store_role(text)?),
+            "raw_app_meta_data" => user.set("app_metadata", store_metadata(&column.name, value)?),
+            "raw_user_meta_data" => user.set("user_metadata", store_metadata(&column.name, value)?),
+            "email_confirmed_at" => {
+                user.set("email_confirmed_ms", store_millis(value));
+                if old_value.is_null() {
+                    // Nobody has proved that the user receives email at this address.
+                    user.set("email_unproven", Value::Bool(true));
+                }
+            }
+            "created_at" => user.set("created_ms", store_millis(value)),
+            "invited_at" => user.set("invited_ms", store_millis(value)),
+            "last_sign_in_at" => user.set("last_sign_in_ms", store_millis(value)),
+            "banned_until" => user.set("banned_until_ms", store_millis(value)),
+            "email_change" if is_empty => user.set("new_email", Value::Null),
+            name if is_empty && (old_value.is_null() || is_token_column(name)) => {}
+            name => {
+                let message = format!("SQL cannot write this value to auth.users.{name}");
+                return Err(unsupported(message, ADMIN_API_HINT));
+            }
+        }
+    }
+    let fields = Value::Object(user.0);
+    for ((column, value), stored) in
+        columns.iter().zip(values).zip(view.read_values(None, &fields)?)
+    {
+        // The ID and the system times are not among the fields.
+        if !matches!(column.name.as_str(), "id" | "created_at" | "updated_at") {
+            *value = stored;
+        }
+    }
+    Ok(fields)
+}
+
+fn list_linked(user: &Value) -> &[Value] {
+    user.get("identities").and_then(Value::as_array).unwrap_or_default()
+}
+
+fn read_text<'v>(object: &'v Value, name: &str) -> &'v str {
+    object.get(name).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// What is unique among the identities of all users.
+fn build_identity_key(identity: &Value) -> String {
+    format!("{}:{}", read_text(identity, "provider"), read_text(identity, "id"))
+}
+
+/// The rows of `auth.identities` in the document of a user. A row's key is the user's ID, a slash
+/// and the key of the identity.
+pub(crate) fn read_identities(user: &Value) -> SqlResult<Vec<StoredRow>> {
+    let user_id = read_text(user, ID_FIELD);
+    let read_uuid = |text: &str| SqlValue::parse(text, &SqlType::Uuid).unwrap_or_default();
+    let read_row = |identity: &Value| {
+        let data = identity.get("identity_data").unwrap_or(&Value::Null);
+        let email = data.get("email").and_then(Value::as_str);
+        let values = vec![
+            SqlValue::text(read_text(identity, "id")),
+            read_uuid(user_id),
+            read_value(data, &SqlType::Jsonb, StoredForm::Plain)?,
+            SqlValue::text(read_text(identity, "provider")),
+            read_millis(identity, "last_sign_in_ms"),
+            read_millis(identity, "created_ms"),
+            read_millis(identity, "updated_ms"),
+            email.map_or(SqlValue::Null, |email| SqlValue::text(email.to_lowercase())),
+            read_uuid(read_text(identity, "identity_id")),
+        ];
+        Ok(StoredRow { key: format!("{user_id}/{}", build_identity_key(identity)).into(), values })
+    };
+    list_linked(user).iter().map(read_row).collect()
+}
+
+/// The rows of `auth.mfa_factors` in the document of a user, which has no secrets.
+fn read_factors(user: &Value) -> Vec<StoredRow> {
+    let user_id = read_text(user, ID_FIELD);
+    let read_row = |factor: &Value| {
+        let read = |name: &str, column_type: SqlType| {
+            let text = factor.get(name).and_then(Value::as_str);
+            text.and_then(|it| SqlValue::parse(it, &column_type).ok()).unwrap_or_default()
+        };
+        let values = vec![
+            read("id", SqlType::Uuid),
+            SqlValue::parse(user_id, &SqlType::Uuid).unwrap_or_default(),
+            read("friendly_name", SqlType::Text),
+            read("factor_type", SqlType::Text),
+            read("status", SqlType::Text),
+            read("created_at", SqlType::TimestampTz),
+            read("updated_at", SqlType::TimestampTz),
+        ];
+        StoredRow { key: format!("{user_id}/{}", read_text(factor, "id")).into(), values }
+    };
+    user.get("factors").and_then(Value::as_array).unwrap_or_default().iter().map(read_row).collect()
+}
+
+fn store_identity(values: &mut [SqlValue], now_ms: u64) -> SqlResult<Value> {
+    let (subject, provider) = (values[0].to_string(), values[3].to_string());
+    if subject.len().max(provider.len()) > NAME_BYTES_MAX || provider.contains(':') {
+        let message = format!(
+            "provider and provider_id can have {NAME_BYTES_MAX} bytes, and provider no colon"
+        );
+        return Err(SqlError::new("22023", message));
+    }
+    let data = store_metadata("identity_data", &values[2])?;
+    values[2] = SqlValue::Json(to_sql_json(&data));
+    // The auth service requires all three.
+    for time in values[4..7].iter_mut().filter(|time| time.is_null()) {
+        *time = SqlValue::TimestampTz(now_ms.cast_signed() * 1_000);
+    }
+    let members = [
+        ("identity_id", Value::from(values[8].to_string())),
+        ("id", Value::from(subject)),
+        ("provider", Value::from(provider)),
+        ("identity_data", data),
+        ("last_sign_in_ms", store_millis(&values[4])),
+        ("created_ms", store_millis(&values[5])),
+        ("updated_ms", store_millis(&values[6])),
+    ];
+    Ok(Value::Object(members.map(|(name, value)| (name.to_owned(), value)).into()))
+}
+
+/// The fields of `user` without the identity `old`, and with the identity `new`.
+pub(crate) fn write_identities(
+    user: &Value,
+    old: Option<&StoredRow>,
+    new: Option<&mut [SqlValue]>,
+    now_ms: u64,
+) -> SqlResult<Value> {
+    refuse_operator(user)?;
+    let mut identities = list_linked(user).to_vec();
+    let old_key = old.and_then(|old| old.key.split_once('/')).map(|(_, key)| key);
+    identities.retain(|identity| Some(&*build_identity_key(identity)) != old_key);
+    if let Some(values) = new {
+        let added = store_identity(values, now_ms)?;
+        let key = build_identity_key(&added);
+        if identities.iter().any(|identity| build_identity_key(identity) == key) {
+            let message = "duplicate key value violates unique constraint \
+                           \"identities_provider_id_provider_unique\"";
+            return Err(SqlError::new("23505", message));
+        }
+        if identities.len() >= IDENTITIES_MAX {
+            let message = format!("a user can have at most {IDENTITIES_MAX} identities");
+            return Err(SqlError::new("54000", message));
+        }
+        identities.push(added);
+    }
+    let keys = identities.iter().map(build_identity_key).map(Value::from).collect();
+    let mut fields = UserFields::of(user);
+    let is_linked = !identities.is_empty();
+    fields.set("identity_keys", if is_linked { Value::Array(keys) } else { Value::Null });
+    fields.set("identities", Value::Array(identities));
+    Ok(Value::Object(fields.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_factor_of_a_user_is_a_row() {
+        let id = "00000000-0000-4000-8000-00000000000a";
+        let factor = format!(r#"{{"id":"{id}","factor_type":"totp","status":"verified"}}"#);
+        let user = format!(r#"{{"id":"{id}","factors":[{factor},{{"status":"unverified"}}]}}"#);
+        let rows = read_factors(&parse_document(user.as_bytes()).unwrap());
+        let shown = [0, 1, 3, 4].map(|at| rows[0].values[at].to_string());
+        assert_eq!(shown, [id, id, "totp", "verified"]);
+        assert_eq!((rows.len(), rows[1].values[4].to_string().as_str()), (2, "unverified"));
+    }
+}

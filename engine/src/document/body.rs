@@ -1,0 +1,251 @@
+//! The JSON of a document as it is stored and returned: a header with the ID and the system fields,
+//! followed by the caller's fields.
+
+use aerodb_proto::NewDocument;
+use bytes::Bytes;
+
+use crate::base::time::{RFC3339_BYTES, rfc3339_bytes};
+use crate::document::input::SYSTEM_FIELDS;
+use crate::document::json::{self, MemberNames, MembersReader, SpliceResult, Value, write_string};
+use crate::storage::error::Error;
+
+/// The maximum size of the system fields and the enclosing braces.
+const HEAD_BYTES: usize = 128;
+
+/// The final JSON of a document that is written at a time and a revision.
+pub(crate) fn render(
+    document: &NewDocument,
+    created_ms: u64,
+    updated_ms: u64,
+    revision: u64,
+) -> Bytes {
+    let mut body = Vec::with_capacity(bytes_max(document));
+    append(document, created_ms, updated_ms, revision, &mut body);
+    body.into()
+}
+
+/// The final JSON of new documents, in order. All bodies share one allocation, which lives as long
+/// as any of them.
+pub(crate) fn render_new(
+    documents: &[NewDocument],
+    created_ms: u64,
+    revision: u64,
+) -> impl Iterator<Item = Bytes> {
+    let mut bodies = Vec::with_capacity(documents.iter().map(bytes_max).sum());
+    let mut ends = Vec::with_capacity(documents.len());
+    for document in documents {
+        append(document, created_ms, created_ms, revision, &mut bodies);
+        ends.push(bodies.len());
+    }
+    let (mut bodies, mut begin) = (Bytes::from(bodies), 0);
+    ends.into_iter().map(move |end| bodies.split_to(end - std::mem::replace(&mut begin, end)))
+}
+
+fn bytes_max(document: &NewDocument) -> usize {
+    document.fields.len() + document.id.len() + HEAD_BYTES
+}
+
+fn append(
+    document: &NewDocument,
+    created_ms: u64,
+    updated_ms: u64,
+    revision: u64,
+    body: &mut Vec<u8>,
+) {
+    body.extend(b"{\"id\":");
+    write_string(&document.id, body);
+    body.extend(b",\"_revision\":");
+    Value::from(revision).write(body);
+    let created = rfc3339_bytes(created_ms);
+    let updated = if updated_ms == created_ms { created } else { rfc3339_bytes(updated_ms) };
+    body.extend(b",\"_created_at\":\"");
+    body.extend(created);
+    body.extend(b"\",\"_updated_at\":\"");
+    body.extend(updated);
+    body.push(b'"');
+    if document.fields.len() > 2 {
+        body.push(b',');
+        body.extend(&document.fields[1..]);
+    } else {
+        body.push(b'}');
+    }
+}
+
+/// The header of a stored document: its ID and system fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BodyHeader<'b> {
+    /// The id as JSON, which has no escapes.
+    pub id: &'b [u8],
+    /// The offset after the header, which is that of a comma or the closing brace.
+    pub end: usize,
+}
+
+impl<'b> BodyHeader<'b> {
+    /// The header of `document`. Returns `None` if the ID has escapes or the document is not in the
+    /// stored form; use a parser then.
+    pub fn of(document: &'b [u8]) -> Option<Self> {
+        let id = document.strip_prefix(b"{\"id\":\"")?;
+        let end = id.iter().position(|byte| matches!(byte, b'"' | b'\\'))?;
+        let rest = id[end..].strip_prefix(b"\",\"_revision\":")?;
+        let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
+        let rest = rest[digits..].strip_prefix(b",\"_created_at\":\"")?.get(RFC3339_BYTES..)?;
+        let rest = rest
+            .strip_prefix(b"\",\"_updated_at\":\"")?
+            .get(RFC3339_BYTES..)?
+            .strip_prefix(b"\"")?;
+        let quote = document.len() - id.len() - 1;
+        Some(Self { id: &document[quote..quote + end + 2], end: document.len() - rest.len() })
+    }
+}
+
+/// A stored document with another revision and time of its last write, and with `created_ms` if
+/// that is set.
+pub(crate) fn restamp(
+    body: &[u8],
+    created_ms: Option<u64>,
+    (revision, time_ms): (u64, u64),
+) -> Result<Bytes, Error> {
+    const REVISION: &[u8] = b",\"_revision\":";
+    const CREATED: &[u8] = b",\"_created_at\":\"";
+    const UPDATED: &[u8] = b"\",\"_updated_at\":\"";
+    // Quotes are escaped within the ID, so it cannot contain these names.
+    let find = |name: &[u8]| body.windows(name.len()).position(|it| it == name);
+    let parts = find(REVISION).zip(find(CREATED)).and_then(|(id_end, created_at)| {
+        let (created, rest) = body[created_at + CREATED.len()..].split_at_checked(RFC3339_BYTES)?;
+        Some((&body[..id_end], created, rest.strip_prefix(UPDATED)?.get(RFC3339_BYTES..)?))
+    });
+    let (id, created, fields) = parts.ok_or_else(|| Error::malformed("a document", "no header"))?;
+    let (time, new_created) = (rfc3339_bytes(time_ms), created_ms.map(rfc3339_bytes));
+    let created = new_created.as_ref().map_or(created, |it| &it[..]);
+    let revision = revision.to_string();
+    Ok([id, REVISION, revision.as_bytes(), CREATED, created, UPDATED, &time, fields]
+        .concat()
+        .into())
+}
+
+/// The end of a document's header, if it has one.
+fn head_end(body: &[u8]) -> Option<usize> {
+    BodyHeader::of(body).map(|head| head.end)
+}
+
+/// Applies a merge patch to the stored text of a document. `None` if the result cannot be computed
+/// without parsing values (see [`json::splice`]).
+pub(crate) fn splice(body: &[u8], changes: &[(String, Value)]) -> Option<SpliceResult> {
+    json::splice(body, head_end(body)?, changes)
+}
+
+/// Reads the same members of successive documents.
+pub(crate) struct BodyReader {
+    members: MembersReader,
+    passes_head: bool,
+}
+
+impl BodyReader {
+    pub(crate) fn new(wanted: MemberNames) -> Self {
+        Self { passes_head: passes_head(&wanted), members: MembersReader::new(wanted) }
+    }
+
+    /// Reads the wanted members of a document. The result is valid until the next call.
+    ///
+    /// # Errors
+    /// When it is damaged.
+    pub(crate) fn read(&mut self, body: &[u8]) -> Result<&Value, json::Error> {
+        self.members.read(body, begin(body, self.passes_head))
+    }
+}
+
+/// The wanted members of one document.
+///
+/// # Errors
+/// When it is damaged.
+pub(crate) fn read(body: &[u8], wanted: &MemberNames) -> Result<Value, json::Error> {
+    json::parse_members(body, begin(body, passes_head(wanted)), wanted)
+}
+
+fn passes_head(wanted: &MemberNames) -> bool {
+    !wanted.names().any(|name| name == "id" || SYSTEM_FIELDS.contains(&name))
+}
+
+fn begin(body: &[u8], passes_head: bool) -> usize {
+    if passes_head { head_end(body).unwrap_or(0) } else { 0 }
+}
+
+/// Documents up to this size are charged by their length, which saves counting their values.
+const UNCOUNTED_BYTES_MAX: usize = 4 << 10;
+
+/// Steps that parsing costs for each byte of such a document.
+const UNCOUNTED_BYTE_STEPS: usize = 4;
+
+/// The steps that it costs to parse `document` into values.
+#[inline]
+pub(crate) fn estimate_parse_steps(document: &[u8]) -> usize {
+    if document.len() <= UNCOUNTED_BYTES_MAX {
+        document.len() * UNCOUNTED_BYTE_STEPS
+    } else {
+        document.len() + json::count_values(document) * PARSED_VALUE_STEPS
+    }
+}
+
+/// Steps that parsing costs for each JSON value or member name.
+const PARSED_VALUE_STEPS: usize = 24;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn document_head_ends_where_the_fields_begin() {
+        for (id, passed) in [("a", true), ("Zürich-1", true), ("a\"b", false), ("a\\b", false)] {
+            for fields in ["{}", r#"{"x":1}"#, r#"{"x":"\"_updated_at\":","y":[2]}"#] {
+                let document =
+                    NewDocument { id: id.into(), fields: Bytes::from_static(fields.as_bytes()) };
+                let body = render(&document, 1, 1_700_000_000_120, 77);
+                let both: Vec<Bytes> =
+                    render_new(&[document.clone(), document.clone()], 5, 77).collect();
+                assert_eq!(both, [render(&document, 5, 5, 77), render(&document, 5, 5, 77)]);
+                let restamped = |created_ms| restamp(&body, created_ms, (100, 9)).unwrap();
+                assert_eq!(restamped(None), render(&document, 1, 9, 100));
+                assert_eq!(restamped(Some(9)), render(&document, 9, 9, 100));
+                let rest =
+                    if fields == "{}" { "}".to_owned() } else { format!(",{}", &fields[1..]) };
+                assert_eq!(
+                    head_end(&body).map(|end| &body[end..]),
+                    passed.then_some(rest.as_bytes()),
+                    "{id}"
+                );
+                let quoted = format!("\"{id}\"");
+                assert_eq!(
+                    BodyHeader::of(&body).map(|head| head.id),
+                    passed.then_some(quoted.as_bytes())
+                );
+                for names in [&["x"][..], &["y", "x"], &["id", "x"], &["_revision", "y"], &[]] {
+                    let mut wanted = MemberNames::default();
+                    names.iter().for_each(|name| wanted.add_name(name));
+                    let whole = json::parse(&body, &json::STORED).unwrap();
+                    let mut expected = whole.as_object().unwrap().to_vec();
+                    expected.retain(|(name, _)| names.contains(&name.as_str()));
+                    assert_eq!(read(&body, &wanted), Ok(Value::Object(expected.clone())));
+                    assert_eq!(BodyReader::new(wanted).read(&body), Ok(&Value::Object(expected)));
+                }
+            }
+        }
+        // A patch does not touch the header, but needs one that it recognizes.
+        let change = [("x".to_owned(), Value::Int(2))];
+        for (id, fields, patched) in [
+            ("a", "{}", Some(r#"{"x":2}"#)),
+            ("Zürich-1", r#"{"w":[1],"x":1,"y":3}"#, Some(r#"{"w":[1],"x":2,"y":3}"#)),
+            ("a\"b", r#"{"x":1}"#, None),
+        ] {
+            let document =
+                NewDocument { id: id.into(), fields: Bytes::from_static(fields.as_bytes()) };
+            let expected =
+                patched.map(|patched| SpliceResult::Changed(patched.as_bytes().to_vec()));
+            assert_eq!(splice(&render(&document, 1, 2, 3), &change), expected, "{id}");
+        }
+        for damaged in
+            ["", "{}", r#"{"id":"a"}"#, r#"{"id":"a","_revision":1,"_created_at":"2026""#]
+        {
+            assert_eq!(head_end(damaged.as_bytes()), None, "{damaged}");
+        }
+    }
+}

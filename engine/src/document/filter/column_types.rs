@@ -1,0 +1,118 @@
+//! Range conditions on the enum and text columns of a SQL table.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use aerodb_proto::SqlColumn;
+
+use super::{FieldTest, Filter, FilterCondition, ValueSet};
+use crate::document::json::{FieldPath, Value};
+use crate::document::order::StringOrder;
+
+impl Filter {
+    /// This filter for a SQL table with these columns, whose types decide how strings compare.
+    #[must_use]
+    pub fn with_column_types(mut self, columns: &[SqlColumn]) -> Self {
+        if !columns.is_empty() {
+            apply_orders(&mut self, &|path| StringOrder::find(columns, path));
+        }
+        self
+    }
+}
+
+fn apply_orders(filter: &mut Filter, find: &dyn Fn(&FieldPath) -> Option<StringOrder>) {
+    for condition in &mut filter.conditions {
+        if let FilterCondition::And(filters)
+        | FilterCondition::Or(filters)
+        | FilterCondition::Nor(filters) = condition
+        {
+            filters.iter_mut().for_each(|filter| apply_orders(filter, find));
+        } else if let FilterCondition::Not(filter) = condition {
+            apply_orders(filter, find);
+        } else if let FilterCondition::Field { path, tests } = condition
+            && tests.iter().any(has_range)
+        {
+            match find(path) {
+                Some(StringOrder::Labels(positions)) => {
+                    tests.iter_mut().for_each(|test| list_labels(test, &positions));
+                }
+                Some(order) => path.set_string_order(order),
+                None => {}
+            }
+        }
+    }
+}
+
+/// A string, and the results of a comparison with it that pass the test.
+type StringRange<'t> = (&'t str, fn(Ordering) -> bool);
+
+fn read_range(test: &FieldTest) -> Option<StringRange<'_>> {
+    match test {
+        FieldTest::Gt(bound) => Some((bound.as_str()?, Ordering::is_gt)),
+        FieldTest::Gte(bound) => Some((bound.as_str()?, Ordering::is_ge)),
+        FieldTest::Lt(bound) => Some((bound.as_str()?, Ordering::is_lt)),
+        FieldTest::Lte(bound) => Some((bound.as_str()?, Ordering::is_le)),
+        _ => None,
+    }
+}
+
+fn has_range(test: &FieldTest) -> bool {
+    match test {
+        FieldTest::Not(tests) => tests.iter().any(has_range),
+        _ => read_range(test).is_some(),
+    }
+}
+
+/// Replaces a range of an enum by the list of its labels, which an index can serve. A range whose
+/// bound is not a label is empty.
+fn list_labels(test: &mut FieldTest, positions: &BTreeMap<String, usize>) {
+    if let FieldTest::Not(tests) = test {
+        tests.iter_mut().for_each(|test| list_labels(test, positions));
+    } else if let Some((bound, accepts)) = read_range(test) {
+        let bound = positions.get(bound);
+        let inside =
+            positions.iter().filter(|(_, at)| bound.is_some_and(|it| accepts((*at).cmp(it))));
+        let labels = inside.map(|(label, _)| Value::from(label.as_str())).collect();
+        *test = FieldTest::In(ValueSet::new(labels));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::json::tests::value;
+    use crate::document::order::SortOrder;
+
+    fn list_columns() -> [SqlColumn; 2] {
+        let enum_labels = ["small", "medium", "large"].map(str::to_owned).into();
+        [
+            SqlColumn { name: "size".into(), enum_labels, ..Default::default() },
+            SqlColumn { name: "name".into(), sql_type: "text".into(), ..Default::default() },
+        ]
+    }
+
+    #[test]
+    fn ranges_follow_the_types_of_columns() {
+        let document = value(r#"{"size":"medium","name":"Émile","other":"Émile"}"#);
+        for (text, expected) in [
+            (r#"{"size":{"$gt":"small","$lt":"large"}}"#, true),
+            (r#"{"size":{"$not":{"$gte":"large"}}}"#, true),
+            (r#"{"size":{"$gt":"huge"}}"#, false),
+            (r#"{"$or":[{"name":{"$gt":"d","$lt":"f"}}]}"#, true),
+            (r#"{"other":{"$lt":"f"}}"#, false),
+        ] {
+            let filter = Filter::parse(&value(text)).unwrap().with_column_types(&list_columns());
+            assert_eq!(filter.matches(&document), expected, "{text}");
+            assert_eq!(filter.clone().with_column_types(&list_columns()), filter, "{text}");
+        }
+    }
+
+    #[test]
+    fn sort_keys_follow_the_types_of_columns() {
+        for (field, first, second) in [("size", "small", "large"), ("name", "apple", "Bean")] {
+            let order = SortOrder::parse(field).unwrap().with_column_types(&list_columns());
+            let place = |text: &str| (vec![Value::from(text)], "id");
+            assert!(order.compare(&place(first), &place(second)).is_lt(), "{field}");
+        }
+    }
+}

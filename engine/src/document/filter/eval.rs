@@ -1,0 +1,272 @@
+//! Evaluation of filters.
+//!
+//! Every test is asked of a [`FilterOperand`], which knows how a field with an array differs from a
+//! single element; the tests themselves do not.
+
+use std::cell::Cell;
+use std::cmp::Ordering;
+
+use super::{ElemMatch, FieldTest, Filter, FilterCondition, TextTest, ValueSet};
+use crate::base::work::{Metering, Unmetered, WorkExceeded, WorkMeter};
+use crate::document::date_time::comparable;
+use crate::document::index::{read_place, texts_at};
+use crate::document::json::{FieldPath, Value};
+
+/// Steps that a test costs for each value that it compares.
+const VALUE_STEPS: usize = 8;
+/// Steps that `$within` costs for each edge of a polygon and each point.
+const EDGE_STEPS: usize = 2;
+/// Steps that `$text` costs for each byte that it splits into words.
+const TEXT_BYTE_STEPS: usize = 16;
+
+impl Filter {
+    /// Whether `document` satisfies every condition.
+    pub fn matches(&self, document: &Value) -> bool {
+        self.evaluate(document, Unmetered)
+    }
+
+    /// As [`Filter::matches`], within a budget or a deadline.
+    ///
+    /// # Errors
+    /// When `meter` stops the evaluation.
+    pub fn matches_within(
+        &self,
+        document: &Value,
+        meter: &WorkMeter<'_>,
+    ) -> Result<bool, WorkExceeded> {
+        meter.unless_exceeded(self.evaluate(document, meter))
+    }
+
+    fn evaluate(&self, document: &Value, meter: impl Metering) -> bool {
+        self.conditions.iter().all(|condition| condition.evaluate(document, meter))
+    }
+
+    /// Whether it makes no difference to any condition if a field is missing or null.
+    pub(crate) fn takes_missing_for_null(&self) -> bool {
+        self.conditions.iter().all(FilterCondition::takes_missing_for_null)
+    }
+}
+
+impl FilterCondition {
+    fn takes_missing_for_null(&self) -> bool {
+        match self {
+            FilterCondition::And(filters)
+            | FilterCondition::Or(filters)
+            | FilterCondition::Nor(filters) => filters.iter().all(Filter::takes_missing_for_null),
+            FilterCondition::Not(filter) => filter.takes_missing_for_null(),
+            FilterCondition::Field { path, tests } => {
+                let (document, meter) = (&Value::Null, Unmetered);
+                let missing = FilterOperand::Field { path, document, meter };
+                let null = FilterOperand::Element { value: document, is_date_time: false, meter };
+                all_hold(tests, missing) == all_hold(tests, null)
+            }
+            // Neither has a text.
+            FilterCondition::Text(_) => true,
+            // It needs stored values, so this keeps it out of index-only scans.
+            FilterCondition::Predicate(_) => false,
+        }
+    }
+
+    /// Whether `document` satisfies this condition.
+    pub fn matches(&self, document: &Value) -> bool {
+        self.evaluate(document, Unmetered)
+    }
+
+    pub(super) fn evaluate(&self, document: &Value, meter: impl Metering) -> bool {
+        let matches = |filter: &Filter| filter.evaluate(document, meter);
+        match self {
+            FilterCondition::And(filters) => filters.iter().all(matches),
+            FilterCondition::Or(filters) => filters.iter().any(matches),
+            FilterCondition::Nor(filters) => !filters.iter().any(matches),
+            FilterCondition::Not(filter) => !matches(filter),
+            FilterCondition::Predicate(predicate) => predicate.evaluate(document, meter),
+            FilterCondition::Field { path, tests } => {
+                all_hold(tests, FilterOperand::Field { path, document, meter })
+            }
+            FilterCondition::Text(condition) => {
+                let texts = condition.fields.iter().flat_map(|path| texts_at(path, document));
+                has_words(&condition.test, texts.collect(), meter)
+            }
+        }
+    }
+}
+
+fn has_words(test: &TextTest, texts: Vec<&str>, meter: impl Metering) -> bool {
+    let bytes: usize = texts.iter().map(|text| text.len() + 1).sum();
+    meter.allows(bytes * TEXT_BYTE_STEPS * test.search.work_factor()) && test.holds(texts)
+}
+
+/// The value that a test compares.
+#[derive(Clone, Copy)]
+enum FilterOperand<'v, M> {
+    /// All that a path reaches, and the elements of arrays among it.
+    Field { path: &'v FieldPath, document: &'v Value, meter: M },
+    /// One element of an array, as it is.
+    Element { value: &'v Value, is_date_time: bool, meter: M },
+}
+
+impl<'v, M: Metering> FilterOperand<'v, M> {
+    fn meter(self) -> M {
+        let (FilterOperand::Field { meter, .. } | FilterOperand::Element { meter, .. }) = self;
+        meter
+    }
+
+    /// The value of a top-level field, which is null if the field is missing.
+    fn read_whole(self) -> &'v Value {
+        match self {
+            FilterOperand::Field { path, document, .. } => {
+                let field = path.segments().first().and_then(|it| document.get(it.name()));
+                field.unwrap_or(&Value::Null)
+            }
+            FilterOperand::Element { value, .. } => value,
+        }
+    }
+
+    /// All strings in question.
+    fn texts(self) -> Vec<&'v str> {
+        match self {
+            FilterOperand::Field { path, document, .. } => texts_at(path, document),
+            FilterOperand::Element { value, .. } => value.as_str().into_iter().collect(),
+        }
+    }
+
+    /// Whether `test` holds for any value in question, as it is written.
+    fn any(self, test: impl Fn(&Value) -> bool) -> bool {
+        let test = |value: &Value| self.meter().allows(VALUE_STEPS) && test(value);
+        match self {
+            FilterOperand::Field { path, document, meter } => {
+                path.any_within(document, meter, &mut |value| {
+                    test(value) || value.as_array().is_some_and(|items| items.iter().any(test))
+                })
+            }
+            FilterOperand::Element { value, .. } => test(value),
+        }
+    }
+
+    /// Whether `test` holds for any value in question, as it is compared.
+    fn any_compared(self, test: impl Fn(&Value) -> bool) -> bool {
+        match self.is_date_time() {
+            true => self.any(|value| test(&comparable(value))),
+            false => self.any(test),
+        }
+    }
+
+    fn is_date_time(self) -> bool {
+        match self {
+            FilterOperand::Field { path, .. } => path.is_date_time(),
+            FilterOperand::Element { is_date_time, .. } => is_date_time,
+        }
+    }
+
+    fn is_missing(self) -> bool {
+        match self {
+            FilterOperand::Field { path, document, meter } => {
+                !path.any_within(document, meter, &mut |_| true)
+            }
+            FilterOperand::Element { .. } => false,
+        }
+    }
+
+    fn equals(self, operand: &Value) -> bool {
+        self.any_compared(|value| value.equals(operand)) || (operand.is_null() && self.is_missing())
+    }
+
+    fn is_in(self, operands: &ValueSet) -> bool {
+        self.any_compared(|value| operands.contains(value))
+            || (operands.contains_null() && self.is_missing())
+    }
+
+    /// Whether each operand is equalled by some value. One pass, so that a long list and a long
+    /// array do not multiply.
+    fn covers(self, operands: &ValueSet) -> bool {
+        let found = vec![Cell::new(false); operands.as_slice().len()];
+        let missing = Cell::new(found.len());
+        let find = |position: usize| {
+            if !found[position].replace(true) {
+                missing.set(missing.get() - 1);
+            }
+        };
+        if self.is_missing() && operands.contains_null() {
+            find(0);
+        }
+        self.any_compared(|value| {
+            operands.position(value).into_iter().for_each(find);
+            missing.get() == 0
+        }) || missing.get() == 0
+    }
+
+    /// Whether a value of the operand's type stands to it as `wanted` says.
+    fn compares(self, operand: &Value, wanted: fn(Ordering) -> bool) -> bool {
+        let compare = |value: &Value| match self {
+            FilterOperand::Field { path, .. } => path.compare_values(value, operand),
+            FilterOperand::Element { .. } => value.compare(operand),
+        };
+        self.any_compared(|value| value.kind() == operand.kind() && wanted(compare(value)))
+    }
+
+    fn any_string(self, test: impl Fn(&str) -> bool) -> bool {
+        self.any(|value| value.as_str().is_some_and(&test))
+    }
+}
+
+fn all_hold(tests: &[FieldTest], subject: FilterOperand<'_, impl Metering>) -> bool {
+    tests.iter().all(|test| holds(test, subject))
+}
+
+fn holds(test: &FieldTest, subject: FilterOperand<'_, impl Metering>) -> bool {
+    let meter = subject.meter();
+    match test {
+        FieldTest::Eq(operand) => subject.equals(operand),
+        FieldTest::Ne(operand) => !subject.equals(operand),
+        FieldTest::Gt(operand) => subject.compares(operand, Ordering::is_gt),
+        FieldTest::Gte(operand) => subject.compares(operand, Ordering::is_ge),
+        FieldTest::Lt(operand) => subject.compares(operand, Ordering::is_lt),
+        FieldTest::Lte(operand) => subject.compares(operand, Ordering::is_le),
+        FieldTest::In(operands) => subject.is_in(operands),
+        FieldTest::Nin(operands) => !subject.is_in(operands),
+        FieldTest::Exists(wanted) => subject.is_missing() != *wanted,
+        FieldTest::Type(kinds) => subject.any(|value| kinds.contains(&value.kind())),
+        FieldTest::Not(tests) => !all_hold(tests, subject),
+        FieldTest::All(operands) => subject.covers(operands),
+        FieldTest::ElemMatch(wanted) => subject.any(|value| {
+            let matches = |item| wanted.matches_as(item, subject.is_date_time(), meter);
+            value.as_array().is_some_and(|items| items.iter().any(matches))
+        }),
+        FieldTest::Size(len) => {
+            subject.any(|value| value.as_array().is_some_and(|items| items.len() as u64 == *len))
+        }
+        FieldTest::Contains(part) => {
+            subject.any_string(|text| meter.allows(text.len() / 4) && text.contains(part.as_str()))
+        }
+        FieldTest::StartsWith(start) => subject.any_string(|text| text.starts_with(start.as_str())),
+        FieldTest::Regex(pattern) => subject.any_string(|text| pattern.search(text, meter)),
+        FieldTest::Text(test) => has_words(test, subject.texts(), meter),
+        FieldTest::Typed(test) => test.holds(subject.read_whole(), meter),
+        FieldTest::Hint(hint) => hint.admits(subject.read_whole(), meter),
+        FieldTest::Near(test) => subject.any(|value| test.holds(value)),
+        FieldTest::Within(area) => {
+            let edges = area.count_edges();
+            let contains = |place| meter.allows(edges * EDGE_STEPS) && area.contains(place);
+            subject.any(|value| read_place(value).is_some_and(contains))
+        }
+    }
+}
+
+impl ElemMatch {
+    /// Whether `element`, which stands in an array, is such a one.
+    pub fn matches(&self, element: &Value) -> bool {
+        self.matches_as(element, false, Unmetered)
+    }
+
+    /// As [`ElemMatch::matches`]. `is_date_time`: texts are compared as moments.
+    fn matches_as(&self, element: &Value, is_date_time: bool, meter: impl Metering) -> bool {
+        match self {
+            ElemMatch::Value(tests) => {
+                all_hold(tests, FilterOperand::Element { value: element, is_date_time, meter })
+            }
+            ElemMatch::Object(filter) => {
+                matches!(element, Value::Object(_)) && filter.evaluate(element, meter)
+            }
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! What a SQL condition implies about a stored value, in the terms that indexes can look up. SQL
+//! scans and `$typed` share this translation, and both still evaluate the condition itself.
+
+use aerodb_sql::{ScanFunction, ScanOperator, SqlType, SqlValue};
+
+use super::ValueSet;
+use crate::base::work::Metering;
+use crate::document::index::{KeyFunction, SubstringSet, TextTransform};
+use crate::document::json::Value;
+
+/// The steps for comparing one element of an array.
+pub(super) const ELEMENT_STEPS: usize = 8;
+
+/// A necessary condition on a top-level field. It has no syntax, and must never be negated.
+#[derive(Clone, Debug, PartialEq)]
+pub struct KeyHint(pub(crate) HintKind);
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum HintKind {
+    /// SQL's `transform` of the string is one of `results`, or starts with one.
+    Transformed { transform: TextTransform, results: Vec<String>, is_prefix: bool },
+    /// The array has one of these elements, or several dimensions.
+    Elements(ValueSet),
+    /// The string contains all of these.
+    Substrings(SubstringSet),
+}
+
+/// The stored form of an array element, if all equal elements have the same.
+pub(super) fn encode_element(element: &SqlValue) -> Option<Value> {
+    match element {
+        SqlValue::Bool(value) => Some(Value::Bool(*value)),
+        SqlValue::Int(number) => Some(Value::Int(*number)),
+        SqlValue::Text(_) | SqlValue::Uuid(_) | SqlValue::Enum(..) | SqlValue::Date(_) => {
+            Some(Value::String(element.to_string()))
+        }
+        _ => None,
+    }
+}
+
+/// The literal parts of a `LIKE` pattern. The first is its prefix, and can be empty.
+pub(crate) fn split_like(pattern: &str) -> Vec<String> {
+    let (mut parts, mut part, mut characters) = (Vec::new(), String::new(), pattern.chars());
+    while let Some(character) = characters.next() {
+        match character {
+            '%' | '_' if part.is_empty() && !parts.is_empty() => {}
+            '%' | '_' => parts.push(std::mem::take(&mut part)),
+            '\\' => part.extend(characters.next()),
+            _ => part.push(character),
+        }
+    }
+    parts.push(part);
+    parts
+}
+
+fn find_transform(functions: &[ScanFunction]) -> Option<TextTransform> {
+    TextTransform::compose(functions.iter().map(|function| match function {
+        ScanFunction::Lower => KeyFunction::Lower,
+        ScanFunction::Upper => KeyFunction::Upper,
+        ScanFunction::Trim => KeyFunction::Trim,
+    }))
+}
+
+fn describe_equality(functions: &[ScanFunction], values: &[SqlValue]) -> Option<HintKind> {
+    let is_citext = functions.is_empty();
+    let read = |value: &SqlValue| match value {
+        SqlValue::Text(text) if !is_citext => Some(text.to_string()),
+        SqlValue::Citext(text) if is_citext => {
+            Some(text.chars().flat_map(char::to_lowercase).collect())
+        }
+        _ => None,
+    };
+    let results = values.iter().filter(|it| !it.is_null()).map(read).collect::<Option<_>>()?;
+    let transform = find_transform(if is_citext { &[ScanFunction::Lower] } else { functions })?;
+    Some(HintKind::Transformed { transform, results, is_prefix: false })
+}
+
+fn describe_elements(elements: &[SqlValue]) -> Option<HintKind> {
+    let stored = elements.iter().filter(|it| !it.is_null()).map(encode_element);
+    Some(HintKind::Elements(ValueSet::new(stored.collect::<Option<_>>()?)))
+}
+
+impl KeyHint {
+    /// The elements of `@>` that each get a hint.
+    const CONTAINED_ELEMENTS_MAX: usize = 4;
+
+    /// What `functions(column) operator value` implies.
+    pub(crate) fn derive(
+        column_type: &SqlType,
+        functions: &[ScanFunction],
+        operator: ScanOperator,
+        value: &SqlValue,
+    ) -> Vec<Self> {
+        let is_array = matches!(column_type, SqlType::Array(_));
+        let is_text = matches!(column_type, SqlType::Text | SqlType::Varchar(_) | SqlType::Citext);
+        let mut kinds = Vec::new();
+        match (operator, value) {
+            (ScanOperator::Contains | ScanOperator::Equal, SqlValue::Array(items)) if is_array => {
+                let items = items.chunks(1).filter(|item| !item[0].is_null());
+                kinds
+                    .extend(items.take(Self::CONTAINED_ELEMENTS_MAX).filter_map(describe_elements));
+            }
+            (ScanOperator::Overlaps, SqlValue::Array(items)) if is_array => {
+                kinds.extend(describe_elements(items));
+            }
+            _ if !is_text => {}
+            (ScanOperator::Equal, _) => {
+                kinds.extend(describe_equality(functions, std::slice::from_ref(value)));
+            }
+            (ScanOperator::In, SqlValue::Array(items)) => {
+                kinds.extend(describe_equality(functions, items));
+            }
+            (ScanOperator::Like | ScanOperator::ILike, SqlValue::Text(pattern)) => {
+                let mut results = split_like(pattern);
+                kinds.extend(SubstringSet::from_literals(&results).map(HintKind::Substrings));
+                results.truncate(1);
+                if operator == ScanOperator::Like
+                    && !results[0].is_empty()
+                    && let Some(transform) = find_transform(functions)
+                {
+                    kinds.push(HintKind::Transformed { transform, results, is_prefix: true });
+                }
+            }
+            _ => {}
+        }
+        kinds.into_iter().map(Self).collect()
+    }
+
+    /// The values that it looks for.
+    pub(super) fn to_value(&self) -> Value {
+        Value::Array(match &self.0 {
+            HintKind::Transformed { results, .. } => {
+                results.iter().cloned().map(Value::String).collect()
+            }
+            HintKind::Elements(all) => all.as_slice().to_vec(),
+            HintKind::Substrings(all) => all.describe(),
+        })
+    }
+
+    /// False if `stored` cannot meet the condition.
+    pub(super) fn admits(&self, stored: &Value, meter: impl Metering) -> bool {
+        match (&self.0, stored) {
+            (HintKind::Transformed { .. }, Value::String(_)) => true,
+            (HintKind::Elements(wanted), Value::Array(items)) => {
+                meter.allows(items.len() * ELEMENT_STEPS)
+                    && (matches!(items.first(), Some(Value::Array(_)))
+                        || items.iter().any(|item| wanted.contains(item)))
+            }
+            (HintKind::Substrings(wanted), Value::String(text)) => wanted.occurs_in(text, meter),
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,354 @@
+//! The one filter language (A5): queries, row-level security, subscriptions, triggers and partial
+//! indexes all read the same filter and evaluate it here.
+//!
+//! A [`Filter`] is a list of conditions that must all hold. It mirrors what was written, operator
+//! by operator, so that it prints as the text that it came from and a plan can point at the clause
+//! that it uses. To add an operator: a variant of [`FieldTest`], a line in the parser's table, one
+//! in the printer's, and what it means in the evaluator.
+
+mod column_types;
+pub(crate) mod comparison;
+mod date_times;
+mod eval;
+mod feature_level;
+mod hint;
+mod near;
+mod parse;
+mod pattern;
+mod predicate;
+mod print;
+mod text;
+mod times;
+mod typed;
+mod typed_shortcut;
+
+#[cfg(test)]
+mod tests;
+
+pub use hint::KeyHint;
+pub(crate) use hint::{HintKind, split_like};
+pub(crate) use near::add_vectors;
+pub use near::{NearTest, NearVector};
+pub use parse::{
+    Error, FILTER_DEPTH_MAX, FILTER_LIST_LEN_MAX, FILTER_NODES_MAX, FILTER_OPERAND_DEPTH_MAX,
+    FilterErrorKind,
+};
+pub(crate) use parse::{MembershipQuery, ResolvedFilter, VariableScope};
+pub(crate) use pattern::simulate_nfa;
+pub use pattern::{FilterRegex, REGEX_PATTERN_BYTES_MAX, REGEXES_PER_FILTER_MAX};
+pub(crate) use predicate::{CallerIdentity, PredicateEvaluator, PredicateOutcome, RowTest};
+pub use predicate::{PREDICATE_BYTES_MAX, RowPredicate};
+pub(crate) use text::read_language;
+pub use text::{TextCondition, TextTest};
+pub(crate) use typed::TypedComparison;
+pub use typed::TypedTest;
+
+use crate::document::index::SubstringSet;
+use crate::document::json::{FieldPath, JsonType, Value};
+use aerodb_search::places::PlaceArea;
+
+/// Conditions that must all hold; none hold for every document.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Filter {
+    /// The conditions, as they were written.
+    pub conditions: Vec<FilterCondition>,
+}
+
+/// Tests, with the values that they list, of what is asked of a document while all other writes
+/// wait: as many times it may be gone through.
+pub const DECIDED_TESTS_MAX: usize = 64;
+
+impl Filter {
+    /// Whether it has a pattern or a search, which take time by the length of a value.
+    pub fn has_pattern(&self) -> bool {
+        self.conditions.iter().any(|condition| match condition {
+            FilterCondition::And(filters)
+            | FilterCondition::Or(filters)
+            | FilterCondition::Nor(filters) => filters.iter().any(Filter::has_pattern),
+            FilterCondition::Not(filter) => filter.has_pattern(),
+            FilterCondition::Field { tests, .. } => tests.iter().any(FieldTest::has_pattern),
+            FilterCondition::Text(_) | FilterCondition::Predicate(_) => true,
+        })
+    }
+
+    /// Whether it has a `$typed` test, which always applies directly to a field.
+    pub fn has_typed_test(&self) -> bool {
+        self.conditions.iter().any(|condition| match condition {
+            FilterCondition::And(filters)
+            | FilterCondition::Or(filters)
+            | FilterCondition::Nor(filters) => filters.iter().any(Filter::has_typed_test),
+            FilterCondition::Not(filter) => filter.has_typed_test(),
+            FilterCondition::Field { tests, .. } => matches!(tests[..], [FieldTest::Typed(_)]),
+            FilterCondition::Text(_) | FilterCondition::Predicate(_) => false,
+        })
+    }
+
+    /// Its tests, at any depth, and the values that they list: how many times a document may be
+    /// gone through for it.
+    pub(crate) fn tests(&self) -> usize {
+        let tests = |condition: &FilterCondition| match condition {
+            FilterCondition::And(filters)
+            | FilterCondition::Or(filters)
+            | FilterCondition::Nor(filters) => filters.iter().map(Filter::tests).sum(),
+            FilterCondition::Not(filter) => filter.tests(),
+            FilterCondition::Field { tests, .. } => {
+                tests.iter().map(FieldTest::tests).sum::<usize>()
+            }
+            FilterCondition::Text(_) | FilterCondition::Predicate(_) => 1,
+        };
+        self.conditions.iter().map(tests).sum()
+    }
+
+    /// Why this cannot be asked of a document while all other writes wait, if it cannot.
+    pub(crate) fn too_slow_reason(&self) -> Option<String> {
+        too_slow_reason(self.has_pattern(), self.tests())
+    }
+
+    /// The id that it asks for, if it asks for one and for nothing else.
+    pub fn only_id(&self) -> Option<&str> {
+        let [FilterCondition::Field { path, tests }] = &self.conditions[..] else { return None };
+        let values = match &tests[..] {
+            [FieldTest::Eq(value)] => std::slice::from_ref(value),
+            [FieldTest::In(values)] => values.as_slice(),
+            _ => return None,
+        };
+        // Ids are texts: no document has another value.
+        let mut ids = values.iter().filter_map(Value::as_str);
+        ids.next().filter(|_| ids.next().is_none() && *path == FieldPath::id())
+    }
+
+    /// Calls `visit` with every path into the document that it asks for.
+    pub fn each_path(&self, visit: &mut dyn FnMut(&FieldPath)) {
+        for condition in &self.conditions {
+            match condition {
+                FilterCondition::And(filters)
+                | FilterCondition::Or(filters)
+                | FilterCondition::Nor(filters) => {
+                    filters.iter().for_each(|filter| filter.each_path(visit));
+                }
+                FilterCondition::Not(filter) => filter.each_path(visit),
+                FilterCondition::Field { path, .. } => visit(path),
+                FilterCondition::Text(condition) => condition.fields.iter().for_each(&mut *visit),
+                FilterCondition::Predicate(it) => it.paths().iter().for_each(&mut *visit),
+            }
+        }
+    }
+}
+
+/// One condition on a document.
+#[derive(Clone, Debug, PartialEq)]
+pub enum FilterCondition {
+    /// `$and`: every one of these.
+    And(Vec<Filter>),
+    /// `$or`: at least one of these.
+    Or(Vec<Filter>),
+    /// `$nor`: none of these.
+    Nor(Vec<Filter>),
+    /// `$not` at the top of a filter: not this.
+    Not(Filter),
+    /// Conditions on a field.
+    Field {
+        /// Which field.
+        path: FieldPath,
+        /// The tests that must all hold, each for itself: different elements of an array may
+        /// satisfy different ones.
+        tests: Vec<FieldTest>,
+    },
+    /// `$text` at the top of a filter: these words, in the fields of the text index.
+    Text(TextCondition),
+    /// `$sql` in a policy: this SQL expression is true.
+    Predicate(RowPredicate),
+}
+
+/// One test of a field.
+///
+/// Unless it says otherwise, a test holds if it does for a value that the path reaches or, where
+/// that is an array, for one of its elements, and never for a missing field.
+#[derive(Clone, Debug, PartialEq)]
+pub enum FieldTest {
+    /// `$eq`: equal to this; `null` is also equal to missing.
+    Eq(Value),
+    /// `$ne`: exactly not `$eq`.
+    Ne(Value),
+    /// `$gt`: of the same type and greater.
+    Gt(Value),
+    /// `$gte`: of the same type and not less.
+    Gte(Value),
+    /// `$lt`: of the same type and less.
+    Lt(Value),
+    /// `$lte`: of the same type and not greater.
+    Lte(Value),
+    /// `$in`: `$eq` to one of these.
+    In(ValueSet),
+    /// `$nin`: exactly not `$in`.
+    Nin(ValueSet),
+    /// `$exists`: whether the path reaches anything, be it null.
+    Exists(bool),
+    /// `$type`: of one of these types.
+    Type(Vec<JsonType>),
+    /// `$not` on a field: exactly not all of these.
+    Not(Vec<FieldTest>),
+    /// `$all`: `$eq` to each of these.
+    All(ValueSet),
+    /// `$elemMatch`: an array of which one element satisfies all of this by itself.
+    ElemMatch(ElemMatch),
+    /// `$size`: an array of this length.
+    Size(u64),
+    /// `$contains`: a string in which this one occurs.
+    Contains(String),
+    /// `$startsWith`: a string that begins so.
+    StartsWith(String),
+    /// `$regex`: a string in which this pattern is found.
+    Regex(FilterRegex),
+    /// `$text`: strings that have these words together.
+    Text(TextTest),
+    /// `$near`: a place or a vector around another one.
+    Near(NearTest),
+    /// `$within`: a place in this area.
+    Within(PlaceArea),
+    /// `$typed`: the whole field, read as a SQL type, passes this comparison.
+    Typed(TypedTest),
+    /// The whole field may meet the SQL condition that a scan is for.
+    Hint(KeyHint),
+}
+
+fn too_slow_reason(has_pattern: bool, tests: usize) -> Option<String> {
+    if has_pattern {
+        return Some("cannot use $regex, $typed, $text, $near or $within".to_owned());
+    }
+    (tests > DECIDED_TESTS_MAX).then(|| {
+        format!("can have at most {DECIDED_TESTS_MAX} comparisons and list values, but has {tests}")
+    })
+}
+
+impl FieldTest {
+    /// What an index can look up for a SQL condition.
+    pub(crate) fn hints(&self) -> &[KeyHint] {
+        match self {
+            FieldTest::Hint(hint) => std::slice::from_ref(hint),
+            FieldTest::Typed(test) => &test.bound.hints,
+            _ => &[],
+        }
+    }
+
+    /// What every string that passes contains.
+    pub(crate) fn find_substrings(&self) -> Option<SubstringSet> {
+        match self {
+            FieldTest::Hint(KeyHint(HintKind::Substrings(all))) => Some(all.clone()),
+            FieldTest::Regex(pattern) => pattern.substrings().cloned(),
+            FieldTest::Contains(part) => SubstringSet::from_literals(std::slice::from_ref(part)),
+            _ => None,
+        }
+    }
+
+    fn tests(&self) -> usize {
+        match self {
+            FieldTest::In(values) | FieldTest::Nin(values) | FieldTest::All(values) => {
+                values.as_slice().len().max(1)
+            }
+            FieldTest::Not(tests) => tests.iter().map(FieldTest::tests).sum(),
+            FieldTest::ElemMatch(wanted) => wanted.tests(),
+            _ => 1,
+        }
+    }
+
+    fn has_pattern(&self) -> bool {
+        match self {
+            FieldTest::Regex(_)
+            | FieldTest::Typed(_)
+            | FieldTest::Text(_)
+            | FieldTest::Near(_)
+            | FieldTest::Within(_) => true,
+            FieldTest::Not(tests) => tests.iter().any(FieldTest::has_pattern),
+            FieldTest::ElemMatch(wanted) => wanted.has_pattern(),
+            _ => false,
+        }
+    }
+}
+
+impl FieldTest {
+    fn has_search(&self) -> bool {
+        match self {
+            FieldTest::Text(_) | FieldTest::Near(_) | FieldTest::Within(_) => true,
+            FieldTest::Not(tests) => tests.iter().any(FieldTest::has_search),
+            FieldTest::ElemMatch(wanted) => wanted.has_search(),
+            _ => false,
+        }
+    }
+}
+
+/// Condition of `$elemMatch` on an element.
+#[derive(Clone, Debug, PartialEq)]
+pub enum ElemMatch {
+    /// Tests of the element itself, which is not looked into if it is an array.
+    Value(Vec<FieldTest>),
+    /// A filter on an element that is an object.
+    Object(Filter),
+}
+
+impl ElemMatch {
+    pub(crate) fn tests(&self) -> usize {
+        match self {
+            ElemMatch::Value(tests) => tests.iter().map(FieldTest::tests).sum(),
+            ElemMatch::Object(filter) => filter.tests(),
+        }
+    }
+
+    /// Why this cannot be asked of elements while all other writes wait, if it cannot.
+    pub(crate) fn too_slow_reason(&self) -> Option<String> {
+        too_slow_reason(self.has_pattern(), self.tests())
+    }
+
+    fn has_search(&self) -> bool {
+        match self {
+            ElemMatch::Value(tests) => tests.iter().any(FieldTest::has_search),
+            ElemMatch::Object(filter) => filter.has_search(),
+        }
+    }
+
+    fn has_pattern(&self) -> bool {
+        match self {
+            ElemMatch::Value(tests) => tests.iter().any(FieldTest::has_pattern),
+            ElemMatch::Object(filter) => filter.has_pattern(),
+        }
+    }
+}
+
+/// Values, each once, in the total order; so that a long list costs a binary search.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ValueSet(Vec<Value>);
+
+impl ValueSet {
+    /// The set of `values`; of equal ones the first is kept.
+    pub fn new(mut values: Vec<Value>) -> Self {
+        values.sort_by(Value::compare);
+        values.dedup_by(|later, earlier| later.equals(earlier));
+        Self(values)
+    }
+
+    /// Its values, sorted.
+    pub fn as_slice(&self) -> &[Value] {
+        &self.0
+    }
+
+    /// Whether one of them equals `value`.
+    pub fn contains(&self, value: &Value) -> bool {
+        self.position(value).is_some()
+    }
+
+    /// Where in [`ValueSet::as_slice`] the value that equals `value` is.
+    pub fn position(&self, value: &Value) -> Option<usize> {
+        self.0.binary_search_by(|member| member.compare(value)).ok()
+    }
+
+    /// Whether null is one of them. It sorts first.
+    pub fn contains_null(&self) -> bool {
+        self.0.first().is_some_and(Value::is_null)
+    }
+}
+
+/// A filter that matches no document.
+pub(crate) fn nothing() -> Filter {
+    let tests = vec![FieldTest::In(ValueSet::new(Vec::new()))];
+    Filter { conditions: vec![FilterCondition::Field { path: FieldPath::id(), tests }] }
+}

@@ -1,0 +1,219 @@
+//! What only filters of policies have: variables, and values of other collections.
+
+use super::{
+    FILTER_LIST_LEN_MAX, FILTER_OPERAND_DEPTH_MAX, FilterErrorKind, FilterParser, FilterResult,
+};
+use crate::document::filter::{
+    FieldTest, Filter, FilterCondition, PREDICATE_BYTES_MAX, RowPredicate, ValueSet,
+};
+use crate::document::json::{FieldPath, Value};
+
+/// How `$in` and `$nin` of a policy list values of another collection.
+pub(super) const FROM_SHAPE: &str =
+    r#"{"$from":"members","field":"team","where":{"user":"$auth.uid"}}"#;
+pub(super) const FROM_PLACE: &str =
+    r#"`$from` is only allowed inside $in or $nin: `{"$in":{"$from":…}}`"#;
+/// Lists of other collections within each other, in a policy.
+const MEMBERSHIP_DEPTH_MAX: usize = 3;
+
+/// Gives the variables in a filter their values.
+pub(crate) trait VariableScope {
+    /// The value of a variable, whose name begins with `$`; `None` if it has none now.
+    ///
+    /// # Errors
+    /// When there is no such variable: a message for its author.
+    fn value(&self, name: &str) -> FilterResult<Option<Value>, String>;
+
+    /// The values of a field in the documents of another collection; `None` if they cannot be had.
+    ///
+    /// # Errors
+    /// When there can be none: a message for its author.
+    fn members(&self, of: &MembershipQuery) -> FilterResult<Option<Vec<Value>>, String>;
+}
+
+/// `{"$from": "members", "field": "team", "where": {"user": "$auth.uid"}}`: what `$in` and `$nin`
+/// compare with.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct MembershipQuery {
+    /// The collection's name.
+    pub(crate) collection: String,
+    /// The field whose values are listed.
+    pub(crate) field: FieldPath,
+    /// Which documents count.
+    pub(crate) filter: Filter,
+    /// How many others it stands within.
+    pub(crate) depth: usize,
+    /// A variable has no value, so the policy does not hold whatever is listed.
+    pub(crate) is_idle: bool,
+}
+
+/// A filter whose variables have been looked up.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum ResolvedFilter {
+    /// All have a value.
+    Filter(Filter),
+    /// One has none: the filter as a whole does not hold, whatever it says.
+    Unset {
+        /// Which one.
+        variable: String,
+        /// The filter, with null in its place.
+        filter: Filter,
+    },
+}
+
+impl FilterParser<'_> {
+    /// `{"$sql":"…"}` in a policy. A predicate that cannot be evaluated counts as false, so it must
+    /// not be negated.
+    pub(super) fn parse_predicate(&mut self, value: &Value) -> FilterResult<FilterCondition> {
+        self.count()?;
+        let is_positive = |step: &String| {
+            matches!(step.as_str(), "$and" | "$or" | "$sql") || step.parse::<usize>().is_ok()
+        };
+        if !self.at.iter().all(is_positive) {
+            return Err(self.invalid(
+                "`$sql` is only allowed at the top level of a policy, and inside $and and $or",
+            ));
+        }
+        match value.as_str().filter(|source| source.len() <= PREDICATE_BYTES_MAX) {
+            Some(source) => Ok(FilterCondition::Predicate(RowPredicate::unbound(source.into()))),
+            None => Err(self.invalid(format!(
+                "`$sql` expects a SQL expression as a string of at most {PREDICATE_BYTES_MAX} bytes"
+            ))),
+        }
+    }
+
+    /// `{"$auth.aal":"aal2"}` in a policy: tests of a variable, which hold for all documents or for
+    /// none.
+    pub(super) fn caller_condition(
+        &mut self,
+        name: &str,
+        value: &Value,
+    ) -> FilterResult<FilterCondition> {
+        let caller = match self.scope {
+            Some(scope) => self.variable(scope, name)?.unwrap_or(Value::Null),
+            None => Value::Null,
+        };
+        // A list of the caller's matches as that of a document does.
+        let document = Value::Object(vec![("id".to_owned(), caller)]);
+        let condition = FilterCondition::Field { path: FieldPath::id(), tests: self.tests(value)? };
+        Ok(match condition.matches(&document) {
+            true => FilterCondition::And(Vec::new()),
+            false => {
+                let tests = vec![FieldTest::In(ValueSet::new(Vec::new()))];
+                FilterCondition::Field { path: FieldPath::id(), tests }
+            }
+        })
+    }
+
+    /// An operand of a policy's filter, with its variables replaced. `$$` stands for `$`.
+    pub(super) fn resolved(&self, scope: &dyn VariableScope, value: &Value) -> FilterResult<Value> {
+        Ok(match value {
+            Value::String(text) if text.starts_with("$$") => Value::from(&text[1..]),
+            Value::String(name) if name.starts_with('$') => {
+                self.variable(scope, name)?.unwrap_or(Value::Null)
+            }
+            Value::Array(items) => {
+                let items = items.iter().map(|item| self.resolved(scope, item));
+                Value::Array(items.collect::<FilterResult<_>>()?)
+            }
+            // As a value it would equal nothing.
+            Value::Object(entries) if entries.iter().any(|(key, _)| key == "$from") => {
+                return Err(self.invalid(FROM_PLACE));
+            }
+            Value::Object(entries) => {
+                let entries = entries
+                    .iter()
+                    .map(|(key, value)| Ok((key.clone(), self.resolved(scope, value)?)));
+                Value::Object(entries.collect::<FilterResult<_>>()?)
+            }
+            other => other.clone(),
+        })
+    }
+
+    fn variable(&self, scope: &dyn VariableScope, name: &str) -> FilterResult<Option<Value>> {
+        let value = scope.value(name).map_err(|message| self.invalid(message))?;
+        let value = value.filter(|value| value.depth() <= FILTER_OPERAND_DEPTH_MAX);
+        if value.is_none() {
+            self.unset.borrow_mut().get_or_insert_with(|| name.to_owned());
+        }
+        Ok(value)
+    }
+
+    /// Resolves the operand of `$in` and `$nin` in a policy that is not a list: the elements of a
+    /// variable, or the values of a field in another collection. Null is left out, because it would
+    /// equal a missing field.
+    pub(super) fn looked_up(
+        &mut self,
+        scope: &dyn VariableScope,
+        operator: &str,
+        value: &Value,
+    ) -> FilterResult<Option<ValueSet>> {
+        let values = match value {
+            Value::String(name) if name.starts_with('$') && !name.starts_with("$$") => {
+                match self.variable(scope, name)? {
+                    Some(Value::Array(items)) => items,
+                    Some(_) => {
+                        self.unset.borrow_mut().get_or_insert_with(|| name.clone());
+                        Vec::new()
+                    }
+                    None => Vec::new(),
+                }
+            }
+            Value::Object(entries) if entries.iter().any(|(key, _)| key == "$from") => {
+                if operator == "$all" {
+                    return Err(self.invalid(FROM_PLACE));
+                }
+                let membership = self.membership(entries)?;
+                let members =
+                    scope.members(&membership).map_err(|message| self.invalid(message))?;
+                members.unwrap_or_else(|| {
+                    self.unset.borrow_mut().get_or_insert_with(|| "$from".to_owned());
+                    Vec::new()
+                })
+            }
+            _ => return Ok(None),
+        };
+        if values.len() > FILTER_LIST_LEN_MAX {
+            let message = format!("{operator} accepts at most {FILTER_LIST_LEN_MAX} values");
+            return Err(self.error(FilterErrorKind::TooLarge, message));
+        }
+        Ok(Some(ValueSet::new(values.into_iter().filter(|value| !value.is_null()).collect())))
+    }
+
+    fn membership(&mut self, entries: &[(String, Value)]) -> FilterResult<MembershipQuery> {
+        let shape = format!("a lookup in another collection must have the form `{FROM_SHAPE}`");
+        if self.memberships == MEMBERSHIP_DEPTH_MAX {
+            let message =
+                format!("`$from` can be nested at most {MEMBERSHIP_DEPTH_MAX} levels deep");
+            return Err(self.error(FilterErrorKind::TooDeep, message));
+        }
+        let (mut collection, mut field, mut filter) = (None, None, None);
+        for (key, value) in entries {
+            self.within(key, |parser| {
+                match (key.as_str(), value) {
+                    ("$from", Value::String(name)) => collection = Some(name.clone()),
+                    ("field", Value::String(path)) => {
+                        let path = FieldPath::parse(path);
+                        field = Some(path.map_err(|e| {
+                            parser.error(FilterErrorKind::InvalidPath, e.to_string())
+                        })?);
+                    }
+                    ("where", value) => {
+                        parser.memberships += 1;
+                        filter = Some(parser.deeper(|parser| parser.filter(value))?);
+                        parser.memberships -= 1;
+                    }
+                    _ => return Err(parser.invalid(shape.clone())),
+                }
+                Ok(())
+            })?;
+        }
+        match (collection, field, filter) {
+            (Some(collection), Some(field), Some(filter)) => {
+                let (depth, is_idle) = (self.memberships, self.unset.borrow().is_some());
+                Ok(MembershipQuery { collection, field, filter, depth, is_idle })
+            }
+            _ => Err(self.invalid(shape)),
+        }
+    }
+}

@@ -1,0 +1,342 @@
+//! `$text`: words in the texts of a document.
+//!
+//! On a field it asks for the texts of that field. At the top of a filter it asks for all fields of
+//! the collection's text index. Both read texts by the rules of that index; where no index has the
+//! field, by those of English, or of the language that the search names.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use aerodb_proto::{Collection, Index, IndexState, TextIndex, VectorIndex};
+use aerodb_search::text::{SearchSyntax, TextAnalysis, TextLanguage, TextSearch};
+use aerodb_search::vectors::VectorDistance;
+
+use super::{ElemMatch, FieldTest, Filter, FilterCondition, NearTest};
+use crate::document::index::{analysis, name_analysis};
+use crate::document::json::{FieldPath, Value};
+use crate::document::order::list_sql_columns;
+
+/// Where nothing names another language.
+fn load_english() -> Arc<TextAnalysis> {
+    TextAnalysis::load(TextLanguage::English, false)
+}
+
+/// A search, as a test of a field.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TextTest {
+    /// What is searched.
+    pub(crate) search: TextSearch,
+    /// The name of the analysis that was asked for.
+    language: Option<String>,
+    /// Whether a word that no text has may stand for one that differs by a letter.
+    pub(crate) is_forgiving: bool,
+}
+
+/// A search in all fields of a text index.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TextCondition {
+    pub(crate) test: TextTest,
+    /// The fields of the index; none before the filter is one for a collection that has one.
+    pub(crate) fields: Vec<FieldPath>,
+}
+
+impl TextTest {
+    /// Reads what stands behind `$text`: a search, or an object with it.
+    pub(super) fn parse(value: &Value) -> Result<Self, String> {
+        const SHAPE: &str = "$text expects a search query such as \"raft -paxos\", or \
+             {\"search\":\"raft\",\"syntax\":\"web\",\"language\":\"english\",\"fuzzy\":true}; \
+             the syntax must be web, plain, phrase or expression";
+        let (mut text, mut syntax, mut language) = (None, SearchSyntax::Web, None);
+        let mut is_forgiving = false;
+        match value {
+            Value::String(search) => text = Some(search),
+            Value::Object(members) => {
+                for (name, value) in members {
+                    match (name.as_str(), value) {
+                        ("search", Value::String(search)) => text = Some(search),
+                        ("syntax", Value::String(name)) => {
+                            syntax = SearchSyntax::from_name(name).ok_or(SHAPE)?;
+                        }
+                        ("language", Value::String(name)) => {
+                            language = Some(read_language(name)?);
+                        }
+                        ("fuzzy" | "forgiving", Value::Bool(fuzzy)) => is_forgiving = *fuzzy,
+                        _ => return Err(SHAPE.to_owned()),
+                    }
+                }
+            }
+            _ => {}
+        }
+        let analysis = language.clone().unwrap_or_else(load_english);
+        let language = language.map(|analysis| analysis.name());
+        let search = TextSearch::new(text.ok_or(SHAPE)?, syntax, analysis);
+        let search = search.map_err(|error| error.to_string())?;
+        Ok(Self { search, language, is_forgiving })
+    }
+
+    /// The test as [`TextTest::parse`] reads it.
+    pub(super) fn to_value(&self) -> Value {
+        let text = Value::from(self.search.text());
+        if self.search.syntax() == SearchSyntax::Web
+            && self.language.is_none()
+            && !self.is_forgiving
+        {
+            return text;
+        }
+        let mut members = vec![("search".to_owned(), text)];
+        members.push(("syntax".to_owned(), Value::from(self.search.syntax().name())));
+        let language = self.language.as_deref().map(Value::from);
+        members.extend(language.map(|language| ("language".to_owned(), language)));
+        if self.is_forgiving {
+            // Older nodes do not know the name `fuzzy`.
+            members.push(("forgiving".to_owned(), Value::Bool(true)));
+        }
+        Value::Object(members)
+    }
+
+    /// Whether `texts` have what is searched.
+    pub(super) fn holds(&self, texts: Vec<&str>) -> bool {
+        !texts.is_empty() && self.search.matches(texts)
+    }
+
+    /// Whether it may be asked of an index with this language.
+    fn takes(&self, index: &TextIndex) -> bool {
+        self.language.as_ref().is_none_or(|language| *language == name_analysis(index))
+    }
+
+    /// Reads texts as `index` does.
+    fn follow(&mut self, index: &TextIndex) {
+        // The catalog was checked when it was read.
+        if let Ok(analysis) = analysis(index) {
+            self.search = self.search.clone().with_analysis(&Arc::new(analysis));
+        }
+    }
+}
+
+/// The analysis for the language with this name.
+pub(crate) fn read_language(name: &str) -> Result<Arc<TextAnalysis>, String> {
+    TextAnalysis::from_name(name).ok_or_else(|| {
+        let known = TextLanguage::ALL.map(TextLanguage::name).join(", ");
+        let name: String = name.chars().take(32).collect();
+        format!("unsupported text search language `{name}`; expected one of {known}")
+    })
+}
+
+impl TextCondition {
+    /// Searches the fields of `index`.
+    fn follow(&mut self, index: &TextIndex) {
+        self.test.follow(index);
+        let paths = index.fields.iter().map(|field| FieldPath::parse(&field.path));
+        self.fields = paths.filter_map(Result::ok).collect();
+    }
+}
+
+/// Looks at the fields of a search, and may change it.
+type SearchVisitor<'v, E> = dyn FnMut(&[FieldPath], &mut TextTest) -> Result<(), E> + 'v;
+
+impl Filter {
+    /// A filter that asks for `words`, to show what an index is asked.
+    pub(crate) fn of_words(words: &str) -> Self {
+        let search = TextSearch::new(words, SearchSyntax::Web, load_english());
+        let condition = |search| {
+            let test = TextTest { search, language: None, is_forgiving: false };
+            FilterCondition::Text(TextCondition { test, fields: Vec::new() })
+        };
+        Self { conditions: search.ok().map(condition).into_iter().collect() }
+    }
+
+    /// Whether it has a search, at any depth. What words and vectors mean depends on the indexes,
+    /// and the last bits of a distance on earth depend on the machine.
+    pub fn has_search(&self) -> bool {
+        self.conditions.iter().any(|condition| match condition {
+            FilterCondition::And(filters)
+            | FilterCondition::Or(filters)
+            | FilterCondition::Nor(filters) => filters.iter().any(Filter::has_search),
+            FilterCondition::Not(filter) => filter.has_search(),
+            FilterCondition::Field { tests, .. } => tests.iter().any(FieldTest::has_search),
+            FilterCondition::Text(_) => true,
+            FilterCondition::Predicate(_) => false,
+        })
+    }
+
+    /// Whether a search in it forgives a wrong letter.
+    pub(crate) fn forgives(&self) -> bool {
+        self.conditions.iter().any(|condition| match condition {
+            FilterCondition::And(filters)
+            | FilterCondition::Or(filters)
+            | FilterCondition::Nor(filters) => filters.iter().any(Filter::forgives),
+            FilterCondition::Not(filter) => filter.forgives(),
+            FilterCondition::Field { tests, .. } => {
+                tests.iter().any(|test| matches!(test, FieldTest::Text(test) if test.is_forgiving))
+            }
+            FilterCondition::Text(condition) => condition.test.is_forgiving,
+            FilterCondition::Predicate(_) => false,
+        })
+    }
+
+    /// Calls `visit` with each search and its fields.
+    pub(crate) fn each_search<E>(&mut self, visit: &mut SearchVisitor<'_, E>) -> Result<(), E> {
+        self.conditions.iter_mut().try_for_each(|condition| match condition {
+            FilterCondition::And(filters)
+            | FilterCondition::Or(filters)
+            | FilterCondition::Nor(filters) => {
+                filters.iter_mut().try_for_each(|filter| filter.each_search(visit))
+            }
+            FilterCondition::Not(filter) => filter.each_search(visit),
+            FilterCondition::Field { path, tests } => {
+                tests.iter_mut().try_for_each(|test| match test {
+                    FieldTest::Text(test) => visit(std::slice::from_ref(path), test),
+                    _ => Ok(()),
+                })
+            }
+            FilterCondition::Text(condition) => visit(&condition.fields, &mut condition.test),
+            FilterCondition::Predicate(_) => Ok(()),
+        })
+    }
+
+    /// The fields of `collection` whose texts it searches, each once.
+    pub fn searched_fields(&self, collection: &Collection) -> Vec<FieldPath> {
+        let mut found: Vec<FieldPath> = Vec::new();
+        let mut add = |paths: &[FieldPath], _: &mut TextTest| -> Result<(), Infallible> {
+            for path in paths {
+                if !found.contains(path) {
+                    found.push(path.clone());
+                }
+            }
+            Ok(())
+        };
+        let Ok(()) = self.clone().searching_as(collection).each_search(&mut add);
+        found
+    }
+
+    /// Whether it searches the fields of a text index, and there is none.
+    pub fn lacks_text_index(&self) -> bool {
+        self.conditions.iter().any(|condition| match condition {
+            FilterCondition::And(filters)
+            | FilterCondition::Or(filters)
+            | FilterCondition::Nor(filters) => filters.iter().any(Filter::lacks_text_index),
+            FilterCondition::Not(filter) => filter.lacks_text_index(),
+            FilterCondition::Field { .. } | FilterCondition::Predicate(_) => false,
+            FilterCondition::Text(condition) => condition.fields.is_empty(),
+        })
+    }
+
+    /// This filter with searches that do as the indexes of `collection`.
+    #[must_use]
+    pub(crate) fn searching_as(mut self, collection: &Collection) -> Self {
+        if self.has_search() {
+            let kept = || followed(collection);
+            // A SQL column hides the name of an index.
+            let texts = kept().filter_map(|index| {
+                let is_hidden = list_sql_columns(collection).iter().any(|it| it.name == index.name);
+                Some((if is_hidden { "" } else { index.name.as_str() }, index.text.as_ref()?))
+            });
+            follow(&mut self, &texts.collect::<Vec<_>>());
+            let vectors: Vec<&VectorIndex> =
+                kept().filter_map(|index| index.vector.as_ref()).collect();
+            compare_as(&mut self, &vectors);
+        }
+        self
+    }
+
+    /// The ids of the indexes of `collection` that say how its searches compare texts and vectors.
+    /// As long as these are the same, a search finds the same. None without a search.
+    pub fn search_indexes(&self, collection: &Collection) -> Vec<u32> {
+        match self.has_search() {
+            true => followed(collection).map(|index| index.id).collect(),
+            false => Vec::new(),
+        }
+    }
+}
+
+/// The indexes that searches follow.
+fn followed(collection: &Collection) -> impl Iterator<Item = &Index> {
+    let indexes = collection.indexes.iter();
+    indexes.filter(|index| {
+        (index.text.is_some() || index.vector.is_some()) && index.state() != IndexState::Failed
+    })
+}
+
+/// `indexes`: the text indexes of the collection, with their names.
+fn follow(filter: &mut Filter, indexes: &[(&str, &TextIndex)]) {
+    for condition in &mut filter.conditions {
+        // A field with the name of an index stands for its texts, as a column of PostgreSQL does
+        // that is made for searching.
+        if let FilterCondition::Field { path, tests } = condition
+            && let [FieldTest::Text(test)] = &tests[..]
+            && let Some(index) = named(indexes, path)
+        {
+            let mut condition_of_index = TextCondition { test: test.clone(), fields: Vec::new() };
+            condition_of_index.follow(index);
+            *condition = FilterCondition::Text(condition_of_index);
+            continue;
+        }
+        match condition {
+            FilterCondition::And(filters)
+            | FilterCondition::Or(filters)
+            | FilterCondition::Nor(filters) => {
+                filters.iter_mut().for_each(|filter| follow(filter, indexes));
+            }
+            FilterCondition::Not(filter) => follow(filter, indexes),
+            FilterCondition::Field { path, tests } => {
+                let path = path.to_string();
+                let all = indexes.iter().map(|(_, index)| *index);
+                let all = all.filter(|index| index.fields.iter().any(|own| own.path == path));
+                let indexes: Vec<&TextIndex> = all.collect();
+                tests.iter_mut().for_each(|test| follow_test(test, &indexes));
+            }
+            FilterCondition::Text(condition) if condition.fields.is_empty() => {
+                let fitting = indexes.iter().find(|(_, index)| condition.test.takes(index));
+                fitting.into_iter().for_each(|(_, index)| condition.follow(index));
+            }
+            FilterCondition::Text(_) | FilterCondition::Predicate(_) => {}
+        }
+    }
+}
+
+/// Compares vectors as the indexes of their fields do, where the filter does not say how.
+fn compare_as(filter: &mut Filter, indexes: &[&VectorIndex]) {
+    for condition in &mut filter.conditions {
+        match condition {
+            FilterCondition::And(filters)
+            | FilterCondition::Or(filters)
+            | FilterCondition::Nor(filters) => {
+                filters.iter_mut().for_each(|filter| compare_as(filter, indexes));
+            }
+            FilterCondition::Not(filter) => compare_as(filter, indexes),
+            FilterCondition::Field { path, tests } => {
+                let path = path.to_string();
+                let index = indexes.iter().find(|index| index.path == path);
+                let distance = index.and_then(|index| VectorDistance::from_name(&index.distance));
+                for test in tests {
+                    if let FieldTest::Near(NearTest::Vector(near)) = test {
+                        near.distance = near.distance.or(distance);
+                    }
+                }
+            }
+            FilterCondition::Text(_) | FilterCondition::Predicate(_) => {}
+        }
+    }
+}
+
+/// The index called `path`, unless an index reads a field of that name.
+fn named<'i>(indexes: &[(&str, &'i TextIndex)], path: &FieldPath) -> Option<&'i TextIndex> {
+    let path = path.to_string();
+    let is_read = |(_, index): &(&str, &TextIndex)| index.fields.iter().any(|own| own.path == path);
+    let found = indexes.iter().find(|(name, _)| *name == path)?;
+    (!indexes.iter().any(is_read)).then_some(found.1)
+}
+
+fn follow_test(test: &mut FieldTest, indexes: &[&TextIndex]) {
+    match test {
+        FieldTest::Text(test) => {
+            if let Some(index) = indexes.iter().find(|index| test.takes(index)) {
+                test.follow(index);
+            }
+        }
+        FieldTest::Not(tests) | FieldTest::ElemMatch(ElemMatch::Value(tests)) => {
+            tests.iter_mut().for_each(|test| follow_test(test, indexes));
+        }
+        _ => {}
+    }
+}

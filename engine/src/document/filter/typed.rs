@@ -1,0 +1,341 @@
+//! `{"span": {"$typed": {"type": "interval", "operator": "<", "value": "1 day"}}}`: a field, read
+//! as a SQL type and compared by the interpreter.
+//!
+//! The test contains its type and reads nothing but the field, so it has the same result in a
+//! query, in a subscription and on the leader. It also contains its negation, because a comparison
+//! with null is neither true nor false.
+
+use std::sync::Arc;
+
+use aerodb_sql::{
+    EnumType, JsonValue, ScalarExpression, ScanOperator, SqlError, SqlLimits, SqlResult, SqlType,
+    SqlValue, StructuredType, limit_conversion, translate_regex,
+};
+
+use super::typed_shortcut::TypedShortcut;
+use super::{FilterRegex, KeyHint};
+use crate::base::work::Metering;
+use crate::document::filter::comparison::{ColumnComparison, JsonStep};
+use crate::document::json::Value;
+use crate::document::sql_values::read_plain_value;
+
+/// The steps of filter evaluation that one SQL step costs.
+const STEPS_PER_SQL_STEP: usize = 32;
+/// The steps for each byte of the SQL value that a field becomes.
+const STEPS_PER_BUILT_BYTE: usize = 2;
+/// The SQL steps of the first attempt.
+const SQL_STEPS_MIN: usize = 64;
+
+/// A bound comparison.
+#[derive(Debug)]
+pub(crate) struct TypedComparison {
+    column_type: SqlType,
+    /// In a `NOT NULL` JSON column, a stored null is the JSON value `null`.
+    has_json_null: bool,
+    comparison: ColumnComparison,
+    is_negated: bool,
+    /// The condition or, if there is a `pattern`, the string to search.
+    expression: ScalarExpression,
+    /// The regular expression of `~` and `~*`, in the syntax of `$regex`.
+    pub(super) pattern: Option<String>,
+    /// What every passing field meets.
+    pub(super) hints: Vec<KeyHint>,
+    shortcut: Option<TypedShortcut>,
+}
+
+/// The operand of `$typed`.
+#[derive(Clone, Debug)]
+pub struct TypedTest {
+    pub(super) bound: Arc<TypedComparison>,
+    /// Its pattern, compiled once and under the limits of `$regex`.
+    pub(super) regex: Option<FilterRegex>,
+}
+
+impl PartialEq for TypedTest {
+    fn eq(&self, other: &Self) -> bool {
+        self.bound.to_value() == other.bound.to_value()
+    }
+}
+
+fn find_element(column_type: &SqlType) -> &SqlType {
+    if let SqlType::Array(element) = column_type { element } else { column_type }
+}
+
+fn ignores_dimensions(comparison: &ColumnComparison) -> bool {
+    comparison.steps.is_empty() && matches!(&*comparison.operator, "@>" | "<@" | "&&")
+}
+
+fn derive_hints(column_type: &SqlType, comparison: &ColumnComparison) -> Vec<KeyHint> {
+    let (operator, literal_type) = match (comparison.operator.as_str(), column_type) {
+        _ if !comparison.steps.is_empty() => return Vec::new(),
+        ("=", SqlType::Citext | SqlType::Array(_)) => (ScanOperator::Equal, column_type.clone()),
+        ("in", SqlType::Citext) => (ScanOperator::In, SqlType::Citext.to_array()),
+        ("@>", SqlType::Array(_)) => (ScanOperator::Contains, column_type.clone()),
+        ("&&", SqlType::Array(_)) => (ScanOperator::Overlaps, column_type.clone()),
+        _ => return Vec::new(),
+    };
+    let value = SqlValue::parse(&comparison.literal, &literal_type);
+    value.map(|value| KeyHint::derive(column_type, &[], operator, &value)).unwrap_or_default()
+}
+
+impl TypedComparison {
+    pub(crate) fn new(
+        column_type: &SqlType,
+        is_not_null: bool,
+        comparison: ColumnComparison,
+        is_negated: bool,
+    ) -> SqlResult<Self> {
+        let column_type = match find_element(column_type) {
+            SqlType::Row(_) | SqlType::Record | SqlType::Dynamic => SqlType::Jsonb,
+            _ => column_type.base(),
+        };
+        let bind = |source: String| ScalarExpression::bind(&source, &column_type);
+        // `and` requires a boolean, which `<<` on integers does not return.
+        let mut expression =
+            bind(format!("({}) and true", comparison.render("$1", &column_type)?))?;
+        if matches!(column_type, SqlType::Array(_)) && ignores_dimensions(&comparison) {
+            // The interpreter refuses a multidimensional literal only when it is used.
+            expression.evaluate(&SqlValue::array(Vec::new()), SqlLimits::READING.steps_max)?;
+        }
+        let mut pattern = None;
+        if matches!(&*comparison.operator, "~" | "~*") {
+            let ignores_case = comparison.operator == "~*" || column_type == SqlType::Citext;
+            pattern = Some(translate_regex(&comparison.literal, ignores_case)?);
+            expression = bind(comparison.render_subject("$1", &column_type) + "::text")?;
+        }
+        let has_json_null = is_not_null && matches!(column_type, SqlType::Json | SqlType::Jsonb);
+        let hints = if is_negated { Vec::new() } else { derive_hints(&column_type, &comparison) };
+        let shortcut = TypedShortcut::find(&column_type, &comparison);
+        Ok(Self {
+            column_type,
+            has_json_null,
+            comparison,
+            is_negated,
+            expression,
+            pattern,
+            hints,
+            shortcut,
+        })
+    }
+
+    /// Reads what [`Self::to_value`] writes.
+    pub(super) fn parse(operand: &Value) -> SqlResult<Self> {
+        let malformed = || {
+            let message = "$typed requires the strings `type`, `operator` and `value`, and accepts \
+                           the arrays `labels` and `path` and the booleans `text`, `not` and \
+                           `not_null`";
+            SqlError::new("22023", message)
+        };
+        let read_step = |step: &Value| match step {
+            Value::String(key) => Some(JsonStep::Key(key.clone())),
+            Value::Int(index) => i32::try_from(*index).ok().map(JsonStep::Index),
+            _ => None,
+        };
+        let (mut comparison, mut labels) = (ColumnComparison::default(), None);
+        let (mut name, mut literal, mut is_negated, mut is_not_null) = (None, None, false, false);
+        for (member, value) in operand.as_object().ok_or_else(malformed)? {
+            match (member.as_str(), value) {
+                ("type", Value::String(text)) => name = Some(text),
+                ("operator", Value::String(text)) => comparison.operator.clone_from(text),
+                ("value", Value::String(text)) => literal = Some(text.clone()),
+                ("text", Value::Bool(flag)) => comparison.as_text = *flag,
+                ("not", Value::Bool(flag)) => is_negated = *flag,
+                ("not_null", Value::Bool(flag)) => is_not_null = *flag,
+                ("path", Value::Array(items)) => {
+                    let steps: Option<_> = items.iter().map(read_step).collect();
+                    comparison.steps = steps.ok_or_else(malformed)?;
+                }
+                ("labels", Value::Array(items)) => {
+                    let items = items.iter().map(|item| item.as_str().map(str::to_owned));
+                    labels = Some(items.collect::<Option<_>>().ok_or_else(malformed)?);
+                }
+                _ => return Err(malformed()),
+            }
+        }
+        let (name, literal) = name.zip(literal).ok_or_else(malformed)?;
+        let column_type = match labels {
+            None => ScalarExpression::parse_type(name)?,
+            Some(labels) => {
+                let element = EnumType { name: name.trim_end_matches("[]").to_owned(), labels };
+                let element = SqlType::Enum(Arc::new(element));
+                if name.ends_with("[]") { element.to_array() } else { element }
+            }
+        };
+        Self::new(&column_type, is_not_null, ColumnComparison { literal, ..comparison }, is_negated)
+    }
+
+    pub(crate) fn to_value(&self) -> Value {
+        let ColumnComparison { steps, as_text, operator, literal } = &self.comparison;
+        let element = find_element(&self.column_type);
+        let name = match element {
+            SqlType::Structured(StructuredType::Bits(length)) => format!("bit({length})"),
+            other => other.to_string(),
+        };
+        let suffix = if *element == self.column_type { "" } else { "[]" };
+        let mut members = vec![
+            ("type", Value::from(name + suffix)),
+            ("operator", operator.as_str().into()),
+            ("value", literal.as_str().into()),
+        ];
+        if let SqlType::Enum(enum_type) = element {
+            let labels = enum_type.labels.iter().map(|label| label.as_str().into());
+            members.push(("labels", Value::Array(labels.collect())));
+        }
+        if !steps.is_empty() {
+            let steps = steps.iter().map(|step| match step {
+                JsonStep::Key(key) => key.as_str().into(),
+                JsonStep::Index(index) => Value::Int((*index).into()),
+            });
+            members.push(("path", Value::Array(steps.collect())));
+        }
+        let flags =
+            [("text", *as_text), ("not", self.is_negated), ("not_null", self.has_json_null)];
+        members.extend(flags.iter().filter(|it| it.1).map(|it| (it.0, Value::Bool(true))));
+        Value::Object(members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
+    }
+
+    /// The field as a SQL value, unless it has another type or `meter` stops the conversion.
+    fn read(&self, stored: &Value, meter: impl Metering) -> Option<SqlValue> {
+        if self.has_json_null && stored.is_null() {
+            return Some(SqlValue::Json(JsonValue::Null));
+        }
+        let mut limit = limit_conversion();
+        let mut charge = |bytes: usize| {
+            if !meter.allows(bytes * STEPS_PER_BUILT_BYTE) {
+                return Err(SqlError::new("54000", "the filter exceeds its work limit"));
+            }
+            limit(bytes).inspect_err(|_| meter.halt())
+        };
+        let value = read_plain_value(stored, &self.column_type, &mut charge).ok()?;
+        Some(if ignores_dimensions(&self.comparison) { value.flatten() } else { value })
+    }
+}
+
+impl TypedTest {
+    /// Whether the field passes. Halts `meter` if the interpreter fails.
+    pub(super) fn holds(&self, stored: &Value, meter: impl Metering) -> bool {
+        let bound = &*self.bound;
+        let ColumnComparison { steps, operator, literal, .. } = &bound.comparison;
+        // A null test needs no conversion, which is expensive for a vector or a large document.
+        if steps.is_empty() && operator == "is" && literal.ends_with("null") {
+            let is_null = stored.is_null() && !bound.has_json_null;
+            return (is_null == (literal == "null")) != bound.is_negated;
+        }
+        // This also keeps the result independent of indexes if the field has another type.
+        if !bound.hints.iter().all(|hint| hint.admits(stored, meter)) {
+            return false;
+        }
+        if let Some(shortcut) = &bound.shortcut
+            && let Some(result) =
+                shortcut.decide(stored, &bound.comparison, !bound.is_negated, meter)
+        {
+            return result;
+        }
+        let Some(input) = bound.read(stored, meter) else { return false };
+        let mut steps = SQL_STEPS_MIN;
+        // The interpreter cannot consult `meter`, so each attempt is paid for in advance.
+        while meter.allows(steps * STEPS_PER_SQL_STEP) {
+            match (bound.expression.evaluate(&input, steps as u64), &self.regex) {
+                (Ok(SqlValue::Bool(result)), _) => return result != bound.is_negated,
+                (Ok(SqlValue::Text(text)), Some(regex)) => {
+                    return regex.search(&text, meter) != bound.is_negated;
+                }
+                (Ok(_), _) => return false,
+                (Err(error), _)
+                    if error.code == "54000"
+                        && steps as u64 * 4 <= SqlLimits::READING.steps_max =>
+                {
+                    steps *= 4;
+                }
+                (Err(_), _) => {
+                    meter.halt();
+                    break;
+                }
+            }
+        }
+        false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aerodb_proto::{Collection, FEATURE_LEVEL_8, FEATURE_LEVEL_9};
+
+    use super::{TypedComparison, TypedTest};
+    use crate::base::work::{Unmetered, WorkMeter};
+    use crate::document::filter::Filter;
+    use crate::document::json::tests::value;
+
+    fn parse(operand: &str) -> Result<Filter, crate::document::filter::Error> {
+        Filter::parse(&value(&format!(r#"{{"a":{{"$typed":{{{operand}}}}}}}"#)))
+    }
+
+    #[test]
+    fn a_typed_test_prints_as_it_parses_and_needs_level_9() {
+        let operand =
+            r#""type":"size[]","labels":["s","l"],"operator":"<","value":"{l}","not":true"#;
+        let filter = parse(operand).unwrap();
+        assert_eq!(Filter::parse(&filter.to_value()).unwrap(), filter);
+        let documents = [r#"{"a":["l"]}"#, r#"{"a":["s"]}"#, r#"{"a":7}"#, "{}"];
+        assert_eq!(documents.map(|it| filter.matches(&value(it))), [true, false, false, false]);
+        for (level, is_known) in [(FEATURE_LEVEL_8, false), (FEATURE_LEVEL_9, true)] {
+            assert_eq!(filter.check_bulk_level(&Collection::default(), level).is_ok(), is_known);
+            assert_eq!(Filter::check_syntax_level(&filter.to_value(), level).is_ok(), is_known);
+        }
+    }
+
+    #[test]
+    fn hints_and_shortcuts_agree_with_the_interpreter() {
+        let arrays = r#"null [] ["a"] ["b","a"] ["a",null] [["a"],["c"]] ["c"]"#;
+        let json = r#"null 1 "a" [] [1,"a"] [[1]] {} {"k":1} {"k":1.0} {"k":"a"} {"k":null}
+            {"k":true} {"k":[1,{"k":2}]} {"k":{"k":"B"}} [{"k":1},2]"#;
+        let groups = [
+            (r#""type":"text[]""#, "@> <@ && =", "{} {a} {b,a} {a,NULL}", arrays),
+            (r#""type":"citext""#, "= in", "{A}", r#"null "a" "{a}""#),
+            (r#""type":"jsonb""#, "@> = <", json, json),
+            (r#""type":"jsonb","path":["k"]"#, "@> = >=", json, json),
+            (r#""type":"jsonb","path":["k"],"text":true"#, "= < ilike", "1 a A% true", json),
+            (r#""type":"jsonb","path":[0],"text":true"#, "in", "{} {1,a} {2,NULL}", json),
+            (r#""type":"jsonb","path":["k","k"],"text":true"#, "is", "null", json),
+        ];
+        let check = |operand: &str, fields: &str| {
+            let bind = || TypedComparison::parse(&value(operand)).unwrap();
+            let tests = [bind(), TypedComparison { hints: Vec::new(), shortcut: None, ..bind() }];
+            let [fast, slow] = tests.map(|it| TypedTest { bound: it.into(), regex: None });
+            for field in fields.split_whitespace().map(value) {
+                let expected = slow.holds(&field, Unmetered);
+                assert_eq!(fast.holds(&field, Unmetered), expected, "{operand} on {field}");
+            }
+        };
+        for (subject, operators, literals, fields) in groups {
+            for operator in operators.split(' ') {
+                for literal in literals.split_whitespace() {
+                    let test = format!(r#"{subject},"operator":"{operator}","value":{literal:?}"#);
+                    check(&format!("{{{test}}}"), fields);
+                    check(&format!(r#"{{{test},"not":true}}"#), fields);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_typed_test_cannot_contain_other_sql() {
+        for operand in [
+            r#""type":"text","operator":"= now()::text or '' =","value":"""#,
+            r#""type":"text","operator":"is","value":"null or true""#,
+            r#""type":"text","operator":"=","value":"","other":true"#,
+        ] {
+            assert!(parse(operand).is_err(), "{operand}");
+        }
+    }
+
+    #[test]
+    fn the_work_of_the_interpreter_is_charged() {
+        let pattern = "a".repeat(100);
+        let filter = parse(&format!(r#""type":"text","operator":"like","value":"%{pattern}b""#));
+        let (filter, document) =
+            (filter.unwrap(), value(&format!(r#"{{"a":"{}b"}}"#, pattern.repeat(20))));
+        assert!(filter.matches(&document));
+        assert!(filter.matches_within(&document, &WorkMeter::with_limit(100_000)).is_err());
+    }
+}

@@ -1,0 +1,106 @@
+//! The document IDs of primary keys. Stored IDs depend on these formats, so they must never change.
+
+use std::fmt::Write;
+
+use sha2::{Digest, Sha256};
+
+use crate::document::input::ID_BYTES_MAX;
+
+/// The digits of an integer ID without a prefix.
+pub const INTEGER_ID_DIGITS: usize = 16;
+/// The smallest integer with more digits.
+const LARGE_MIN: i64 = 10_i64.pow(INTEGER_ID_DIGITS as u32);
+/// The digits after a prefix.
+const PREFIXED_DIGITS: usize = 19;
+/// These sort before and after all digits. No integer literal starts with either.
+const NEGATIVE_PREFIX: &str = "-:";
+const LARGE_PREFIX: &str = ":";
+/// The bytes of a digest that an ID has.
+const DIGEST_BYTES: usize = 16;
+
+/// The ID of an integer key. IDs sort as their integers do.
+pub fn format_integer_id(number: i64) -> String {
+    match number {
+        ..0 => format!("{NEGATIVE_PREFIX}{:0PREFIXED_DIGITS$}", number.abs_diff(i64::MIN)),
+        0..LARGE_MIN => format!("{number:0INTEGER_ID_DIGITS$}"),
+        _ => format!("{LARGE_PREFIX}{number:0PREFIXED_DIGITS$}"),
+    }
+}
+
+/// The inverse of [`format_integer_id`]. Any other spelling of an integer is `None`.
+pub fn parse_integer_id(id: &str) -> Option<i64> {
+    let parse = |digits: &str, length: usize| {
+        let is_valid = digits.len() == length && digits.bytes().all(|byte| byte.is_ascii_digit());
+        if is_valid { digits.parse::<i64>().ok() } else { None }
+    };
+    if let Some(digits) = id.strip_prefix(NEGATIVE_PREFIX) {
+        parse(digits, PREFIXED_DIGITS).map(|offset| i64::MIN + offset)
+    } else if let Some(digits) = id.strip_prefix(LARGE_PREFIX) {
+        parse(digits, PREFIXED_DIGITS).filter(|number| *number >= LARGE_MIN)
+    } else {
+        parse(id, INTEGER_ID_DIGITS)
+    }
+}
+
+/// The ID of a composite key: its escaped values joined by `:`, or their digest if that is too
+/// long.
+pub fn join_key(parts: &[impl AsRef<str>]) -> String {
+    let mut id = String::new();
+    for (position, part) in parts.iter().enumerate() {
+        if position > 0 {
+            id.push(':');
+        }
+        for (at, character) in part.as_ref().char_indices() {
+            if matches!(character, ':' | '%')
+                || character.is_control()
+                || at == 0 && character == '_'
+            {
+                for byte in character.encode_utf8(&mut [0; 4]).bytes() {
+                    // Writing to a string cannot fail.
+                    let _ = write!(id, "%{byte:02X}");
+                }
+            } else {
+                id.push(character);
+            }
+        }
+    }
+    if id.len() <= ID_BYTES_MAX { id } else { digest_key(parts.iter().map(|it| Some(it.as_ref()))) }
+}
+
+/// An ID that is a digest of `values`.
+pub fn digest_key<'v>(values: impl Iterator<Item = Option<&'v str>>) -> String {
+    let (mut hash, mut id) = (Sha256::new(), String::new());
+    for value in values {
+        // The length distinguishes `ab, c` from `a, bc`, and null from an empty string.
+        hash.update(value.map_or(u64::MAX, |value| value.len() as u64).to_be_bytes());
+        hash.update(value.unwrap_or_default());
+    }
+    for byte in &hash.finalize()[..DIGEST_BYTES] {
+        let _ = write!(id, "{byte:02x}");
+    }
+    id
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn integer_ids_are_fixed_and_sort_as_strings() {
+        let ids = [
+            (i64::MIN, "-:0000000000000000000"),
+            (-1, "-:9223372036854775807"),
+            (0, "0000000000000000"),
+            (LARGE_MIN - 1, "9999999999999999"),
+            (LARGE_MIN, ":0010000000000000000"),
+            (i64::MAX, ":9223372036854775807"),
+        ];
+        assert!(ids.is_sorted_by_key(|pair| pair.1));
+        for (number, id) in ids {
+            assert_eq!((&*format_integer_id(number), parse_integer_id(id)), (id, Some(number)));
+        }
+        for other in ["42", "+000000000000042", ":0000000000000000042", "-:9223372036854775808"] {
+            assert_eq!(parse_integer_id(other), None, "{other}");
+        }
+    }
+}

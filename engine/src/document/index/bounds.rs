@@ -1,0 +1,402 @@
+//! Index bounds: the conditions on a field as intervals of encoded values. The intervals can
+//! include values that do not match, because documents are also checked against the filter, but
+//! they never omit a match.
+
+use crate::document::filter::{FieldTest, Filter, FilterCondition};
+use crate::document::index::encode;
+use crate::document::json::{FieldPath, JsonType, Value};
+use crate::storage::kv::prefix_end;
+use crate::storage::state::keys;
+
+/// A position before or after all encoded values that start with `bytes`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct KeyBound {
+    bytes: Vec<u8>,
+    behind: bool,
+}
+
+impl KeyBound {
+    fn before(bytes: Vec<u8>) -> Self {
+        Self { bytes, behind: false }
+    }
+
+    fn behind(bytes: Vec<u8>) -> Self {
+        Self { bytes, behind: true }
+    }
+
+    /// The smallest key at or after this position, among the keys that start with `prefix`.
+    pub(crate) fn key(&self, prefix: &[u8]) -> Vec<u8> {
+        let key = [prefix, &self.bytes].concat();
+        // An encoded value never consists only of 0xff, so a greater key exists.
+        if self.behind { prefix_end(&key).unwrap_or(key) } else { key }
+    }
+
+    /// The equivalent position among IDs, which are not encoded.
+    fn among_ids(&self) -> Vec<u8> {
+        let ended = self.bytes.len() > 1 && self.bytes.ends_with(encode::STRING_END);
+        let text = self.bytes.get(1..).unwrap_or_default();
+        let text = if ended { text.strip_suffix(encode::STRING_END).unwrap_or(text) } else { text };
+        // No ID contains NUL, so nothing after it matters.
+        if let Some(end) = memchr::memchr(0, text) {
+            return [&text[..end], &[keys::BEHIND_ID]].concat();
+        }
+        match (ended, self.behind) {
+            (_, false) => text.to_vec(),
+            (true, true) => [text, &[keys::BEHIND_ID]].concat(),
+            (false, true) => prefix_end(text).unwrap_or_else(keys::ids_end),
+        }
+    }
+
+    /// The equivalent position in a descending field, where every byte is inverted.
+    fn inverted(&self) -> Self {
+        Self { bytes: self.bytes.iter().map(|byte| !byte).collect(), behind: !self.behind }
+    }
+}
+
+/// The values between two positions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct KeyInterval {
+    from: KeyBound,
+    to: KeyBound,
+}
+
+impl KeyInterval {
+    /// All values that are equal to this one.
+    pub(super) fn point(value: &Value) -> Self {
+        Self::with_prefix(encoded(value))
+    }
+
+    /// All values whose encoding starts with `bytes`.
+    pub(super) fn with_prefix(bytes: Vec<u8>) -> Self {
+        Self { from: KeyBound::before(bytes.clone()), to: KeyBound::behind(bytes) }
+    }
+
+    /// The encoded value, if it is the only one in the interval. `inverted`: the field is
+    /// descending.
+    pub(crate) fn as_point(&self, inverted: bool) -> Option<&[u8]> {
+        let same = self.from.bytes == self.to.bytes && !self.from.behind && self.to.behind;
+        let whole = encode::length(&self.from.bytes, inverted) == Some(self.from.bytes.len());
+        (same && whole).then_some(&*self.from.bytes)
+    }
+
+    /// The interval in a descending field.
+    pub(crate) fn inverted(&self) -> Self {
+        Self { from: self.to.inverted(), to: self.from.inverted() }
+    }
+
+    /// Its half-open key range, among the keys that start with `prefix`.
+    pub(crate) fn keys(&self, prefix: &[u8]) -> (Vec<u8>, Vec<u8>) {
+        (self.from.key(prefix), self.to.key(prefix))
+    }
+
+    /// Its half-open range of IDs, or `None` if that is empty.
+    pub(crate) fn ids(&self) -> Option<(Vec<u8>, Vec<u8>)> {
+        let texts = beginning_with("").and(self)?;
+        let (from, to) = (texts.from.among_ids(), texts.to.among_ids());
+        (from < to).then_some((from, to))
+    }
+
+    fn and(&self, other: &Self) -> Option<Self> {
+        let later = |a: &KeyBound, b: &KeyBound| {
+            if a.key(&[]) >= b.key(&[]) { a.clone() } else { b.clone() }
+        };
+        let earlier = |a: &KeyBound, b: &KeyBound| {
+            if a.key(&[]) <= b.key(&[]) { a.clone() } else { b.clone() }
+        };
+        let both = Self { from: later(&self.from, &other.from), to: earlier(&self.to, &other.to) };
+        (both.from.key(&[]) < both.to.key(&[])).then_some(both)
+    }
+}
+
+/// Disjoint intervals in ascending order.
+pub(crate) type IntervalSet = Vec<KeyInterval>;
+
+/// The tests that every matching document passes for exactly this path.
+pub(crate) fn tests_of<'f>(filter: &'f Filter, path: &FieldPath) -> Vec<&'f FieldTest> {
+    let mut found = Vec::new();
+    for condition in &filter.conditions {
+        match condition {
+            FilterCondition::Field { path: other, tests } if other == path => {
+                found.extend(tests.iter().filter(|test| asks_of_entries(test, path)));
+            }
+            FilterCondition::And(filters) => {
+                found.extend(filters.iter().flat_map(|filter| tests_of(filter, path)))
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
+/// Whether index entries can serve a test. A date-time field's entries hold normalized timestamps,
+/// so they cannot serve string matching.
+fn asks_of_entries(test: &FieldTest, path: &FieldPath) -> bool {
+    !path.is_date_time() || !matches!(test, FieldTest::StartsWith(_) | FieldTest::Regex(_))
+}
+
+/// The intervals of the values that can pass all `tests`, or `None` if an index can use none of the
+/// tests. `single` means that no document has several values, so one value must pass all tests.
+pub(crate) fn intervals(tests: &[&FieldTest], single: bool) -> Option<IntervalSet> {
+    combine(tests.iter().filter_map(|test| of_test(test)), single)
+}
+
+/// Like [`intervals`], given the intervals of each test.
+pub(super) fn combine(
+    known: impl Iterator<Item = IntervalSet>,
+    single: bool,
+) -> Option<IntervalSet> {
+    match single {
+        true => known.reduce(|a, b| intersection(&a, &b)),
+        // Different values can pass different tests, so only the narrowest test is used.
+        false => known.min_by_key(width),
+    }
+}
+
+/// The tests that [`intervals`] uses.
+pub(crate) fn used<'f>(tests: &[&'f FieldTest], single: bool) -> Vec<&'f FieldTest> {
+    select(tests.iter().filter_map(|test| Some((*test, of_test(test)?))), single)
+}
+
+/// The tests whose intervals [`combine`] uses.
+pub(super) fn select<'f>(
+    known: impl Iterator<Item = (&'f FieldTest, IntervalSet)>,
+    single: bool,
+) -> Vec<&'f FieldTest> {
+    match single {
+        true => known.map(|(test, _)| test).collect(),
+        false => known
+            .min_by_key(|(_, intervals)| width(intervals))
+            .map(|(test, _)| test)
+            .into_iter()
+            .collect(),
+    }
+}
+
+/// Estimates how much the intervals include, without statistics. Lower is more selective.
+fn width(intervals: &IntervalSet) -> (bool, usize) {
+    (!intervals.iter().all(|one| one.as_point(false).is_some()), intervals.len())
+}
+
+pub(super) fn of_test(test: &FieldTest) -> Option<IntervalSet> {
+    let operands = match test {
+        FieldTest::Eq(value)
+        | FieldTest::Gt(value)
+        | FieldTest::Gte(value)
+        | FieldTest::Lt(value)
+        | FieldTest::Lte(value) => std::slice::from_ref(value),
+        FieldTest::In(values) | FieldTest::All(values) => values.as_slice(),
+        _ => &[],
+    };
+    // Arrays and objects may be too long to have an entry of their own.
+    if operands.iter().any(|operand| matches!(operand.kind(), JsonType::Array | JsonType::Object)) {
+        return None;
+    }
+    Some(match test {
+        FieldTest::Eq(value) => vec![KeyInterval::point(value)],
+        FieldTest::In(values) => values.as_slice().iter().map(KeyInterval::point).collect(),
+        // Numbers with the same float can be out of order: see `encode::is_misplaced`.
+        FieldTest::Gt(value) | FieldTest::Gte(value) if encode::shares_float(value) => {
+            of_kind(value, Some(KeyBound::before(encode_float(value))), None)
+        }
+        FieldTest::Lt(value) | FieldTest::Lte(value) if encode::shares_float(value) => {
+            of_kind(value, None, Some(KeyBound::behind(encode_float(value))))
+        }
+        FieldTest::Gt(value) => of_kind(value, Some(KeyBound::behind(encoded(value))), None),
+        FieldTest::Gte(value) => of_kind(value, Some(KeyBound::before(encoded(value))), None),
+        FieldTest::Lt(value) => of_kind(value, None, Some(KeyBound::before(encoded(value)))),
+        FieldTest::Lte(value) => of_kind(value, None, Some(KeyBound::behind(encoded(value)))),
+        FieldTest::StartsWith(start) => vec![beginning_with(start)],
+        FieldTest::Regex(pattern) => vec![beginning_with(&pattern.start()?)],
+        // A missing field is indexed as null.
+        FieldTest::Exists(false) => vec![KeyInterval::point(&Value::Null)],
+        FieldTest::All(values) => vec![KeyInterval::point(values.as_slice().first()?)],
+        _ => return None,
+    })
+}
+
+/// Whether the interval of this test of `path` is exact: a document with a single entry in it
+/// always passes the test.
+pub(crate) fn is_exact(test: &FieldTest, path: &FieldPath) -> bool {
+    let known = |value: &Value| !matches!(value.kind(), JsonType::Array | JsonType::Object);
+    // A missing field is indexed as null. It equals null, but is not ordered relative to it.
+    let compared = |value: &Value| known(value) && !value.is_null() && !encode::shares_float(value);
+    match test {
+        FieldTest::Eq(value) => known(value),
+        FieldTest::In(values) => values.as_slice().iter().all(known),
+        FieldTest::Gt(value)
+        | FieldTest::Gte(value)
+        | FieldTest::Lt(value)
+        | FieldTest::Lte(value) => compared(value),
+        FieldTest::StartsWith(_) => asks_of_entries(test, path),
+        _ => false,
+    }
+}
+
+/// The strings that begin with `start`.
+pub(super) fn beginning_with(start: &str) -> KeyInterval {
+    let mut bytes = Vec::new();
+    encode::string_start(start, &mut bytes);
+    KeyInterval::with_prefix(bytes)
+}
+
+/// The union of intervals that each come from [`KeyInterval::with_prefix`].
+pub(super) fn unite(mut prefixes: Vec<KeyInterval>) -> IntervalSet {
+    prefixes.sort_by(|a, b| a.from.bytes.cmp(&b.from.bytes));
+    prefixes.dedup_by(|later, earlier| later.from.bytes.starts_with(&earlier.from.bytes));
+    prefixes
+}
+
+/// The values of the same type as `value` between two encodings, inclusively.
+pub(super) fn between(value: &Value, first: Option<Vec<u8>>, last: Option<Vec<u8>>) -> IntervalSet {
+    of_kind(value, first.map(KeyBound::before), last.map(KeyBound::behind))
+}
+
+/// The strings up to `last`, and that one.
+pub(super) fn strings_until(last: &str) -> KeyInterval {
+    let last = Value::from(last);
+    let (first, _) = encode::tags(&last);
+    KeyInterval { from: KeyBound::before(vec![first]), to: KeyBound::behind(encoded(&last)) }
+}
+
+/// The values of the same type as `value` between two bounds.
+fn of_kind(value: &Value, from: Option<KeyBound>, to: Option<KeyBound>) -> IntervalSet {
+    let (first, last) = encode::tags(value);
+    let whole =
+        KeyInterval { from: KeyBound::before(vec![first]), to: KeyBound::behind(vec![last]) };
+    let wanted = KeyInterval {
+        from: from.unwrap_or(whole.from.clone()),
+        to: to.unwrap_or(whole.to.clone()),
+    };
+    whole.and(&wanted).into_iter().collect()
+}
+
+/// Intersects two sorted lists of disjoint intervals in one pass.
+fn intersection(a: &[KeyInterval], b: &[KeyInterval]) -> IntervalSet {
+    let (mut i, mut j, mut both) = (0, 0, Vec::new());
+    while let (Some(x), Some(y)) = (a.get(i), b.get(j)) {
+        both.extend(x.and(y));
+        if x.to.key(&[]) <= y.to.key(&[]) { i += 1 } else { j += 1 }
+    }
+    both
+}
+
+/// The prefix of all numbers that have the same float as `number`.
+fn encode_float(number: &Value) -> Vec<u8> {
+    encoded(number)[..encode::FLOAT_END].to_vec()
+}
+
+fn encoded(value: &Value) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode::encode(value, &mut bytes);
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::document::json::tests::{value, value_of};
+
+    fn of(filter: &str, single: bool) -> Option<IntervalSet> {
+        let filter = Filter::parse(&value(filter)).unwrap();
+        intervals(&tests_of(&filter, &FieldPath::parse("a").unwrap()), single)
+    }
+
+    fn holds(intervals: &IntervalSet, value: &Value, inverted: bool) -> bool {
+        let mut key = encoded(value);
+        let mut intervals = intervals.clone();
+        if inverted {
+            key.iter_mut().for_each(|byte| *byte = !*byte);
+            intervals = intervals.iter().map(KeyInterval::inverted).collect();
+        }
+        key.extend(b"id");
+        intervals.iter().any(|interval| {
+            let (from, to) = interval.keys(&[]);
+            from <= key && key < to
+        })
+    }
+
+    #[test]
+    fn filter_conditions_become_key_intervals() {
+        for (filter, inside, outside) in [
+            (r#"{"a":3}"#, &["3", "3.0"][..], &["2", "4", r#""3""#, "[3]"][..]),
+            (r#"{"a":{"$in":[1,"x"]}}"#, &["1", r#""x""#], &["2", r#""xy""#]),
+            (r#"{"a":{"$gt":3}}"#, &["3.5", "1e300"], &["3", "2", r#""x""#, "null"]),
+            (r#"{"a":{"$gte":3,"$lt":5}}"#, &["3", "4.9"], &["5", "2.9"]),
+            (r#"{"a":{"$lte":"m"}}"#, &[r#""""#, r#""m""#], &[r#""ma""#, "3"]),
+            (r#"{"a":{"$gt":false}}"#, &["true"], &["false", "0"]),
+            (r#"{"a":{"$gte":null}}"#, &["null"], &["false"]),
+            (r#"{"a":{"$startsWith":"ab"}}"#, &[r#""ab""#, r#""abc""#], &[r#""a""#, r#""ac""#]),
+            (r#"{"a":{"$regex":"^ab?c$"}}"#, &[r#""ac""#, r#""abc""#], &[r#""b""#, r#""""#]),
+            (r#"{"a":{"$exists":false}}"#, &["null"], &["1"]),
+            (r#"{"$and":[{"a":{"$gt":1}},{"a":{"$lt":3}}]}"#, &["2"], &["1", "3"]),
+            (r#"{"a":{"$gt":5,"$lt":3}}"#, &[], &["2", "4", "6"]),
+        ] {
+            let intervals = of(filter, true).expect(filter);
+            for inverted in [false, true] {
+                for text in inside {
+                    assert!(
+                        holds(&intervals, &value(text), inverted),
+                        "{text} in {filter}, {inverted}"
+                    );
+                }
+                for text in outside {
+                    assert!(
+                        !holds(&intervals, &value(text), inverted),
+                        "{text} not in {filter}, {inverted}"
+                    );
+                }
+            }
+        }
+        // An element can be in a nested array, and long values have no entry of their own.
+        for filter in
+            [r#"{"a":{"$elemMatch":{"$gt":1}}}"#, r#"{"a":[1]}"#, r#"{"a":{"$in":[1,{}]}}"#]
+        {
+            assert_eq!(of(filter, true), None, "{filter}");
+        }
+        for filter in [
+            r#"{"a":{"$ne":3}}"#,
+            r#"{"b":3}"#,
+            r#"{"$or":[{"a":1},{"b":2}]}"#,
+            r#"{"a":{"$contains":"x"}}"#,
+        ] {
+            assert_eq!(of(filter, true), None, "{filter}");
+        }
+        assert!(of(r#"{"a":7}"#, true).unwrap()[0].as_point(false).is_some());
+        assert!(of(r#"{"a":{"$startsWith":"x"}}"#, true).unwrap()[0].as_point(false).is_none());
+    }
+
+    #[test]
+    fn interval_reports_the_conditions_used() {
+        let filter = Filter::parse(&value(r#"{"a":{"$gt":5,"$ne":7,"$in":[1,2]}}"#)).unwrap();
+        let tests = tests_of(&filter, &FieldPath::parse("a").unwrap());
+        assert_eq!(used(&tests, true), [tests[0], tests[2]]);
+        assert_eq!(used(&tests, false), [tests[2]]);
+    }
+
+    #[test]
+    fn intervals_of_arrays_are_not_intersected() {
+        // [1, 9] passes both tests, although neither element does.
+        let intervals = of(r#"{"a":{"$gt":5,"$lt":3}}"#, false).unwrap();
+        assert!(holds(&intervals, &value("1"), false) || holds(&intervals, &value("9"), false));
+    }
+
+    proptest! {
+        #[test]
+        fn intervals_contain_all_matching_values(stored in value_of(2), operand in value_of(2), operator in 0_usize..6) {
+            let operator = ["$eq", "$gt", "$gte", "$lt", "$lte", "$in"][operator];
+            let is_widened = encode::shares_float(&operand);
+            let operand = if operator == "$in" { Value::Array(vec![operand]) } else { operand };
+            let tests = Value::Object(vec![(operator.to_owned(), operand)]);
+            let filter = Filter::parse(&Value::Object(vec![("a".to_owned(), tests)])).unwrap();
+            let Some(intervals) = intervals(&tests_of(&filter, &FieldPath::parse("a").unwrap()), true) else { return Ok(()) };
+            let document = Value::Object(vec![("a".to_owned(), stored.clone())]);
+            let values = stored.as_array().unwrap_or_default().iter().chain([&stored]);
+            for inverted in [false, true] {
+                let found = { values.clone() }.any(|value| holds(&intervals, value, inverted));
+                prop_assert!(found == filter.matches(&document) || found && is_widened);
+            }
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! What an index scan decides without documents, and how two scans compare without statistics.
+
+use super::scan::covers;
+use super::{IndexScan, IndexedField};
+use crate::document::filter::Filter;
+use crate::document::json::FieldPath;
+
+impl IndexScan {
+    /// Whether the scan's bounds or the condition of a partial index exclude any documents.
+    pub(crate) fn is_narrowed(&self) -> bool {
+        self.bounded > 0 || self.index.filter.is_some()
+    }
+
+    /// Whether a condition on `path` can narrow the scan.
+    pub(crate) fn is_narrowed_by(&self, path: &FieldPath) -> bool {
+        let mut bounded = self.index.fields.iter().take(self.bounded);
+        let mut is_used = self.search.is_some() || bounded.any(|it| it.path.has_place_of(path));
+        if let Some(filter) = &self.index.filter {
+            filter.each_path(&mut |own| is_used |= own.has_place_of(path));
+        }
+        is_used
+    }
+
+    /// Whether it looks up one value of a unique index.
+    pub(crate) fn is_unique_lookup(&self) -> bool {
+        self.index.definition.unique
+            && self.equal_fields == self.index.fields.len()
+            && self.index.claims(&self.prefix)
+    }
+
+    /// Whether it is at least as good as `other`, a scan for the same query, whatever the data.
+    pub(crate) fn dominates(&self, other: &Self) -> bool {
+        let is_plain = |scan: &Self| scan.search.is_none() && !scan.roles.members;
+        let is_bounded = |field: &IndexedField| {
+            let mut own = self.index.fields.iter().take(self.bounded);
+            own.any(|own| own.path == field.path && own.functions == field.functions)
+        };
+        is_plain(self)
+            && is_plain(other)
+            && other.index.fields.iter().take(other.bounded).all(is_bounded)
+            && (other.index.filter.is_none() || other.index.filter == self.index.filter)
+            && self.sequence.sorted_keys >= other.sequence.sorted_keys
+            && (self.ordered || !other.ordered)
+            && (self.covers_filter || !other.covers_filter)
+            && (self.index_only || !other.index_only)
+    }
+
+    /// The residual filter: the conditions that a document in the scanned ranges can still fail.
+    pub(crate) fn find_residual(&self, filter: &Filter) -> Filter {
+        if self.covers_filter {
+            return Filter::default();
+        }
+        let is_exact = self.search.is_none() && !self.roles.members && !self.roles.unsortable;
+        let parts = filter.conditions.iter().map(|it| Filter { conditions: vec![it.clone()] });
+        let open = parts.filter(|part| !(is_exact && covers(part, &self.index, self.bounded)));
+        Filter { conditions: open.flat_map(|part| part.conditions).collect() }
+    }
+
+    /// Whether its entries have the fields to evaluate `filter` and to return `columns`.
+    pub(crate) fn holds_columns(&self, filter: &Filter, columns: &[&str]) -> bool {
+        let fields = &self.index.fields;
+        let is_column =
+            |it: &IndexedField| it.functions.is_empty() && it.path.segments().len() == 1;
+        let has_field = |name: &str| fields.iter().any(|it| it.path.segments()[0].name() == name);
+        let mut holds_all = self.search.is_none()
+            && !self.roles.members
+            && fields.iter().all(is_column)
+            && columns.iter().all(|name| *name == "id" || has_field(name));
+        if holds_all {
+            let residual = self.find_residual(filter);
+            residual.each_path(&mut |path| holds_all &= fields.iter().any(|it| it.stores(path)));
+            holds_all &= !residual.has_typed_test() && residual.takes_missing_for_null();
+        }
+        holds_all
+    }
+}

@@ -1,0 +1,59 @@
+//! Index-only scans: index entries decoded into the fields of their documents.
+
+use super::{CompiledIndex, EntryRole, encode};
+use crate::document::json::{FieldPath, Value};
+
+/// Decodes successive entries, reusing memory.
+pub(crate) struct EntryDecoder<'a> {
+    index: &'a CompiledIndex,
+    document: Value,
+    /// For each field, the member positions that lead to it in `document`, outermost first.
+    places: Vec<Vec<usize>>,
+}
+
+impl<'a> EntryDecoder<'a> {
+    pub(crate) fn new(index: &'a CompiledIndex) -> Self {
+        let mut document = Value::empty_object();
+        let places = index.fields.iter().map(|field| place(&mut document, &field.path)).collect();
+        Self { index, document, places }
+    }
+
+    /// The id at the end of `key`, and the indexed fields as the document has them; missing fields
+    /// are null. `None` if the entry does not hold exact values.
+    pub(crate) fn read<'k>(
+        &mut self,
+        key: &'k [u8],
+        role: EntryRole,
+    ) -> Option<(&'k [u8], &Value)> {
+        let EntryRole::Whole(floats) = role else { return None };
+        let mut rest = key;
+        for (at, (field, place)) in self.index.fields.iter().zip(&self.places).enumerate() {
+            let mut value = &mut self.document;
+            for member in place {
+                let Value::Object(members) = value else { return None };
+                value = &mut members.get_mut(*member)?.1;
+            }
+            let length = encode::decode(rest, field.is_descending(), floats.has(at), value)?;
+            rest = &rest[length..];
+        }
+        Some((rest, &self.document))
+    }
+}
+
+/// The member positions that lead to `path` in `value`. Creates missing objects.
+fn place(mut value: &mut Value, path: &FieldPath) -> Vec<usize> {
+    let mut place = Vec::new();
+    for segment in path.segments() {
+        if !matches!(value, Value::Object(_)) {
+            *value = Value::empty_object();
+        }
+        let Value::Object(members) = value else { break };
+        let at = members.iter().position(|(name, _)| name == segment.name()).unwrap_or_else(|| {
+            members.push((segment.name().to_owned(), Value::Null));
+            members.len() - 1
+        });
+        place.push(at);
+        value = &mut members[at].1;
+    }
+    place
+}

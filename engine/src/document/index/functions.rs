@@ -1,0 +1,162 @@
+//! Functions in the path of an index field, such as `email.$lower`. Entries hold their results
+//! instead of the stored strings, so a released function must never change.
+
+use aerodb_proto::{FEATURE_LEVEL_8, FEATURE_LEVEL_9, Index};
+
+use super::IndexedField;
+use crate::document::json::Value;
+
+/// The maximum number of functions on one field.
+const KEY_FUNCTIONS_MAX: usize = 5;
+/// The prefix that [`KeyFunction::Shorten`] keeps.
+const SHORTENED_BYTES_MAX: usize = 256;
+
+/// A function of a string. Other values are indexed as they are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum KeyFunction {
+    Lower,
+    Upper,
+    /// Removes spaces from both ends, as SQL's `trim` does.
+    Trim,
+    /// Changes no value, but makes null equal to null, as `NULLS NOT DISTINCT` does.
+    Nulls,
+    /// Orders strings by version 1 of the linguistic sort key.
+    Collate,
+    /// Makes the index a substring index.
+    Substrings,
+    /// Implicitly follows `Lower`, `Upper` and `Trim` in an index that is not unique.
+    Shorten,
+}
+
+impl KeyFunction {
+    /// Whether different strings can have the same result.
+    pub(super) fn is_lossy(&self) -> bool {
+        matches!(self, Self::Lower | Self::Upper | Self::Trim)
+    }
+}
+
+/// The combined effect of `lower`, `upper` and `trim`, whose order does not matter.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TextTransform {
+    lowers: bool,
+    uppers: bool,
+    trims: bool,
+}
+
+impl TextTransform {
+    /// `None` if `functions` change nothing, or change the case in both directions.
+    pub(crate) fn compose(functions: impl Iterator<Item = KeyFunction>) -> Option<Self> {
+        let mut all = Self::default();
+        for function in functions {
+            all.lowers |= function == KeyFunction::Lower;
+            all.uppers |= function == KeyFunction::Upper;
+            all.trims |= function == KeyFunction::Trim;
+        }
+        if all.lowers && all.uppers { None } else { (all != Self::default()).then_some(all) }
+    }
+}
+
+/// Makes any string fit an entry, and removes the differences between `Lower` and SQL's `lower`.
+pub(super) fn shorten(text: &str) -> String {
+    let kept = text.chars().filter(|it| *it != '\u{307}').take(SHORTENED_BYTES_MAX);
+    let mut key: String = kept.map(|it| if it == 'ς' { 'σ' } else { it }).collect();
+    key.truncate(key.floor_char_boundary(SHORTENED_BYTES_MAX));
+    key
+}
+
+/// The feature level that the functions of `index` need, if it has any.
+pub(crate) fn find_function_level(index: &Index) -> Option<u32> {
+    let level = if index.unique { FEATURE_LEVEL_8 } else { FEATURE_LEVEL_9 };
+    index.fields.iter().any(|field| has_key_function(&field.path)).then_some(level)
+}
+
+/// Why the functions of `index` are invalid, or `None` if they are valid.
+pub(crate) fn find_function_problem(index: &Index) -> Option<&'static str> {
+    index.fields.iter().find_map(|field| {
+        let functions = split_key_functions(&field.path).1;
+        let is_misused = index.unique || functions.len() > 1;
+        functions.iter().find_map(|function| match function {
+            _ if index.ttl_seconds.is_some() => {
+                Some("an index with `ttl_seconds` cannot have functions such as `$lower`")
+            }
+            KeyFunction::Nulls if !index.unique => Some("`$nulls` requires a unique index"),
+            KeyFunction::Collate | KeyFunction::Substrings if is_misused => Some(
+                "`$collate1` and `$substrings` cannot be combined with `unique` or other functions",
+            ),
+            KeyFunction::Substrings if index.fields.len() > 1 => {
+                Some("an index with `$substrings` must have exactly one field")
+            }
+            _ => None,
+        })
+    })
+}
+
+/// Splits a field's path from its functions, which are returned in order of application.
+pub(crate) fn split_key_functions(mut path: &str) -> (&str, Vec<KeyFunction>) {
+    let mut functions = Vec::new();
+    while functions.len() < KEY_FUNCTIONS_MAX
+        && let Some((inner, name)) = path.rsplit_once(".$")
+    {
+        let function = match name {
+            "lower" => KeyFunction::Lower,
+            "upper" => KeyFunction::Upper,
+            "trim" => KeyFunction::Trim,
+            "nulls" => KeyFunction::Nulls,
+            "collate1" => KeyFunction::Collate,
+            "substrings" => KeyFunction::Substrings,
+            _ => break,
+        };
+        functions.insert(0, function);
+        path = inner;
+    }
+    (path, functions)
+}
+
+pub(crate) fn has_key_function(path: &str) -> bool {
+    !split_key_functions(path).1.is_empty()
+}
+
+/// The result of `functions`, or `None` if it is `value` itself.
+pub(super) fn apply_key_functions(functions: &[KeyFunction], value: &Value) -> Option<Value> {
+    let text = value.as_str().filter(|_| functions.iter().any(KeyFunction::is_lossy))?;
+    let apply = |text: String, function: &KeyFunction| match function {
+        KeyFunction::Lower => text.to_lowercase(),
+        KeyFunction::Upper => text.to_uppercase(),
+        KeyFunction::Trim => text.trim_matches(' ').to_owned(),
+        KeyFunction::Shorten => shorten(&text),
+        KeyFunction::Nulls | KeyFunction::Collate | KeyFunction::Substrings => text,
+    };
+    Some(Value::String(functions.iter().fold(text.to_owned(), apply)))
+}
+
+impl IndexedField {
+    /// Whether different strings can have the same key. Such keys can neither decide a condition
+    /// nor provide an order.
+    pub(crate) fn is_transformed(&self) -> bool {
+        self.functions.iter().any(KeyFunction::is_lossy)
+    }
+
+    pub(crate) fn is_collated(&self) -> bool {
+        self.functions.contains(&KeyFunction::Collate)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use aerodb_proto::{IndexField, IndexState};
+
+    use super::*;
+    use crate::document::index::CompiledIndex;
+    use crate::document::json::tests::value;
+
+    #[test]
+    fn entries_hold_the_results() {
+        let fields = vec![IndexField { path: "name.$trim.$lower".into(), descending: false }];
+        let state = IndexState::Ready.into();
+        let index = CompiledIndex::compile(Index { fields, state, ..Index::default() }).unwrap();
+        let list_entries = |document: &str| index.entries(&value(document)).unwrap();
+        assert_eq!(list_entries(r#"{"name":" Åsa "}"#), list_entries(r#"{"name":"åsa"}"#));
+        assert_ne!(list_entries(r#"{"name":"asa"}"#), list_entries(r#"{"name":"åsa"}"#));
+        assert!(!has_key_function("name.$reverse"));
+    }
+}

@@ -1,0 +1,149 @@
+//! The intervals of one index field that a filter needs, given the field's functions and the hints
+//! of SQL conditions.
+
+use super::bounds::{self, IntervalSet, KeyInterval};
+use super::functions::{KeyFunction, TextTransform, shorten};
+use super::{CompiledIndex, EntryRoles, IndexedField, encode};
+use crate::document::filter::{FieldTest, Filter, FilterCondition, HintKind};
+use crate::document::json::{JsonType, Value};
+
+/// The maximum number of characters in a string whose alternative lowercase form gets its own
+/// interval.
+const SPELLINGS_MAX: usize = 8;
+/// The elements of an array, besides the first, whose scans the planner compares.
+const OTHER_ELEMENTS_MAX: usize = 3;
+
+impl CompiledIndex {
+    /// A scan looks up the first element that an array must contain. These filters are equivalent
+    /// to `filter` but start with another element, so that the planner can find the rarest.
+    pub(crate) fn list_element_filters(&self, filter: &Filter) -> Vec<Filter> {
+        let Some(field) = self.fields.last() else { return Vec::new() };
+        let hints = field.list_tests(filter).into_iter().flat_map(FieldTest::hints);
+        let elements = hints.filter(|hint| matches!(hint.0, HintKind::Elements(_)));
+        let mut filters = Vec::new();
+        for hint in elements.skip(1).take(OTHER_ELEMENTS_MAX) {
+            let tests = vec![FieldTest::Hint(hint.clone())];
+            let mut conditions = vec![FilterCondition::Field { path: field.path.clone(), tests }];
+            conditions.extend_from_slice(&filter.conditions);
+            filters.push(Filter { conditions });
+        }
+        filters
+    }
+}
+
+impl IndexedField {
+    /// The intervals of this field's values in documents that match `filter`, or `None` if any
+    /// value is possible.
+    pub(crate) fn find_intervals(&self, filter: &Filter, roles: EntryRoles) -> Option<IntervalSet> {
+        let tests = self.list_tests(filter).into_iter();
+        bounds::combine(tests.filter_map(|test| self.translate(test, roles)), !roles.members)
+    }
+
+    /// The tests that [`Self::find_intervals`] uses.
+    pub(super) fn list_used<'f>(
+        &self,
+        filter: &'f Filter,
+        roles: EntryRoles,
+    ) -> Vec<&'f FieldTest> {
+        let tests = self.list_tests(filter).into_iter();
+        bounds::select(
+            tests.filter_map(|it| Some((it, self.translate(it, roles)?))),
+            !roles.members,
+        )
+    }
+
+    /// The tests of this field that every document matching `filter` passes.
+    pub(crate) fn list_tests<'f>(&self, filter: &'f Filter) -> Vec<&'f FieldTest> {
+        let mut tests = bounds::tests_of(filter, &self.path);
+        if self.is_collated() {
+            // Equality is the same in every order.
+            let others = bounds::tests_of(filter, &self.path.without_string_order()).into_iter();
+            tests.extend(others.filter(|it| matches!(it, FieldTest::Eq(_) | FieldTest::In(_))));
+        }
+        tests
+    }
+
+    fn translate(&self, test: &FieldTest, roles: EntryRoles) -> Option<IntervalSet> {
+        if let Some(hint) = test.hints().first() {
+            return self.translate_hint(&hint.0, roles);
+        }
+        if !self.is_transformed() && !self.is_collated() {
+            return bounds::of_test(test);
+        }
+        let encode = |value: &Value| {
+            let mut key = Vec::new();
+            self.encode_ascending(value, &mut key);
+            key
+        };
+        let find_point = |value: &Value| {
+            let is_scalar = !matches!(value.kind(), JsonType::Array | JsonType::Object);
+            is_scalar.then(|| KeyInterval::with_prefix(encode(value)))
+        };
+        match test {
+            _ if self.path.is_date_time() => None,
+            FieldTest::Eq(value) => Some(vec![find_point(value)?]),
+            FieldTest::In(values) => {
+                values.as_slice().iter().map(find_point).collect::<Option<_>>().map(bounds::unite)
+            }
+            _ if self.is_transformed() => None,
+            FieldTest::Gt(value @ Value::String(_)) | FieldTest::Gte(value @ Value::String(_)) => {
+                Some(bounds::between(value, Some(encode(value)), None))
+            }
+            FieldTest::Lt(value @ Value::String(_)) | FieldTest::Lte(value @ Value::String(_)) => {
+                Some(bounds::between(value, None, Some(encode(value))))
+            }
+            _ => None,
+        }
+    }
+
+    fn translate_hint(&self, hint: &HintKind, roles: EntryRoles) -> Option<IntervalSet> {
+        if self.path.is_date_time() || self.is_collated() || self.path.segments().len() > 1 {
+            return None;
+        }
+        let mut intervals = Vec::new();
+        match hint {
+            HintKind::Elements(elements) if !self.is_transformed() => {
+                intervals.extend(elements.as_slice().iter().map(KeyInterval::point));
+                // The elements of a multidimensional array have no entries. The array has one,
+                // which is null if the array is too long.
+                intervals.push(KeyInterval::with_prefix(encode::NESTED_ARRAY_START.to_vec()));
+                intervals.extend(roles.unsortable.then(|| KeyInterval::point(&Value::Null)));
+            }
+            HintKind::Transformed { transform, results, is_prefix }
+                if TextTransform::compose(self.functions.iter().copied()) == Some(*transform) =>
+            {
+                for result in results {
+                    self.add_keys(result, *is_prefix, &mut intervals);
+                }
+            }
+            _ => return None,
+        }
+        Some(bounds::unite(intervals))
+    }
+
+    /// Adds the keys of the strings that SQL's functions map to `result`. SQL changes the case of
+    /// one character at a time, whereas keys have `SS` for `ß`, a final `ς`, and a dot after the
+    /// `i` of `İ`.
+    fn add_keys(&self, result: &str, mut is_prefix: bool, intervals: &mut IntervalSet) {
+        let has = |function| self.functions.contains(&function);
+        let mut key = if has(KeyFunction::Upper) { result.to_uppercase() } else { result.into() };
+        if has(KeyFunction::Shorten) {
+            key = shorten(&key);
+        } else if has(KeyFunction::Lower) {
+            let mut ambiguous = result.match_indices(['i', 'σ']);
+            for (at, letter) in ambiguous.by_ref().take(SPELLINGS_MAX) {
+                let other = if letter == "i" { "i\u{307}" } else { "ς" };
+                intervals.push(bounds::beginning_with(&[&result[..at], other].concat()));
+            }
+            if let Some((at, _)) = ambiguous.next() {
+                key.truncate(at);
+                is_prefix = true;
+            }
+        }
+        intervals.push(if is_prefix {
+            bounds::beginning_with(&key)
+        } else {
+            KeyInterval::point(&Value::String(key))
+        });
+    }
+}

@@ -1,0 +1,213 @@
+//! How much of a sort order an index scan provides, and the sequence of key ranges that yields it.
+//!
+//! An index sorts null first and strings by their bytes. For another null order or for an enum,
+//! the keys of the first sorted field are divided into segments, which are read one by one.
+
+use super::{EntryRange, IndexScan, IndexedField};
+use crate::document::json::{FieldPath, Value};
+use crate::document::order::{SortDirection, SortKey, SortOrder, StringOrder};
+use crate::storage::kv::prefix_end;
+use crate::storage::state::keys;
+
+/// The maximum number of labels of an enum whose order an index provides. Each costs two seeks.
+const ENUM_LABELS_MAX: usize = 256;
+
+/// The sequence in which a scan reads its entries.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct EntrySequence {
+    /// The number of leading sort keys that the scan's order satisfies.
+    pub(crate) sorted_keys: usize,
+    /// The number of index fields, after those with an equality condition, that provide these keys.
+    sorted_fields: usize,
+    /// In a backward scan, entries with equal values come in descending order of IDs.
+    pub(crate) reverses_ties: bool,
+    /// The parts of the index that are read, in sequence. Empty for all keys in their own order.
+    segments: Vec<EntryRange>,
+}
+
+impl IndexScan {
+    /// Chooses the direction and the segments that yield as much of `order` as possible.
+    pub(crate) fn order(&mut self, order: &SortOrder) {
+        if self.search.is_some() {
+            self.ordered = !self.repeats && order.is_by_id();
+            return;
+        }
+        // The scan must find a document that cannot be sorted, because the query then fails. A
+        // document with several values is found by any value within the bounds, but none of them is
+        // its sort key.
+        let is_by_id = order.by_id().is_some() && self.equal_fields == self.index.fields.len();
+        if !is_by_id && (self.roles.unsortable || (self.roles.members && self.bounded > 0)) {
+            return;
+        }
+        let Some((sequence, reverse, is_total)) = self.match_keys(order.keys()) else { return };
+        // Only a nested path can be unsortable, and a scan that ends early would not notice.
+        let is_flat = |key: &SortKey| key.path.segments().len() == 1;
+        if is_total || (!self.roles.members && order.keys().iter().all(is_flat)) {
+            (self.sequence, self.reverse, self.ordered) = (sequence, reverse, is_total);
+            self.sort_keys_only = self.roles.members && !is_by_id;
+            self.repeats &= !self.sort_keys_only;
+        }
+    }
+
+    /// The sequence for a prefix of `keys`, whether it runs backwards, and whether it is the total
+    /// order, in which IDs break ties. `None` if the index provides no key.
+    fn match_keys(&self, keys: &[SortKey]) -> Option<(EntrySequence, bool, bool)> {
+        let (equal, fields) = self.index.fields.split_at(self.equal_fields);
+        let direction = SortDirection::Ascending;
+        let tie_breaker = SortKey { path: FieldPath::id(), direction, nulls_first: true };
+        let (mut sequence, mut reverse, mut is_total) = (EntrySequence::default(), None, false);
+        let mut ascends_in_ties = false;
+        for (at, key) in keys.iter().chain([&tie_breaker]).enumerate() {
+            let is_fixed = |it: &IndexedField| it.stores(&key.path) || it.sorts_as(&key.path);
+            if !key.is_id() && equal.iter().any(is_fixed) {
+                sequence.sorted_keys = at + 1;
+                continue;
+            }
+            let Some(field) = fields.get(sequence.sorted_fields) else {
+                if key.is_id() {
+                    ascends_in_ties = key.direction == SortDirection::Ascending;
+                    let is_backward = *reverse.get_or_insert(!ascends_in_ties);
+                    is_total = is_backward || ascends_in_ties;
+                    if is_backward != ascends_in_ties {
+                        sequence.sorted_keys = keys.len();
+                    }
+                }
+                break;
+            };
+            let is_backward = field.direction != key.direction;
+            if reverse == Some(!is_backward) {
+                break;
+            }
+            if !(field.sorts_as(&key.path) && key.has_nulls_in_place()) {
+                // A later field would need segments for each value of the earlier ones.
+                match reverse.is_none().then(|| list_segments(field, key, &self.prefix)) {
+                    Some(Some(segments)) => sequence.segments = segments,
+                    _ => break,
+                }
+            }
+            reverse = Some(is_backward);
+            sequence.sorted_fields += 1;
+            sequence.sorted_keys = if key.is_id() { keys.len() } else { at + 1 };
+            if key.is_id() {
+                is_total = sequence.sorted_fields == fields.len();
+                break;
+            }
+        }
+        let reverse = reverse?;
+        sequence.reverses_ties = reverse && !ascends_in_ties;
+        Some((sequence, reverse, is_total))
+    }
+
+    /// The ranges to read. A forward scan begins with the first, a backward scan with the last.
+    pub(crate) fn list_ranges(&self) -> Vec<EntryRange> {
+        if self.sequence.segments.is_empty() {
+            return self.ranges.clone();
+        }
+        let mut segments: Vec<&EntryRange> = self.sequence.segments.iter().collect();
+        if self.reverse {
+            segments.reverse();
+        }
+        let mut ranges = Vec::new();
+        for (start, end) in segments.into_iter().filter(|(start, end)| start < end) {
+            let first = self.ranges.partition_point(|(_, to)| to <= start);
+            for (from, to) in self.ranges[first..].iter().take_while(|(from, _)| from < end) {
+                ranges.push((from.max(start).clone(), to.min(end).clone()));
+            }
+        }
+        ranges
+    }
+
+    /// Resumes this scan after the document with these sort values and this ID. If the scan
+    /// provides only a prefix of the order, it resumes at the first document that ties with that
+    /// one.
+    pub(crate) fn behind(mut self, order: &SortOrder, values: &[Value], id: &str) -> Self {
+        let mut key = self.prefix.clone();
+        for field in &self.index.fields[self.equal_fields..][..self.sequence.sorted_fields] {
+            match order.keys().iter().position(|key| key.path.has_place_of(&field.path)) {
+                Some(at) => field.encode(values.get(at).unwrap_or(&Value::Null), &mut key),
+                // An order leaves out its last key if that is the ascending ID.
+                None => field.encode(&Value::from(id), &mut key),
+            }
+        }
+        let segments = &mut self.sequence.segments;
+        if segments.is_empty() {
+            segments.push(span_prefix(self.prefix.clone()));
+        }
+        let at = segments.iter().position(|(from, to)| (from..to).contains(&&key)).unwrap_or(0);
+        let (from, to) = segments[at].clone();
+        let entry = [&key[..], id.as_bytes()].concat();
+        // This also skips the entry's former versions, which have a 0 after the ID.
+        let next = [&entry[..], &[keys::BEHIND_ID]].concat();
+        let (ties_start, ties_end) = span_prefix(key);
+        let rest = match (self.ordered, self.reverse) {
+            (false, false) => vec![(ties_start, to)],
+            (false, true) => vec![(from, ties_end)],
+            (true, false) => vec![(next, to)],
+            (true, true) if self.sequence.reverses_ties => vec![(from, entry)],
+            (true, true) => vec![(next, ties_end), (from, ties_start)],
+        };
+        segments.splice(..=at, rest);
+        self
+    }
+}
+
+impl IndexedField {
+    /// Whether its keys are the unchanged values at `path`.
+    pub(super) fn stores(&self, path: &FieldPath) -> bool {
+        !self.is_transformed() && self.path.string_order().is_none() && self.path.has_place_of(path)
+    }
+
+    /// Whether its keys sort as the values at `path` do, apart from null.
+    fn sorts_as(&self, path: &FieldPath) -> bool {
+        !self.is_transformed() && self.path == *path
+    }
+}
+
+/// The keys that begin with `prefix`. No value or ID begins with the greatest byte.
+fn span_prefix(prefix: Vec<u8>) -> EntryRange {
+    let end = prefix_end(&prefix).unwrap_or_else(|| vec![u8::MAX]);
+    (prefix, end)
+}
+
+/// Divides all keys with `prefix`, which `field` follows, into segments in the order of `key`.
+fn list_segments(field: &IndexedField, key: &SortKey, prefix: &[u8]) -> Option<Vec<EntryRange>> {
+    let mut labels: Vec<(usize, &str)> = match key.path.string_order() {
+        _ if field.sorts_as(&key.path) => Vec::new(),
+        Some(StringOrder::Labels(all))
+            if field.stores(&key.path) && all.len() <= ENUM_LABELS_MAX =>
+        {
+            all.iter().map(|(label, position)| (*position, label.as_str())).collect()
+        }
+        _ => return None,
+    };
+    labels.sort_unstable();
+    let span_value = |value: &Value| {
+        let mut start = prefix.to_vec();
+        field.encode(value, &mut start);
+        span_prefix(start)
+    };
+    let (all, null) = (span_prefix(prefix.to_vec()), span_value(&Value::Null));
+    let (nulls, (mut start, end)) = if field.is_descending() {
+        ((null.0.clone(), all.1), (all.0, null.0))
+    } else {
+        ((all.0, null.1.clone()), (null.1, all.1))
+    };
+    let labels: Vec<_> = labels.iter().map(|(_, label)| span_value(&Value::from(*label))).collect();
+    let mut by_key = labels.clone();
+    by_key.sort_unstable();
+    // Other values sort before the labels. An earlier revision can have a label that was renamed.
+    let mut segments = Vec::new();
+    for (from, to) in by_key {
+        segments.push((std::mem::replace(&mut start, to), from));
+    }
+    segments.push((start, end));
+    if field.is_descending() {
+        segments.reverse();
+    }
+    segments.extend(labels);
+    if key.direction == SortDirection::Descending {
+        segments.reverse();
+    }
+    segments.insert(if key.nulls_first { 0 } else { segments.len() }, nulls);
+    Some(segments)
+}

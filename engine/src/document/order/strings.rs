@@ -1,0 +1,55 @@
+//! The order of the strings in a SQL table's columns: enums sort in declaration order, and text
+//! sorts linguistically.
+//!
+//! Indexes always sort by code point. A path with a [`StringOrder`] differs from the path of every
+//! index, so no index provides its order or its ranges.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use aerodb_proto::{Collection, SqlColumn};
+use aerodb_sql::collate_text;
+
+use crate::document::json::FieldPath;
+
+/// How the strings of one field compare. Only identical strings are equal.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum StringOrder {
+    Linguistic,
+    /// The position of each label. Other strings come first.
+    Labels(BTreeMap<String, usize>),
+}
+
+/// The columns of a collection that SQL created. Other collections have none.
+pub fn list_sql_columns(collection: &Collection) -> &[SqlColumn] {
+    collection.sql_table.as_deref().map(|table| table.columns.as_slice()).unwrap_or_default()
+}
+
+impl StringOrder {
+    /// The order of the column at `path`, unless it is that of code points. Document IDs always
+    /// sort by code point.
+    pub(crate) fn find(columns: &[SqlColumn], path: &FieldPath) -> Option<Self> {
+        let [only] = path.segments() else { return None };
+        let is_stored_there = |column: &&SqlColumn| {
+            let field = if column.field.is_empty() { &column.name } else { &column.field };
+            field == only.name()
+        };
+        let column = columns.iter().find(is_stored_there)?;
+        if only.name() == "id" || column.sql_type.ends_with("[]") {
+            return None;
+        }
+        if !column.enum_labels.is_empty() {
+            return Some(Self::Labels(column.enum_labels.iter().cloned().zip(0..).collect()));
+        }
+        let name = column.sql_type.split('(').next().unwrap_or_default();
+        matches!(name, "text" | "character varying" | "varchar" | "citext")
+            .then_some(Self::Linguistic)
+    }
+
+    pub(crate) fn compare(&self, a: &str, b: &str) -> Ordering {
+        match self {
+            Self::Linguistic => collate_text(a, b),
+            Self::Labels(positions) => (positions.get(a), a).cmp(&(positions.get(b), b)),
+        }
+    }
+}

@@ -1,0 +1,323 @@
+//! Conversion between the value of one column and the JSON that stores it. The stored forms are
+//! those that `aerodb move` writes.
+
+use aerodb_sql::{
+    ConversionCharge, ExactDecimal, JsonValue, SqlError, SqlResult, SqlType, SqlValue,
+};
+
+use crate::document::ids::{format_integer_id, parse_integer_id};
+use crate::document::json::Value;
+
+/// The size for accounting of any converted JSON value, and the additional size of an integer.
+const JSON_VALUE_BYTES: usize = 16;
+const JSON_INTEGER_BYTES: usize = 32;
+
+/// How a column's values are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StoredForm {
+    /// As the JSON of its type.
+    Plain,
+    /// As a document ID: the value's text.
+    TextId,
+    /// As an integer ID, which is a string.
+    IntegerId,
+    /// Not at all: a view computes them.
+    Computed,
+}
+
+/// What a stored number keeps of a decimal.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NumberPrecision {
+    /// What fits in 64 bits.
+    Rounded,
+    /// Its value, but not always its trailing zeros.
+    Exact,
+    /// Its value and, in an unconstrained `numeric`, its scale.
+    Scaled,
+}
+
+/// A stored value as the interpreter's JSON.
+pub(crate) fn to_sql_json(value: &Value) -> JsonValue {
+    read_json(value, false)
+}
+
+fn read_json(value: &Value, keeps_order: bool) -> JsonValue {
+    let read = |value: &Value| read_json(value, keeps_order);
+    match value {
+        Value::Null => JsonValue::Null,
+        Value::Bool(value) => JsonValue::Bool(*value),
+        // Every stored number is within the range of `numeric`.
+        Value::Int(_) | Value::UInt(_) | Value::Float(_) | Value::Decimal(_) => {
+            value.to_decimal().map_or(JsonValue::Null, JsonValue::Number)
+        }
+        Value::String(text) => JsonValue::String(text.as_str().into()),
+        Value::Array(items) => JsonValue::array(items.iter().map(read).collect()),
+        Value::Object(members) => {
+            let members =
+                members.iter().map(|(name, it)| (name.as_str().into(), read(it))).collect();
+            if keeps_order {
+                JsonValue::ordered_object(members)
+            } else {
+                JsonValue::object(members)
+            }
+        }
+    }
+}
+
+/// [`to_sql_json`], which is charged for first.
+pub(crate) fn to_sql_json_within(
+    value: &Value,
+    charge: ConversionCharge<'_>,
+) -> SqlResult<JsonValue> {
+    charge(estimate_bytes(value)).map(|()| to_sql_json(value))
+}
+
+fn estimate_bytes(value: &Value) -> usize {
+    JSON_VALUE_BYTES
+        + match value {
+            Value::Null | Value::Bool(_) => 0,
+            Value::Int(_) | Value::UInt(_) => JSON_INTEGER_BYTES,
+            Value::Float(float) => ExactDecimal::estimate_weight(*float),
+            Value::Decimal(decimal) => ExactDecimal::weigh_digits(decimal.digits().len()),
+            Value::String(text) => text.len(),
+            Value::Array(items) => items.iter().map(estimate_bytes).sum(),
+            Value::Object(members) => {
+                members.iter().map(|(name, value)| name.len() + estimate_bytes(value)).sum()
+            }
+        }
+}
+
+/// The interpreter's JSON as a schemaless document stores it. Numbers are rounded to 64 bits.
+pub(crate) fn from_sql_json(json: &JsonValue) -> SqlResult<Value> {
+    write_json(json, NumberPrecision::Rounded, false)
+}
+
+fn write_json(json: &JsonValue, precision: NumberPrecision, keeps_order: bool) -> SqlResult<Value> {
+    let write = |json: &JsonValue| write_json(json, precision, keeps_order);
+    Ok(match json {
+        JsonValue::Null => Value::Null,
+        JsonValue::Bool(value) => Value::Bool(*value),
+        JsonValue::String(text) => Value::from(&**text),
+        JsonValue::Number(number) => match write_number(number)? {
+            Value::Decimal(decimal) if precision == NumberPrecision::Rounded => {
+                Value::Float(decimal.to_float())
+            }
+            stored => stored,
+        },
+        JsonValue::Array(items) => Value::Array(items.iter().map(write).collect::<SqlResult<_>>()?),
+        JsonValue::Object(_) => {
+            let members = json.list_members(keeps_order);
+            let members = members.map(|(name, json)| Ok((name.to_string(), write(json)?)));
+            Value::Object(members.collect::<SqlResult<_>>()?)
+        }
+    })
+}
+
+fn write_digits(number: &ExactDecimal) -> SqlResult<Value> {
+    Value::from_decimal(number)
+        .ok_or_else(|| SqlError::new("22003", "a number is too large to be stored in a document"))
+}
+
+/// The number as an integer or a float, if one equals it.
+fn write_number(number: &ExactDecimal) -> SqlResult<Value> {
+    /// Below this magnitude, a whole number that has a scale is stored as a float.
+    const WHOLE_FLOAT_MAX: f64 = 1e15;
+    Ok(match write_digits(number)? {
+        Value::Decimal(decimal) => match decimal.to_primitive() {
+            Some(_) if decimal.to_float().abs() < WHOLE_FLOAT_MAX => {
+                Value::Float(decimal.to_float())
+            }
+            equal => equal.unwrap_or(Value::Decimal(decimal)),
+        },
+        stored => stored,
+    })
+}
+
+/// `value` with its integer IDs as numbers. A schemaless reference can hold an array of them.
+fn parse_integer_ids(value: &Value) -> Value {
+    match value {
+        Value::String(text) => parse_integer_id(text).map_or_else(|| value.clone(), Value::Int),
+        Value::Array(items) => Value::Array(items.iter().map(parse_integer_ids).collect()),
+        other => other.clone(),
+    }
+}
+
+fn format_integer_ids(value: Value) -> Value {
+    match value {
+        Value::Int(number) => Value::String(format_integer_id(number)),
+        Value::Array(items) => Value::Array(items.into_iter().map(format_integer_ids).collect()),
+        other => other,
+    }
+}
+
+/// Reads a stored value.
+pub(crate) fn read_value(
+    stored: &Value,
+    column_type: &SqlType,
+    form: StoredForm,
+) -> SqlResult<SqlValue> {
+    read_value_within(stored, column_type, form, &mut |_| Ok(()))
+}
+
+/// Like [`read_value`], within the budget of `charge`.
+pub(crate) fn read_value_within(
+    stored: &Value,
+    column_type: &SqlType,
+    form: StoredForm,
+    charge: ConversionCharge<'_>,
+) -> SqlResult<SqlValue> {
+    match (stored, column_type) {
+        (Value::Null, _) => Ok(SqlValue::Null),
+        (_, SqlType::Dynamic) if form == StoredForm::IntegerId => {
+            to_sql_json_within(&parse_integer_ids(stored), charge).map(SqlValue::Json)
+        }
+        (_, SqlType::Json) => {
+            charge(estimate_bytes(stored)).map(|()| SqlValue::Json(read_json(stored, true)))
+        }
+        (_, SqlType::Jsonb | SqlType::Dynamic) => {
+            to_sql_json_within(stored, charge).map(SqlValue::Json)
+        }
+        (Value::String(text), SqlType::Int2 | SqlType::Int4 | SqlType::Int8) => {
+            match parse_integer_id(text) {
+                Some(number) => read_value_within(&Value::Int(number), column_type, form, charge),
+                None => SqlValue::parse_within(text, column_type, charge),
+            }
+        }
+        (Value::Int(int), SqlType::Int2) if i16::try_from(*int).is_ok() => Ok(SqlValue::Int(*int)),
+        (Value::String(text), _) => SqlValue::parse_stored(text, column_type, charge),
+        (Value::Int(int), SqlType::Int8) => Ok(SqlValue::Int(*int)),
+        (Value::Int(int), SqlType::Int4) if i32::try_from(*int).is_ok() => Ok(SqlValue::Int(*int)),
+        (Value::Bool(value), SqlType::Bool) => Ok(SqlValue::Bool(*value)),
+        (Value::Float(float), SqlType::Float8) if *float != 0.0 => Ok(SqlValue::Float(*float)),
+        (Value::Array(items), SqlType::Array(element))
+            if !items.iter().any(|item| matches!(item, Value::Array(_))) =>
+        {
+            charge(items.len() * size_of::<SqlValue>())?;
+            let items = items.iter().map(|item| read_value_within(item, element, form, charge));
+            items.collect::<SqlResult<_>>().map(SqlValue::array)
+        }
+        _ => SqlValue::from_json_within(&to_sql_json_within(stored, charge)?, column_type, charge),
+    }
+}
+
+/// Reads a stored value of a declared type, for which the stored form makes no difference.
+pub(crate) fn read_plain_value(
+    stored: &Value,
+    column_type: &SqlType,
+    charge: ConversionCharge<'_>,
+) -> SqlResult<SqlValue> {
+    read_value_within(stored, column_type, StoredForm::Plain, charge)
+}
+
+/// JSON that equals the stored form of `value`, to compare stored values with. It is never rounded.
+pub(crate) fn write_value(
+    value: &SqlValue,
+    column_type: &SqlType,
+    form: StoredForm,
+) -> SqlResult<Value> {
+    write_form(value, column_type, form, NumberPrecision::Exact)
+}
+
+/// The JSON that stores `value` in a column.
+pub(crate) fn store_value(
+    value: &SqlValue,
+    column_type: &SqlType,
+    form: StoredForm,
+    is_exact: bool,
+) -> SqlResult<Value> {
+    let precision = if is_exact { NumberPrecision::Scaled } else { NumberPrecision::Rounded };
+    write_form(value, column_type, form, precision)
+}
+
+fn write_form(
+    value: &SqlValue,
+    column_type: &SqlType,
+    form: StoredForm,
+    precision: NumberPrecision,
+) -> SqlResult<Value> {
+    let plain = || write_plain(value, column_type, precision);
+    match (form, value) {
+        (StoredForm::IntegerId, _) => plain().map(format_integer_ids),
+        (StoredForm::TextId, SqlValue::Null | SqlValue::Json(_)) => plain(),
+        // The plain form refuses an infinite date, which no query could return.
+        (
+            StoredForm::TextId,
+            SqlValue::Date(_) | SqlValue::Timestamp(_) | SqlValue::TimestampTz(_),
+        ) => plain().map(|_| Value::String(value.to_string())),
+        (StoredForm::TextId, _) => Ok(Value::String(value.to_string())),
+        (StoredForm::Plain | StoredForm::Computed, _) => plain(),
+    }
+}
+
+fn write_plain(
+    value: &SqlValue,
+    column_type: &SqlType,
+    precision: NumberPrecision,
+) -> SqlResult<Value> {
+    Ok(match (value, column_type) {
+        (SqlValue::Null, _) => Value::Null,
+        (SqlValue::Int(int), _) => Value::Int(*int),
+        // These are not stored as integers, and as decimals they can have hundreds of digits.
+        (SqlValue::Float(float), _)
+            if float.is_finite() && (float.fract() != 0.0 || float.abs() >= 1e20) =>
+        {
+            Value::Float(*float)
+        }
+        (SqlValue::Numeric(number), SqlType::Numeric(None))
+            if precision == NumberPrecision::Scaled =>
+        {
+            write_digits(number)?
+        }
+        (SqlValue::Numeric(number), _) => match (write_number(number)?, precision) {
+            (Value::Decimal(_), NumberPrecision::Rounded) => {
+                from_sql_json(&value.to_stored(column_type)?)?
+            }
+            // A client would read the exponent of such a float as an approximation.
+            (Value::Float(float), NumberPrecision::Scaled) if float.abs() >= 1e16 => {
+                write_digits(number)?
+            }
+            (stored, _) => stored,
+        },
+        (SqlValue::Json(json), _) => write_json(json, precision, *column_type == SqlType::Json)?,
+        (SqlValue::Text(text), _) => Value::from(&**text),
+        (SqlValue::Vector(_), _) => Value::String(value.to_string()),
+        (SqlValue::TimestampTz(_), _) => match value.to_json()? {
+            JsonValue::String(text) => Value::String(text.replace("+00:00", "Z")),
+            other => from_sql_json(&other)?,
+        },
+        (SqlValue::Array(items), _) => {
+            // The inner arrays of a multidimensional one arrive with the element's type.
+            let element =
+                if let SqlType::Array(element) = column_type { &**element } else { column_type };
+            let items = items.iter().map(|item| write_plain(item, element, precision));
+            Value::Array(items.collect::<SqlResult<_>>()?)
+        }
+        _ => from_sql_json(&value.to_stored(column_type)?)?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_exact_columns_store_decimals() {
+        let (free, wide) = (SqlType::Numeric(None), SqlType::Numeric(Some((38, 2))));
+        for (column, text, exact, rounded) in [
+            (&wide, "10", "10.0", "10.0"),
+            (&wide, "12345678901234567", "12345678901234567", "12345678901234567"),
+            (&wide, "12345678901234567.25", "12345678901234567.25", "22003"),
+            (&wide, "99999999999999.99", "99999999999999.99e0", "22003"),
+            (&free, "1.50", "1.50", "1.5"),
+            (&free, "12345678901234.56", "12345678901234.56", "12345678901234.56"),
+            (&free, "0.33333333333333333333", "0.33333333333333333333", "0.333333333333333"),
+        ] {
+            let value = SqlValue::parse(text, column).unwrap();
+            let stored = [true, false].map(|is_exact| {
+                let stored = store_value(&value, column, StoredForm::Plain, is_exact);
+                stored.map_or_else(|error| error.code.clone(), |it| it.to_string())
+            });
+            assert_eq!(stored, [exact, rounded]);
+        }
+    }
+}

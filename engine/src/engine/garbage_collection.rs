@@ -1,0 +1,207 @@
+//! Garbage collection of history. Each node runs it independently, in small steps, below the
+//! replicated watermarks. It removes nothing that can be read, so it needs no log entries and does
+//! not affect the digest.
+//!
+//! A version that was current at a snapshot's revision is kept, together with the event that ended
+//! it, so that it can be found once the snapshot is deleted. Watermarks advance through the log,
+//! and a snapshot pins a revision that no watermark had passed when it was decided. Both are read
+//! from one view, so no node deletes what a snapshot needs, even if a leader did not know of it.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use parking_lot::Mutex;
+
+use crate::catalog::snapshots::{SnapshotPins, last_pin};
+use crate::engine::Engine;
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+use crate::storage::kv::{KvSnapshot, KvStore, WriteBatch};
+use crate::storage::retained_versions::RetainedVersions;
+use crate::storage::state::record::{self, ChangeRecord};
+use crate::storage::state::{self, CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
+
+/// The maximum size of the events that one step examines.
+const STEP_BYTES_MAX: usize = 4 << 20;
+/// The maximum number of events that one step examines.
+const STEP_EVENTS_MAX: usize = 2_000;
+
+impl Engine {
+    /// Does one step; true when there is more to do.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn collect_step(&self) -> Result<bool, Error> {
+        let current = self.current();
+        let view = StateView::new(&current, self.limits().clone())?;
+        let (snapshot, catalog) = view.storage();
+        let pins = SnapshotPins::load(snapshot, catalog, &current.snapshot_index)?;
+        let mut more = drop_one(&*current.store, snapshot)?;
+        let mut oldest = current.meta.revision;
+        for collection in catalog.iter() {
+            let watermark = state::watermark(snapshot, collection.id)?;
+            let kept = (pins.of(collection.id), &*current.retained);
+            more |= trim(&*current.store, snapshot, collection.id, watermark, kept)?;
+            // A watermark advances only when its next event is due, so an idle collection does not
+            // block this.
+            if let Some(next) = first_event(snapshot, collection.id, watermark)? {
+                oldest = oldest.min(next);
+            }
+        }
+        // Forgets dropped collections.
+        let ids: HashSet<u32> = catalog.iter().map(|collection| collection.id).collect();
+        current.retained.0.lock().retain(|id, _| ids.contains(id));
+        forget_times(&*current.store, snapshot, oldest)?;
+        // In a cluster without writes, the shared view would hold what was just removed until the
+        // next write.
+        current.forget_view();
+        Ok(more)
+    }
+}
+
+/// Removes the events up to the watermark and the versions that they replaced, except those that
+/// were current at one of the `pins`.
+fn trim(
+    store: &dyn KvStore,
+    snapshot: &dyn KvSnapshot,
+    collection: u32,
+    watermark: u64,
+    (pins, retained): (&[u64], &RetainedVersions),
+) -> Result<bool, Error> {
+    let to = keys::change(collection, watermark.saturating_add(1), 0);
+    let mut kept = retained.resume(collection, pins);
+    let mut batch = WriteBatch::new();
+    let (mut events, mut bytes) = (0, 0);
+    let mut stopped = None;
+    if kept.next < to {
+        let mut scan = snapshot.scan(CHANGE, &kept.next, &to, false);
+        while let Some((key, value)) = scan.next()? {
+            if events == STEP_EVENTS_MAX || bytes > STEP_BYTES_MAX {
+                stopped = Some(key.to_vec());
+                break;
+            }
+            events += 1;
+            bytes += value.len();
+            let event = ChangeRecord::decode(value)?;
+            let (revision, _) = keys::change_parts(key)
+                .ok_or_else(|| Error::malformed("an event", "corrupt key"))?;
+            let mut is_needed = false;
+            if event.previous != 0 {
+                let version = keys::history(collection, &event.id, event.previous);
+                match last_pin(pins, event.previous, revision) {
+                    Some(pin) => {
+                        is_needed = true;
+                        let size = snapshot.get(HISTORY, &version)?.map_or(0, |found| found.len());
+                        *kept.bytes.entry(pin).or_default() += size as u64;
+                    }
+                    None => batch.delete(HISTORY, version),
+                }
+            }
+            for former in event.former_entries {
+                // An index entry can be older than the version.
+                let added = keys::index_past_parts(&former).map_or(0, |(_, added)| added);
+                match last_pin(pins, added, revision) {
+                    Some(_) => is_needed = true,
+                    None => batch.delete(INDEX_HISTORY, former),
+                }
+            }
+            if !is_needed {
+                batch.delete(CHANGE, key);
+            }
+        }
+    }
+    if !batch.is_empty() {
+        store.write(batch, false)?;
+    }
+    let more = stopped.is_some();
+    // Starting over would step through the tombstones of all removed events, every time.
+    kept.next = match stopped {
+        Some(key) => key,
+        None => kept.next.max(to),
+    };
+    retained.0.lock().insert(collection, kept);
+    Ok(more)
+}
+
+/// The revision of the first event after the watermark.
+fn first_event(
+    snapshot: &dyn KvSnapshot,
+    collection: u32,
+    watermark: u64,
+) -> Result<Option<u64>, Error> {
+    let (from, to) = (
+        keys::change(collection, watermark.saturating_add(1), 0),
+        keys::collection_end(collection),
+    );
+    let mut scan = snapshot.scan(CHANGE, &from, &to, false);
+    let Some((key, _)) = scan.next()? else { return Ok(None) };
+    let (revision, _) =
+        keys::change_parts(key).ok_or_else(|| Error::malformed("an event", "corrupt key"))?;
+    Ok(Some(revision))
+}
+
+/// Removes the ranges of one dropped collection.
+fn drop_one(store: &dyn KvStore, snapshot: &dyn KvSnapshot) -> Result<bool, Error> {
+    let (from, to) = keys::all_dropped();
+    let mut scan = snapshot.scan(META, &from, &to, false);
+    let Some((key, _)) = scan.next()? else { return Ok(false) };
+    let Some(id) = keys::dropped_id(key) else {
+        return Err(Error::malformed("a dropped collection", "corrupt key"));
+    };
+    let mut batch = WriteBatch::new();
+    for cf in [DOC, HISTORY, CHANGE, INDEX, INDEX_HISTORY] {
+        batch.delete_range(cf, keys::collection_prefix(id), keys::collection_end(id));
+    }
+    batch.delete(META, key);
+    store.write(batch, false)?;
+    Ok(true)
+}
+
+/// Removes the revision times that no watermark needs any more: all below `oldest` except the last.
+fn forget_times(store: &dyn KvStore, snapshot: &dyn KvSnapshot, oldest: u64) -> Result<(), Error> {
+    let (from, to) = keys::revision_times_until(u64::MAX - 1);
+    let mut scan = snapshot.scan(META, &from, &to, false);
+    let mut batch = WriteBatch::new();
+    let mut events = 0;
+    let mut last: Option<Vec<u8>> = None;
+    while let Some((key, value)) = scan.next()? {
+        let revision = record::number(value)?;
+        if revision >= oldest || events == STEP_EVENTS_MAX {
+            break;
+        }
+        events += 1;
+        if let Some(former) = last.replace(key.to_vec()) {
+            batch.delete(META, former);
+        }
+    }
+    if batch.is_empty() { Ok(()) } else { Ok(store.write(batch, false)?) }
+}
+
+#[cfg(test)]
+mod tests {
+    use aerodb_proto::command::Op;
+    use aerodb_proto::{AdvanceWatermarks, Watermark};
+
+    use super::*;
+    use crate::testing::{TestLeader, command, create, put};
+
+    #[test]
+    fn collected_events_are_not_scanned_again() {
+        let mut leader = TestLeader::new();
+        leader.submit(&create("c"));
+        leader.submit(&put("c", "a", "{}"));
+        leader.apply();
+        let view = leader.node.view();
+        let (collection_id, revision) = (view.collection("c").unwrap().id, view.revision());
+        let watermarks = vec![Watermark { collection_id, revision }];
+        leader.submit(&command(Op::AdvanceWatermarks(AdvanceWatermarks { watermarks })));
+        leader.apply();
+        let engine = leader.node.engine();
+        while engine.collect_step().unwrap() {}
+
+        // A scan that returned to the collected range would fail on this value.
+        let mut batch = WriteBatch::new();
+        batch.put(CHANGE, keys::change(collection_id, revision, 0), vec![0xff]);
+        engine.current().store.write(batch, false).unwrap();
+        assert!(!engine.collect_step().unwrap());
+    }
+}

@@ -1,0 +1,331 @@
+//! The engine: one state on disk, changed only by [`Engine::apply`], read through [`StateView`]s.
+
+mod garbage_collection;
+mod new_cluster;
+mod state_pairs;
+#[cfg(test)]
+mod tests;
+mod verify;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use aerodb_proto::{BackupNote, LogId, StateMeta, StoredMembership};
+use arc_swap::{ArcSwap, ArcSwapOption};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use prost::Message;
+
+use crate::apply::{self, ApplyEntry, ApplyResult};
+use crate::base::limits::Limits;
+use crate::base::packed_keys::PackedKeys;
+use crate::catalog::Catalog;
+use crate::catalog::snapshots::SnapshotIndex;
+use crate::planted;
+use crate::query::derived_cache::DerivedCache;
+use crate::query::engine_state::{EngineState, SharedView, decode_meta};
+use crate::query::index_usage::IndexUsage;
+use crate::query::scan_threads::ThreadBudget;
+use crate::query::view::StateView;
+use crate::storage::document_cache::DocumentCache;
+use crate::storage::error::Error;
+use crate::storage::event_revisions::EventRevisions;
+use crate::storage::kv::{KvStore, StoreEnv};
+use crate::storage::retained_versions::RetainedVersions;
+use crate::storage::shared_dir::SharedDir;
+use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::{DOC, META, SPEC, keys};
+use crate::storage::state_dir::{self, StateDir};
+pub use state_pairs::{PairVisitor, StateLoader};
+
+/// One node's state. Cheap to share behind an `Arc`; every method may block on the disk.
+pub struct Engine {
+    env: Arc<dyn StoreEnv>,
+    home: StateDir,
+    limits: Limits,
+    /// The current store, which is replaced when a snapshot is installed. Readers keep the one that
+    /// they started with.
+    current: ArcSwap<EngineState>,
+    /// Held while apply or install changes the state.
+    writing: Mutex<()>,
+}
+
+/// Contents of a checkpoint, read from its files.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CheckpointContents {
+    /// The counters.
+    pub meta: StateMeta,
+    /// The membership.
+    pub membership: StoredMembership,
+    /// The cluster that the state belongs to; empty before the first leader named it.
+    pub cluster_id: String,
+}
+
+impl Engine {
+    /// Opens the state in `dir`, creating it when missing.
+    ///
+    /// # Errors
+    /// When the directory cannot be used or its content is damaged.
+    pub fn open(env: Arc<dyn StoreEnv>, dir: &Path, limits: Limits) -> Result<Self, Error> {
+        let home = StateDir::open(dir)?;
+        let current = open_store(&*env, home.current()?, &limits)?;
+        home.advise_older_programs(current.meta.level_in_force())?;
+        home.clean()?;
+        Ok(Self {
+            env,
+            home,
+            limits,
+            current: ArcSwap::from_pointee(current),
+            writing: Mutex::new(()),
+        })
+    }
+
+    /// The engine's limits.
+    pub fn limits(&self) -> &Limits {
+        &self.limits
+    }
+
+    pub(crate) fn current(&self) -> Arc<EngineState> {
+        self.current.load_full()
+    }
+
+    /// The counters as of the last entry applied.
+    pub fn meta(&self) -> Arc<StateMeta> {
+        self.current.load().meta.clone()
+    }
+
+    /// The collections, as of the last entry applied.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.current.load().catalog.clone()
+    }
+
+    /// A consistent view of the state as it is now.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn view(&self) -> Result<Arc<StateView>, Error> {
+        self.current.load().view(&self.limits)
+    }
+
+    /// The membership last applied.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn membership(&self) -> Result<StoredMembership, Error> {
+        read_membership(&*self.current().store)
+    }
+
+    /// The cluster's id; empty before the first leader named it.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn cluster_id(&self) -> Result<String, Error> {
+        read_cluster_id(&*self.current().store)
+    }
+
+    /// The cluster's last recorded backup.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn last_backup(&self) -> Result<Option<BackupNote>, Error> {
+        let bytes = self.current().store.get(META, keys::BACKUP)?;
+        bytes
+            .map(|bytes| {
+                BackupNote::decode(&*bytes)
+                    .map_err(|e| Error::malformed("the record of the last backup", e))
+            })
+            .transpose()
+    }
+
+    /// Applies committed entries in order, as one atomic batch, and returns the result of each.
+    ///
+    /// # Errors
+    /// Any error stops the node. Nothing is skipped or retried.
+    pub fn apply(&self, entries: &[ApplyEntry]) -> Result<Vec<ApplyResult>, Error> {
+        let _writing = self.writing.lock();
+        let current = self.current();
+        let plan = apply::plan(&*current.store, &current.document_cache, &current.meta, entries)?;
+        let (level, former) = (plan.meta.level_in_force(), current.meta.level_in_force());
+        if level > former {
+            // This must precede the batch, so that an older binary never opens data at the new
+            // level.
+            self.home.advise_older_programs(level)?;
+        }
+        // These must precede the batch; each type explains why.
+        current.document_cache.update(plan.batch.single_writes(DOC), plan.meta.revision);
+        current.derived_cache.record(&plan.batch, plan.meta.revision)?;
+        current.event_revisions.note(plan.changed.into_iter(), plan.meta.revision);
+        if planted!("change-outside-the-batch") {
+            let (changes, rest) = plan.batch.split(crate::storage::state::CHANGE);
+            current.store.write(rest, false)?;
+            current.store.write(changes, false)?;
+        } else {
+            current.store.write(plan.batch, false)?;
+        }
+        let catalog = match plan.meta.catalog_revision == current.meta.catalog_revision {
+            true => current.catalog.clone(),
+            false => {
+                let loaded = Catalog::load(&*current.store.snapshot(), plan.meta.catalog_revision)?;
+                let catalog = loaded.following(&current.catalog);
+                current.derived_cache.retain_indexes(&catalog);
+                Arc::new(catalog)
+            }
+        };
+        self.current.store(Arc::new(current.followed_by(plan.meta, catalog)));
+        Ok(plan.applied)
+    }
+
+    /// Writes directly to the store, so that a test can reach a state that would otherwise take
+    /// years.
+    #[cfg(test)]
+    pub(crate) fn write_raw(&self, batch: crate::storage::kv::WriteBatch) {
+        let current = self.current();
+        current.store.write(batch, false).unwrap();
+        current.document_cache.clear();
+        current.derived_cache.clear();
+        current.forget_view();
+    }
+
+    /// The last applied entry that would survive a power failure now.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn durable_log_id(&self) -> Result<Option<LogId>, Error> {
+        let bytes = self.current().store.get_durable(META, keys::STATE)?;
+        Ok(bytes.map(|bytes| decode_meta(&bytes)).transpose()?.and_then(|meta| meta.applied))
+    }
+
+    /// Makes everything applied so far durable.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn flush(&self) -> Result<(), Error> {
+        Ok(self.current().store.flush()?)
+    }
+
+    /// Writes a copy of the state to the new directory `dir`, and returns its contents as read from
+    /// the copy. On return, the live state is durable at least up to that point.
+    ///
+    /// # Errors
+    /// When the storage fails or `dir` exists.
+    pub fn checkpoint(&self, dir: &Path) -> Result<CheckpointContents, Error> {
+        self.current().store.checkpoint(dir)?;
+        self.inspect(dir)
+    }
+
+    /// Reads what the store in `dir` holds.
+    ///
+    /// # Errors
+    /// When there is no store, or it is damaged.
+    pub fn inspect(&self, dir: &Path) -> Result<CheckpointContents, Error> {
+        let store = self.env.open_read_only(dir, &SPEC)?;
+        Ok(CheckpointContents {
+            meta: read_meta(&*store)?,
+            membership: read_membership(&*store)?,
+            cluster_id: read_cluster_id(&*store)?,
+        })
+    }
+
+    /// Replaces the state with a copy of the store in `dir`. A crash leaves either the old state or
+    /// the new one.
+    ///
+    /// # Errors
+    /// If `dir` holds no valid store or the files cannot be copied. The state is then unchanged.
+    pub fn install(&self, dir: &Path) -> Result<(), Error> {
+        let _writing = self.writing.lock();
+        // A directory without a store must not become an empty state.
+        self.inspect(dir)?;
+        let next = self.home.next()?;
+        state_dir::copy_store(dir, &next)?;
+        let new = open_store(&*self.env, next, &self.limits)?;
+        self.home.activate(new.generation.path(), new.meta.level_in_force())?;
+        let former = self.current.swap(Arc::new(new));
+        former.generation.retire();
+        Ok(())
+    }
+
+    /// True while a batch is being applied, or a snapshot installed.
+    pub fn is_applying(&self) -> bool {
+        self.writing.is_locked()
+    }
+
+    /// True while applying would have to wait for the storage.
+    pub fn is_stalled(&self) -> bool {
+        self.current().store.is_stalled()
+    }
+
+    /// How far the storage is behind with its compactions: [`KvStore::compaction_backlog`].
+    pub fn compaction_backlog(&self) -> u32 {
+        self.current().store.compaction_backlog()
+    }
+
+    /// The number of background storage errors. If there are any, the node must stop.
+    pub fn background_errors(&self) -> u64 {
+        self.current().store.background_errors()
+    }
+
+    /// Metrics of the store and the caches.
+    pub fn figures(&self) -> Vec<(&'static str, f64)> {
+        let current = self.current();
+        let EngineState { store, document_cache: cached, derived_cache, .. } = &*current;
+        store.figures().into_iter().chain(cached.figures()).chain(derived_cache.figures()).collect()
+    }
+}
+
+fn open_store(env: &dyn StoreEnv, dir: PathBuf, limits: &Limits) -> Result<EngineState, Error> {
+    current_of(env.open(&dir, &SPEC)?, dir, limits)
+}
+
+/// Opens the state in `store`, whose files are in `dir`.
+fn current_of(
+    store: Arc<dyn KvStore>,
+    dir: PathBuf,
+    limits: &Limits,
+) -> Result<EngineState, Error> {
+    let meta = read_meta(&*store)?;
+    let (level, known) = (meta.level_in_force(), aerodb_proto::FEATURE_LEVEL);
+    if level > known {
+        return Err(Error::NewerData { level, known });
+    }
+    let catalog = Arc::new(Catalog::load(&*store.snapshot(), meta.catalog_revision)?);
+    let touched = Arc::new(EventRevisions::new(meta.revision));
+    let (meta, generation) = (Arc::new(meta), Arc::new(SharedDir::new(dir)));
+    let cached = Arc::new(DocumentCache::new(limits.document_cache_bytes_max));
+    let derived_cache = Arc::new(DerivedCache::new(limits.derived_cache_bytes_max, meta.revision));
+    let helpers = Arc::new(ThreadBudget::new(limits.query_helpers_max));
+    let (view, uses) = (SharedView::default(), Arc::default());
+    Ok(EngineState {
+        store,
+        meta,
+        catalog,
+        view,
+        document_cache: cached,
+        derived_cache,
+        uses,
+        event_revisions: touched,
+        helpers,
+        retained: Arc::default(),
+        snapshot_index: Arc::default(),
+        generation,
+    })
+}
+
+fn read_meta(store: &dyn KvStore) -> Result<StateMeta, Error> {
+    Ok(store
+        .get(META, keys::STATE)?
+        .map(|bytes| decode_meta(&bytes))
+        .transpose()?
+        .unwrap_or_default())
+}
+
+fn read_membership(store: &dyn KvStore) -> Result<StoredMembership, Error> {
+    let bytes = store.get(META, keys::MEMBERSHIP)?.unwrap_or_default();
+    StoredMembership::decode(&*bytes).map_err(|e| Error::malformed("the membership", e))
+}
+
+fn read_cluster_id(store: &dyn KvStore) -> Result<String, Error> {
+    let bytes = store.get(META, keys::IDENTITY)?.unwrap_or_default();
+    let identity =
+        aerodb_proto::Identity::decode(&*bytes).map_err(|e| Error::malformed("the identity", e))?;
+    Ok(identity.cluster_id)
+}

@@ -1,0 +1,19 @@
+//! Prepare parses, validates and canonicalizes a request on the node that received it, before it is
+//! decided. It runs in parallel on any node and reads no state.
+
+mod backup;
+mod field_policy;
+mod index;
+mod policy;
+mod reference;
+mod schema;
+mod transaction;
+
+pub use backup::backup_document;
+pub use index::index;
+pub use policy::{defaults, policy};
+pub use reference::references;
+pub use schema::schema;
+pub use transaction::{check_operation_count, transaction};
+
+pub use crate::document::input::*;

@@ -1,0 +1,104 @@
+//! `$from` lookups of a SQL table's policies that are too large to list.
+//!
+//! A subquery has no such limit in PostgreSQL, so each lookup then becomes a predicate that looks
+//! up only the values of one document. Its source is the JSON of the condition.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use super::{PredicateCaller, PredicateRun};
+use crate::catalog::policy::{
+    CollectionPolicies, MembershipLookup, PolicyScope, PolicyVariables, add_values,
+};
+use crate::document::date_time::InCollection;
+use crate::document::filter::{
+    FieldTest, Filter, FilterCondition, MembershipQuery, ResolvedFilter, RowTest, ValueSet,
+};
+use crate::document::json::{self, FieldPath, Value};
+use crate::document::query_error::QueryError;
+use crate::storage::error::Error;
+
+/// The SQL steps that the lookup for one document counts as.
+const LOOKUP_STEPS: u64 = 200;
+
+/// A test of one field against a lookup.
+pub(super) struct DeferredLookup {
+    condition: Value,
+    path: FieldPath,
+    caller: Arc<PredicateCaller>,
+    date_time_fields: Vec<String>,
+}
+
+impl DeferredLookup {
+    /// Reads a predicate that `defer_lookups` has written. No SQL expression starts with a brace.
+    pub(super) fn parse(
+        policies: &CollectionPolicies,
+        source: &str,
+        caller: &Arc<PredicateCaller>,
+    ) -> Result<Option<Self>, Error> {
+        if !source.starts_with('{') {
+            return Ok(None);
+        }
+        let condition = json::parse(source.as_bytes(), &json::STORED);
+        let condition = condition.map_err(|error| Error::malformed("a policy", error))?;
+        let field = condition.as_object().and_then(<[_]>::first);
+        let path = field.and_then(|(name, _)| FieldPath::parse(name).ok());
+        let (caller, date_time_fields) = (caller.clone(), policies.date_time_fields.clone());
+        Ok(path.map(|path| Self { condition, path, caller, date_time_fields }))
+    }
+}
+
+impl RowTest for DeferredLookup {
+    fn paths(&self) -> &[FieldPath] {
+        std::slice::from_ref(&self.path)
+    }
+}
+
+impl DeferredLookup {
+    /// Whether the lookup admits `document`.
+    pub(super) fn test(
+        &self,
+        run: &PredicateRun<'_>,
+        document: &Value,
+    ) -> Result<bool, QueryError> {
+        run.spend(LOOKUP_STEPS)?;
+        let mut candidates = Vec::new();
+        add_values(&self.path, document, &mut candidates);
+        candidates.retain(|value| !value.is_null());
+        let scope = PolicyScope {
+            variables: PolicyVariables::of(&self.caller.who, self.caller.now_ms),
+            lookup: &NarrowedLookup { run, candidates },
+            failure: RefCell::default(),
+        };
+        let parsed = Filter::parse_in(&self.condition, &scope);
+        if let Some(failure) = scope.failure.take() {
+            return Err(failure);
+        }
+        let Ok(ResolvedFilter::Filter(filter)) = parsed else { return Ok(false) };
+        Ok(filter.comparing_date_times(&self.date_time_fields).matches(document))
+    }
+}
+
+/// Lists only those values of the outermost lookup that a document has.
+struct NarrowedLookup<'r, 'a> {
+    run: &'r PredicateRun<'a>,
+    candidates: Vec<Value>,
+}
+
+impl MembershipLookup for NarrowedLookup<'_, '_> {
+    type Error = QueryError;
+
+    fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
+        if of.depth > 0 {
+            self.run.spend(LOOKUP_STEPS)?;
+            return self.run.values(of);
+        }
+        let mut narrowed = of.clone();
+        let tests = vec![FieldTest::In(ValueSet::new(self.candidates.clone()))];
+        narrowed
+            .filter
+            .conditions
+            .insert(0, FilterCondition::Field { path: of.field.clone(), tests });
+        self.run.values(&narrowed)
+    }
+}

@@ -1,0 +1,226 @@
+//! The interpreter's host for predicates. It only reads, and outside `SECURITY DEFINER` functions
+//! it applies the policies of each table that a predicate looks into.
+
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+use aerodb_sql::{
+    ErrorKind, FieldUse, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult,
+};
+
+use super::{PredicateRun, PredicateScope, fail_policy};
+use crate::base::work::{WORK_STEPS_MAX, WorkMeter};
+use crate::catalog::credential::AccessOperation;
+use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
+use crate::catalog::sql::MappedTable;
+use crate::document::filter::Filter;
+use crate::document::query_error::QueryError;
+use crate::query::sql::{self, ScanError, ScanSource};
+
+/// The SQL steps that it costs to resolve one policy for a caller.
+const POLICY_STEPS: u64 = 200;
+/// The SQL steps for reading a row's document again.
+const REREAD_STEPS: u64 = 20;
+/// The steps of filter evaluation that count as one SQL step.
+const FILTER_STEPS_PER_STEP: u64 = 32;
+/// Settings that describe the HTTP request, which a subscription does not have.
+const REQUEST_SETTINGS: [&str; 4] =
+    ["request.headers", "request.cookies", "request.method", "request.path"];
+
+/// A caller's read access to a table that a predicate looks into.
+pub(super) struct LookupAccess {
+    /// Narrows the scan.
+    widened: DocumentAccess,
+    /// Decides, if the table's policies have predicates too.
+    exact: Option<Filter>,
+}
+
+pub(super) struct LookupHost<'a> {
+    run: &'a PredicateRun<'a>,
+    scope: &'a PredicateScope,
+    is_definer: bool,
+    is_volatile: bool,
+    /// A failure that ends the evaluation even if SQL catches the error.
+    failure: OnceCell<QueryError>,
+}
+
+impl<'a> LookupHost<'a> {
+    pub(super) fn new(run: &'a PredicateRun<'a>, scope: &'a PredicateScope) -> Self {
+        Self { run, scope, is_definer: false, is_volatile: false, failure: OnceCell::new() }
+    }
+
+    pub(super) fn into_failure(self) -> Option<QueryError> {
+        self.failure.into_inner()
+    }
+
+    fn fail(&self, cause: QueryError) -> SqlError {
+        let cause = self.failure.get_or_init(|| cause);
+        SqlError::new("58000", cause.to_string()).with_kind(ErrorKind::Host)
+    }
+
+    fn convert_error(&self, error: ScanError) -> SqlError {
+        match error {
+            ScanError::Sql(error) => error,
+            ScanError::Storage(cause) => self.fail(cause.into()),
+        }
+    }
+
+    fn refuse(&self, what: &str) {
+        let error = SqlError::new("0A000", format!("a policy cannot use {what}"));
+        self.failure.get_or_init(|| fail_policy(&error));
+    }
+
+    /// Runs `work` one level deeper, and charges `meter` for it.
+    fn with_nested_run<T>(
+        &self,
+        meter: &mut SqlMeter,
+        work: impl FnOnce(&PredicateRun<'_>) -> Result<T, QueryError>,
+    ) -> SqlResult<T> {
+        let nested = self.run.descend(meter.remaining_steps()).map_err(|cause| self.fail(cause))?;
+        let result = work(&nested).map_err(|cause| self.fail(cause));
+        meter.spend(usize::try_from(nested.spent()).unwrap_or(usize::MAX))?;
+        result
+    }
+
+    fn find_access(
+        &self,
+        table: &MappedTable,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Arc<LookupAccess>> {
+        let (caller, select) = (&self.scope.caller, AccessOperation::Select);
+        if let Some(widened) = sql::decide_access(table, &caller.who, select, self.is_definer)? {
+            return Ok(Arc::new(LookupAccess { widened, exact: None }));
+        }
+        if let Some(known) = self.scope.lookups.lock().get(&table.id()) {
+            return Ok(known.clone());
+        }
+        let catalog = self.run.scans.catalog();
+        sql::check_privilege(catalog, &table.collection, &caller.who, select)?;
+        let (path, checked) = (AccessPath::of(table), (select, PolicySide::Before));
+        let access = match catalog.policies(table.id()) {
+            Some(policies) => self.with_nested_run(meter, |run| {
+                let rules = policies.resolve(path, &caller.who, checked, caller.now_ms, run)?;
+                run.charge(rules.count() as u64 * POLICY_STEPS);
+                Ok(rules.access())
+            })?,
+            None => DocumentAccess::Closed,
+        };
+        let exact = access.with_predicates().cloned();
+        let access = Arc::new(LookupAccess { widened: access.widen(), exact });
+        self.scope.lookups.lock().insert(table.id(), access.clone());
+        Ok(access)
+    }
+
+    /// The state in which the running code reads `table`.
+    fn open_source(&self, table: &MappedTable) -> &'a dyn ScanSource {
+        match (self.run.current, &self.scope.volatile_reads) {
+            (Some(current), Some(reads)) if self.is_volatile => {
+                // A view of a system collection can have an ID of its own.
+                let stored_in = current.scans.catalog().get(&table.collection);
+                reads.lock().insert(stored_in.map_or(table.id(), |collection| collection.id));
+                current.scans
+            }
+            _ => self.run.scans,
+        }
+    }
+
+    fn is_visible(
+        &self,
+        (table, key): (&MappedTable, &str),
+        filter: &Filter,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<bool> {
+        let source = self.open_source(table);
+        self.with_nested_run(meter, |run| {
+            let Some(body) = source.read_document(table.id(), key)? else { return Ok(false) };
+            let work = WorkMeter::with_limit(WORK_STEPS_MAX);
+            let result = run.admits(filter, &body, &work);
+            run.charge(REREAD_STEPS + work.spent() / FILTER_STEPS_PER_STEP);
+            result
+        })
+    }
+}
+
+impl SqlHost for LookupHost<'_> {
+    fn now_micros(&self) -> i64 {
+        self.scope.caller.now_ms.cast_signed().saturating_mul(1_000)
+    }
+
+    fn fill_random(&mut self, _: &mut [u8]) {
+        self.refuse("random values");
+    }
+
+    fn caller(&self) -> &SqlCaller {
+        &self.scope.caller.described
+    }
+
+    fn authorize_definer(&self) -> SqlResult<()> {
+        sql::authorize_definer(&self.scope.caller.who)
+    }
+
+    fn authorize_fields(&self, uses: &[FieldUse]) -> SqlResult<()> {
+        if self.is_definer {
+            return Ok(());
+        }
+        let (catalog, scope) = (self.run.scans.catalog(), self.scope);
+        sql::authorize_fields(catalog, &scope.schema, &scope.caller.who, uses)
+    }
+
+    fn set_definer(&mut self, is_definer: bool) {
+        self.is_definer = is_definer;
+    }
+
+    fn set_volatile(&mut self, is_volatile: bool) -> bool {
+        std::mem::replace(&mut self.is_volatile, is_volatile)
+    }
+
+    fn estimate_rows(
+        &mut self,
+        request: &ScanRequest<'_>,
+        rows_max: usize,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<usize>> {
+        let table: &MappedTable = self.scope.schema.mapped(request.table)?;
+        let (access, source) = (self.find_access(table, meter)?, self.open_source(table));
+        let rows = sql::estimate_rows(source, table, (request, rows_max), &access.widened, meter);
+        rows.map_err(|error| self.convert_error(error))
+    }
+
+    fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
+        if request.purpose.is_some() {
+            return Err(SqlError::new("25006", "a policy cannot change or lock rows"));
+        }
+        let table: &MappedTable = self.scope.schema.mapped(request.table)?;
+        let access = self.find_access(table, meter)?;
+        let read_before = meter.read_rows();
+        let page = sql::scan_page(self.open_source(table), table, request, &access.widened, meter);
+        let mut page = page.map_err(|error| self.convert_error(error))?;
+        sql::record_policy_lookup(|| {
+            let work = aerodb_sql::OperatorWork {
+                runs: request.cursor.is_none().into(),
+                rows_read: meter.read_rows() - read_before,
+                rows_returned: page.rows.len() as u64,
+                steps: 0,
+            };
+            (request.table.qualified_name(), meter.path().and_then(|it| it.index.clone()), work)
+        });
+        if let Some(filter) = &access.exact {
+            for row in std::mem::take(&mut page.rows) {
+                if self.is_visible((table, &*row.key), filter, meter)? {
+                    page.rows.push(row);
+                }
+            }
+        }
+        Ok(page)
+    }
+
+    fn read_setting(&self, name: &str) -> Option<String> {
+        if REQUEST_SETTINGS.contains(&name) {
+            self.refuse(&format!("the setting {name}"));
+        }
+        if let Err(error) = super::setting_uses::record_policy_read(name) {
+            self.failure.get_or_init(|| fail_policy(&error));
+        }
+        None
+    }
+}

@@ -1,0 +1,392 @@
+//! Evaluates the SQL predicates of policies, in a view or in decide.
+//!
+//! A predicate is prepared once for a caller and a state, which evaluates the parts that do not
+//! read the row. The rest is evaluated once for each combination of the fields that it reads.
+//!
+//! Under PostgreSQL's rules, the volatile functions of a write policy also see the earlier rows of
+//! their statement. Results are then reused only until the command writes to what they have read.
+
+mod deferred_lookups;
+mod host;
+
+use std::any::Any;
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+
+use aerodb_sql::{
+    ErrorKind, RowCondition, SqlCaller, SqlError, SqlLimits, SqlResult, SqlSession, TableField,
+};
+use parking_lot::Mutex;
+
+use self::deferred_lookups::DeferredLookup;
+use self::host::{LookupAccess, LookupHost};
+use crate::base::work::WorkMeter;
+use crate::catalog::credential::Principal;
+use crate::catalog::policy::{CollectionPolicies, MembershipLookup};
+use crate::catalog::sql::{MappedTable, SqlSchema};
+use crate::document::body;
+use crate::document::filter::{
+    CallerIdentity, Filter, MembershipQuery, PredicateOutcome, RowPredicate, RowTest,
+};
+use crate::document::json::{FieldPath, MemberNames, Value};
+use crate::document::query_error::QueryError;
+use crate::query::sql::{self, ScanSource};
+use crate::storage::error::Error;
+
+/// The maximum depth of policies that are evaluated inside the lookups of other policies.
+const POLICY_DEPTH_MAX: usize = 32;
+/// The maximum number of results that a prepared predicate caches, and the maximum size of a cache
+/// key.
+const RESULTS_MAX: usize = 4_096;
+const RESULT_KEY_BYTES_MAX: usize = 256;
+/// The bytes of a document's fields that are copied in one SQL step.
+const COPIED_BYTES_PER_STEP: usize = 8;
+/// The fields that the computed columns of `storage.objects` are derived from.
+const OBJECT_FIELDS: [&str; 9] = [
+    "owner",
+    "name",
+    "etag",
+    "size",
+    "content_type",
+    "cache_control",
+    "created_ms",
+    "_created_at",
+    "_updated_at",
+];
+
+/// Whom a predicate is evaluated for, and when.
+pub(crate) struct PredicateCaller {
+    pub(crate) who: Principal,
+    pub(crate) now_ms: u64,
+    pub(crate) described: SqlCaller,
+}
+
+impl CallerIdentity for PredicateCaller {
+    fn describe(&self) -> String {
+        format!("{:?}", self.described)
+    }
+}
+
+impl RowPredicate {
+    /// Whom it is evaluated for, once that is known.
+    pub(crate) fn find_caller(&self) -> Option<Arc<PredicateCaller>> {
+        let caller: Arc<dyn Any + Send + Sync> = self.caller.clone()?;
+        caller.downcast().ok()
+    }
+}
+
+/// What all evaluations of one predicate share.
+pub(super) struct PredicateScope {
+    pub(super) caller: Arc<PredicateCaller>,
+    pub(super) schema: Arc<SqlSchema>,
+    /// The caller's access to the collections that it has read, by their IDs.
+    pub(super) lookups: Mutex<BTreeMap<u32, Arc<LookupAccess>>>,
+    /// The collections that volatile functions have read, if these see the [`CurrentState`].
+    pub(super) volatile_reads: Option<Mutex<BTreeSet<u32>>>,
+}
+
+/// A predicate whose caller-only parts have been replaced by their values.
+struct PreparedPredicate {
+    scope: PredicateScope,
+    table: Arc<MappedTable>,
+    condition: RowCondition,
+    /// The top-level fields that it reads.
+    paths: Vec<FieldPath>,
+    /// Cached results, by the JSON of those fields.
+    results: Mutex<BTreeMap<Vec<u8>, bool>>,
+}
+
+impl RowTest for PreparedPredicate {
+    fn paths(&self) -> &[FieldPath] {
+        &self.paths
+    }
+}
+
+/// The documents including the writes of the running statement.
+#[derive(Clone, Copy)]
+pub(crate) struct CurrentState<'a> {
+    pub(crate) scans: &'a dyn ScanSource,
+    /// Whether the command has written to the collection with this ID.
+    pub(crate) is_written: &'a dyn Fn(u32) -> bool,
+}
+
+/// The state that predicates read, and the work that they may do.
+pub(crate) struct PredicateRun<'a> {
+    pub(super) scans: &'a dyn ScanSource,
+    /// What volatile functions read instead of `scans`.
+    pub(crate) current: Option<CurrentState<'a>>,
+    members: &'a dyn MembershipLookup<Error = QueryError>,
+    limits: SqlLimits,
+    spent: Cell<u64>,
+    depth: usize,
+}
+
+/// The failure of a read or write whose policy raised `error`.
+pub(super) fn fail_policy(error: &SqlError) -> QueryError {
+    QueryError::Policy(Box::new(sql::to_refusal(error)))
+}
+
+impl CollectionPolicies {
+    fn find_table<'s>(&self, schema: &'s SqlSchema) -> Option<&'s Arc<MappedTable>> {
+        schema.table(self.collection?)
+    }
+
+    fn bind_predicate(
+        &self,
+        schema: &Arc<SqlSchema>,
+        source: &str,
+    ) -> SqlResult<Arc<RowCondition>> {
+        if let Some((known, condition)) = self.conditions.lock().get(source)
+            && known.as_ptr() == Arc::as_ptr(schema)
+        {
+            return Ok(condition.clone());
+        }
+        let table = self.find_table(schema);
+        table.map(|table| table.check_readable()).transpose()?;
+        let table = table.map(|table| &*table.table);
+        let condition = Arc::new(RowCondition::bind(schema.catalog(), table, source)?);
+        let cached = (Arc::downgrade(schema), condition.clone());
+        self.conditions.lock().insert(source.to_owned(), cached);
+        Ok(condition)
+    }
+}
+
+impl<'a> PredicateRun<'a> {
+    pub(crate) fn new(
+        scans: &'a dyn ScanSource,
+        members: &'a dyn MembershipLookup<Error = QueryError>,
+        limits: SqlLimits,
+    ) -> Self {
+        Self { scans, current: None, members, limits, spent: Cell::new(0), depth: 0 }
+    }
+
+    /// The SQL steps that it has taken, including those of failures.
+    pub(crate) fn spent(&self) -> u64 {
+        self.spent.get()
+    }
+
+    pub(super) fn charge(&self, steps: u64) {
+        self.spent.set(self.spent.get().saturating_add(steps));
+    }
+
+    /// Charges for work outside the interpreter, and fails once the run has no steps left.
+    pub(super) fn spend(&self, steps: u64) -> Result<(), QueryError> {
+        self.charge(steps);
+        if self.spent() <= self.limits.steps_max {
+            return Ok(());
+        }
+        let message = "the lookups of a policy exceed steps_max: select fewer rows";
+        Err(fail_policy(&SqlError::new("54000", message).with_kind(ErrorKind::Limit)))
+    }
+
+    /// A run for the policies of a table that this one reads.
+    pub(super) fn descend(&self, steps_max: u64) -> Result<Self, QueryError> {
+        if self.depth == POLICY_DEPTH_MAX {
+            let message = format!(
+                "stack depth limit exceeded: policies read tables with policies more than \
+                 {POLICY_DEPTH_MAX} levels deep"
+            );
+            return Err(fail_policy(&advise_definer(SqlError::new("54001", message))));
+        }
+        let limits = SqlLimits { steps_max, ..self.limits };
+        Ok(Self { depth: self.depth + 1, ..Self::new(self.scans, self.members, limits) })
+    }
+
+    fn with_session<T>(
+        &self,
+        scope: &PredicateScope,
+        run: impl FnOnce(&mut SqlSession<'_>) -> SqlResult<T>,
+    ) -> Result<T, QueryError> {
+        let steps_max = self.limits.steps_max.saturating_sub(self.spent());
+        // Without an allowance the interpreter would report a limit instead of `25006`.
+        let limits = SqlLimits { steps_max, written_rows_max: 1, ..self.limits };
+        let mut host = LookupHost::new(self, scope);
+        let mut session = SqlSession::new(scope.schema.catalog(), &mut host, limits);
+        let result = run(&mut session);
+        self.charge(session.meter().steps().min(steps_max.saturating_add(1)));
+        drop(session);
+        match host.into_failure() {
+            Some(failure) => Err(failure),
+            None => result.map_err(|error| fail_policy(&error)),
+        }
+    }
+
+    /// Whether the command writes to a collection that a volatile function has read.
+    fn has_unstable_reads(&self, scope: &PredicateScope) -> bool {
+        let both = self.current.zip(scope.volatile_reads.as_ref());
+        both.is_some_and(|(current, reads)| reads.lock().iter().copied().any(current.is_written))
+    }
+
+    /// Whether `predicate` holds for `document`, which has at least the fields that it reads.
+    pub(crate) fn test(
+        &self,
+        predicate: &dyn RowTest,
+        document: &Value,
+    ) -> Result<bool, QueryError> {
+        let predicate: &dyn Any = predicate;
+        if let Some(prepared) = predicate.downcast_ref::<PreparedPredicate>() {
+            return self.test_row(prepared, document);
+        }
+        predicate.downcast_ref::<DeferredLookup>().map_or(Ok(false), |it| it.test(self, document))
+    }
+
+    fn test_row(
+        &self,
+        predicate: &PreparedPredicate,
+        document: &Value,
+    ) -> Result<bool, QueryError> {
+        let names = predicate.paths.iter().filter_map(|path| path.segments().first());
+        let fields =
+            names.filter_map(|it| Some((it.name().to_owned(), document.get(it.name())?.clone())));
+        let key = Value::Object(fields.collect()).to_bytes();
+        self.charge((1 + key.len() / COPIED_BYTES_PER_STEP) as u64);
+        if !self.has_unstable_reads(&predicate.scope)
+            && let Some(holds) = predicate.results.lock().get(&key)
+        {
+            return Ok(*holds);
+        }
+        let holds = self.with_session(&predicate.scope, |session| {
+            let row = session
+                .meter()
+                .convert(0, |charge| predicate.table.read_row_within(&key, charge))?;
+            session.test_condition(&predicate.condition, row.values)
+        })?;
+        let mut results = predicate.results.lock();
+        if key.len() <= RESULT_KEY_BYTES_MAX
+            && results.len() < RESULTS_MAX
+            && !self.has_unstable_reads(&predicate.scope)
+        {
+            results.insert(key, holds);
+        }
+        Ok(holds)
+    }
+
+    /// Whether `filter`, whose predicates were prepared in the same state, matches a stored
+    /// document. `meter` is charged for the other conditions.
+    pub(crate) fn admits(
+        &self,
+        filter: &Filter,
+        body: &[u8],
+        meter: &WorkMeter<'_>,
+    ) -> Result<bool, QueryError> {
+        meter.spend(body.len())?;
+        let mut members = MemberNames::default();
+        filter.each_path(&mut |path| members.add(path));
+        let document = body::read(body, &members).map_err(|e| Error::malformed("a document", e))?;
+        filter.matches_with(&document, meter, &|predicate| match &predicate.prepared {
+            Some(prepared) => self.test(&**prepared, &document),
+            None => Ok(false),
+        })
+    }
+
+    /// Fails as PostgreSQL does if the subqueries of `condition` lead back to a table in `active`,
+    /// whether or not a row would reach them. `checked` are the tables that do not.
+    fn check_recursion(
+        &self,
+        scope: &PredicateScope,
+        condition: &RowCondition,
+        active: &mut Vec<u32>,
+        checked: &mut BTreeSet<u32>,
+    ) -> Result<(), QueryError> {
+        for &id in condition.tables() {
+            let found = self.scans.catalog().policies(id).zip(scope.schema.table(id));
+            let Some((policies, table)) = found.filter(|_| !checked.contains(&id)) else {
+                continue;
+            };
+            let sources = policies.list_read_predicates(&scope.caller.who).into_iter();
+            let bound = sources.filter_map(|it| policies.bind_predicate(&scope.schema, it).ok());
+            for inner in bound.filter(|inner| !inner.tables().is_empty()) {
+                if active.contains(&id) {
+                    let name = &table.table.definition.name;
+                    let message =
+                        format!("infinite recursion detected in policy for relation \"{name}\"");
+                    return Err(fail_policy(&advise_definer(SqlError::new("42P17", message))));
+                }
+                self.charge(inner.tables().len() as u64);
+                active.push(id);
+                self.check_recursion(scope, &inner, active, checked)?;
+                active.pop();
+            }
+            checked.insert(id);
+        }
+        Ok(())
+    }
+}
+
+impl MembershipLookup for PredicateRun<'_> {
+    type Error = QueryError;
+
+    fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
+        self.members.values(of)
+    }
+
+    fn is_too_large(&self, error: &QueryError) -> bool {
+        self.members.is_too_large(error)
+    }
+
+    fn prepare_predicate(
+        &self,
+        policies: &CollectionPolicies,
+        (who, now_ms): (&Principal, u64),
+        source: Arc<str>,
+    ) -> Result<PredicateOutcome, QueryError> {
+        let described = sql::describe_caller(who);
+        let caller = Arc::new(PredicateCaller { who: who.clone(), now_ms, described });
+        let for_each_row = |prepared: Arc<dyn RowTest>| {
+            let caller: Arc<dyn CallerIdentity> = caller.clone();
+            let (source, caller, prepared) = (source.clone(), Some(caller), Some(prepared));
+            PredicateOutcome::PerRow(RowPredicate { source, caller, prepared, evaluator: None })
+        };
+        if let Some(lookup) = DeferredLookup::parse(policies, &source, &caller)? {
+            return Ok(for_each_row(Arc::new(lookup)));
+        }
+        let schema = self.scans.catalog().sql().clone();
+        let bound = policies.bind_predicate(&schema, &source).map_err(|mut error| {
+            error.message = format!("in a row-level security policy: {}", error.message);
+            error.position = None;
+            fail_policy(&error)
+        })?;
+        let table = policies.find_table(&schema).cloned();
+        let keeps_calls = self.current.is_some() && table.is_some();
+        let (lookups, volatile_reads) = (Mutex::default(), keeps_calls.then(Mutex::default));
+        let scope = PredicateScope { caller: caller.clone(), schema, lookups, volatile_reads };
+        let mut active = Vec::from_iter(policies.collection);
+        self.check_recursion(&scope, &bound, &mut active, &mut BTreeSet::new())?;
+        let condition =
+            self.with_session(&scope, |session| session.fold_condition(&bound, keeps_calls))?;
+        let Some(table) = table.filter(|_| condition.as_constant().is_none()) else {
+            return Ok(PredicateOutcome::Constant(condition.as_constant() == Some(true)));
+        };
+        let paths = list_paths(&table, &condition).map_err(|error| fail_policy(&error))?;
+        let results = Mutex::default();
+        Ok(for_each_row(Arc::new(PreparedPredicate { scope, table, condition, paths, results })))
+    }
+}
+
+fn advise_definer(mut error: SqlError) -> SqlError {
+    error.hint = Some("Read the table in a security definer function.".to_owned());
+    error
+}
+
+/// The fields of a document that `condition` needs.
+fn list_paths(table: &MappedTable, condition: &RowCondition) -> SqlResult<Vec<FieldPath>> {
+    let parse = |name: &str| FieldPath::parse(name).ok().filter(|path| path.segments().len() == 1);
+    let mut paths = BTreeMap::new();
+    for field in condition.list_fields() {
+        let name = table.field_name(&field);
+        let names = if name.is_empty() { &OBJECT_FIELDS[..] } else { std::slice::from_ref(&name) };
+        for name in names {
+            match (parse(name), &field) {
+                (Some(path), _) => drop(paths.insert((*name).to_owned(), path)),
+                // No document has a field with this name.
+                (None, TableField::Undeclared(_)) => {}
+                (None, TableField::Column(_)) => {
+                    let message = format!("a policy cannot read the field {name:?}: rename it");
+                    return Err(SqlError::new("0A000", message).with_kind(ErrorKind::Unsupported));
+                }
+            }
+        }
+    }
+    Ok(paths.into_values().collect())
+}

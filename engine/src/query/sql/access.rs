@@ -1,0 +1,218 @@
+//! The caller as SQL sees it, and its access to tables before policies apply.
+
+use aerodb_proto::{SQLSTATE_UNAVAILABLE, SqlClosedAccess};
+use aerodb_sql::{ErrorKind, SqlCaller, SqlError, SqlResult};
+
+use crate::catalog::Catalog;
+use crate::catalog::credential::{AccessOperation, Principal};
+use crate::catalog::policy::{
+    ANON, AUTHENTICATED, DocumentAccess, PolicyVariables, find_custom_role,
+};
+use crate::catalog::sql::errors::{refuse_object_write, unsupported, with_hint};
+use crate::catalog::sql::tables::{MappedTable, TableKind};
+use crate::document::json::Value;
+use crate::document::order::list_sql_columns;
+use crate::document::sql_values::to_sql_json;
+
+const SERVICE_ROLE: &str = "service_role";
+/// The role of owners and developers, which the definer of every function has too.
+const OWNER_ROLE: &str = "postgres";
+/// The role of scoped keys. Only grants to `public` and to this name apply to them.
+const SCOPED_KEY_ROLE: &str = "scoped_key";
+
+/// The role and JWT claims of `who`. Claims come from the stored user and session, as policy
+/// variables do, so a change takes effect before the token is refreshed.
+pub fn describe_caller(who: &Principal) -> SqlCaller {
+    let role = match who {
+        Principal::Anonymous => ANON,
+        Principal::Scoped(_) => SCOPED_KEY_ROLE,
+        Principal::Service => SERVICE_ROLE,
+        // Naming a user's role after a built-in one must not confer its grants.
+        Principal::User(user) => match user.role.as_str() {
+            "" | ANON | SERVICE_ROLE | OWNER_ROLE | SCOPED_KEY_ROLE => AUTHENTICATED,
+            role => role,
+        },
+    };
+    let mut claims = vec![("role".to_owned(), Value::from(role))];
+    let mut grantee = role;
+    if let Principal::User(_) = who {
+        let others = PolicyVariables::of(who, 0).list_claims();
+        if !others.iter().any(|(name, _)| name == "aud") {
+            claims.push(("aud".to_owned(), Value::from(AUTHENTICATED)));
+        }
+        claims.extend(others.into_iter().filter(|(name, _)| name != "role"));
+        if who.is_developer() {
+            grantee = OWNER_ROLE;
+        }
+    }
+    SqlCaller {
+        role: grantee.to_owned(),
+        claims: Some(to_sql_json(&Value::Object(claims))),
+        is_owner: who.is_developer(),
+    }
+}
+
+/// Refuses callers whose limited rights a `SECURITY DEFINER` function would extend.
+///
+/// # Errors
+/// `42501` for scoped keys, and for operators who cannot write documents.
+pub fn authorize_definer(who: &Principal) -> SqlResult<()> {
+    if who.is_bound_by_policies() || who.is_developer() {
+        return Ok(());
+    }
+    let message = "scoped keys and read-only operators cannot call security definer functions";
+    Err(with_hint(SqlError::new("42501", message), "Call it as a user, or with the service key."))
+}
+
+/// The access of `who` to `table`, or `None` if the table's policies decide.
+pub(crate) fn decide_access(
+    table: &MappedTable,
+    who: &Principal,
+    operation: AccessOperation,
+    is_definer: bool,
+) -> SqlResult<Option<DocumentAccess>> {
+    use AccessOperation::{Delete, Insert, Select};
+    use TableKind::{
+        AuthIdentities, AuthUsers, CronJobs, CronRuns, MigrationHistory, StorageBuckets,
+    };
+    let is_allowed = match (table.kind, who) {
+        _ if is_definer => true,
+        (TableKind::Collection | TableKind::StorageObjects, _) if who.is_bound_by_policies() => {
+            if table.kind == TableKind::Collection || operation == Select {
+                return Ok(None);
+            }
+            true
+        }
+        // As in Supabase without a policy, users see no buckets.
+        (StorageBuckets, _) if who.is_bound_by_policies() && operation == Select => {
+            return Ok(Some(DocumentAccess::Closed));
+        }
+        // Commands of jobs often contain secrets.
+        (CronJobs | CronRuns, _) => who.is_developer(),
+        (MigrationHistory, _) => who.is_developer(),
+        (AuthUsers | AuthIdentities, _) if operation != Select => who.is_developer(),
+        (kind, Principal::Scoped(_)) if kind != TableKind::Collection => false,
+        _ => who.may(operation, &table.collection),
+    };
+    match (table.kind, operation) {
+        _ if !is_allowed => {
+            let message = format!("permission denied for table {}", table.table.definition.name);
+            Err(SqlError::new("42501", message))
+        }
+        (CronJobs, Delete) | (CronJobs | CronRuns, Insert | AccessOperation::Update) => {
+            Err(unsupported(
+                "SQL cannot write to this table of the schema cron",
+                "Use cron.schedule, cron.alter_job or cron.unschedule.",
+            ))
+        }
+        (TableKind::AuthFactors, _) if operation != Select => Err(unsupported(
+            "SQL cannot change auth.mfa_factors",
+            "Use the admin API at /auth/v1/admin/users.",
+        )),
+        (MigrationHistory, _) if operation != Select => Err(unsupported(
+            "SQL cannot change supabase_migrations.schema_migrations",
+            "Use `aerodb migration mark`.",
+        )),
+        (StorageBuckets, _) if operation != Select => Err(unsupported(
+            "SQL cannot change storage.buckets outside a migration",
+            "Use the storage API at /storage/v1.",
+        )),
+        (TableKind::StorageObjects, _) if operation != Select => Err(refuse_object_write()),
+        _ => Ok(Some(DocumentAccess::Open)),
+    }
+}
+
+/// How PostgreSQL responds to `operation`, if that is known and no policy opens it to `who`.
+fn find_closed_access<'c>(
+    catalog: &'c Catalog,
+    collection: &str,
+    who: &Principal,
+    operation: AccessOperation,
+) -> Option<&'c SqlClosedAccess> {
+    let roles = match who {
+        Principal::Anonymous => [ANON; 2],
+        Principal::User(user) if who.is_bound_by_policies() && catalog.has_postgres_rules() => {
+            [find_custom_role(user).unwrap_or(AUTHENTICATED); 2]
+        }
+        Principal::User(user) if who.is_bound_by_policies() => [user.role.as_str(), AUTHENTICATED],
+        _ => return None,
+    };
+    let known = &catalog.sql_definitions()?.closed_access;
+    let policies = catalog.get(collection).and_then(|found| catalog.policies(found.id));
+    if policies.is_some_and(|policies| policies.can_open(who, operation)) {
+        return None;
+    }
+    roles.into_iter().find_map(|role| {
+        known.iter().find(|closed| {
+            closed.collection == collection
+                && closed.role == role
+                && closed.operations.iter().any(|name| name == operation.name())
+        })
+    })
+}
+
+/// Fails if an unfinished migration has closed `collection` to `who`. Exception blocks cannot catch
+/// the error, so that it never turns into an empty result.
+pub(crate) fn check_available(
+    catalog: &Catalog,
+    collection: &str,
+    who: &Principal,
+) -> SqlResult<()> {
+    let version = catalog.sql_definitions().and_then(|it| it.unavailable.get(collection));
+    let Some(version) = version.filter(|_| who.is_bound_by_policies()) else { return Ok(()) };
+    let message = format!(
+        "table \"{collection}\" is unavailable until migration {version} is finished or reverted"
+    );
+    let hint = "Retry later. If the migration has failed, an operator must resume or revert it.";
+    let error = SqlError::new(SQLSTATE_UNAVAILABLE, message).with_kind(ErrorKind::Unsupported);
+    Err(with_hint(error, hint))
+}
+
+/// Fails if PostgreSQL rejects `operation` on `collection` before it reads a row.
+///
+/// # Errors
+/// `42501` if `who` lacks a privilege on the table or on something that its policies use, and
+/// `42P17` if these are recursive. `57P03` while a migration has closed the table.
+pub fn check_privilege(
+    catalog: &Catalog,
+    collection: &str,
+    who: &Principal,
+    operation: AccessOperation,
+) -> SqlResult<()> {
+    check_available(catalog, collection, who)?;
+    if let Principal::User(user) = who
+        && let Some(role) = find_custom_role(user)
+        && let Some(definitions) = catalog.sql_definitions().filter(|it| it.postgres_rules)
+        && definitions.roles.iter().all(|known| known.name != role)
+        && let Some(table) = catalog.get(collection).filter(|it| !list_sql_columns(it).is_empty())
+        && !catalog.policies(table.id).is_some_and(|policies| policies.can_open(who, operation))
+    {
+        let message = format!("permission denied to set role \"{role}\"");
+        return Err(with_hint(SqlError::new("42501", message), "Grant the role to authenticator."));
+    }
+    match find_closed_access(catalog, collection, who, operation) {
+        Some(closed) if !closed.sqlstate.is_empty() => {
+            Err(SqlError::new(&closed.sqlstate, closed.message.clone()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether `who` has the privilege for a write, but no policy allows it for any row.
+pub fn affects_no_rows(
+    catalog: &Catalog,
+    collection: &str,
+    who: &Principal,
+    operation: AccessOperation,
+) -> bool {
+    find_closed_access(catalog, collection, who, operation).is_some_and(|it| it.sqlstate.is_empty())
+}
+
+/// Whether a `DELETE` of `who` succeeds without a row although a `SELECT` fails. If no policy
+/// applies, PostgreSQL reduces its condition to false, and never checks the functions of the read
+/// policies. An `UPDATE` still has those policies as checks of the new row.
+pub fn is_delete_unread(catalog: &Catalog, collection: &str, who: &Principal) -> bool {
+    affects_no_rows(catalog, collection, who, AccessOperation::Delete)
+        && find_closed_access(catalog, collection, who, AccessOperation::Select)
+            .is_some_and(|it| it.is_function_denial)
+}

@@ -1,0 +1,268 @@
+//! Runs a `RunSql` request against a host.
+
+use std::sync::Arc;
+
+use aerodb_proto::{
+    Refusal, RunSql, SqlCall, SqlNotice, SqlResultColumn, SqlResultSet, SqlResults,
+};
+use aerodb_sql::{
+    ErrorKind, JsonValue, SessionZone, SqlError, SqlFunction, SqlHost, SqlLimits, SqlResult,
+    SqlSession, SqlStatement, SqlType, SqlValue,
+};
+use prost::Message;
+
+use super::render::ResultWriter;
+use crate::catalog::credential::Principal;
+use crate::catalog::sql::errors::{to_refusal, truncate_text};
+use crate::catalog::sql::schema::SqlSchema;
+
+/// The size of the results of a request that can write. They are stored in the log, so that a retry
+/// gets the same response.
+pub const WRITE_RESULT_BYTES_MAX: usize = 256 << 10;
+/// The size of the results of a request that only reads.
+pub const READ_RESULT_BYTES_MAX: usize = 16 << 20;
+/// Notices that one request returns. Later ones are counted.
+const NOTICES_MAX: usize = 64;
+/// The size of one notice.
+const NOTICE_BYTES_MAX: usize = 1 << 10;
+/// The steps that parsing costs for each byte of a statement.
+const PARSE_STEPS_PER_BYTE: u64 = 2;
+
+/// The messages of `RAISE NOTICE` and the other levels that do not fail.
+#[derive(Debug, Default)]
+pub struct NoticeLog {
+    notices: Vec<SqlNotice>,
+    omitted: u64,
+}
+
+impl NoticeLog {
+    /// Adds a notice.
+    pub fn push(&mut self, level: &str, message: &str) {
+        if self.notices.len() < NOTICES_MAX {
+            let message = truncate_text(message, NOTICE_BYTES_MAX);
+            self.notices.push(SqlNotice { level: level.to_ascii_lowercase(), message });
+        } else {
+            self.omitted += 1;
+        }
+    }
+
+    /// The notices, followed by a warning if some were omitted.
+    pub fn into_notices(mut self) -> Vec<SqlNotice> {
+        if self.omitted > 0 {
+            let message = format!("{} more notices were omitted", self.omitted);
+            self.notices.push(SqlNotice { level: "warning".to_owned(), message });
+        }
+        self.notices
+    }
+}
+
+/// What a request returned, and what it cost.
+#[derive(Debug)]
+pub struct SqlOutput {
+    /// One result for a call, or one for each statement.
+    pub result: SqlResult<Vec<SqlResultSet>>,
+    /// The work done, also if the request failed.
+    pub steps: u64,
+    /// The position of the statement that failed.
+    pub failed_statement: Option<u32>,
+}
+
+impl SqlOutput {
+    /// The response to the request.
+    ///
+    /// # Errors
+    /// The refusal if it failed, with the position of the statement as its index.
+    pub fn into_result(self, notices: Vec<SqlNotice>) -> Result<SqlResults, Refusal> {
+        match self.result {
+            Ok(results) => Ok(SqlResults { results, notices }),
+            Err(error) => Err(Refusal { index: self.failed_statement, ..to_refusal(&error) }),
+        }
+    }
+}
+
+/// Runs `run` as one transaction: if any part fails, the host undoes all its writes.
+pub fn execute(
+    schema: &SqlSchema,
+    host: &mut dyn SqlHost,
+    run: &RunSql,
+    who: &Principal,
+    limits: SqlLimits,
+    result_bytes_max: usize,
+) -> SqlOutput {
+    host.open_savepoint();
+    let mut execution = RequestExecution {
+        schema,
+        session: SqlSession::new(schema.catalog(), &mut *host, limits),
+        writer: ResultWriter::new(result_bytes_max),
+        steps_max: limits.steps_max,
+        parsed_bytes: 0,
+        statement: None,
+    };
+    let zone = SessionZone::find(run.settings.get("timezone").map_or("UTC", String::as_str));
+    let result = zone.map(|zone| execution.session.set_zone(zone));
+    let result = result.and_then(|()| match &run.call {
+        Some(call) => {
+            let mut results = execution.run_call(call, run)?;
+            if let Some(first) = results.first_mut() {
+                first.response_settings = execution.session.list_response_settings();
+                execution
+                    .writer
+                    .count_bytes(first.response_settings.values().map(String::len).sum())?;
+            }
+            Ok(results)
+        }
+        None if run.is_generated => {
+            let results = execution.run_generated(&run.statements, &[])?;
+            let row_count = results.first().map_or(0, |it| it.row_count);
+            check_row_counts(run, row_count, row_count).map(|()| results)
+        }
+        None if who.is_developer() || who.is_read_only_key() => {
+            execution.run_statements(&run.statements)
+        }
+        None => Err(SqlError::new("42501", "only owners and developers can run SQL statements")),
+    });
+    let steps = execution.session.meter().steps() + execution.parsed_bytes * PARSE_STEPS_PER_BYTE;
+    let failed_statement = execution.statement.filter(|_| result.is_err());
+    host.close_savepoint(result.is_ok());
+    SqlOutput { result, steps, failed_statement }
+}
+
+/// Converts the result of a call to [`SqlFunction::rpc_result_type`].
+fn name_output(function: &SqlFunction, result: SqlValue) -> SqlValue {
+    let SqlType::Row(row_type) = function.rpc_result_type() else { return result };
+    let wrap = |value: &SqlValue| SqlValue::row(&row_type, vec![value.clone()]);
+    match &result {
+        _ if matches!(function.result_type(), SqlType::Row(_)) => result,
+        SqlValue::Array(rows) if function.returns_set() => {
+            SqlValue::array(rows.iter().map(wrap).collect())
+        }
+        value => wrap(value),
+    }
+}
+
+/// Fails unless the request accepts the rows that its call `returned`, and those it `selected`.
+fn check_row_counts(run: &RunSql, returned: u64, selected: u64) -> SqlResult<()> {
+    let (code, message, detail) = if run.expects_one_row && selected != 1 {
+        let detail = format!("The result contains {selected} rows");
+        ("PGRST116", "Cannot coerce the result to a single JSON object", detail)
+    } else if run.affected_rows_max.is_some_and(|max| returned > max) {
+        let detail = format!("The query affects {returned} rows");
+        ("PGRST124", "Query result exceeds max-affected preference constraint", detail)
+    } else {
+        return Ok(());
+    };
+    let mut error = SqlError::new(code, message);
+    error.detail = Some(detail);
+    Err(error)
+}
+
+struct RequestExecution<'a> {
+    schema: &'a SqlSchema,
+    session: SqlSession<'a>,
+    writer: ResultWriter,
+    steps_max: u64,
+    parsed_bytes: u64,
+    /// The position of the running statement.
+    statement: Option<u32>,
+}
+
+impl RequestExecution<'_> {
+    fn run_call(&mut self, call: &SqlCall, run: &RunSql) -> SqlResult<Vec<SqlResultSet>> {
+        self.parsed_bytes += call.arguments.len() as u64 / 8;
+        let query_bytes: u64 = run.statements.iter().map(|query| query.len() as u64).sum();
+        // Checked first, so that a caller without a budget cannot make the leader parse them.
+        if (self.parsed_bytes + query_bytes) * PARSE_STEPS_PER_BYTE > self.steps_max {
+            let message = "parsing the arguments would exceed steps_max: send smaller arguments";
+            return Err(SqlError::new("54000", message).with_kind(ErrorKind::Limit));
+        }
+        let (function, arguments) = self.schema.find_function(call)?;
+        if run.is_generated {
+            let rows = self.load_rows(function, arguments, &run.returned_rows)?;
+            let row_count = if let SqlValue::Array(all) = &rows.0 { all.len() as u64 } else { 0 };
+            let mut results = self.run_generated(&run.statements, &[rows])?;
+            check_row_counts(run, row_count, results.first().map_or(0, |it| it.row_count))?;
+            results.insert(0, SqlResultSet { row_count, ..SqlResultSet::default() });
+            return Ok(results);
+        }
+        let value = self.session.call(function, arguments)?;
+        let row_count = match &value {
+            SqlValue::Array(rows) if function.returns_set() => rows.len() as u64,
+            _ => 1,
+        };
+        check_row_counts(run, row_count, row_count)?;
+        if *function.result_type() != SqlType::Void {
+            self.writer.write_value(&self.session.localize(&name_output(function, value))?)?;
+        }
+        let json = self.writer.take_json()?.into();
+        Ok(vec![SqlResultSet { json, row_count, ..SqlResultSet::default() }])
+    }
+
+    /// The array of a function's rows, and its type. Calls it unless it has `returned` them before.
+    fn load_rows(
+        &mut self,
+        function: &Arc<SqlFunction>,
+        arguments: &str,
+        returned: &[u8],
+    ) -> SqlResult<(SqlValue, SqlType)> {
+        let array_type = function.rpc_result_type().to_array();
+        let rows = if returned.is_empty() {
+            let value = name_output(function, self.session.call(function, arguments)?);
+            if function.returns_set() { value } else { SqlValue::array(vec![value]) }
+        } else {
+            self.session.meter().convert(0, |charge| {
+                let json =
+                    JsonValue::parse_within(&String::from_utf8_lossy(returned), true, charge)?;
+                SqlValue::from_json_within(&json, &array_type, charge)
+            })?
+        };
+        Ok((rows, array_type))
+    }
+
+    fn run_generated(
+        &mut self,
+        queries: &[String],
+        parameters: &[(SqlValue, SqlType)],
+    ) -> SqlResult<Vec<SqlResultSet>> {
+        let mut results = Vec::with_capacity(queries.len());
+        for query in queries {
+            self.parsed_bytes += query.len() as u64;
+            let result = self.session.execute(&SqlStatement::parse(query)?, parameters)?;
+            let rows = result.rows.into_iter().map(|row| SqlValue::row(&result.row_type, row));
+            self.writer.write_value(&self.session.localize(&SqlValue::array(rows.collect()))?)?;
+            let json = self.writer.take_json()?.into();
+            results.push(SqlResultSet {
+                json,
+                row_count: result.row_count,
+                ..SqlResultSet::default()
+            });
+        }
+        Ok(results)
+    }
+
+    fn run_statements(&mut self, sources: &[String]) -> SqlResult<Vec<SqlResultSet>> {
+        let mut results = Vec::with_capacity(sources.len());
+        for (position, source) in (0..).zip(sources) {
+            self.statement = Some(position);
+            self.parsed_bytes += source.len() as u64;
+            let mut result = self.session.execute(&SqlStatement::parse(source)?, &[])?;
+            for value in result.rows.iter_mut().flatten() {
+                *value = self.session.localize(value)?;
+            }
+            let columns = result.row_type.fields().iter().map(|(name, column_type)| {
+                SqlResultColumn { name: name.clone(), sql_type: column_type.to_string() }
+            });
+            let columns: Vec<_> = columns.collect();
+            self.writer.count_bytes(columns.iter().map(Message::encoded_len).sum())?;
+            // A write without `RETURNING` has no columns.
+            self.writer.write_rows(if columns.is_empty() { &[] } else { &result.rows })?;
+            let json = self.writer.take_json()?.into();
+            results.push(SqlResultSet {
+                columns,
+                json,
+                row_count: result.row_count,
+                ..SqlResultSet::default()
+            });
+        }
+        Ok(results)
+    }
+}

@@ -1,0 +1,154 @@
+//! `EXPLAIN`: reports how a query read each table. The interpreter chooses a scan when it has the
+//! values of the conditions, so the report is recorded while the query runs.
+
+use std::cell::RefCell;
+
+use aerodb_proto::{SqlResultColumn, SqlResultSet};
+use aerodb_sql::{OperatorWork, ProfileEntry, QueryProfile, SqlResult, SqlValue};
+
+use super::execute::{READ_RESULT_BYTES_MAX, SqlOutput};
+use super::render::ResultWriter;
+use crate::catalog::credential::Principal;
+
+/// The names and types of the columns of `EXPLAIN ANALYZE`.
+const COLUMNS: [(&str, &str); 7] = [
+    ("table", "text"),
+    ("access", "text"),
+    ("index", "text"),
+    ("scans", "bigint"),
+    ("rows_read", "bigint"),
+    ("rows_returned", "bigint"),
+    ("steps", "bigint"),
+];
+/// The leading [`COLUMNS`] that are returned without `ANALYZE`.
+const PLAN_COLUMNS: usize = 3;
+
+/// How an operator inspects statements. Inspected statements cannot write.
+#[derive(Clone, Debug, Default)]
+pub struct SqlInspection {
+    /// The caller whose rights apply instead of the operator's.
+    pub assumed: Option<Principal>,
+    /// Replaces the results with a report of the scans.
+    pub explain: Option<ExplainMode>,
+}
+
+impl SqlInspection {
+    /// Whether it differs from an ordinary run.
+    pub fn is_active(&self) -> bool {
+        self.assumed.is_some() || self.explain.is_some()
+    }
+}
+
+/// What `EXPLAIN` reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExplainMode {
+    /// How each table is read.
+    Plan,
+    /// Also the work that was done.
+    Analyze,
+}
+
+/// A row of the report.
+struct ReportRow {
+    table: Option<String>,
+    access: &'static str,
+    index: Option<String>,
+    work: OperatorWork,
+}
+
+impl ReportRow {
+    fn from_entry(entry: &ProfileEntry) -> Self {
+        let table = entry.table.as_ref().map(|table| table.qualified_name());
+        Self { table, access: entry.path.access, index: entry.path.index.clone(), work: entry.work }
+    }
+
+    fn into_values(self, has_steps: bool) -> Vec<SqlValue> {
+        let OperatorWork { runs, rows_read, rows_returned, steps } = self.work;
+        let names = [self.table, Some(self.access.to_owned()), self.index];
+        let counts = [Some(runs), Some(rows_read), Some(rows_returned), has_steps.then_some(steps)];
+        let counts = counts.map(|count| count.map(|count| SqlValue::Int(count.cast_signed())));
+        let names = names.map(|name| name.map(SqlValue::text));
+        names.into_iter().chain(counts).map(Option::unwrap_or_default).collect()
+    }
+}
+
+thread_local! {
+    /// The lookups of policies while a [`ScanReport`] exists. They run deep inside filters, which
+    /// know nothing of the query.
+    static POLICY_LOOKUPS: RefCell<Option<Vec<ReportRow>>> = const { RefCell::new(None) };
+}
+
+/// Records a read for a policy, if a query is being explained. `describe` returns the table, the
+/// index and the work.
+pub(crate) fn record_policy_lookup(
+    describe: impl FnOnce() -> (String, Option<String>, OperatorWork),
+) {
+    POLICY_LOOKUPS.with_borrow_mut(|rows| {
+        let Some(rows) = rows else { return };
+        let (table, index, work) = describe();
+        let table = Some(table);
+        match rows.iter_mut().find(|row| row.table == table && row.index == index) {
+            Some(row) => row.work += work,
+            None => rows.push(ReportRow { table, access: "policy lookup", index, work }),
+        }
+    });
+}
+
+/// The work of one query.
+pub(crate) struct ScanReport {
+    mode: ExplainMode,
+    pub(crate) profile: QueryProfile,
+}
+
+impl Drop for ScanReport {
+    fn drop(&mut self) {
+        POLICY_LOOKUPS.set(None);
+    }
+}
+
+impl ScanReport {
+    pub(crate) fn new(mode: ExplainMode) -> Self {
+        POLICY_LOOKUPS.set(Some(Vec::new()));
+        Self { mode, profile: QueryProfile::default() }
+    }
+
+    /// Replaces the results of a query that succeeded with the report.
+    pub(crate) fn replace_results(self, output: SqlOutput) -> SqlOutput {
+        let result = output.result.and_then(|results| {
+            let row_count = results.iter().map(|result| result.row_count).sum();
+            Ok(vec![self.render_rows(row_count, output.steps)?])
+        });
+        SqlOutput { result, ..output }
+    }
+
+    fn render_rows(self, rows_returned: u64, steps: u64) -> SqlResult<SqlResultSet> {
+        let width = if self.mode == ExplainMode::Analyze { COLUMNS.len() } else { PLAN_COLUMNS };
+        let (mut rows, mut total) = (Vec::new(), OperatorWork::default());
+        for scan in &self.profile.scans {
+            total += scan.work;
+            rows.push(ReportRow::from_entry(scan).into_values(true));
+        }
+        if self.mode == ExplainMode::Analyze {
+            let lookups = POLICY_LOOKUPS.take().into_iter().flatten();
+            let operators = self.profile.operators.iter().map(ReportRow::from_entry);
+            rows.extend(lookups.chain(operators).map(|row| row.into_values(false)));
+            let work = OperatorWork { rows_returned, steps, ..total };
+            rows.push(
+                ReportRow { table: None, access: "total", index: None, work }.into_values(true),
+            );
+        }
+        rows.iter_mut().for_each(|row| row.truncate(width));
+        let mut writer = ResultWriter::new(READ_RESULT_BYTES_MAX);
+        writer.write_rows(&rows)?;
+        let columns = COLUMNS[..width].iter().map(|(name, sql_type)| SqlResultColumn {
+            name: (*name).to_owned(),
+            sql_type: (*sql_type).to_owned(),
+        });
+        Ok(SqlResultSet {
+            columns: columns.collect(),
+            json: writer.take_json()?.into(),
+            row_count: rows.len() as u64,
+            ..SqlResultSet::default()
+        })
+    }
+}

@@ -1,0 +1,35 @@
+//! Runs SQL over collections: privileges, scans and results for the interpreter (`aerodb-sql`).
+//! `docs/design/sql.md` describes the design.
+//!
+//! The host that writes is in `decide/sql`, and the one that only reads is in `view/sql.rs`.
+
+mod access;
+mod execute;
+mod explain;
+mod field_privileges;
+mod narrowing;
+mod random;
+mod render;
+mod scan;
+#[cfg(test)]
+mod tests;
+
+pub use crate::document::filter::comparison::{ColumnComparison, JsonStep, quote_string};
+pub use access::{
+    affects_no_rows, authorize_definer, check_privilege, describe_caller, is_delete_unread,
+};
+pub(crate) use access::{check_available, decide_access};
+pub use aerodb_sql as interpreter;
+pub use execute::{NoticeLog, READ_RESULT_BYTES_MAX, SqlOutput, WRITE_RESULT_BYTES_MAX, execute};
+pub use explain::{ExplainMode, SqlInspection};
+pub(crate) use explain::{ScanReport, record_policy_lookup};
+pub(crate) use field_privileges::authorize_fields;
+pub use narrowing::is_indexable;
+pub(crate) use narrowing::narrow_conditions;
+pub use random::SqlRandom;
+pub(crate) use scan::{
+    ScanError, ScanSource, decode_row, describe_access, estimate_rows, scan_page,
+};
+
+pub use crate::catalog::sql::*;
+pub use crate::query::view::{SqlReadContext, SqlReadOutcome};

@@ -1,0 +1,154 @@
+//! A scan between its pages. It is planned once, because another path would skip or repeat rows.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::{ErrorKind, MemoryLease, ScanPath, ScanRequest, SqlError, SqlMeter, StoredRow};
+
+use super::ScanError;
+use super::columns::ColumnDecoder;
+use super::gather::IdCollector;
+use super::key_walk::KeyWalk;
+use super::page::{PageReader, RowSelection};
+use super::planning::{ScannedTable, describe_access};
+use crate::catalog::policy::DocumentAccess;
+use crate::catalog::sql::errors::with_hint;
+use crate::document::filter::{FieldTest, Filter, FilterCondition};
+use crate::document::json::{FieldPath, Value};
+use crate::document::order::SortDirection;
+use crate::query::view::plan::{ALL, IdRangeScan, PlannedAccess};
+
+/// A scan that stops within this many rows is not a full scan.
+const LIMITED_ROWS_MAX: usize = 255;
+
+/// The unread keys of a scan.
+enum RemainingKeys {
+    /// The next ID is last.
+    Ids(Vec<Vec<u8>>),
+    Walk(KeyWalk),
+}
+
+pub(super) struct TableScan {
+    keys: RemainingKeys,
+    selection: RowSelection,
+    is_index_only: bool,
+    path: ScanPath,
+    /// The leading keys of the requested order that the rows have.
+    pub(super) ordered_keys: usize,
+    /// The rows that it can still examine before it is a forbidden full scan.
+    rows_allowed: usize,
+    /// The memory of gathered IDs.
+    _lease: MemoryLease,
+}
+
+impl TableScan {
+    pub(super) fn open(
+        scanned: ScannedTable<'_>,
+        request: &ScanRequest<'_>,
+        policies: &DocumentAccess,
+        meter: &mut SqlMeter,
+    ) -> Result<Self, ScanError> {
+        let ScannedTable { source, table, collection } = scanned;
+        let mut query = scanned.build_query(request, policies, meter)?;
+        query.order = request.order.map(|it| scanned.translate_order(it)).unwrap_or_default();
+        let wanted_keys = request.order.map_or(0, |order| order.keys.len());
+        if wanted_keys == 0 || !query.order.keys().is_empty() {
+            query.limit = request.limit.map_or(ALL, |limit| limit.min(ALL));
+        }
+        let decoder = ColumnDecoder::new(table, request.columns);
+        let columns =
+            decoder.as_ref().filter(|_| request.purpose.is_none()).map(|it| it.list_fields(table));
+        let mut access = scanned.choose_access(&query, columns.as_deref(), meter)?;
+
+        let (lease, mut path) = (MemoryLease::default(), describe_access(&access));
+        let keys = loop {
+            match &access {
+                PlannedAccess::Index(scan) => {
+                    break RemainingKeys::Walk(KeyWalk::of_index(collection.id, scan));
+                }
+                PlannedAccess::Ids(by_id) if by_id.points().is_none() => {
+                    let walk = KeyWalk::of_ids(collection.id, by_id.ranges.clone(), by_id.reverse);
+                    break RemainingKeys::Walk(walk);
+                }
+                _ => meter.report_path(path.clone()),
+            }
+            let mut collector = IdCollector::new(source, collection.id, meter, &lease);
+            if let Some(mut ids) = collector.collect_ids(&access)? {
+                if query.order.by_id() != Some(SortDirection::Descending) {
+                    ids.reverse();
+                }
+                break RemainingKeys::Ids(ids);
+            }
+            // With so many matches, a scan by ID is the path that can still stop early.
+            access = PlannedAccess::Ids(IdRangeScan::bounded(query.filter.as_ref(), &query.order));
+            path = describe_access(&access);
+        };
+
+        let filter = query.filter.take().unwrap_or_default();
+        let by_id_keys = if access.is_ordered() { query.order.keys().len() } else { 0 };
+        let (residual, ordered_keys) = match &access {
+            PlannedAccess::Index(scan) => (scan.find_residual(&filter), scan.sequence.sorted_keys),
+            PlannedAccess::Ids(_) => (remove_id_lookups(&filter), by_id_keys),
+            PlannedAccess::Merged(_) => (filter.clone(), by_id_keys),
+        };
+        let stops_early = residual.conditions.is_empty()
+            && query.limit <= LIMITED_ROWS_MAX
+            && (wanted_keys == 0 || ordered_keys > 0);
+        let rows_allowed = match (scanned.forbids(&access), stops_early) {
+            (false, _) => usize::MAX,
+            (true, true) => LIMITED_ROWS_MAX + 1,
+            (true, false) => 0,
+        };
+        let is_unique = query.order.keys()[..ordered_keys].iter().any(|key| key.is_id());
+        Ok(Self {
+            keys,
+            selection: RowSelection { filter, residual, decoder, changed_ids: BTreeSet::new() },
+            is_index_only: access.is_index_only(),
+            path,
+            ordered_keys: match table.kind {
+                // A user has several identities and factors, which the ID does not order.
+                crate::catalog::sql::TableKind::AuthIdentities
+                | crate::catalog::sql::TableKind::AuthFactors => ordered_keys.min(1),
+                _ if is_unique => wanted_keys,
+                _ => ordered_keys,
+            },
+            rows_allowed,
+            _lease: lease,
+        })
+    }
+
+    /// The next rows, and whether they are the last.
+    pub(super) fn read_page(
+        &mut self,
+        scanned: ScannedTable<'_>,
+        rows_wanted: usize,
+        meter: &mut SqlMeter,
+    ) -> Result<(Vec<StoredRow>, bool), ScanError> {
+        meter.report_path(self.path.clone());
+        if self.rows_allowed == 0 {
+            let name = &scanned.collection.name;
+            let message =
+                format!("the query requires a full scan, which collection {name:?} forbids");
+            let error = SqlError::new("54000", message).with_kind(ErrorKind::Limit);
+            let hint = "Create an index on a filtered column, or allow full_scans.";
+            return Err(with_hint(error, hint).into());
+        }
+        let mut page = PageReader::new(scanned, &mut self.selection, rows_wanted, meter);
+        let is_complete = match &mut self.keys {
+            RemainingKeys::Ids(ids) => page.read_ids(ids)?,
+            RemainingKeys::Walk(walk) => page.read_walk(walk, self.is_index_only)?,
+        };
+        self.rows_allowed = self.rows_allowed.saturating_sub(page.examined);
+        Ok((page.rows, is_complete))
+    }
+}
+
+/// `filter` without its tests for equality with an ID, which a scan by ID decides.
+fn remove_id_lookups(filter: &Filter) -> Filter {
+    let is_lookup = |condition: &FilterCondition| match condition {
+        FilterCondition::Field { path, tests } => {
+            matches!(tests[..], [FieldTest::Eq(Value::String(_))]) && *path == FieldPath::id()
+        }
+        _ => false,
+    };
+    Filter { conditions: filter.conditions.iter().filter(|it| !is_lookup(it)).cloned().collect() }
+}

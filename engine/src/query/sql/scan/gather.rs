@@ -1,0 +1,85 @@
+//! Collects the IDs of a union or an intersection, including those of pending and staged documents.
+
+use aerodb_sql::{MemoryLease, SqlMeter};
+
+use super::key_walk::KeyWalk;
+use super::{KEY_STEPS, ScanError, ScanSource};
+use crate::query::view::plan::{MergeKind, PlannedAccess};
+
+/// The memory of the IDs that one scan collects.
+const GATHERED_BYTES_MAX: usize = 32 << 20;
+/// The memory of an ID without its bytes.
+const ID_BYTES: usize = 32;
+/// The steps for reading an ID and sorting it.
+const ID_STEPS: usize = 2 * KEY_STEPS;
+
+/// Collects IDs within a quarter of the call's remaining steps.
+pub(super) struct IdCollector<'a> {
+    source: &'a dyn ScanSource,
+    collection: u32,
+    meter: &'a mut SqlMeter,
+    lease: &'a MemoryLease,
+    ids_left: u64,
+    bytes: usize,
+}
+
+impl<'a> IdCollector<'a> {
+    pub(super) fn new(
+        source: &'a dyn ScanSource,
+        collection: u32,
+        meter: &'a mut SqlMeter,
+        lease: &'a MemoryLease,
+    ) -> Self {
+        let ids_left = meter.remaining_steps() / 4 / ID_STEPS as u64;
+        Self { source, collection, meter, lease, ids_left, bytes: 0 }
+    }
+
+    /// At least the IDs that `access` finds, each once and ascending. `None` if they are too many.
+    pub(super) fn collect_ids(
+        &mut self,
+        access: &PlannedAccess,
+    ) -> Result<Option<Vec<Vec<u8>>>, ScanError> {
+        let mut ids: Vec<Vec<u8>> = Vec::new();
+        let is_complete = match access {
+            PlannedAccess::Ids(by_id) => match by_id.points() {
+                Some(points) => return Ok(Some(points.map(<[u8]>::to_vec).collect())),
+                None => self.append_ids(
+                    KeyWalk::of_ids(self.collection, by_id.ranges.clone(), false),
+                    &mut ids,
+                )?,
+            },
+            PlannedAccess::Index(scan) => {
+                self.append_ids(KeyWalk::of_index(self.collection, scan), &mut ids)?
+            }
+            PlannedAccess::Merged(merged) => {
+                for (at, part) in merged.parts.iter().enumerate() {
+                    match (self.collect_ids(part)?, at == 0 || merged.kind == MergeKind::Union) {
+                        (Some(found), true) => ids.extend(found),
+                        (Some(found), false) => ids.retain(|id| found.binary_search(id).is_ok()),
+                        (None, true) => return Ok(None),
+                        (None, false) => break,
+                    }
+                }
+                true
+            }
+        };
+        // A stable sort merges the sorted runs of the parts.
+        ids.sort();
+        ids.dedup();
+        Ok(is_complete.then_some(ids))
+    }
+
+    fn append_ids(&mut self, mut walk: KeyWalk, ids: &mut Vec<Vec<u8>>) -> Result<bool, ScanError> {
+        let source = self.source;
+        let is_complete = walk.visit_keys::<ScanError>(source, |key| {
+            self.meter.spend(ID_STEPS)?;
+            self.bytes += ID_BYTES + key.id.len();
+            self.lease.cover(self.bytes)?;
+            self.ids_left = self.ids_left.saturating_sub(1);
+            ids.push(key.id.as_bytes().to_vec());
+            Ok(self.ids_left > 0 && self.bytes < GATHERED_BYTES_MAX)
+        })?;
+        self.meter.spend(walk.steps)?;
+        Ok(is_complete)
+    }
+}

@@ -1,0 +1,192 @@
+//! Reads a table's rows in pages, for all hosts, along the access path that the planner chooses.
+
+mod columns;
+mod cursor;
+mod gather;
+mod key_walk;
+mod page;
+mod planning;
+mod statistics;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use aerodb_sql::{ErrorKind, ScanCursor, ScanPage, ScanPath, ScanRequest, SqlError, SqlMeter};
+use bytes::Bytes;
+
+pub(crate) use self::columns::decode_row;
+use self::cursor::TableScan;
+use self::planning::ScannedTable;
+pub(crate) use self::planning::describe_access;
+use self::statistics::MeteredStatistics;
+use crate::base::packed_keys::PackedKeys;
+use crate::base::work::WorkExceeded;
+use crate::catalog::Catalog;
+use crate::catalog::policy::DocumentAccess;
+use crate::catalog::sql::errors::with_hint;
+use crate::catalog::sql::tables::MappedTable;
+use crate::document::index::{CompiledIndex, EntryRole};
+use crate::document::query_error::QueryError;
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+use crate::storage::kv::KvSnapshot;
+use crate::storage::state::keys;
+
+/// The SQL steps for seeking to a key or reading a document by its ID.
+const SEEK_STEPS: usize = 40;
+/// The SQL steps for passing one key.
+const KEY_STEPS: usize = 2;
+
+/// The documents that a scan reads: applied state, and what has changed since.
+pub(crate) trait ScanSource {
+    fn catalog(&self) -> &Catalog;
+
+    /// The applied state and its revision.
+    fn applied(&self) -> (u64, Arc<dyn KvSnapshot>);
+
+    /// The current body of a document.
+    fn read_document(&self, collection: u32, id: &str) -> Result<Option<Bytes>, Error>;
+
+    /// The current bodies of the documents with these keys.
+    fn read_documents(
+        &self,
+        collection: u32,
+        batch: &PackedKeys,
+    ) -> Result<Vec<Option<Bytes>>, Error> {
+        let ids = batch.iter().map(|key| key_walk::parse_id(keys::doc_id(key)));
+        ids.map(|id| self.read_document(collection, id?)).collect()
+    }
+
+    /// The view that it reads, if it has only applied documents.
+    fn as_view(&self) -> Option<&StateView> {
+        None
+    }
+
+    /// Whether a document is pending or staged, so that its applied keys do not count.
+    fn is_changed(&self, collection: u32, id: &str) -> bool;
+
+    /// Which of the roles `Member` and `Unsortable` changed documents have in `index`.
+    fn list_changed_roles(
+        &self,
+        _collection: u32,
+        _index: &Arc<CompiledIndex>,
+    ) -> Result<Vec<EntryRole>, Error> {
+        Ok(Vec::new())
+    }
+
+    /// The first `limit` keys that changed documents have in `from..to`, in descending order if
+    /// `reverse`. They are document keys, or entries of `index`, in the form of the store.
+    fn list_changed_keys(
+        &self,
+        collection: u32,
+        index: Option<u32>,
+        from: &[u8],
+        to: &[u8],
+        reverse: bool,
+        limit: usize,
+    ) -> Result<Vec<Vec<u8>>, Error>;
+}
+
+/// Why a scan failed.
+#[derive(Debug)]
+pub(crate) enum ScanError {
+    /// The call fails.
+    Sql(SqlError),
+    /// The node cannot vouch for its data.
+    Storage(Error),
+}
+
+impl From<SqlError> for ScanError {
+    fn from(error: SqlError) -> Self {
+        Self::Sql(error)
+    }
+}
+
+impl From<Error> for ScanError {
+    fn from(error: Error) -> Self {
+        Self::Storage(error)
+    }
+}
+
+impl From<QueryError> for ScanError {
+    fn from(error: QueryError) -> Self {
+        match error {
+            QueryError::Storage(error) => Self::Storage(error),
+            other => {
+                Self::Sql(SqlError::new("54000", other.to_string()).with_kind(ErrorKind::Limit))
+            }
+        }
+    }
+}
+
+impl From<WorkExceeded> for ScanError {
+    fn from(_: WorkExceeded) -> Self {
+        let error = SqlError::new("54000", "the call exceeded steps_max while evaluating a policy");
+        Self::Sql(error.with_kind(ErrorKind::Limit))
+    }
+}
+
+/// `None` if the table has no rows that `access` could admit.
+fn open_table<'a>(
+    source: &'a dyn ScanSource,
+    table: &'a MappedTable,
+    access: &DocumentAccess,
+) -> Option<ScannedTable<'a>> {
+    let collection = source.catalog().get(&table.collection).filter(|_| !access.is_closed())?;
+    Some(ScannedTable { source, table, collection })
+}
+
+/// The next rows of `request` among the documents that `access` admits.
+pub(crate) fn scan_page(
+    source: &dyn ScanSource,
+    table: &MappedTable,
+    request: &ScanRequest<'_>,
+    access: &DocumentAccess,
+    meter: &mut SqlMeter,
+) -> Result<ScanPage, ScanError> {
+    table.check_readable()?;
+    let Some(scanned) = open_table(source, table, access) else {
+        meter.report_path(ScanPath { access: "not read", index: None });
+        return Ok(ScanPage::default());
+    };
+    if source.catalog().is_restoring(scanned.collection.id) {
+        let message = format!("table \"{}\" is being restored", table.table.definition.name);
+        let error = SqlError::new("55006", message).with_kind(ErrorKind::Limit);
+        return Err(with_hint(error, "Retry when the restore has finished.").into());
+    }
+    let cursor: ScanCursor = match &request.cursor {
+        Some(cursor) => cursor.clone(),
+        None => Rc::new(RefCell::new(TableScan::open(scanned, request, access, meter)?)),
+    };
+    let Some(scan) = cursor.downcast_ref::<RefCell<TableScan>>() else {
+        return Err(SqlError::new("XX000", "a scan was resumed with a foreign cursor").into());
+    };
+    let ordered_keys = scan.borrow().ordered_keys;
+    // A sort of ties needs one more row, to see that the last group has ended.
+    let sorts_ties = request.order.is_some_and(|it| (1..it.keys.len()).contains(&ordered_keys));
+    let rows_wanted = request.rows_wanted.saturating_add(usize::from(sorts_ties));
+    let (rows, is_complete) = scan.borrow_mut().read_page(scanned, rows_wanted, meter)?;
+    Ok(ScanPage { rows, next: (!is_complete).then_some(cursor), ordered_keys })
+}
+
+/// About how many rows a complete scan for `request` examines. Counting can stop at `rows_max`.
+/// `None` if the scan would be refused.
+pub(crate) fn estimate_rows(
+    source: &dyn ScanSource,
+    table: &MappedTable,
+    (request, rows_max): (&ScanRequest<'_>, usize),
+    access: &DocumentAccess,
+    meter: &mut SqlMeter,
+) -> Result<Option<usize>, ScanError> {
+    let Some(scanned) = open_table(source, table, access) else { return Ok(Some(0)) };
+    let query = scanned.build_query(request, access, meter)?;
+    let path = scanned.choose_access(&query, None, meter)?;
+    if scanned.forbids(&path) {
+        return Ok(None);
+    }
+    let statistics = MeteredStatistics::new(source, scanned.collection);
+    let rows = statistics.estimate_access(&path, rows_max as u64)?;
+    meter.spend(statistics.steps.get())?;
+    Ok(Some(rows as usize))
+}

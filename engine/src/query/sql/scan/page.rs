@@ -1,0 +1,269 @@
+//! Turns the keys of a scan into one page of rows: fetches documents, checks them against the
+//! conditions and policies, and decodes them.
+
+use std::collections::BTreeSet;
+
+use aerodb_sql::{SqlMeter, SqlValue, StoredRow};
+
+use super::columns::{ColumnDecoder, DECODED_BYTES_PER_STEP, decode_row, has_exact_types};
+use super::key_walk::{KeyWalk, WalkedKey, parse_id};
+use super::planning::ScannedTable;
+use super::{SEEK_STEPS, ScanError};
+use crate::base::packed_keys::PackedKeys;
+use crate::base::work::WorkMeter;
+use crate::catalog::column_changes::upgrade_body;
+use crate::catalog::sql::migration_history::read_history_rows;
+use crate::catalog::sql::tables::TableKind;
+use crate::catalog::sql::user_rows::read_user_rows;
+use crate::document::filter::Filter;
+use crate::document::index::{EntryDecoder, EntryRole};
+use crate::document::matcher::FilterMatcher;
+use crate::storage::error::Error;
+use crate::storage::state::keys;
+use crate::storage::state::record::{DocumentRecord, IndexEntry};
+
+/// Documents that one page examines. The host can be interrupted between pages.
+const PAGE_EXAMINED_MAX: usize = 1_024;
+/// A page ends once its rows have this size. One batch of documents has about as much.
+const PAGE_BYTES_MAX: usize = 1 << 20;
+/// Documents that are fetched together, and those of a first batch, whose sizes are unknown.
+const BATCH_DOCUMENTS_MAX: usize = 64;
+const FIRST_BATCH_DOCUMENTS_MAX: usize = 8;
+/// The steps of filter evaluation that count as one SQL step.
+const FILTER_STEPS_PER_STEP: u64 = 32;
+
+/// What all pages of a scan share.
+pub(super) struct RowSelection {
+    /// The conditions and policies.
+    pub(super) filter: Filter,
+    /// The part of `filter` that the keys of applied documents do not decide.
+    pub(super) residual: Filter,
+    pub(super) decoder: Option<ColumnDecoder>,
+    /// The changed documents that an index has led to. One with an array has several entries.
+    pub(super) changed_ids: BTreeSet<String>,
+}
+
+/// Collects the rows of one page.
+pub(super) struct PageReader<'a> {
+    scanned: ScannedTable<'a>,
+    filter: &'a Filter,
+    residual: &'a Filter,
+    /// The matchers of `residual` and of `filter`, from their first use.
+    matchers: [Option<FilterMatcher<'a>>; 2],
+    decoder: Option<&'a mut ColumnDecoder>,
+    changed_ids: &'a mut BTreeSet<String>,
+    meter: &'a mut SqlMeter,
+    /// The keys of the documents to fetch next.
+    batch: PackedKeys,
+    batch_max: usize,
+    rows_wanted: usize,
+    pub(super) rows: Vec<StoredRow>,
+    pub(super) examined: usize,
+    row_bytes: usize,
+}
+
+impl<'a> PageReader<'a> {
+    pub(super) fn new(
+        scanned: ScannedTable<'a>,
+        selection: &'a mut RowSelection,
+        rows_wanted: usize,
+        meter: &'a mut SqlMeter,
+    ) -> Self {
+        Self {
+            scanned,
+            filter: &selection.filter,
+            residual: &selection.residual,
+            matchers: [None, None],
+            decoder: selection.decoder.as_mut(),
+            changed_ids: &mut selection.changed_ids,
+            meter,
+            batch: PackedKeys::default(),
+            batch_max: FIRST_BATCH_DOCUMENTS_MAX,
+            rows_wanted: rows_wanted.max(1),
+            rows: Vec::new(),
+            examined: 0,
+            row_bytes: 0,
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.rows.len() >= self.rows_wanted
+            || self.examined >= PAGE_EXAMINED_MAX
+            || self.row_bytes >= PAGE_BYTES_MAX
+    }
+
+    /// Reads the documents at the end of `ids`. Returns whether none are left.
+    pub(super) fn read_ids(&mut self, ids: &mut Vec<Vec<u8>>) -> Result<bool, ScanError> {
+        while !self.is_full()
+            && let Some(id) = ids.pop()
+        {
+            self.meter.spend(SEEK_STEPS / 2)?;
+            self.queue_document(&id)?;
+        }
+        self.fetch_batch(false)?;
+        Ok(ids.is_empty())
+    }
+
+    /// Reads the next keys of `walk`. Returns whether it is complete.
+    pub(super) fn read_walk(
+        &mut self,
+        walk: &mut KeyWalk,
+        is_index_only: bool,
+    ) -> Result<bool, ScanError> {
+        let (index, ScannedTable { source, table, .. }) = (walk.index.clone(), self.scanned);
+        let covering = index.as_deref().filter(|_| is_index_only);
+        let is_exact = covering.is_some_and(|index| has_exact_types(table, index));
+        let mut entries = covering.filter(|it| is_exact || it.holds_values).map(EntryDecoder::new);
+        let changes = source.catalog().column_changes(self.scanned.collection.id);
+        let is_complete = walk.visit_keys::<ScanError>(source, |key| {
+            match (key.applied, &mut entries) {
+                (None, _) if index.is_some() && !self.changed_ids.insert(key.id.to_owned()) => {
+                    self.meter.spend(super::KEY_STEPS)?;
+                }
+                (None, _) => self.fetch_alone(key.id)?,
+                (Some(stored), _) if index.is_none() => {
+                    self.examined += 1;
+                    let (revision, body) = DocumentRecord::split(stored).map_err(Error::from)?;
+                    let upgraded = upgrade_body(changes, revision, body)?;
+                    self.visit_document(key.id, upgraded.as_deref().unwrap_or(body), false)?;
+                }
+                (Some(_), None) => self.queue_document(key.id.as_bytes())?,
+                (Some(stored), Some(entries)) => {
+                    let role = if is_exact {
+                        EntryRole::WHOLE
+                    } else {
+                        IndexEntry::decode(stored).map_err(Error::from)?.role
+                    };
+                    if !self.visit_entry(entries, key, role)? {
+                        self.fetch_alone(key.id)?;
+                    }
+                }
+            }
+            Ok(!self.is_full())
+        })?;
+        self.meter.spend(std::mem::take(&mut walk.steps))?;
+        self.fetch_batch(false)?;
+        Ok(is_complete)
+    }
+
+    fn push_key(&mut self, id: &[u8]) {
+        self.batch.push(keys::doc_parts(&self.scanned.collection.id.to_be_bytes(), id));
+    }
+
+    /// A batch never has more documents than the page lacks, so none is read needlessly.
+    fn queue_document(&mut self, id: &[u8]) -> Result<(), ScanError> {
+        self.push_key(id);
+        if self.batch.len() >= self.batch_max.min(self.rows_wanted.saturating_sub(self.rows.len()))
+        {
+            self.fetch_batch(false)?;
+        }
+        Ok(())
+    }
+
+    /// Examines a document whose key proves nothing, after those that are queued.
+    fn fetch_alone(&mut self, id: &str) -> Result<(), ScanError> {
+        self.fetch_batch(false)?;
+        self.push_key(id.as_bytes());
+        self.fetch_batch(true)
+    }
+
+    fn fetch_batch(&mut self, checks_all: bool) -> Result<(), ScanError> {
+        let count = self.batch.len();
+        if count == 0 {
+            return Ok(());
+        }
+        self.examined += count;
+        self.meter.spend(count * SEEK_STEPS / 2)?;
+        let (mut batch, mut largest) = (std::mem::take(&mut self.batch), 1);
+        let bodies = self.scanned.source.read_documents(self.scanned.collection.id, &batch)?;
+        for (key, body) in batch.iter().zip(bodies) {
+            let Some(body) = body else { continue };
+            largest = body.len().max(largest);
+            self.visit_document(parse_id(keys::doc_id(key))?, &body, checks_all)?;
+        }
+        batch.clear();
+        self.batch = batch;
+        self.batch_max = (PAGE_BYTES_MAX / largest).clamp(1, BATCH_DOCUMENTS_MAX);
+        Ok(())
+    }
+
+    fn visit_document(&mut self, id: &str, body: &[u8], checks_all: bool) -> Result<(), ScanError> {
+        self.meter.count_read(body.len())?;
+        let filter = if checks_all { self.filter } else { self.residual };
+        if !filter.conditions.is_empty() {
+            let matcher = &mut self.matchers[usize::from(checks_all)];
+            let matcher = matcher.get_or_insert_with(|| FilterMatcher::new(filter));
+            if !run_filter(self.meter, |work| matcher.matches_within(body, work))? {
+                return Ok(());
+            }
+        }
+        let table = self.scanned.table;
+        if matches!(
+            table.kind,
+            TableKind::AuthUsers | TableKind::AuthIdentities | TableKind::AuthFactors
+        ) {
+            let steps_min = table.layout.columns.len() + body.len() / DECODED_BYTES_PER_STEP;
+            let rows = read_user_rows(table, body)?;
+            let bytes = rows.iter().map(|it| SqlValue::count_bytes(&it.values)).sum::<usize>();
+            // The auth service limits the size of a user, so it can be charged for afterwards.
+            self.meter.convert(steps_min, |charge| charge(bytes))?;
+            return rows.into_iter().try_for_each(|row| self.add_row(row));
+        }
+        if table.kind == TableKind::MigrationHistory {
+            self.meter.spend(body.len() / DECODED_BYTES_PER_STEP)?;
+            return read_history_rows(body)?.into_iter().try_for_each(|row| self.add_row(row));
+        }
+        let row = match &mut self.decoder {
+            Some(decoder) => decoder.decode_document(table, id, body, self.meter)?,
+            None => decode_row(table, body, self.meter)?,
+        };
+        self.add_row(row)
+    }
+
+    /// Examines an index entry instead of its document. Returns false if it lacks an exact value.
+    fn visit_entry(
+        &mut self,
+        entries: &mut EntryDecoder<'_>,
+        key: WalkedKey<'_>,
+        role: EntryRole,
+    ) -> Result<bool, ScanError> {
+        let (Some((_, fields)), Some(decoder)) =
+            (entries.read(key.position, role), &mut self.decoder)
+        else {
+            return Ok(false);
+        };
+        let residual = self.residual;
+        if residual.conditions.is_empty()
+            || run_filter(self.meter, |work| Ok(residual.matches_within(fields, work)?))?
+        {
+            let Some(row) = decoder.decode_entry(self.scanned.table, key.id, fields) else {
+                return Ok(false);
+            };
+            self.meter.spend(row.values.len() / 4 + key.position.len() / DECODED_BYTES_PER_STEP)?;
+            self.add_row(row)?;
+        }
+        self.examined += 1;
+        self.meter.count_read(key.position.len())?;
+        Ok(true)
+    }
+
+    fn add_row(&mut self, row: StoredRow) -> Result<(), ScanError> {
+        self.row_bytes += SqlValue::count_bytes(&row.values);
+        if self.row_bytes > PAGE_BYTES_MAX {
+            self.meter.check_memory(self.row_bytes)?;
+        }
+        self.rows.push(row);
+        Ok(())
+    }
+}
+
+/// Evaluates a filter within the remaining steps of `meter`, and charges for it.
+fn run_filter(
+    meter: &mut SqlMeter,
+    evaluate: impl FnOnce(&WorkMeter<'_>) -> Result<bool, ScanError>,
+) -> Result<bool, ScanError> {
+    let work = WorkMeter::with_limit(meter.remaining_steps().saturating_mul(FILTER_STEPS_PER_STEP));
+    let is_match = evaluate(&work);
+    meter.spend(usize::try_from(work.spent() / FILTER_STEPS_PER_STEP).unwrap_or(usize::MAX))?;
+    is_match
+}

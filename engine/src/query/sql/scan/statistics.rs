@@ -1,0 +1,172 @@
+//! The planner's counts for a SQL scan, which are charged to the call.
+//!
+//! A view also has the sizes of key ranges. These depend on flushes and compactions, so the leader
+//! does not use them: it counts keys up to a limit, and guesses beyond it. Its plans thus depend
+//! only on the rows, whether they are applied, pending or staged.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use aerodb_proto::Collection;
+
+use super::key_walk::KeyWalk;
+use super::{KEY_STEPS, SEEK_STEPS, ScanSource};
+use crate::document::index::{CompiledIndex, EntryRange, EntryRole, EntryRoles, IndexScan};
+use crate::document::query_error::QueryError;
+use crate::query::view::plan::{
+    CountLimits, CountRound, EstimatedEntries, MergeKind, PlanStatistics, PlannedAccess,
+    VIEW_ROUND, ViewStatistics,
+};
+use crate::storage::state::{self, META, keys};
+
+/// The leader's rounds. They grow, so that counting costs a fraction of the shortest path.
+const LEADER_ROUNDS: &[CountRound] = &[
+    CountRound { scan_max: 33, branch_max: 33 },
+    CountRound { scan_max: 200, branch_max: 200 },
+    CountRound { scan_max: 1_000, branch_max: 1_000 },
+    CountRound { scan_max: 4_000, branch_max: 4_000 },
+];
+/// The keys that the leader counts for one plan.
+const COUNTED_KEYS_MAX: u64 = 20_000;
+/// The size that the leader assumes for every table.
+const ASSUMED_DOCUMENTS: f64 = 1e6;
+/// The share of the rows that it assumes for an equality, and for any other bound.
+const EQUALITY_SHARE: f64 = 0.1;
+const RANGE_SHARE: f64 = 0.3;
+
+pub(super) struct MeteredStatistics<'a> {
+    source: &'a dyn ScanSource,
+    collection: u32,
+    view: Option<ViewStatistics<'a>>,
+    keys_left: Cell<u64>,
+    /// The work that the caller must charge.
+    pub(super) steps: Cell<usize>,
+}
+
+impl<'a> MeteredStatistics<'a> {
+    pub(super) fn new(source: &'a dyn ScanSource, collection: &'a Collection) -> Self {
+        let view = source.as_view();
+        let view = view.map(|view| ViewStatistics { view, collection, revision: view.revision() });
+        let keys_left = Cell::new(COUNTED_KEYS_MAX);
+        Self { source, collection: collection.id, view, keys_left, steps: Cell::new(0) }
+    }
+
+    /// `takes_any_rows`: the scan stops after some rows in any order, so long counts do not pay.
+    pub(super) fn list_rounds(&self, takes_any_rows: bool) -> &'static [CountRound] {
+        match self.view {
+            _ if takes_any_rows => &LEADER_ROUNDS[..1],
+            Some(_) => &[VIEW_ROUND],
+            None => &LEADER_ROUNDS[1..],
+        }
+    }
+
+    /// About how many documents `access` examines. Counting can stop at `rows_max`.
+    pub(super) fn estimate_access(
+        &self,
+        access: &PlannedAccess,
+        rows_max: u64,
+    ) -> Result<f64, QueryError> {
+        let counted_max = if self.view.is_some() { VIEW_ROUND.scan_max } else { COUNTED_KEYS_MAX };
+        let entries_max = rows_max.clamp(1, counted_max);
+        let limits = CountLimits { entries_max, ranges_max: 32, is_enough: false };
+        Ok(match access {
+            PlannedAccess::Ids(by_id) if by_id.points().is_some() => by_id.ranges.len() as f64,
+            PlannedAccess::Ids(by_id) if !by_id.bounded && self.view.is_some() => {
+                self.count_documents()?
+            }
+            PlannedAccess::Ids(by_id) => self.estimate_documents(&by_id.ranges, limits)?.entries,
+            PlannedAccess::Index(scan) => self.estimate_entries(scan, limits)?.entries,
+            PlannedAccess::Merged(merged) => {
+                // An intersection begins with its smallest part.
+                let counted = if merged.kind == MergeKind::Union { merged.parts.len() } else { 1 };
+                let parts = merged.parts.iter().take(counted);
+                parts.map(|part| self.estimate_access(part, rows_max)).sum::<Result<f64, _>>()?
+            }
+        })
+    }
+
+    fn charge_steps(&self, steps: usize) {
+        self.steps.set(self.steps.get() + steps);
+    }
+
+    /// Counts the keys of `walk`. If they are too many, it is assumed to have `share` of the table.
+    fn count_keys(
+        &self,
+        mut walk: KeyWalk,
+        keys_max: u64,
+        share: f64,
+    ) -> Result<EstimatedEntries, QueryError> {
+        let (keys_max, mut count) = (keys_max.min(self.keys_left.get()), 0_u64);
+        let known = keys_max > 0
+            && walk.visit_keys::<QueryError>(self.source, |_| {
+                count += 1;
+                Ok(count < keys_max)
+            })?;
+        let steps = walk.steps + count as usize * KEY_STEPS;
+        self.charge_steps(steps);
+        self.keys_left.set(self.keys_left.get().saturating_sub((steps / KEY_STEPS) as u64));
+        let guess = COUNTED_KEYS_MAX as f64 + ASSUMED_DOCUMENTS * share;
+        Ok(EstimatedEntries { entries: if known { count as f64 } else { guess }, known })
+    }
+}
+
+impl PlanStatistics for MeteredStatistics<'_> {
+    fn revision(&self) -> u64 {
+        self.view.map_or_else(|| self.source.applied().0, |view| view.revision)
+    }
+
+    fn count_documents(&self) -> Result<f64, QueryError> {
+        self.view.map_or(Ok(ASSUMED_DOCUMENTS), |view| view.count_documents())
+    }
+
+    fn read_roles(&self, index: &Arc<CompiledIndex>) -> Result<EntryRoles, QueryError> {
+        if let Some(view) = &self.view {
+            return view.read_roles(index);
+        }
+        let (revision, snapshot) = self.source.applied();
+        let read_meta = |key: &[u8]| snapshot.get(META, key);
+        let counts = state::index_counts(&read_meta, self.collection, index.definition.id)?;
+        let mut roles = EntryRoles::at(&counts, revision);
+        let changed = self.source.list_changed_roles(self.collection, index)?;
+        roles.members |= changed.contains(&EntryRole::Member);
+        roles.unsortable |= changed.contains(&EntryRole::Unsortable);
+        Ok(roles)
+    }
+
+    fn estimate_documents(
+        &self,
+        ranges: &[EntryRange],
+        limits: CountLimits,
+    ) -> Result<EstimatedEntries, QueryError> {
+        if let Some(view) = &self.view {
+            self.charge_steps(SEEK_STEPS * ranges.len().min(limits.ranges_max));
+            return view.estimate_documents(ranges, limits);
+        }
+        let share = if ranges.contains(&keys::ids_behind(None)) { 1.0 } else { RANGE_SHARE };
+        self.count_keys(
+            KeyWalk::of_ids(self.collection, ranges.to_vec(), false),
+            limits.entries_max,
+            share,
+        )
+    }
+
+    fn estimate_entries(
+        &self,
+        scan: &IndexScan,
+        limits: CountLimits,
+    ) -> Result<EstimatedEntries, QueryError> {
+        if let Some(view) = &self.view {
+            let found = view.estimate_entries(scan, limits)?;
+            let seeks = scan.ranges.len().min(limits.ranges_max);
+            self.charge_steps(
+                SEEK_STEPS * seeks + limits.entries_max.min(found.entries as u64) as usize,
+            );
+            return Ok(found);
+        }
+        let others = scan.bounded - scan.equal_fields + usize::from(scan.index.filter.is_some());
+        let shares = std::iter::repeat_n(EQUALITY_SHARE, scan.equal_fields);
+        let share = shares.chain(std::iter::repeat_n(RANGE_SHARE, others)).product();
+        let keys_max = if scan.is_narrowed() { limits.entries_max } else { 0 };
+        self.count_keys(KeyWalk::of_index(self.collection, scan), keys_max, share)
+    }
+}

@@ -1,0 +1,594 @@
+//! Groups and their aggregates:
+//! `{"group_by": ["city"], "aggregates": {"n": {"count": "*"}, "total": {"sum": "amount"}}}`.
+//!
+//! One pass over all matches keeps a row for each group, in bounded memory. Rows are sorted by the
+//! query's order, with the group's values breaking ties, so groups paginate as exactly as documents
+//! do.
+
+use std::cmp::Ordering;
+
+use aerodb_proto::{Collection, SqlColumn};
+use indexmap::map::Entry;
+use parking_lot::Mutex;
+
+use super::cursor::{self, CursorPosition, PagePosition};
+use super::first_group_rows::FirstGroupRows;
+use super::list::{CountMode, DocumentPage, ListQuery, QueryCost, fingerprint};
+use super::plan::{self, PlannedAccess};
+use super::scan::parts::MemoryBudget;
+use super::scan::run::QueryRun;
+use super::{QueryError, StateView};
+use crate::base::exact_sum::{EXACT_SUM_BYTES, ExactSum};
+use crate::base::hash_maps::IndexMap;
+use crate::document::date_time::{comparable, is_among};
+use crate::document::index::encode;
+use crate::document::json::{FieldPath, PathMatch, Value};
+use crate::document::order::{SortKey, SortOrder};
+
+/// The maximum number of paths in a grouping.
+pub const GROUP_PATHS_MAX: usize = 8;
+/// The maximum number of aggregates in a grouping.
+pub const AGGREGATES_MAX: usize = 32;
+
+/// A `group_by` with its aggregates.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Grouping {
+    /// Documents with equal values in these fields form a group. Without fields all documents are
+    /// one group.
+    pub group_by: Vec<FieldPath>,
+    /// The aggregates, with their names in the response.
+    pub aggregates: Vec<(String, Aggregate)>,
+}
+
+/// An aggregate of a group. Documents without the field, or with null, do not count.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Aggregate {
+    /// The number of documents that have the field, or of all documents if there is no path.
+    Count(Option<FieldPath>),
+    /// The number of documents in which the field is a number.
+    Numbers(FieldPath),
+    /// The sum of all numbers. It is an integer if all of them are and it fits 64 bits.
+    Sum(FieldPath),
+    /// The mean of all numbers, or null if there are none.
+    Avg(FieldPath),
+    /// The smallest value in the total order of values, or null if there is none.
+    Min(FieldPath),
+    /// The greatest value, or null if there is none.
+    Max(FieldPath),
+}
+
+/// The running state of one aggregate of a group.
+enum AggregateState {
+    Count(u64),
+    /// Integers and floats, each summed exactly: the order of documents does not matter.
+    Sum {
+        whole: i128,
+        float: Option<ExactSum>,
+        numbers: u64,
+    },
+    Extreme(Option<Value>),
+}
+
+impl AggregateState {
+    /// Heap memory, as [`Aggregate::add`] counts it.
+    fn bytes(&self) -> isize {
+        match self {
+            AggregateState::Sum { float: Some(_), .. } => EXACT_SUM_BYTES as isize,
+            AggregateState::Extreme(Some(value)) => value.heap_bytes() as isize,
+            _ => 0,
+        }
+    }
+}
+
+struct GroupState {
+    values: Vec<Value>,
+    tallies: Vec<AggregateState>,
+}
+
+impl Aggregate {
+    fn begin(&self) -> AggregateState {
+        match self {
+            Aggregate::Count(_) => AggregateState::Count(0),
+            Aggregate::Numbers(_) | Aggregate::Sum(_) | Aggregate::Avg(_) => {
+                AggregateState::Sum { whole: 0, float: None, numbers: 0 }
+            }
+            Aggregate::Min(_) | Aggregate::Max(_) => AggregateState::Extreme(None),
+        }
+    }
+
+    fn path(&self) -> Option<&FieldPath> {
+        match self {
+            Aggregate::Count(path) => path.as_ref(),
+            Aggregate::Numbers(path)
+            | Aggregate::Sum(path)
+            | Aggregate::Avg(path)
+            | Aggregate::Min(path)
+            | Aggregate::Max(path) => Some(path),
+        }
+    }
+
+    /// Adds a document; returns by how many bytes the state has grown.
+    fn add(&self, tally: &mut AggregateState, document: &Value) -> Result<isize, QueryError> {
+        let value = match self.path() {
+            None => None,
+            Some(path) => match single(path, document)? {
+                Value::Null => return Ok(0),
+                value => Some(value),
+            },
+        };
+        match (tally, value) {
+            (AggregateState::Count(count), _) => *count += 1,
+            (AggregateState::Sum { whole, float, numbers }, Some(value)) => {
+                let is_first = float.is_none();
+                match value {
+                    Value::Int(int) => *whole += i128::from(*int),
+                    Value::UInt(int) => *whole += i128::from(*int),
+                    Value::Float(number) => float.get_or_insert_with(ExactSum::new).add(*number),
+                    Value::Decimal(number) => {
+                        float.get_or_insert_with(ExactSum::new).add(number.to_float());
+                    }
+                    _ => return Ok(0),
+                }
+                *numbers += 1;
+                let grown = if is_first && float.is_some() { EXACT_SUM_BYTES } else { 0 };
+                return Ok(grown as isize);
+            }
+            (AggregateState::Extreme(extreme), Some(value)) => {
+                return Ok(self.replace(extreme, value));
+            }
+            (AggregateState::Sum { .. } | AggregateState::Extreme(_), None) => {}
+        }
+        Ok(0)
+    }
+
+    /// Replaces an extreme by `value` if that is more extreme; returns by how many bytes the state
+    /// has grown.
+    fn replace(&self, extreme: &mut Option<Value>, value: &Value) -> isize {
+        let wanted =
+            if matches!(self, Aggregate::Min(_)) { Ordering::Less } else { Ordering::Greater };
+        let is_date_time = self.path().is_some_and(FieldPath::is_date_time);
+        let replaces = |extreme: &Value| match is_date_time {
+            true => {
+                let (a, b) = (comparable(value), comparable(extreme));
+                a.compare(&b) == wanted || (a == b && value.to_bytes() < extreme.to_bytes())
+            }
+            false => {
+                let ordering = self.path().map(|path| path.compare_values(value, extreme));
+                ordering == Some(wanted) || is_shown_before(value, extreme)
+            }
+        };
+        if !extreme.as_ref().is_none_or(replaces) {
+            return 0;
+        }
+        let former = extreme.replace(value.clone()).map_or(0, |former| former.heap_bytes());
+        value.heap_bytes() as isize - former as isize
+    }
+
+    /// Merges the state of other documents.
+    fn add_tally(&self, tally: &mut AggregateState, other: AggregateState) {
+        match (tally, other) {
+            (AggregateState::Count(count), AggregateState::Count(more)) => *count += more,
+            (
+                AggregateState::Sum { whole, float, numbers },
+                AggregateState::Sum { whole: w, float: f, numbers: n },
+            ) => {
+                *whole += w;
+                *numbers += n;
+                match (float, f) {
+                    (Some(float), Some(more)) => float.add_sum(more),
+                    (float @ None, more) => *float = more,
+                    (Some(_), None) => {}
+                }
+            }
+            (AggregateState::Extreme(extreme), AggregateState::Extreme(Some(value))) => {
+                self.replace(extreme, &value);
+            }
+            // Each aggregate has one kind of state.
+            _ => {}
+        }
+    }
+
+    fn end(&self, tally: AggregateState) -> Value {
+        match (self, tally) {
+            (_, AggregateState::Count(count)) => Value::from(count),
+            (_, AggregateState::Extreme(extreme)) => extreme.unwrap_or(Value::Null),
+            (Aggregate::Numbers(_), AggregateState::Sum { numbers, .. }) => Value::from(numbers),
+            (Aggregate::Avg(_), AggregateState::Sum { numbers: 0, .. }) => Value::Null,
+            (Aggregate::Avg(_), AggregateState::Sum { whole, float, numbers }) => {
+                let mut sum = float.unwrap_or_else(ExactSum::new);
+                sum.add_whole(whole);
+                number(sum.rounded() / numbers as f64)
+            }
+            (_, AggregateState::Sum { whole, float: Some(mut sum), .. }) => {
+                sum.add_whole(whole);
+                number(sum.rounded())
+            }
+            (_, AggregateState::Sum { whole, float: None, .. }) => {
+                match (i64::try_from(whole), u64::try_from(whole)) {
+                    (Ok(int), _) => Value::Int(int),
+                    (_, Ok(int)) => Value::UInt(int),
+                    _ => number(whole as f64),
+                }
+            }
+        }
+    }
+}
+
+/// Whether `value` should represent both of two equal values, such as 1 and 1.0. The choice does
+/// not depend on which comes first.
+fn is_shown_before(value: &Value, other: &Value) -> bool {
+    !are_same(value, other) && value.equals(other) && value.to_bytes() < other.to_bytes()
+}
+
+/// Whether both serialize identically. False negatives are possible.
+fn are_same(value: &Value, other: &Value) -> bool {
+    match (value, other) {
+        // `==` ignores the sign of zero, also inside arrays and objects.
+        (Value::Float(a), Value::Float(b)) => a.to_bits() == b.to_bits(),
+        (Value::Array(_) | Value::Object(_), _) => false,
+        _ => value == other,
+    }
+}
+
+/// A float as JSON: null if it is not finite.
+fn number(float: f64) -> Value {
+    if float.is_finite() { Value::Float(float) } else { Value::Null }
+}
+
+/// The single value at a path; null if there is none.
+fn single<'v>(path: &FieldPath, document: &'v Value) -> Result<&'v Value, QueryError> {
+    match path.single(document) {
+        PathMatch::One(value) => Ok(value),
+        PathMatch::Missing => Ok(&Value::Null),
+        PathMatch::Many => {
+            let problem = format!("`{path}` traverses an array of objects and has no single value");
+            Err(QueryError::InvalidGroup(problem))
+        }
+    }
+}
+
+impl Grouping {
+    /// Marks `fields` to be compared as timestamps, also in `order`, which refers to the fields of
+    /// the response.
+    pub(super) fn compare_date_times(&mut self, fields: &[String], order: &mut SortOrder) {
+        let extremes = self.aggregates.iter_mut().filter_map(|(name, aggregate)| match aggregate {
+            Aggregate::Min(path) | Aggregate::Max(path) => Some((name.clone(), path)),
+            _ => None,
+        });
+        let groups = self.group_by.iter_mut().map(|path| (path.to_string(), path));
+        let mut answered = Vec::new();
+        for (name, path) in groups.chain(extremes).filter(|(_, path)| is_among(fields, "", path)) {
+            *path = path.clone().into_date_time();
+            answered.push(name);
+        }
+        order.mark_date_times(|path| answered.contains(&path.to_string()));
+    }
+
+    /// Makes `min`, `max` and `order` compare strings as the types of these columns require.
+    pub(super) fn apply_column_types(&mut self, columns: &[SqlColumn], order: &mut SortOrder) {
+        let find = |path: &FieldPath| crate::document::order::StringOrder::find(columns, path);
+        let groups = self.group_by.iter().filter_map(|path| Some((path.to_string(), find(path)?)));
+        let mut typed: Vec<_> = groups.collect();
+        for (name, aggregate) in &mut self.aggregates {
+            if let Aggregate::Min(path) | Aggregate::Max(path) = aggregate
+                && let Some(string_order) = find(path)
+            {
+                path.set_string_order(string_order.clone());
+                typed.push((name.clone(), string_order));
+            }
+        }
+        order.mark_string_orders(|path| {
+            let name = path.to_string();
+            typed.iter().find(|(known, _)| *known == name).map(|(_, found)| found.clone())
+        });
+    }
+
+    /// Calls `visit` with every path that the grouping reads.
+    pub(crate) fn each_path<'g>(&'g self, visit: &mut dyn FnMut(&'g FieldPath)) {
+        self.group_by.iter().for_each(&mut *visit);
+        self.aggregates.iter().filter_map(|(_, aggregate)| aggregate.path()).for_each(visit);
+    }
+
+    /// Whether it asks for nothing but the number of all documents.
+    fn only_counts(&self) -> bool {
+        let is_count = |(_, aggregate): &(String, Aggregate)| *aggregate == Aggregate::Count(None);
+        self.group_by.is_empty() && self.aggregates.iter().all(is_count)
+    }
+
+    /// The query for the documents of the groups of `query`.
+    pub(super) fn documents(&self, query: &ListQuery) -> ListQuery {
+        ListQuery {
+            order: SortOrder::default(),
+            // All matches are needed, so the planner must not count on an early end.
+            limit: plan::ALL,
+            offset: 0,
+            cursor: None,
+            count: CountMode::None,
+            ..query.clone()
+        }
+    }
+}
+
+impl StateView {
+    /// Returns a page of groups. `query.order` refers to the fields of the response.
+    pub(super) fn group(
+        &self,
+        collection: &Collection,
+        query: &ListQuery,
+        grouping: &Grouping,
+        expired: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(DocumentPage, QueryCost), QueryError> {
+        let (place, revision) = self.begin(collection, query)?;
+        let documents = grouping.documents(query);
+        let plan = self.plan_to_run(collection, &documents, revision)?;
+        let actual = Mutex::default();
+        let run = QueryRun::new(self, collection, &documents, revision, expired, &actual);
+        let groups = self.collect_groups(&run, &plan.access, grouping)?;
+        let count = (query.count != CountMode::None).then_some(groups.rows.len() as u64);
+        // Each page recomputes all rows, which are the same at a fixed revision.
+        let (skipped, last) = match place {
+            None => (query.offset, None),
+            Some(CursorPosition::Key(key, id)) => (0, Some((key, id))),
+            Some(CursorPosition::Groups(passed)) => {
+                (usize::try_from(passed).unwrap_or(usize::MAX), None)
+            }
+            Some(CursorPosition::Document(_)) => return Err(cursor::invalid()),
+        };
+        // One extra row shows whether there is a next page.
+        let wanted = skipped.saturating_add(query.limit).saturating_add(1);
+        let mut first = FirstGroupRows::new(&query.order, wanted, self.limits.query_bytes_max);
+        let mut passed = skipped;
+        for (key, group) in groups.rows {
+            let row = GroupRow::of(key, group, grouping, &query.order)?;
+            if last.as_ref().is_some_and(|last| query.order.compare(&row.place, last).is_le()) {
+                passed += 1;
+            } else {
+                first.add(row)?;
+            }
+        }
+        let mut rest = first.into_sorted()?.into_iter().skip(skipped);
+        let page: Vec<GroupRow> = rest.by_ref().take(query.limit).collect();
+        let next_cursor = match (rest.next(), page.last()) {
+            (Some(_), Some(last)) => {
+                let (key, id) = last.place.clone();
+                let passed = (passed + page.len()) as u64;
+                Some(self.seal_cursor(
+                    PagePosition { revision, key, id },
+                    passed,
+                    &fingerprint(collection, query),
+                )?)
+            }
+            _ => None,
+        };
+        let items: Vec<_> = page.into_iter().map(|row| row.value.to_bytes().into()).collect();
+        let actual = QueryCost { returned: items.len() as u64, ..actual.into_inner() };
+        Ok((DocumentPage { items, next_cursor, count, revision }, actual))
+    }
+
+    fn collect_groups<'g>(
+        &self,
+        run: &QueryRun<'_>,
+        access: &PlannedAccess,
+        grouping: &'g Grouping,
+    ) -> Result<GroupTable<'g>, QueryError> {
+        let memory = MemoryBudget {
+            bytes: |groups: &GroupTable<'_>| usize::try_from(groups.bytes).unwrap_or(0),
+            bytes_max: self.limits.query_bytes_max,
+            problem: "the groups exceed the query memory limit: narrow the filter, or group by fewer \
+                 fields",
+        };
+        let new = || GroupTable::new(grouping);
+        let parts = match grouping.only_counts() && run.count_is_kept() {
+            true => vec![GroupTable::of_count(grouping, self.counts(run.collection)?.documents)],
+            false => run.each_in_parts(access, memory, new, |groups, _, found| {
+                groups.add(found).map(|()| true)
+            })?,
+        };
+        let mut parts = parts.into_iter();
+        let mut groups = parts.next().unwrap_or_else(new);
+        parts.for_each(|part| groups.add_groups(part));
+        Ok(groups)
+    }
+}
+
+/// The groups so far.
+struct GroupTable<'a> {
+    grouping: &'a Grouping,
+    /// Positions in `rows`, by encoded values.
+    rows: IndexMap<Vec<u8>, GroupState>,
+    /// The position of the last document's group.
+    last: usize,
+    /// Approximate memory use in bytes.
+    bytes: isize,
+    /// Scratch memory.
+    key: Vec<u8>,
+}
+
+impl<'a> GroupTable<'a> {
+    fn new(grouping: &'a Grouping) -> Self {
+        let mut groups =
+            Self { grouping, rows: IndexMap::default(), last: 0, bytes: 0, key: Vec::new() };
+        if grouping.group_by.is_empty() {
+            groups.begin(Vec::new(), Vec::new());
+        }
+        groups
+    }
+
+    /// The single group of a grouping that only counts.
+    fn of_count(grouping: &'a Grouping, documents: u64) -> Self {
+        let mut groups = Self::new(grouping);
+        groups.rows[0].tallies.fill_with(|| AggregateState::Count(documents));
+        groups
+    }
+
+    /// Adds a group and returns its position.
+    fn begin(&mut self, key: Vec<u8>, values: Vec<Value>) -> usize {
+        self.bytes += self.bytes_of(&key, &values);
+        let tallies =
+            self.grouping.aggregates.iter().map(|(_, aggregate)| aggregate.begin()).collect();
+        self.rows.insert_full(key, GroupState { values, tallies }).0
+    }
+
+    /// The memory of a group. An array of many small values is far larger in memory than as a key.
+    fn bytes_of(&self, key: &[u8], values: &[Value]) -> isize {
+        let values: usize = values.iter().map(Value::heap_bytes).sum();
+        (key.len()
+            + values.max(key.len())
+            + GROUP_BYTES
+            + TALLY_BYTES * self.grouping.aggregates.len()) as isize
+    }
+
+    /// Adds a document.
+    fn add(&mut self, document: &Value) -> Result<(), QueryError> {
+        if !self.is_of_last(document)? {
+            self.last = self.place(document)?;
+        }
+        let tallies = &mut self.rows[self.last].tallies;
+        for ((_, aggregate), tally) in self.grouping.aggregates.iter().zip(tallies) {
+            self.bytes += aggregate.add(tally, document)?;
+        }
+        Ok(())
+    }
+
+    /// Whether a document belongs to the same group as the previous one. This is common, especially
+    /// in an index scan, and comparing is cheaper than a lookup.
+    fn is_of_last(&self, document: &Value) -> Result<bool, QueryError> {
+        let Some((_, group)) = self.rows.get_index(self.last) else { return Ok(false) };
+        for (path, shown) in self.grouping.group_by.iter().zip(&group.values) {
+            if !are_same(single(path, document)?, shown) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The position of a document's group, which is created if necessary.
+    fn place(&mut self, document: &Value) -> Result<usize, QueryError> {
+        let group_by = &self.grouping.group_by;
+        let mut key = std::mem::take(&mut self.key);
+        key.clear();
+        let mut differ = false;
+        for path in group_by {
+            let value = single(path, document)?;
+            differ |= may_differ(value) || path.is_date_time();
+            match path.is_date_time() {
+                true => encode::encode(&comparable(value), &mut key),
+                false => encode::encode(value, &mut key),
+            }
+        }
+        let place = match self.rows.get_index_of(&key) {
+            Some(place) => place,
+            None => {
+                let values = group_by.iter().map(|path| single(path, document).cloned());
+                self.begin(key.clone(), values.collect::<Result<_, _>>()?)
+            }
+        };
+        if differ {
+            for (path, shown) in group_by.iter().zip(&mut self.rows[place].values) {
+                show(path, shown, single(path, document)?);
+            }
+        }
+        self.key = key;
+        Ok(place)
+    }
+
+    /// Merges the groups of other documents.
+    fn add_groups(&mut self, other: Self) {
+        self.bytes += other.bytes;
+        for (key, group) in other.rows {
+            let twice = self.bytes_of(&key, &group.values);
+            match self.rows.entry(key) {
+                Entry::Vacant(vacant) => drop(vacant.insert(group)),
+                Entry::Occupied(mut known) => {
+                    let known = known.get_mut();
+                    let bytes = |tallies: &[AggregateState]| {
+                        tallies.iter().map(AggregateState::bytes).sum::<isize>()
+                    };
+                    self.bytes -= twice + bytes(&known.tallies) + bytes(&group.tallies);
+                    let values = known.values.iter_mut().zip(&group.values);
+                    self.grouping
+                        .group_by
+                        .iter()
+                        .zip(values)
+                        .for_each(|(path, (shown, value))| show(path, shown, value));
+                    let tallies =
+                        self.grouping.aggregates.iter().zip(&mut known.tallies).zip(group.tallies);
+                    tallies.for_each(|(((_, aggregate), tally), other)| {
+                        aggregate.add_tally(tally, other)
+                    });
+                    self.bytes += bytes(&known.tallies);
+                }
+            }
+        }
+    }
+}
+
+/// Whether other values can be equal to this one without being identical.
+fn may_differ(value: &Value) -> bool {
+    !matches!(value, Value::Null | Value::Bool(_) | Value::String(_))
+}
+
+/// Replaces a group's value with the equal `value`, if that is the preferred representation.
+fn show(path: &FieldPath, shown: &mut Value, value: &Value) {
+    let is_before = match path.is_date_time() {
+        true => value.to_bytes() < shown.to_bytes(),
+        false => is_shown_before(value, shown),
+    };
+    if is_before {
+        shown.clone_from(value);
+    }
+}
+
+/// The approximate memory of a group without its values.
+const GROUP_BYTES: usize = 160;
+/// The approximate memory of an aggregate.
+const TALLY_BYTES: usize = 48;
+
+/// A group in the response.
+pub(super) struct GroupRow {
+    /// The sort key, and the group's values as a string to break ties.
+    pub(super) place: (Vec<Value>, String),
+    value: Value,
+}
+
+impl GroupRow {
+    /// Approximate memory use in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        let (key, tie) = &self.place;
+        let key_bytes: usize = key.iter().map(Value::memory_bytes).sum();
+        size_of::<Self>() + key_bytes + tie.len() + self.value.heap_bytes()
+    }
+
+    fn of(
+        key: Vec<u8>,
+        group: GroupState,
+        grouping: &Grouping,
+        order: &SortOrder,
+    ) -> Result<Self, QueryError> {
+        let values = grouping.group_by.iter().map(FieldPath::to_string).zip(group.values);
+        let tallies = grouping.aggregates.iter().zip(group.tallies);
+        let tallies =
+            tallies.map(|((name, aggregate), tally)| (name.clone(), aggregate.end(tally)));
+        let members: Vec<(String, Value)> = values.chain(tallies).collect();
+        // In the response, a path such as `a.b` is a single member name, which the order refers to.
+        let shown = |path: &FieldPath| {
+            let name = path.to_string();
+            members
+                .iter()
+                .find(|(member, _)| *member == name)
+                .map(|(_, value)| value.clone())
+                .ok_or_else(|| {
+                    QueryError::InvalidOrder(format!(
+                        "cannot order groups by `{name}`: the result has no such field"
+                    ))
+                })
+        };
+        let compared = |key: &SortKey| match key.path.is_date_time() {
+            true => Ok(comparable(&shown(&key.path)?).into_owned()),
+            false => shown(&key.path),
+        };
+        let place = order.keys().iter().map(compared).collect::<Result<_, _>>()?;
+        let tie = key.iter().map(|byte| format!("{byte:02x}")).collect();
+        Ok(Self { place: (place, tie), value: Value::Object(members) })
+    }
+}

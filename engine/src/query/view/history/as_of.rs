@@ -1,0 +1,384 @@
+//! Earlier versions: a document, or all of a collection, as of a revision.
+
+use std::cmp::Ordering;
+
+use aerodb_proto::{Collection, ColumnChange};
+
+use crate::base::packed_keys::PackedKeys;
+use crate::catalog::column_changes::{upgrade_body, upgrade_record};
+use crate::document::index::EntryRange;
+use crate::document::query_error::QueryError;
+use crate::query::view::scan::deadline::DeadlineCheck;
+use crate::query::view::scan::entries::RangeSample;
+use crate::query::view::scan::lookahead::LookaheadScan;
+use crate::query::view::{StateView, StoredDocument};
+use crate::storage::error::Error;
+use crate::storage::state::record::{DocumentRecord, HistoryRecord};
+use crate::storage::state::{DOC, HISTORY, keys};
+
+/// The maximum number of a document's versions that are skipped one by one. Beyond that, a seek is
+/// cheaper.
+const VERSIONS_PASSED_MAX: usize = if cfg!(test) { 2 } else { 32 };
+
+impl StateView {
+    /// The document as it was at `revision`.
+    ///
+    /// # Errors
+    /// If the revision is in the future or has been compacted, or the storage fails.
+    pub fn get_at(
+        &self,
+        collection: &Collection,
+        id: &str,
+        revision: u64,
+    ) -> Result<Option<StoredDocument>, QueryError> {
+        let revision = self.readable_revision(collection, revision)?;
+        Ok(self.document_at(collection.id, id.as_bytes(), revision)?.map(StoredDocument::from))
+    }
+
+    /// The documents with these ids as they were at `revision`, in this order, without those that
+    /// did not exist.
+    ///
+    /// # Errors
+    /// As [`StateView::get_at`].
+    pub fn get_many_at(
+        &self,
+        collection: &Collection,
+        ids: &[impl AsRef<str>],
+        revision: u64,
+    ) -> Result<Vec<StoredDocument>, QueryError> {
+        let revision = self.readable_revision(collection, revision)?;
+        let (number, mut keys) =
+            (collection.id.to_be_bytes(), PackedKeys::with_capacity(ids.len()));
+        ids.iter().for_each(|id| keys.push(keys::doc_parts(&number, id.as_ref().as_bytes())));
+        Ok(self
+            .documents_of(collection.id, &keys, revision)?
+            .into_iter()
+            .flatten()
+            .map(StoredDocument::from)
+            .collect())
+    }
+
+    /// The document as it was at `revision`, which is known to be readable.
+    pub(in crate::query::view) fn document_at(
+        &self,
+        collection: u32,
+        id: &[u8],
+        revision: u64,
+    ) -> Result<Option<DocumentRecord>, QueryError> {
+        let latest = self.document(collection, id)?;
+        self.held_at(collection, id, latest, revision)
+    }
+
+    /// Documents of a collection as they were at `revision`, in the order of their `keys`.
+    pub(in crate::query::view) fn documents_of(
+        &self,
+        collection: u32,
+        keys: &PackedKeys,
+        revision: u64,
+    ) -> Result<Vec<Option<DocumentRecord>>, QueryError> {
+        let latest = keys.iter().zip(self.documents(keys)?);
+        latest
+            .map(|(key, latest)| self.held_at(collection, keys::doc_id(key), latest, revision))
+            .collect()
+    }
+
+    /// The version of a document at `revision`; `latest` is the latest one.
+    fn held_at(
+        &self,
+        collection: u32,
+        id: &[u8],
+        latest: Option<DocumentRecord>,
+        revision: u64,
+    ) -> Result<Option<DocumentRecord>, QueryError> {
+        if let Some(latest) = latest.filter(|latest| latest.revision <= revision) {
+            return Ok(Some(latest));
+        }
+        if revision >= self.revision() {
+            return Ok(None);
+        }
+        let former = self.former_at(collection, id, revision)?.map(DocumentRecord::decode);
+        Ok(self.catalog.upgrade_record(collection, former.transpose()?)?)
+    }
+
+    /// The latest version of a document, or its last version if it is deleted.
+    pub(in crate::query::view) fn last_version(
+        &self,
+        collection: u32,
+        id: &[u8],
+    ) -> Result<Option<DocumentRecord>, QueryError> {
+        if let Some(latest) = self.document(collection, id)? {
+            return Ok(Some(latest));
+        }
+        let (from, to) = (keys::history_of(collection, id), keys::history_end(collection, id));
+        let mut scan = self.snapshot.scan(HISTORY, &from, &to, false);
+        let Some((_, value)) = scan.next()? else { return Ok(None) };
+        self.decode_former(collection, value.to_vec()).map(Some)
+    }
+
+    /// The version in a value of `history`, with the collection's current columns.
+    pub(in crate::query::view) fn decode_former(
+        &self,
+        collection: u32,
+        value: Vec<u8>,
+    ) -> Result<DocumentRecord, QueryError> {
+        let mut record = HistoryRecord::decode(value)?.document;
+        upgrade_record(self.catalog.column_changes(collection), &mut record)?;
+        Ok(record)
+    }
+
+    /// The revision of the oldest version of `collection` that this node stores, or the current one
+    /// if it has none. It reads all versions.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn find_oldest_revision(&self, collection: &Collection) -> Result<u64, QueryError> {
+        let (from, to) =
+            (keys::collection_prefix(collection.id), keys::collection_end(collection.id));
+        let mut oldest = self.revision();
+        for family in [DOC, HISTORY] {
+            let mut scan = self.snapshot.scan(family, &from, &to, false);
+            while let Some((_, value)) = scan.next()? {
+                let record = if family == DOC { value } else { HistoryRecord::split(value)?.1 };
+                oldest = oldest.min(DocumentRecord::split(record)?.0);
+            }
+        }
+        Ok(oldest)
+    }
+
+    /// This view, in which the rows of `collection` have the columns that they had at `revision`.
+    pub(in crate::query::view) fn with_columns_at(&self, collection: u32, revision: u64) -> Self {
+        let catalog = self.catalog.with_columns_at(collection, revision).into();
+        Self { catalog, ..self.with_snapshot(self.snapshot.clone()) }
+    }
+
+    /// The former version of a document at `revision`, as [`DocumentRecord`] encodes it.
+    fn former_at(
+        &self,
+        collection: u32,
+        id: &[u8],
+        revision: u64,
+    ) -> Result<Option<Vec<u8>>, QueryError> {
+        let (from, to) =
+            (keys::history(collection, id, revision), keys::history_end(collection, id));
+        let mut scan = self.snapshot.scan(HISTORY, &from, &to, false);
+        let Some((_, value)) = scan.next()? else { return Ok(None) };
+        let (until, document) = HistoryRecord::split(value)?;
+        Ok((revision < until).then(|| document.to_vec()))
+    }
+
+    /// The documents of `collection` at `revision` with ids in the range, by id, descending if
+    /// `reverse`.
+    pub(in crate::query::view) fn documents_at<'a>(
+        &'a self,
+        collection: u32,
+        revision: u64,
+        (from, to): &EntryRange,
+        reverse: bool,
+    ) -> DocumentsAt<'a> {
+        // The history keys of a document sort between its ID and the next, so the same bounds
+        // apply.
+        let (from, to) = (keys::doc(collection, from), keys::doc(collection, to));
+        let latest = LookaheadScan::new(self.snapshot.scan(DOC, &from, &to, reverse));
+        // At the view's own revision every document is its latest version: history is not needed.
+        let past = revision < self.meta.revision;
+        let former = past.then(|| FormerVersions::new(self, collection, (from, to), reverse));
+        let changes = self.catalog.column_changes(collection);
+        DocumentsAt {
+            revision,
+            reverse,
+            latest,
+            former,
+            from_former: false,
+            changes,
+            upgraded: None,
+        }
+    }
+
+    /// An estimate of the documents with ids in these ranges.
+    pub(in crate::query::view) fn documents_in(
+        &self,
+        collection: &Collection,
+        ranges: RangeSample<'_>,
+    ) -> Result<f64, QueryError> {
+        let all = self.counts(collection)?.documents;
+        let (prefix, end) =
+            (keys::collection_prefix(collection.id), keys::collection_end(collection.id));
+        self.pairs_in(DOC, all as f64, (&prefix, &end), ranges)
+    }
+}
+
+/// A document borrowed from a scan, until the next step.
+#[derive(Clone, Copy)]
+pub(in crate::query::view) struct BorrowedDocument<'a> {
+    pub(in crate::query::view) id: &'a [u8],
+    pub(in crate::query::view) revision: u64,
+    pub(in crate::query::view) body: &'a [u8],
+}
+
+/// A scan merged from the latest versions and the history.
+pub(in crate::query::view) struct DocumentsAt<'a> {
+    revision: u64,
+    reverse: bool,
+    latest: LookaheadScan<'a>,
+    former: Option<FormerVersions<'a>>,
+    /// Whether the current document comes from history.
+    from_former: bool,
+    changes: &'a [ColumnChange],
+    /// The body of the current document, if `changes` alter it.
+    upgraded: Option<Vec<u8>>,
+}
+
+/// Earlier versions in a merge.
+struct FormerVersions<'a> {
+    view: &'a StateView,
+    collection: u32,
+    /// Their key range.
+    from: Vec<u8>,
+    to: Vec<u8>,
+    reverse: bool,
+    scan: LookaheadScan<'a>,
+    /// The last ID that was read, and its version at the revision, if it had one.
+    id: Vec<u8>,
+    held: Vec<u8>,
+}
+
+impl<'a> DocumentsAt<'a> {
+    /// Makes the scan fail once the deadline has passed.
+    pub(in crate::query::view) fn until(mut self, expired: DeadlineCheck<'a>) -> Self {
+        self.latest.until(expired);
+        if let Some(former) = &mut self.former {
+            former.scan.until(expired);
+        }
+        self
+    }
+
+    /// Advances to the next document; false at the end.
+    pub(in crate::query::view) fn advance(&mut self) -> Result<bool, QueryError> {
+        let is_found = self.advance_stored()?;
+        if is_found && !self.changes.is_empty() {
+            let stored = self.lend_stored()?;
+            self.upgraded = upgrade_body(self.changes, stored.revision, stored.body)?;
+        }
+        Ok(is_found)
+    }
+
+    #[inline]
+    fn advance_stored(&mut self) -> Result<bool, QueryError> {
+        loop {
+            let latest = self.latest.head()?.map(|(key, _)| keys::doc_id(key));
+            let former = self.former.as_mut().map(FormerVersions::next_id).transpose()?.flatten();
+            let order = match (latest, former) {
+                (None, None) => return Ok(false),
+                (Some(latest), Some(former)) if self.reverse => former.cmp(latest),
+                (Some(latest), Some(former)) => latest.cmp(former),
+                (Some(_), None) => Ordering::Less,
+                (None, Some(_)) => Ordering::Greater,
+            };
+            self.from_former = false;
+            if let Some(former) = self.former.as_mut().filter(|_| order.is_ge()) {
+                self.from_former = former.pass(self.revision)?;
+            }
+            if order.is_le() {
+                self.latest.pass();
+                if DocumentRecord::split(self.latest.value())?.0 <= self.revision {
+                    self.from_former = false;
+                    return Ok(true);
+                }
+            }
+            if self.from_former {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// The current document.
+    pub(in crate::query::view) fn lend(&self) -> Result<BorrowedDocument<'_>, QueryError> {
+        let stored = self.lend_stored()?;
+        Ok(BorrowedDocument { body: self.upgraded.as_deref().unwrap_or(stored.body), ..stored })
+    }
+
+    #[inline]
+    fn lend_stored(&self) -> Result<BorrowedDocument<'_>, QueryError> {
+        if let Some(former) = self.former.as_ref().filter(|_| self.from_former) {
+            return former.lend();
+        }
+        let (revision, body) = DocumentRecord::split(self.latest.value())?;
+        Ok(BorrowedDocument { id: keys::doc_id(self.latest.key()), revision, body })
+    }
+
+    /// The next document.
+    pub(in crate::query::view) fn next(
+        &mut self,
+    ) -> Result<Option<BorrowedDocument<'_>>, QueryError> {
+        if self.advance()? { self.lend().map(Some) } else { Ok(None) }
+    }
+}
+
+impl<'a> FormerVersions<'a> {
+    fn new(
+        view: &'a StateView,
+        collection: u32,
+        (from, to): (Vec<u8>, Vec<u8>),
+        reverse: bool,
+    ) -> Self {
+        let scan = LookaheadScan::new(view.snapshot.scan(HISTORY, &from, &to, reverse));
+        Self { view, collection, from, to, reverse, scan, id: Vec::new(), held: Vec::new() }
+    }
+
+    fn next_id(&mut self) -> Result<Option<&[u8]>, QueryError> {
+        Ok(self.scan.head()?.map(|(key, _)| history_id(key)).transpose()?)
+    }
+
+    /// Reads all versions of the next id; true if one of them existed at `revision`.
+    fn pass(&mut self, revision: u64) -> Result<bool, QueryError> {
+        self.id.clear();
+        let (mut holds, mut passed) = (false, 0);
+        while let Some((key, value)) = self.scan.head()? {
+            let Some((id, from)) = keys::history_parts(key) else { return Err(damaged().into()) };
+            if passed == 0 {
+                self.id.extend_from_slice(id);
+            }
+            if *id != *self.id {
+                break;
+            }
+            let (to, document) = HistoryRecord::split(value)?;
+            if from <= revision && revision < to {
+                document.clone_into(&mut self.held);
+                holds = true;
+            }
+            self.scan.pass();
+            passed += 1;
+            if passed == VERSIONS_PASSED_MAX {
+                return self.pass_many(revision);
+            }
+        }
+        Ok(holds)
+    }
+
+    /// Handles an ID with many versions by seeking to the wanted version and then to the next ID.
+    fn pass_many(&mut self, revision: u64) -> Result<bool, QueryError> {
+        let held = self.view.former_at(self.collection, &self.id, revision)?;
+        let (begin, end) = (
+            keys::history_of(self.collection, &self.id),
+            keys::history_end(self.collection, &self.id),
+        );
+        let (from, to) = if self.reverse { (&self.from, &begin) } else { (&end, &self.to) };
+        self.scan.restart(self.view.snapshot.scan(HISTORY, from, to, self.reverse));
+        let holds = held.is_some();
+        self.held = held.unwrap_or_default();
+        Ok(holds)
+    }
+
+    fn lend(&self) -> Result<BorrowedDocument<'_>, QueryError> {
+        let (revision, body) = DocumentRecord::split(&self.held)?;
+        Ok(BorrowedDocument { id: &self.id, revision, body })
+    }
+}
+
+fn history_id(key: &[u8]) -> Result<&[u8], Error> {
+    keys::history_parts(key).map(|(id, _)| id).ok_or_else(damaged)
+}
+
+fn damaged() -> Error {
+    Error::malformed("an earlier version of a document", "corrupt key")
+}

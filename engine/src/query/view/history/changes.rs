@@ -1,0 +1,288 @@
+//! The change feed of a collection. Events are ordered by revision and position, identically on
+//! every node.
+
+use aerodb_proto::Collection;
+
+use crate::catalog::credential::{CLIENT_KEYS, SERVICE_KEYS};
+use crate::document::query_error::QueryError;
+use crate::planted;
+use crate::query::view::{ChangeKind, StateView};
+use crate::storage::state::record;
+use crate::storage::state::{CHANGE, HISTORY, keys};
+
+/// The lowest mark of a collection that is being restored. Ordinary marks count bytes of history
+/// and never reach it.
+const RESTORING_MARK: u64 = 1 << 54;
+
+/// An event of the feed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FeedEvent {
+    /// The revision of the command.
+    pub revision: u64,
+    /// The event's position within the command.
+    pub position: u32,
+    /// Kind of change.
+    pub kind: ChangeKind,
+    /// The document's id.
+    pub id: String,
+    /// The document after the change, or `None` if it was deleted.
+    pub after: Option<bytes::Bytes>,
+    /// The document before the change, or `None` if it did not exist.
+    pub before: Option<bytes::Bytes>,
+}
+
+impl FeedEvent {
+    /// Approximate memory use in bytes.
+    fn bytes(&self) -> usize {
+        let image = |body: &Option<bytes::Bytes>| body.as_ref().map_or(0, bytes::Bytes::len);
+        self.id.len() + image(&self.after) + image(&self.before)
+    }
+}
+
+/// Which document versions to include in events. The others are not read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EventImages {
+    /// The document before and after.
+    Both,
+    /// The document after.
+    After,
+    /// Neither: only the kind of change and the document ID.
+    None,
+}
+
+/// Where a page of the feed begins and ends.
+#[derive(Clone, Copy, Debug)]
+pub struct FeedRange {
+    /// The page starts in the revision after this one.
+    pub since: u64,
+    /// The position of its first event in that revision.
+    pub position: u32,
+    /// The page ends with the revision in which it reaches this many events.
+    pub limit: usize,
+    /// The page ends with the revision in which it reaches this many bytes of images.
+    pub bytes_max: usize,
+    /// The page ends even within a revision once it exceeds this many bytes.
+    pub split_bytes: usize,
+    /// The page ends even within a revision once it has this many events.
+    pub split_events: usize,
+}
+
+/// A position in the feed, which can be within a revision. Cursors sort in the order of the feed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FeedCursor {
+    /// All events up to this revision precede the cursor.
+    pub revision: u64,
+    /// Set if the cursor is within the next revision: the position of the first event after it.
+    pub resume_at: Option<u32>,
+}
+
+impl FeedCursor {
+    /// The cursor at the end of `revision`.
+    pub fn after(revision: u64) -> Self {
+        Self { revision, resume_at: None }
+    }
+
+    /// Whether `event` comes after the cursor.
+    pub fn precedes(self, event: &FeedEvent) -> bool {
+        (event.revision, event.position)
+            >= (self.revision.saturating_add(1), self.resume_at.unwrap_or(0))
+    }
+}
+
+/// A page of the feed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FeedPage {
+    /// The events, in order.
+    pub items: Vec<FeedEvent>,
+    /// Whether more events follow.
+    pub more: bool,
+}
+
+impl StateView {
+    /// The events after revision `since`: a page ends with the revision in which it reaches `limit`
+    /// events, or `bytes_max` bytes of images. A revision is read whole, however large it is, so a
+    /// server must use [`StateView::read_feed_part`] instead.
+    ///
+    /// # Errors
+    /// If `since` is in the future or has been compacted, or the storage fails.
+    pub fn changes(
+        &self,
+        collection: &Collection,
+        since: u64,
+        limit: usize,
+        bytes_max: usize,
+    ) -> Result<FeedPage, QueryError> {
+        self.changes_with(EventImages::Both, collection, since, limit, bytes_max)
+    }
+
+    /// Like [`StateView::changes`], but includes only `images`.
+    ///
+    /// # Errors
+    /// As [`StateView::changes`].
+    pub fn changes_with(
+        &self,
+        images: EventImages,
+        collection: &Collection,
+        since: u64,
+        limit: usize,
+        bytes_max: usize,
+    ) -> Result<FeedPage, QueryError> {
+        let (split_bytes, split_events) = (usize::MAX, usize::MAX);
+        let range = FeedRange { since, position: 0, limit, bytes_max, split_bytes, split_events };
+        Ok(self.changes_in(images, collection, range)?.0)
+    }
+
+    /// About `limit` events or `bytes_max` bytes after `from`, and the cursor that follows them. To
+    /// finish a revision, a part can have four times the events or twice the bytes; a larger
+    /// revision continues in the next part.
+    ///
+    /// # Errors
+    /// As [`StateView::changes`].
+    pub fn read_feed_part(
+        &self,
+        images: EventImages,
+        collection: &Collection,
+        from: FeedCursor,
+        limit: usize,
+        bytes_max: usize,
+    ) -> Result<(FeedPage, FeedCursor), QueryError> {
+        let range = FeedRange {
+            since: from.revision,
+            position: from.resume_at.unwrap_or(0),
+            limit,
+            bytes_max,
+            split_bytes: bytes_max.saturating_mul(2),
+            split_events: limit.saturating_mul(4),
+        };
+        let (page, split) = self.changes_in(images, collection, range)?;
+        let next = match (split, page.items.last().filter(|_| page.more)) {
+            (Some((revision, position)), _) => {
+                FeedCursor { revision: revision - 1, resume_at: Some(position) }
+            }
+            (None, Some(last)) => FeedCursor::after(last.revision),
+            (None, None) => from.max(FeedCursor::after(self.settled_revision(collection))),
+        };
+        Ok((page, next))
+    }
+
+    /// The events of `range`. If the page ends within a revision, also the revision and position of
+    /// the first event that it lacks.
+    ///
+    /// # Errors
+    /// As [`StateView::changes`].
+    pub fn changes_in(
+        &self,
+        images: EventImages,
+        collection: &Collection,
+        range: FeedRange,
+    ) -> Result<(FeedPage, Option<(u64, u32)>), QueryError> {
+        let FeedRange { since, position, limit, bytes_max, split_bytes, split_events } = range;
+        self.check_kept(collection, since)?;
+        let mut page = FeedPage::default();
+        // A restore's writes become visible only when it has finished.
+        let reached = self.settled_revision(collection);
+        if since >= reached {
+            return Ok((page, None));
+        }
+        let (from, to) = (
+            keys::change(collection.id, since.saturating_add(1), position),
+            keys::change(collection.id, reached.saturating_add(1), 0),
+        );
+        let mut scan = self.snapshot.scan(CHANGE, &from, &to, false);
+        let mut bytes = 0;
+        while let Some((key, value)) = scan.next()? {
+            let Some((revision, position)) = keys::change_parts(key) else {
+                return Err(crate::Error::malformed("a change", "corrupt key").into());
+            };
+            let full = page.items.len() >= limit || bytes >= bytes_max;
+            let between = page.items.last().is_some_and(|last| last.revision != revision);
+            if full && (between || planted!("feed-splits-a-revision")) {
+                page.more = true;
+                break;
+            }
+            if bytes > split_bytes || page.items.len() >= split_events.max(1) {
+                page.more = true;
+                return Ok((page, Some((revision, position)).filter(|_| !between)));
+            }
+            let event = record::ChangeRecord::decode(value)?;
+            let change = self.change(images, collection, (revision, position), event)?;
+            bytes += change.bytes();
+            page.items.push(change);
+        }
+        Ok((page, None))
+    }
+
+    /// Whether a collection may have events after `revision`. This reads no storage, so call it
+    /// first when checking many collections.
+    pub fn may_have_changed(&self, collection: &Collection, revision: u64) -> bool {
+        self.event_revisions.has_events_after(collection.id, revision)
+    }
+
+    /// A counter that every event of a collection changes: comparing it is far cheaper than a scan
+    /// for new events.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn events_mark(&self, collection: &Collection) -> Result<u64, QueryError> {
+        if self.catalog.is_restoring(collection.id) {
+            // This differs from the marks before and after the restore, because the visible events
+            // change at its start and at its end.
+            return Ok(RESTORING_MARK + self.settled_revision(collection));
+        }
+        Ok(self.counts(collection)?.history_bytes_written)
+    }
+
+    /// A counter that changes with every event on API keys, so that subscribers with a key can
+    /// recheck its validity. Users are excluded, because each sign-in would otherwise wake every
+    /// subscriber.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn keys_mark(&self) -> Result<u64, QueryError> {
+        let keys = [SERVICE_KEYS.name, CLIENT_KEYS.name]
+            .into_iter()
+            .filter_map(|name| self.catalog.get(name));
+        keys.map(|collection| self.events_mark(collection)).sum()
+    }
+
+    fn change(
+        &self,
+        images: EventImages,
+        collection: &Collection,
+        (revision, position): (u64, u32),
+        event: record::ChangeRecord,
+    ) -> Result<FeedEvent, QueryError> {
+        let id = String::from_utf8(event.id.into())
+            .map_err(|e| crate::Error::malformed("a change", e))?;
+        let after = match event.kind {
+            ChangeKind::Insert | ChangeKind::Update if images != EventImages::None => {
+                self.image(collection.id, &id, revision)?
+            }
+            ChangeKind::Insert | ChangeKind::Update | ChangeKind::Delete => None,
+        };
+        let before = match event.previous {
+            previous if previous != 0 && images == EventImages::Both => {
+                self.image(collection.id, &id, previous)?
+            }
+            _ => None,
+        };
+        Ok(FeedEvent { revision, position, kind: event.kind, id, after, before })
+    }
+
+    /// The version that `revision` wrote: the latest, or in history.
+    fn image(
+        &self,
+        collection: u32,
+        id: &str,
+        revision: u64,
+    ) -> Result<Option<bytes::Bytes>, QueryError> {
+        if let Some(latest) =
+            self.document(collection, id.as_bytes())?.filter(|latest| latest.revision == revision)
+        {
+            return Ok(Some(latest.body));
+        }
+        let past =
+            self.snapshot.get(HISTORY, &keys::history(collection, id.as_bytes(), revision))?;
+        past.map(|past| Ok(self.decode_former(collection, past)?.body)).transpose()
+    }
+}

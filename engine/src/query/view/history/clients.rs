@@ -1,0 +1,49 @@
+//! The SQL tables whose history is closed to anonymous callers and users.
+
+use std::borrow::Cow;
+
+use aerodb_proto::{Collection, SqlClientRules};
+
+use crate::catalog::Catalog;
+use crate::document::order::list_sql_columns;
+use crate::query::view::cursor::{self, CursorPosition, PagePosition};
+use crate::query::view::list::fingerprint;
+use crate::query::view::{ListQuery, StateView};
+
+impl ListQuery {
+    /// The revision that its cursor or `as_of` names. The cursor is verified when the query runs.
+    pub fn find_revision(&self) -> Option<u64> {
+        self.cursor.as_deref().and_then(|it| cursor::revision_of(it).ok()).or(self.as_of)
+    }
+}
+
+impl Catalog {
+    /// The rules of a table of which clients can read only the current rows and the published
+    /// changes. `None` if they can read the history of `collection`.
+    pub fn find_client_rules(&self, collection: &Collection) -> Option<Cow<'_, SqlClientRules>> {
+        let definitions = self.sql_definitions().filter(|it| it.postgres_rules)?;
+        if list_sql_columns(collection).is_empty() {
+            return None;
+        }
+        let own = definitions.client_rules.iter().find(|it| it.collection == collection.name);
+        let own = own.filter(|_| collection.dropped().is_none());
+        Some(own.map(Cow::Borrowed).unwrap_or_default()).filter(|rules| !rules.has_history)
+    }
+}
+
+impl StateView {
+    /// See [`Catalog::find_client_rules`].
+    pub fn find_client_rules(&self, collection: &Collection) -> Option<Cow<'_, SqlClientRules>> {
+        self.catalog.find_client_rules(collection)
+    }
+
+    /// A cursor with the position of that of `query`, at the current revision. `None` if the cursor
+    /// is invalid, or its position has a meaning only at its own revision.
+    pub fn renew_cursor(&self, collection: &Collection, query: &ListQuery) -> Option<String> {
+        let fingerprint = fingerprint(collection, &query.of_collection(collection));
+        let (_, position) = self.open_cursor(query.cursor.as_deref()?, &fingerprint).ok()?;
+        let CursorPosition::Key(key, id) = position else { return None };
+        let revision = self.settled_revision(collection);
+        self.seal_cursor(PagePosition { revision, key, id }, 0, &fingerprint).ok()
+    }
+}

@@ -1,0 +1,5 @@
+//! Tests of document versions and change events.
+
+use crate::query::view::tests::*;
+
+mod versions;

@@ -1,0 +1,549 @@
+//! Lists: filter, order, page. The first page fixes a revision, and all following pages are read at
+//! it.
+
+use std::borrow::Cow;
+
+use aerodb_proto::{Candidate, Collection};
+use parking_lot::Mutex;
+
+use super::aggregate::Grouping;
+use super::cursor::{self, CursorPosition, PagePosition};
+use super::plan::{self, AccessPlan, PlannedAccess};
+use super::scan::gather;
+use super::scan::run::{self, ListResult, MemberReads, QueryRun};
+use super::{CollectionStats, QueryError, StateView};
+use crate::catalog::policy;
+use crate::document::date_time::InCollection;
+use crate::document::filter::{FieldTest, Filter, FilterCondition};
+use crate::document::json::{FieldPath, MemberNames};
+use crate::document::order::{DISTANCE, RELEVANCE, SortOrder};
+use crate::document::projection::{ALWAYS_SHOWN, Projection};
+use crate::planted;
+
+/// Whether a list also counts all matches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CountMode {
+    /// No count.
+    #[default]
+    None,
+    /// Estimated without reading more than the page: exact without a filter and if the page has all
+    /// matches; otherwise from the most selective index or the number of documents.
+    Estimated,
+    /// An exact count.
+    Exact,
+}
+
+/// A query for a page of a list.
+#[derive(Clone, Debug)]
+pub struct ListQuery {
+    /// The filter; without one, all documents match.
+    pub filter: Option<Filter>,
+    /// The number of leading conditions in the filter that come from policies. Cursors are not
+    /// bound to them, so each page applies the policies that are current.
+    pub policy_conditions: usize,
+    /// The fields to return; all without a selection.
+    pub select: Option<Projection>,
+    /// The fields for which each document gets an excerpt of its `$text` match.
+    pub excerpts: Vec<FieldPath>,
+    /// The sort order. Without keys, documents are sorted by ID.
+    pub order: SortOrder,
+    /// The page size, at least one.
+    pub limit: usize,
+    /// The page ends early once its documents exceed this size or `page_bytes_max`. Pages of groups
+    /// and of hybrid searches ignore it.
+    pub bytes_max: usize,
+    /// Items to skip; only on a first page.
+    pub offset: usize,
+    /// The cursor of the previous page.
+    pub cursor: Option<String>,
+    /// Whether to count all matches.
+    pub count: CountMode,
+    /// The revision to read at, by default the view's.
+    pub as_of: Option<u64>,
+    /// Returns groups instead of documents; `order` then refers to their fields.
+    pub grouping: Option<Grouping>,
+    /// The caller: cursors are valid for the same caller only.
+    pub caller: String,
+}
+
+impl ListQuery {
+    /// The first `limit` documents, by id.
+    pub fn of(limit: usize) -> Self {
+        Self {
+            filter: None,
+            policy_conditions: 0,
+            select: None,
+            excerpts: Vec::new(),
+            order: SortOrder::default(),
+            limit,
+            bytes_max: usize::MAX,
+            offset: 0,
+            cursor: None,
+            count: CountMode::None,
+            as_of: None,
+            grouping: None,
+            caller: String::new(),
+        }
+    }
+}
+
+impl ListQuery {
+    /// Rejects a search that needs a text index if there is none.
+    pub(super) fn check_text_index(&self, collection: &Collection) -> Result<(), QueryError> {
+        match self.filter.as_ref().is_some_and(Filter::lacks_text_index) {
+            true => Err(QueryError::TextIndexMissing { collection: collection.name.clone() }),
+            false => Ok(()),
+        }
+    }
+
+    /// Rejects an order by `relevance` or `distance` in a search that has such a ranking, unless a
+    /// schema or an index defines that field. The caller probably meant the ranking.
+    fn check_rank_names(&self, collection: &Collection) -> Result<(), QueryError> {
+        for key in self.order.keys() {
+            let name = key.path.to_string();
+            let rank = match &*name {
+                "relevance" => RELEVANCE,
+                "distance" => DISTANCE,
+                _ => continue,
+            };
+            if asks(self.own_conditions(), rank) && !is_named(collection, &name) {
+                return Err(QueryError::InvalidOrder(format!(
+                    "no schema or index defines a field `{name}`: to order search results, use \
+                     `{rank}`"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// This query adapted to `collection`: `date-time` fields are compared as timestamps, and
+    /// searches use the analysis of its text indexes.
+    pub(super) fn of_collection(&self, collection: &Collection) -> Cow<'_, Self> {
+        let fields = collection.date_time_fields();
+        let columns = crate::document::order::list_sql_columns(collection);
+        let is_untyped = fields.is_empty() && columns.is_empty();
+        if is_untyped && !self.filter.as_ref().is_some_and(Filter::has_search) {
+            return Cow::Borrowed(self);
+        }
+        let mut query = self.clone();
+        query.filter = query.filter.in_collection(collection);
+        match &mut query.grouping {
+            None => query.order = query.order.in_collection(collection),
+            Some(grouping) => {
+                grouping.compare_date_times(fields, &mut query.order);
+                grouping.apply_column_types(columns, &mut query.order);
+            }
+        }
+        Cow::Owned(query)
+    }
+
+    /// Restricts this query to the documents that `access` admits, or to none if access is denied.
+    /// The added conditions come first and are flattened, so that indexes can serve them.
+    #[must_use]
+    pub fn within(self, access: &policy::DocumentAccess) -> Self {
+        let own = match access {
+            policy::DocumentAccess::Open => return self,
+            policy::DocumentAccess::Where(filter) => filter.clone(),
+            policy::DocumentAccess::Closed => policy::nothing(),
+        };
+        let policy_conditions = own.conditions.len();
+        let others = self.filter.map(|filter| filter.conditions).unwrap_or_default();
+        let filter =
+            Some(Filter { conditions: own.conditions.into_iter().chain(others).collect() });
+        Self { filter, policy_conditions, ..self }
+    }
+
+    /// The caller's own conditions, without those of policies. Only these affect ranking.
+    pub(super) fn own_conditions(&self) -> &[FilterCondition] {
+        let own = self.filter.as_ref();
+        own.and_then(|filter| filter.conditions.get(self.policy_conditions..)).unwrap_or_default()
+    }
+
+    /// The policies, if they must also admit each document's latest version. That is the case if a
+    /// read at `revision` can return former versions.
+    pub(super) fn policies_now(
+        &self,
+        view: &StateView,
+        collection: &Collection,
+        revision: u64,
+    ) -> Option<policy::DocumentAccess> {
+        let conditions = self.filter.as_ref()?.conditions.get(..self.policy_conditions)?;
+        let is_asked = !conditions.is_empty() && view.has_former_versions(collection, revision);
+        is_asked.then(|| policy::DocumentAccess::Where(Filter { conditions: conditions.to_vec() }))
+    }
+
+    /// The members of a document that the query reads.
+    pub(super) fn members(&self) -> MemberNames {
+        self.members_with(self.filter.as_ref())
+    }
+
+    /// The members that it reads with a filter, or without one.
+    pub(super) fn members_with(&self, filter: Option<&Filter>) -> MemberNames {
+        let mut members = MemberNames::default();
+        let mut add = |path: &FieldPath| members.add(path);
+        filter.iter().for_each(|filter| filter.each_path(&mut add));
+        match &self.grouping {
+            Some(grouping) => grouping.each_path(&mut add),
+            // The order of groups refers to the fields of the response.
+            None => self.order.keys().iter().for_each(|key| add(&key.path)),
+        }
+        if let Some(select) = &self.select {
+            select.paths().iter().for_each(add);
+            ALWAYS_SHOWN.iter().for_each(|name| members.add_name(name));
+        }
+        members
+    }
+
+    /// This query for planning: estimated counts need no counting.
+    fn without_estimate(&self) -> Cow<'_, Self> {
+        match self.count {
+            CountMode::Estimated => Cow::Owned(Self { count: CountMode::None, ..self.clone() }),
+            CountMode::None | CountMode::Exact => Cow::Borrowed(self),
+        }
+    }
+}
+
+/// Whether `conditions` include a search that provides the ranking `rank`.
+pub(super) fn asks(conditions: &[FilterCondition], rank: &str) -> bool {
+    let is_search = |test: &FieldTest| match test {
+        FieldTest::Text(_) => rank == RELEVANCE,
+        FieldTest::Near(_) => rank == DISTANCE,
+        _ => false,
+    };
+    conditions.iter().any(|condition| match condition {
+        FilterCondition::And(filters) | FilterCondition::Or(filters) => {
+            filters.iter().any(|filter| asks(&filter.conditions, rank))
+        }
+        FilterCondition::Field { tests, .. } => tests.iter().any(is_search),
+        FilterCondition::Text(_) => rank == RELEVANCE,
+        FilterCondition::Nor(_) | FilterCondition::Not(_) | FilterCondition::Predicate(_) => false,
+    })
+}
+
+/// Whether the schema or an index of `collection` has a field of this name.
+fn is_named(collection: &Collection, field: &str) -> bool {
+    let is_in_schema = collection.schema.as_ref().is_some_and(|schema| {
+        let schema = serde_json::from_slice::<serde_json::Value>(&schema.json);
+        schema.is_ok_and(|schema| schema["properties"].get(field).is_some())
+    });
+    let mut fields = collection.indexes.iter().flat_map(|index| &index.fields);
+    is_in_schema || fields.any(|own| own.path == field)
+}
+
+/// A page of a list.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DocumentPage {
+    /// The documents, as JSON.
+    pub items: Vec<bytes::Bytes>,
+    /// Where the next page begins; `None` when there is none.
+    pub next_cursor: Option<String>,
+    /// The number of matches, if requested.
+    pub count: Option<u64>,
+    /// The revision that the page was read at.
+    pub revision: u64,
+}
+
+/// The plan of a query, and its cost if it was run.
+#[derive(Clone, Debug, PartialEq)]
+pub struct QueryPlan {
+    /// The access paths that were considered; one is chosen.
+    pub candidates: Vec<plan::PlanCandidate>,
+    /// Whether documents come in the requested order; otherwise they are sorted.
+    pub ordered: bool,
+    /// An index-only scan: no document is read.
+    pub index_only: bool,
+    /// Whether IDs are collected first, and documents then fetched in ID order.
+    pub gathered: bool,
+    /// The conditions that bound the index scan, each as a filter of its own.
+    pub bounds: Vec<Filter>,
+    /// The actual cost, if the query was run.
+    pub actual: Option<QueryCost>,
+    /// The revision of the read.
+    pub revision: u64,
+}
+
+/// The cost of a query that was run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct QueryCost {
+    /// The number of documents read, or of index entries read instead of them.
+    pub examined: u64,
+    /// Documents that matched.
+    pub matched: u64,
+    /// Documents returned.
+    pub returned: u64,
+    /// Bytes of the documents read; 0 for index-only scans.
+    pub examined_bytes: u64,
+    /// The scan switched to its alternative.
+    pub switched: bool,
+}
+
+impl QueryCost {
+    /// Adds the cost of another part.
+    pub(super) fn add(&mut self, other: &Self) {
+        self.examined += other.examined;
+        self.matched += other.matched;
+        self.returned += other.returned;
+        self.examined_bytes += other.examined_bytes;
+        self.switched |= other.switched;
+    }
+}
+
+impl StateView {
+    /// The page of `query`. The query checks `expired` periodically and stops once it returns true.
+    ///
+    /// # Errors
+    /// If the revision, cursor or order is invalid, the query times out, or the storage fails.
+    pub fn list(
+        &self,
+        collection: &Collection,
+        query: &ListQuery,
+        expired: &(dyn Fn() -> bool + Sync),
+    ) -> Result<DocumentPage, QueryError> {
+        Ok(self.run(collection, query, expired)?.0)
+    }
+
+    /// The IDs of the matches with their revisions (0 if no document had to be read), up to one
+    /// more than a command can change. The flag is true if the search stopped at that limit.
+    ///
+    /// # Errors
+    /// When it takes too long, or the storage fails.
+    pub fn matching(
+        &self,
+        collection: &Collection,
+        filter: Filter,
+        expired: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(Vec<Candidate>, bool), QueryError> {
+        let (limit, mut found) = (self.limits.bulk_documents_max + 1, Vec::new());
+        self.visit_matches(collection, (filter, limit), expired, &mut |candidate| {
+            found.push(candidate);
+            found.len() < limit
+        })?;
+        let more = found.len() == limit;
+        Ok((found, more))
+    }
+
+    /// Visits the matches of `filter` in any order, until `visit` returns false. The plan is chosen
+    /// for up to `limit` of them.
+    pub(crate) fn visit_matches(
+        &self,
+        collection: &Collection,
+        (filter, limit): (Filter, usize),
+        expired: &(dyn Fn() -> bool + Sync),
+        visit: &mut dyn FnMut(Candidate) -> bool,
+    ) -> Result<(), QueryError> {
+        let filter = Some(filter.in_collection(collection));
+        let query = &ListQuery { filter, ..ListQuery::of(limit) };
+        let revision = self.settled_revision(collection);
+        let plan = self.plan_to_run(collection, query, revision)?;
+        let actual = Mutex::default();
+        let run = QueryRun::new(self, collection, query, revision, expired, &actual);
+        let run = QueryRun { alternative: plan.alternative.as_ref(), ..run };
+        if let Some(entries) = plan.access.covering() {
+            // The index covers the filter and the order does not matter, so no document is read.
+            gather::each_id(&run, entries, &mut |id| {
+                let id = String::from_utf8(id.to_vec())
+                    .map_err(|e| crate::Error::malformed("an id", e))?;
+                Ok(visit(Candidate { id, revision: 0 }))
+            })?;
+            return Ok(());
+        }
+        run.each(&plan.access, None, MemberReads::ForTheFilter, |met, _| {
+            Ok(visit(Candidate { id: met.id.to_owned(), revision: met.revision }))
+        })?;
+        Ok(())
+    }
+
+    /// The plan of `query`; with `analyze` the query is run, and its cost is reported too.
+    ///
+    /// # Errors
+    /// As [`StateView::list`].
+    pub fn explain(
+        &self,
+        collection: &Collection,
+        query: &ListQuery,
+        analyze: bool,
+        expired: &(dyn Fn() -> bool + Sync),
+    ) -> Result<QueryPlan, QueryError> {
+        let query = &*query.of_collection(collection);
+        let (revision, actual) = if analyze {
+            let (page, actual) = self.run(collection, query, expired)?;
+            (page.revision, Some(actual))
+        } else {
+            let revision = query.as_of.unwrap_or(self.revision());
+            (self.readable_revision(collection, revision)?, None)
+        };
+        let plan = match &query.grouping {
+            Some(grouping) => self.plan(collection, &grouping.documents(query), revision)?,
+            // The search determines the access path.
+            None if query.order.is_ranked() => {
+                let any_order = ListQuery { order: SortOrder::default(), ..query.clone() };
+                self.plan(collection, &any_order.without_estimate(), revision)?
+            }
+            None => self.plan(collection, &query.without_estimate(), revision)?,
+        };
+        let AccessPlan { access, mut candidates, .. } = plan;
+        if actual.is_some_and(|actual| actual.switched) {
+            candidates
+                .iter_mut()
+                .filter(|path| path.chosen)
+                .for_each(|path| path.reason.push_str("; the switch occurred in this execution"));
+        }
+        let (ordered, index_only, bounds) =
+            (access.is_ordered(), access.is_index_only(), access.bounds(query));
+        let gathered = matches!(access, PlannedAccess::Merged(_));
+        Ok(QueryPlan { candidates, ordered, index_only, gathered, bounds, actual, revision })
+    }
+
+    /// The start of the page and its revision, from the cursor.
+    pub(super) fn begin(
+        &self,
+        collection: &Collection,
+        query: &ListQuery,
+    ) -> Result<(Option<CursorPosition>, u64), QueryError> {
+        let (revision, place) = match &query.cursor {
+            Some(cursor) => {
+                let (revision, place) =
+                    self.open_cursor(cursor, &fingerprint(collection, query))?;
+                (Some(revision), Some(place))
+            }
+            None => (None, None),
+        };
+        if let (Some(revision), Some(as_of)) = (revision, query.as_of)
+            && revision != self.catalog.settled_revision(collection.id, as_of)
+        {
+            let problem = format!(
+                "the cursor continues at revision {revision}, but as_of requests revision {as_of}"
+            );
+            return Err(QueryError::InvalidCursor(problem));
+        }
+        let revision = revision.or(query.as_of).unwrap_or(self.revision());
+        Ok((place, self.readable_revision(collection, revision)?))
+    }
+
+    /// The start of a page of documents and its revision, with the sort key of the last document.
+    fn begin_documents(
+        &self,
+        collection: &Collection,
+        query: &ListQuery,
+    ) -> Result<(Option<PagePosition>, u64), QueryError> {
+        let (place, revision) = self.begin(collection, query)?;
+        let start = match place {
+            None => None,
+            Some(CursorPosition::Key(key, id)) => Some(PagePosition { revision, key, id }),
+            Some(CursorPosition::Document(id)) => {
+                let document = self
+                    .document_at(collection.id, id.as_bytes(), revision)?
+                    .ok_or_else(cursor::invalid)?;
+                let key = run::sort_key(&document.body, &query.members(), &query.order)?;
+                Some(PagePosition { revision, key, id })
+            }
+            Some(CursorPosition::Groups(_)) => return Err(cursor::invalid()),
+        };
+        Ok((start, revision))
+    }
+
+    pub(super) fn run(
+        &self,
+        collection: &Collection,
+        query: &ListQuery,
+        expired: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(DocumentPage, QueryCost), QueryError> {
+        let query = &*query.of_collection(collection);
+        let corrected = self.corrected(collection, query, expired)?;
+        let query = corrected.as_ref().unwrap_or(query);
+        if let Some(grouping) = &query.grouping {
+            return self.group(collection, query, grouping, expired);
+        }
+        query.check_rank_names(collection)?;
+        if !query.excerpts.is_empty() {
+            return self.list_with_excerpts(collection, query, expired);
+        }
+        if query.order.is_ranked() {
+            return self.list_ranked(collection, query, expired);
+        }
+        let begun = self.begin_documents(collection, query)?;
+        let plan = self.plan_to_run(collection, &query.without_estimate(), begun.1)?;
+        self.take(collection, query, begun, &plan, expired)
+    }
+
+    /// The page of `query`, if one scan yields current documents in the requested order, so that
+    /// nothing beyond the page is read.
+    pub(super) fn list_in_order(
+        &self,
+        collection: &Collection,
+        query: &ListQuery,
+        expired: &(dyn Fn() -> bool + Sync),
+    ) -> Result<Option<DocumentPage>, QueryError> {
+        let query = &*query.of_collection(collection);
+        let begun = self.begin_documents(collection, query)?;
+        // At earlier revisions, many former entries may have to be skipped.
+        if begun.1 < self.revision() {
+            return Ok(None);
+        }
+        let plan = self.plan_to_take(collection, query, begun.1)?;
+        if !plan.access.is_ordered() {
+            return Ok(None);
+        }
+        let (page, _) = self.take(collection, query, begun, &plan, expired)?;
+        self.record_index_use(collection, &plan.access);
+        Ok(Some(page))
+    }
+
+    fn take(
+        &self,
+        collection: &Collection,
+        query: &ListQuery,
+        (start, revision): (Option<PagePosition>, u64),
+        plan: &AccessPlan,
+        expired: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(DocumentPage, QueryCost), QueryError> {
+        let revision = if planted!("cursor-at-the-latest") { self.revision() } else { revision };
+        let actual = Mutex::default();
+        let run = QueryRun::new(self, collection, query, revision, expired, &actual);
+        let (counter, alternative) = (plan.counter.as_ref(), plan.alternative.as_ref());
+        let run = QueryRun { start, counter, alternative, ..run };
+        let ListResult { items, next, count } = if plan.access.is_ordered() {
+            run.ordered(&plan.access)?
+        } else {
+            run.sorted(&plan.access)?
+        };
+        let seal = |(key, id)| {
+            self.seal_cursor(PagePosition { revision, key, id }, 0, &fingerprint(collection, query))
+        };
+        let next_cursor = next.map(seal).transpose()?;
+        let actual = QueryCost { returned: items.len() as u64, ..actual.into_inner() };
+        Ok((DocumentPage { items, next_cursor, count, revision }, actual))
+    }
+
+    /// Statistics of a collection, maintained with every write.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn stats(&self, collection: &Collection) -> Result<CollectionStats, QueryError> {
+        let counts = self.counts(collection)?;
+        let history_bytes = self.history_bytes(collection)?;
+        Ok(CollectionStats { documents: counts.documents, bytes: counts.bytes, history_bytes })
+    }
+}
+
+/// The fingerprint of a query for its cursors. The page size may differ.
+pub(super) fn fingerprint(collection: &Collection, query: &ListQuery) -> Vec<u8> {
+    let filter = match (&query.filter, query.policy_conditions) {
+        (filter, 0) => filter.as_ref().map(ToString::to_string),
+        (None, _) => None,
+        (Some(filter), of_policies) => {
+            let own = filter.conditions.get(of_policies..).unwrap_or_default().to_vec();
+            // An empty filter has the same fingerprint as no filter.
+            Some(Filter { conditions: own })
+                .filter(|own| !own.conditions.is_empty())
+                .map(|own| own.to_string())
+        }
+    };
+    let grouping =
+        query.grouping.as_ref().map(|grouping| format!("\0{grouping:?}")).unwrap_or_default();
+    format!(
+        "{}\0{:?}\0{:?}\0{:?}\0{}{grouping}",
+        collection.id, filter, query.select, query.order, query.caller
+    )
+    .into_bytes()
+}

@@ -1,0 +1,163 @@
+//! A digest of the whole state. Two nodes have equal digests exactly if they have the same state at
+//! the same log entry.
+
+use std::collections::BTreeMap;
+
+use aerodb_proto::Collection;
+use xxhash_rust::xxh3::Xxh3;
+
+use crate::catalog::is_system;
+use crate::document::query_error::QueryError;
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+use crate::storage::kv::Cf;
+use crate::storage::state::record::{HistoryRecord, IndexEntry};
+use crate::storage::state::{self, CHANGE, DOC, HISTORY, INDEX, INDEX_HISTORY, META, keys};
+
+/// A digest and the log position that it describes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EngineDigest {
+    /// The index of the last entry applied.
+    pub applied_index: u64,
+    /// The revision.
+    pub revision: u64,
+    /// 128 bits, hexadecimal.
+    pub digest: String,
+}
+
+/// Bytes that are read between two calls of `pause`.
+const PAUSE_BYTES: usize = 1 << 20;
+
+/// Hashes what is read.
+struct DigestHasher<'p> {
+    hash: Xxh3,
+    /// Bytes since the last pause.
+    bytes: usize,
+    /// Called after every [`PAUSE_BYTES`], so that the thread can sleep.
+    pause: &'p mut dyn FnMut(),
+}
+
+impl<'p> DigestHasher<'p> {
+    fn new(pause: &'p mut dyn FnMut()) -> Self {
+        Self { hash: Xxh3::new(), bytes: 0, pause }
+    }
+
+    fn pair(&mut self, cf: Cf, key: &[u8], value: &[u8]) {
+        self.hash.update(&[cf.0]);
+        for part in [key, value] {
+            self.hash.update(&(part.len() as u64).to_le_bytes());
+            self.hash.update(part);
+        }
+        self.bytes += key.len() + value.len();
+        if self.bytes >= PAUSE_BYTES {
+            self.bytes = 0;
+            (self.pause)();
+        }
+    }
+
+    fn finish(self) -> String {
+        format!("{:032x}", self.hash.digest128())
+    }
+}
+
+impl StateView {
+    /// Reads and hashes the whole state, except data below the watermarks, which each node removes
+    /// independently.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn digest(&self) -> Result<EngineDigest, QueryError> {
+        Ok(self.digest_with_pauses(&mut || {})?)
+    }
+
+    /// [`StateView::digest`] for a background thread: `pause` is called after every MiB.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn digest_with_pauses(&self, pause: &mut dyn FnMut()) -> Result<EngineDigest, Error> {
+        let mut digesting = DigestHasher::new(pause);
+        self.digest_collections(&mut digesting, |_| true)?;
+        self.digest_range(&mut digesting, META, &[], &[u8::MAX], |key, _| {
+            Ok(!keys::is_local(key))
+        })?;
+        Ok(EngineDigest {
+            applied_index: self.applied_index(),
+            revision: self.revision(),
+            digest: digesting.finish(),
+        })
+    }
+
+    /// A digest of the user collections: their settings, documents, history, events and indexes. A
+    /// cluster restored from a backup has the same digest, regardless of its members and revision.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn collections_digest(&self) -> Result<String, Error> {
+        self.collections_digest_with_pauses(&mut || {})
+    }
+
+    /// The digest of the user collections, for a background thread. `pause` is called after every
+    /// MiB.
+    pub(crate) fn collections_digest_with_pauses(
+        &self,
+        pause: &mut dyn FnMut(),
+    ) -> Result<String, Error> {
+        let mut digesting = DigestHasher::new(pause);
+        let of_users = |collection: &Collection| !is_system(&collection.name);
+        self.digest_collections(&mut digesting, of_users)?;
+        for collection in self.catalog.iter().filter(|collection| of_users(collection)) {
+            let key = keys::collection(collection.id);
+            digesting.hash.update(&self.snapshot.get(META, &key)?.unwrap_or_default());
+        }
+        Ok(digesting.finish())
+    }
+
+    fn digest_collections(
+        &self,
+        digesting: &mut DigestHasher<'_>,
+        included: impl Fn(&Collection) -> bool,
+    ) -> Result<(), Error> {
+        let mut watermarks = BTreeMap::new();
+        for collection in self.catalog.iter().filter(|collection| included(collection)) {
+            watermarks.insert(collection.id, state::watermark(&*self.snapshot, collection.id)?);
+        }
+        for cf in [DOC, CHANGE, HISTORY, INDEX, INDEX_HISTORY] {
+            for (&id, &watermark) in &watermarks {
+                let kept = |key: &[u8], value: &[u8]| -> Result<bool, Error> {
+                    Ok(match cf {
+                        HISTORY => HistoryRecord::decode_to(value)? > watermark,
+                        INDEX_HISTORY => IndexEntry::decode(value)?.revision > watermark,
+                        CHANGE => keys::change_parts(key)
+                            .is_some_and(|(revision, _)| revision > watermark),
+                        _ => true,
+                    })
+                };
+                self.digest_range(
+                    digesting,
+                    cf,
+                    &keys::collection_prefix(id),
+                    &keys::collection_end(id),
+                    kept,
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    fn digest_range(
+        &self,
+        digesting: &mut DigestHasher<'_>,
+        cf: Cf,
+        from: &[u8],
+        to: &[u8],
+        kept: impl Fn(&[u8], &[u8]) -> Result<bool, Error>,
+    ) -> Result<(), Error> {
+        let mut scan = self.snapshot.scan(cf, from, to, false);
+        while let Some((key, value)) = scan.next()? {
+            if kept(key, value)? {
+                digesting.pair(cf, key, value);
+            }
+        }
+        Ok(())
+    }
+}

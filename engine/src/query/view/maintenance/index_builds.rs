@@ -1,0 +1,119 @@
+//! Index builds: the steps that the leader proposes, and their progress.
+
+use std::sync::Arc;
+
+use aerodb_proto::{BuildIndex, ChangeSettings, Collection, IndexableDocument, WalkProgress};
+use bytes::Bytes;
+use prost::Message;
+
+use crate::catalog::index_replacements;
+use crate::document::body;
+use crate::document::query_error::QueryError;
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+use crate::storage::state::{META, keys};
+
+/// The approximate size of the entries in one build step.
+const STEP_BYTES_MAX: usize = 1 << 20;
+
+impl StateView {
+    /// The next step of a running build, with up to `limit` documents and about 1 MiB of entries.
+    /// Returns `None` if no index is being built.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn build_step(&self, limit: usize) -> Result<Option<BuildIndex>, QueryError> {
+        let Some((collection_id, index)) = self.catalog.building() else { return Ok(None) };
+        let (index_id, after) =
+            (index.definition.id, self.walk_progress(collection_id, index.definition.id)?.after);
+        self.build_step_at(
+            BuildIndex { collection_id, index_id, after, ..BuildIndex::default() },
+            limit,
+        )
+    }
+
+    /// Fills `step`, which names an index and a start position that the build may not have reached
+    /// yet. Returns `None` if the index has been dropped.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn build_step_at(
+        &self,
+        mut step: BuildIndex,
+        limit: usize,
+    ) -> Result<Option<BuildIndex>, QueryError> {
+        let indexes = self.catalog.indexes(step.collection_id);
+        let Some(index) = indexes.iter().find(|index| index.definition.id == step.index_id) else {
+            return Ok(None);
+        };
+        let after = Some(step.after.as_str()).filter(|after| !after.is_empty());
+        let ids = keys::ids_behind(after);
+        let mut found = self.documents_at(step.collection_id, self.revision(), &ids, false);
+        (step.read_revision, step.last) = (self.revision(), true);
+        let (mut met, mut bytes) = (0, 0);
+        while let Some(document) = found.next()? {
+            // A step cannot end at the empty ID, which also stands for the start.
+            if (met >= limit || bytes > STEP_BYTES_MAX) && !step.up_to.is_empty() {
+                step.last = false;
+                break;
+            }
+            met += 1;
+            let id = String::from_utf8(document.id.to_vec())
+                .map_err(|e| Error::malformed("an id", e))?;
+            step.up_to.clone_from(&id);
+            // Later writes have updated the index.
+            if document.revision < index.definition.created_revision {
+                let read = body::read(document.body, &index.members);
+                let read = read.map_err(|e| Error::malformed("a document", e))?;
+                let (entries, unfit) =
+                    match index.check_comparable(&read).and_then(|()| index.entries(&read)) {
+                        Ok(entries) => (
+                            entries.iter().map(|(values, role)| role.entry(values)).collect(),
+                            String::new(),
+                        ),
+                        Err(unfit) => (Vec::new(), unfit.to_string()),
+                    };
+                bytes += id.len() + entries.iter().map(Bytes::len).sum::<usize>();
+                step.documents.push(IndexableDocument { id, entries, unfit });
+            }
+        }
+        Ok(Some(step))
+    }
+
+    /// The command that starts replacing indexes, or `None` if none needs it. An index is replaced
+    /// if this node has found entries missing, or if an older version indexed `date-time` fields as
+    /// plain strings.
+    ///
+    /// # Errors
+    /// When the catalog is damaged.
+    pub fn due_replacement(&self) -> Result<Option<ChangeSettings>, QueryError> {
+        // Collections that are dropped or being restored are handled once they are available again.
+        let there =
+            |found: &&Arc<Collection>| found.dropped().is_none() && found.restore().is_none();
+        for collection in self.catalog.iter().filter(there) {
+            let mut settled = Collection::clone(collection);
+            index_replacements::settle(&mut settled, self.feature_level(), self.revision())?;
+            if settled != **collection {
+                let lacking = collection.indexes.iter().filter(|index| index.lacks_entries);
+                return Ok(Some(ChangeSettings {
+                    collection: collection.name.clone(),
+                    lacking_indexes: lacking.map(|index| index.id).collect(),
+                    ..ChangeSettings::default()
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The progress of an index build.
+    pub(super) fn walk_progress(
+        &self,
+        collection: u32,
+        index: u32,
+    ) -> Result<WalkProgress, QueryError> {
+        let bytes =
+            self.snapshot.get(META, &keys::walk_progress(collection, index))?.unwrap_or_default();
+        Ok(WalkProgress::decode(&*bytes)
+            .map_err(|e| Error::malformed("the progress record of an index", e))?)
+    }
+}

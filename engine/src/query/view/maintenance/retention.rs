@@ -1,0 +1,172 @@
+//! Retention: history and idempotency keys that have expired.
+
+use aerodb_proto::{Collection, Watermark};
+
+use crate::base::time::CLOCK_FALL_MS_MIN;
+use crate::document::query_error::QueryError;
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+use crate::storage::state::{CHANGE, META, keys, record};
+
+impl StateView {
+    /// For each collection, the last revision that is past its retention and has history to remove.
+    /// Without writes the watermark does not advance, because readers that resume from an earlier
+    /// revision miss nothing and must not be rejected. Changes that triggers have not received are
+    /// kept longer.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn watermarks_due(&self, now_ms: u64) -> Result<Vec<Watermark>, QueryError> {
+        let (mut due, positions) = (Vec::new(), self.trigger_positions()?);
+        for collection in self.catalog.iter() {
+            let retention_ms = collection.history_retention_seconds.max(1).saturating_mul(1_000);
+            let watermark = self.watermark(collection.id)?;
+            let by_time = self.revision_at(now_ms.saturating_sub(retention_ms))?;
+            let by_revisions = match collection.history_revisions_max {
+                0 => 0,
+                max => self.revision().saturating_sub(max),
+            };
+            let by_bytes = match collection.history_bytes_max {
+                0 => 0,
+                max => self.revision_beyond_bytes(collection, watermark, max)?,
+            };
+            let passed = by_time.max(by_revisions).max(by_bytes);
+            let passed = match positions.get(&collection.id) {
+                Some(&position) if position < passed => {
+                    let given_up = self.beyond_trigger_history(collection, watermark, now_ms)?;
+                    passed.min(position.max(given_up))
+                }
+                _ => passed,
+            };
+            if let Some((revision, _)) = self.last_event(collection, watermark, passed)? {
+                due.push(Watermark { collection_id: collection.id, revision });
+            }
+        }
+        Ok(due)
+    }
+
+    /// The approximate uncompressed size of a collection's retained versions, events and former
+    /// index entries.
+    pub(in crate::query::view) fn history_bytes(
+        &self,
+        collection: &Collection,
+    ) -> Result<u64, QueryError> {
+        let written = self.counts(collection)?.history_bytes_written;
+        let kept = self.watermark(collection.id)?.saturating_add(1);
+        let (from, to) =
+            (keys::change(collection.id, kept, 0), keys::collection_end(collection.id));
+        let first = self.event(&from, &to, false)?;
+        // Everything before the first kept event is collected, except the version that it replaced.
+        Ok(first.map_or(0, |(_, event)| {
+            written.saturating_sub(event.written.saturating_sub(event.bytes()))
+        }))
+    }
+
+    /// The last revision to remove so that at most `bytes_max` of history remain, plus part of one
+    /// revision. Returns 0 if nothing needs removing.
+    pub(super) fn revision_beyond_bytes(
+        &self,
+        collection: &Collection,
+        watermark: u64,
+        bytes_max: u64,
+    ) -> Result<u64, QueryError> {
+        let too_old = self.counts(collection)?.history_bytes_written.saturating_sub(bytes_max);
+        if too_old == 0 {
+            return Ok(0);
+        }
+        // A revision's last event records the total bytes written up to its end. Events from before
+        // this counter existed have 0, and as the oldest are removed first.
+        let last_event = |revision: u64| self.last_event(collection, watermark, revision);
+        let (mut goes, mut stays) = (watermark, self.revision());
+        while stays - goes > 1 {
+            let middle = goes + (stays - goes) / 2;
+            let old = last_event(middle)?.is_none_or(|(_, event)| event.written <= too_old);
+            if old { goes = middle } else { stays = middle }
+        }
+        Ok(last_event(goes)?.map_or(0, |(revision, _)| revision))
+    }
+
+    /// The last event of a collection in the revisions `(after, up_to]`, and its revision.
+    fn last_event(
+        &self,
+        collection: &Collection,
+        after: u64,
+        up_to: u64,
+    ) -> Result<Option<(u64, record::ChangeRecord)>, QueryError> {
+        if up_to <= after {
+            return Ok(None);
+        }
+        let key = |revision: u64| keys::change(collection.id, revision.saturating_add(1), 0);
+        self.event(&key(after), &key(up_to), true)
+    }
+
+    /// The first event between two keys, or the last one, and its revision.
+    fn event(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        last: bool,
+    ) -> Result<Option<(u64, record::ChangeRecord)>, QueryError> {
+        let mut scan = self.snapshot.scan(CHANGE, from, to, last);
+        let Some((key, value)) = scan.next()? else { return Ok(None) };
+        let (revision, _) =
+            keys::change_parts(key).ok_or_else(|| Error::malformed("an event", "corrupt key"))?;
+        Ok(Some((revision, record::ChangeRecord::decode(value)?)))
+    }
+
+    /// The last revision at or before a time; 0 when there is none.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub fn revision_at(&self, time_ms: u64) -> Result<u64, QueryError> {
+        // Each second's record holds its last revision, so only completed seconds count.
+        let Some(second) = (time_ms / 1_000).checked_sub(1) else { return Ok(0) };
+        let (from, to) = keys::revision_times_until(second);
+        let mut scan = self.snapshot.scan(META, &from, &to, true);
+        Ok(scan.next()?.map(|(_, value)| record::number(value)).transpose()?.unwrap_or(0))
+    }
+
+    /// Up to `limit` idempotency keys that were stored before `time_ms`.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn idempotency_before(
+        &self,
+        time_ms: u64,
+        limit: usize,
+    ) -> Result<Vec<bytes::Bytes>, QueryError> {
+        self.idempotency_between(keys::idempotency_before(time_ms), limit)
+    }
+
+    /// Up to `limit` idempotency keys whose time is ahead of `now_ms` by more than normal clock
+    /// skew, which means that a clock was wrong.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn idempotency_ahead(
+        &self,
+        now_ms: u64,
+        limit: usize,
+    ) -> Result<Vec<bytes::Bytes>, QueryError> {
+        self.idempotency_between(
+            keys::idempotency_after(now_ms.saturating_add(CLOCK_FALL_MS_MIN)),
+            limit,
+        )
+    }
+
+    fn idempotency_between(
+        &self,
+        (from, to): (Vec<u8>, Vec<u8>),
+        limit: usize,
+    ) -> Result<Vec<bytes::Bytes>, QueryError> {
+        let mut scan = self.snapshot.scan(META, &from, &to, false);
+        let mut digests = Vec::new();
+        while let Some((key, _)) = scan.next()? {
+            if digests.len() == limit {
+                break;
+            }
+            digests.push(bytes::Bytes::copy_from_slice(keys::idempotency_digest(key)));
+        }
+        Ok(digests)
+    }
+}

@@ -1,0 +1,73 @@
+//! Schema checks, which find the existing documents that violate a schema.
+
+use aerodb_proto::{CheckSchema, Collection, SeenDocument, WalkProgress};
+
+use crate::document::query_error::QueryError;
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+use crate::storage::state::keys::{self, SCHEMA_WALK};
+
+/// The maximum number of violating documents that one step proposes for rechecking.
+const OFFENDERS_PER_STEP: usize = 500;
+
+impl StateView {
+    /// The progress of a collection's schema check.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn schema_progress(&self, collection: &Collection) -> Result<WalkProgress, QueryError> {
+        self.walk_progress(collection.id, SCHEMA_WALK)
+    }
+
+    /// The next step of the check of a schema: up to `documents_max` documents and about
+    /// `bytes_max` bytes; `None` when there is nothing to check.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn schema_step(
+        &self,
+        documents_max: u64,
+        bytes_max: usize,
+    ) -> Result<Option<CheckSchema>, QueryError> {
+        let Some((collection_id, schema)) = self.catalog.unchecked_schema() else {
+            return Ok(None);
+        };
+        if self.catalog.by_id(collection_id).is_none() {
+            return Ok(None);
+        }
+        let after = self.walk_progress(collection_id, SCHEMA_WALK)?.after;
+        let mut step = CheckSchema {
+            collection_id,
+            schema_version: schema.definition.created_revision,
+            up_to: after.clone(),
+            after,
+            ..CheckSchema::default()
+        };
+        let after = Some(step.after.as_str()).filter(|after| !after.is_empty());
+        let range = keys::ids_behind(after);
+        let (mut found, mut bytes) =
+            (self.documents_at(collection_id, self.revision(), &range, false), 0);
+        while let Some(document) = found.next()? {
+            let is_full = step.documents >= documents_max
+                || bytes > bytes_max
+                || step.offenders.len() >= OFFENDERS_PER_STEP;
+            // A step cannot end at the empty ID, which also stands for the start.
+            if is_full && !step.up_to.is_empty() {
+                return Ok(Some(step));
+            }
+            let id = String::from_utf8(document.id.to_vec())
+                .map_err(|e| Error::malformed("an id", e))?;
+            bytes += document.body.len();
+            step.documents += 1;
+            step.up_to.clone_from(&id);
+            // A strict schema has already validated later writes.
+            let had_to_fit =
+                schema.is_strict() && document.revision >= schema.definition.created_revision;
+            if !had_to_fit && !matches!(schema.first_violation_of(document.body), Ok(None)) {
+                step.offenders.push(SeenDocument { id, revision: document.revision });
+            }
+        }
+        step.last = true;
+        Ok(Some(step))
+    }
+}

@@ -1,0 +1,6 @@
+//! Retention and garbage collection.
+
+use crate::query::view::tests::*;
+
+mod collecting;
+mod trigger_history;

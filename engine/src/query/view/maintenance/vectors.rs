@@ -1,0 +1,81 @@
+//! Trains the IVF centroids of vector indexes on a sample, once an index is large enough and again
+//! whenever its size has doubled.
+
+use std::sync::Arc;
+
+use aerodb_proto::{ChangeSettings, Collection, TrainedIndex, VectorCenters};
+use aerodb_search::vectors::{PackedVector, groups_for, train};
+
+use crate::document::index::{CompiledIndex, SearchIndex};
+use crate::document::query_error::QueryError;
+use crate::query::view::StateView;
+use crate::query::view::scan::deadline::DeadlineCheck;
+use crate::query::view::scan::entries::IndexWalk;
+
+/// The number of vectors from which an index has IVF lists. Fewer are searched exhaustively.
+const VECTORS_MIN: u64 = if cfg!(test) { 500 } else { 20_000 };
+/// The number of sampled vectors per IVF list.
+const SAMPLE_PER_GROUP: usize = 12;
+
+impl StateView {
+    /// New centroids for an index that needs them, or `None` if none does. Takes seconds of CPU
+    /// time.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn due_centers(
+        &self,
+        expired: DeadlineCheck<'_>,
+    ) -> Result<Option<ChangeSettings>, QueryError> {
+        let there =
+            |found: &&Arc<Collection>| found.dropped().is_none() && found.restore().is_none();
+        for collection in self.catalog.iter().filter(there) {
+            for index in self.catalog.indexes(collection.id) {
+                if let Some(centers) = self.centers_of(collection, index, expired)? {
+                    let (index_id, centers) = (index.definition.id, Some(centers));
+                    return Ok(Some(ChangeSettings {
+                        collection: collection.name.clone(),
+                        trained_index: Some(TrainedIndex { index_id, centers }),
+                        ..ChangeSettings::default()
+                    }));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn centers_of(
+        &self,
+        collection: &Collection,
+        index: &CompiledIndex,
+        expired: DeadlineCheck<'_>,
+    ) -> Result<Option<VectorCenters>, QueryError> {
+        let (Some(SearchIndex::Vector(own)), Some(definition)) =
+            (&index.search, &index.definition.vector)
+        else {
+            return Ok(None);
+        };
+        let id = index.definition.id;
+        let is_changing = definition.next.is_some()
+            || index.definition.replaces != 0
+            || collection.indexes.iter().any(|other| other.replaces == id);
+        let vectors = self.index_counts(collection, index)?.entries;
+        let least = VECTORS_MIN.max(2 * definition.trained_documents);
+        if is_changing || !index.serves(self.revision()) || vectors < least {
+            return Ok(None);
+        }
+        let groups = groups_for(vectors, own.dimensions);
+        let step = (vectors as usize / (SAMPLE_PER_GROUP * groups)).max(1);
+        let all = (Vec::new(), vec![u8::MAX; own.dimensions]);
+        let walk = IndexWalk::new(self, collection.id, index, self.revision(), vec![all], false);
+        let (mut walk, mut met, mut sample) = (walk.until(expired), 0, Vec::new());
+        while walk.advance()? {
+            if met % step == 0 {
+                sample.extend(own.packed(walk.key()?).and_then(PackedVector::unpack));
+            }
+            met += 1;
+        }
+        let centers = train(own.dimensions, &sample, groups).to_bytes().into();
+        Ok(Some(VectorCenters { centers, trained_documents: vectors }))
+    }
+}

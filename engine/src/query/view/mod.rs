@@ -1,0 +1,380 @@
+//! Reads. A view is a consistent snapshot of the revision, the catalog and the data.
+
+mod aggregate;
+mod corrections;
+mod cursor;
+mod excerpts;
+mod field_checks;
+mod first_group_rows;
+mod history;
+mod list;
+mod maintenance;
+mod memory_reads;
+pub(crate) mod plan;
+mod policies;
+mod predicates;
+mod scan;
+mod shape;
+mod snapshots;
+mod sql;
+mod sql_search;
+mod statistics;
+#[cfg(test)]
+mod tests;
+mod trials;
+
+use std::sync::{Arc, OnceLock};
+
+use aerodb_proto::{self as proto, Collection, StateMeta};
+use bytes::Bytes;
+use sha2::{Digest as _, Sha256};
+
+pub use aggregate::{AGGREGATES_MAX, Aggregate, GROUP_PATHS_MAX, Grouping};
+pub use history::{
+    DocumentVersion, EventImages, FeedCursor, FeedEvent, FeedPage, FeedRange, VersionsPage,
+    VersionsQuery,
+};
+pub use list::{CountMode, DocumentPage, ListQuery, QueryCost, QueryPlan};
+pub use maintenance::{
+    EngineDigest, ExpirySearch, IndexBuildProgress, IndexInfo, TRIGGER_POSITIONS, UnreadChanges,
+};
+pub use plan::{AccessPath, PlanCandidate};
+#[cfg(test)]
+pub(crate) use plan::{CHEAP, TestCosts};
+pub use shape::QueryShape;
+pub use snapshots::{
+    DifferenceKind, DifferencePage, DocumentDifference, PastCollection, RestoreWork,
+};
+pub use sql::{SqlReadContext, SqlReadOutcome};
+use statistics::StatisticsCache;
+
+pub use crate::document::query_error::QueryError;
+pub use crate::storage::state::record::ChangeKind;
+
+use crate::base::limits::Limits;
+use crate::base::packed_keys::PackedKeys;
+use crate::catalog::column_changes;
+use crate::catalog::credential::{CredentialError, Principal, SERVICE_KEYS, identify};
+use crate::catalog::snapshots::{SnapshotIndex, SnapshotPins};
+use crate::catalog::{API_KEYS, Catalog, is_system};
+use crate::query::derived_cache::DerivedCache;
+use crate::query::engine_state::{EngineState, decode_meta};
+use crate::query::index_usage::IndexUsage;
+use crate::query::scan_threads::ThreadBudget;
+use crate::storage::document_cache::DocumentCache;
+use crate::storage::error::Error;
+use crate::storage::event_revisions::EventRevisions;
+use crate::storage::kv::{self, KvSnapshot};
+use crate::storage::retained_versions::RetainedVersions;
+use crate::storage::shared_dir::SharedDir;
+use crate::storage::state::record::DocumentRecord;
+use crate::storage::state::{DOC, META, keys};
+
+/// A consistent snapshot of the state. Its functions may block on the disk.
+pub struct StateView {
+    snapshot: Arc<dyn KvSnapshot>,
+    meta: StateMeta,
+    catalog: Arc<Catalog>,
+    limits: Limits,
+    document_cache: Arc<DocumentCache>,
+    derived_cache: Arc<DerivedCache>,
+    uses: Arc<IndexUsage>,
+    event_revisions: Arc<EventRevisions>,
+    helpers: Arc<ThreadBudget>,
+    statistics: Arc<StatisticsCache>,
+    retained: Arc<RetainedVersions>,
+    snapshot_index: Arc<SnapshotIndex>,
+    /// The revisions that named snapshots pin, loaded on first use.
+    pins: Arc<OnceLock<SnapshotPins>>,
+    /// This view, restricted to data in memory.
+    in_memory: OnceLock<Arc<Self>>,
+    /// Declared after the snapshot: the files must outlive it.
+    _generation: Arc<SharedDir>,
+}
+
+/// A document as it is stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredDocument {
+    /// The revision that wrote it.
+    pub revision: u64,
+    /// The final JSON, ready to send.
+    pub body: Bytes,
+}
+
+/// Statistics of a collection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CollectionStats {
+    /// Documents.
+    pub documents: u64,
+    /// Bytes of their stored form, without indexes and earlier versions.
+    pub bytes: u64,
+    /// Bytes of earlier versions, events and former index entries that are kept.
+    pub history_bytes: u64,
+}
+
+impl StateView {
+    pub(crate) fn new(current: &EngineState, limits: Limits) -> Result<Self, Error> {
+        let (snapshot, cached) = (current.store.snapshot(), &current.catalog);
+        let meta = snapshot
+            .get(META, keys::STATE)?
+            .map(|bytes| decode_meta(&bytes))
+            .transpose()?
+            .unwrap_or_default();
+        let catalog = match meta.catalog_revision == cached.revision {
+            true => cached.clone(),
+            false => Arc::new(Catalog::load(&*snapshot, meta.catalog_revision)?.following(cached)),
+        };
+        let (cached, uses, helpers) =
+            (current.document_cache.clone(), current.uses.clone(), current.helpers.clone());
+        let touched = current.event_revisions.clone();
+        let (statistics, in_memory, _generation) =
+            (Arc::default(), OnceLock::new(), current.generation.clone());
+        Ok(Self {
+            snapshot,
+            meta,
+            catalog,
+            limits,
+            document_cache: cached,
+            derived_cache: current.derived_cache.clone(),
+            uses,
+            event_revisions: touched,
+            helpers,
+            statistics,
+            retained: current.retained.clone(),
+            snapshot_index: current.snapshot_index.clone(),
+            pins: Arc::default(),
+            in_memory,
+            _generation,
+        })
+    }
+
+    /// The counters, the catalog and the data of this view.
+    pub(crate) fn share_state(&self) -> (&StateMeta, Arc<Catalog>, Arc<dyn KvSnapshot>) {
+        (&self.meta, self.catalog.clone(), self.snapshot.clone())
+    }
+
+    /// The revision of this view.
+    pub fn revision(&self) -> u64 {
+        self.meta.revision
+    }
+
+    /// The cluster's epoch; see A4.
+    pub fn epoch(&self) -> u64 {
+        self.meta.epoch
+    }
+
+    /// The revision at which a collection, an index or a policy was last changed.
+    pub fn catalog_revision(&self) -> u64 {
+        self.meta.catalog_revision
+    }
+
+    /// The index of the last log entry in this view.
+    pub fn applied_index(&self) -> u64 {
+        self.meta.applied.as_ref().map_or(0, |id| id.index)
+    }
+
+    /// The cluster's feature level (A9). A request that needs a higher one is refused with
+    /// `upgrade_unfinished` ([`crate::base::levels::needs`]).
+    pub fn feature_level(&self) -> u32 {
+        self.meta.level_in_force()
+    }
+
+    /// The time of the last write, milliseconds since the epoch.
+    pub fn time_ms(&self) -> u64 {
+        self.meta.last_clock_ms()
+    }
+
+    /// The collection called `name`, unless it belongs to the system.
+    pub fn collection(&self, name: &str) -> Option<Arc<Collection>> {
+        self.catalog.get(name).filter(|collection| !is_system(&collection.name)).cloned()
+    }
+
+    /// The collection with this id, unless it belongs to the system.
+    pub fn collection_by_id(&self, id: u32) -> Option<Arc<Collection>> {
+        self.catalog.by_id(id).filter(|collection| !is_system(&collection.name)).cloned()
+    }
+
+    /// The collections, by name, without the system's own.
+    pub fn collections(&self) -> Vec<Arc<Collection>> {
+        self.catalog.iter().filter(|collection| !is_system(&collection.name)).cloned().collect()
+    }
+
+    /// A system collection by its full name, or `None` until the first write to it. Only for
+    /// internal services, which must not return its documents to callers unfiltered.
+    pub fn system_collection(&self, name: &str) -> Option<Arc<Collection>> {
+        self.catalog.get(name).filter(|collection| is_system(&collection.name)).cloned()
+    }
+
+    /// The latest version of a document.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn get(
+        &self,
+        collection: &Collection,
+        id: &str,
+    ) -> Result<Option<StoredDocument>, QueryError> {
+        let revision = self.settled_revision(collection);
+        if revision < self.revision() {
+            return self.get_at(collection, id, revision);
+        }
+        Ok(self.document(collection.id, id.as_bytes())?.map(StoredDocument::from))
+    }
+
+    /// The revision at which readers currently see a collection: this view's, or the one before a
+    /// running restore.
+    pub fn settled_revision(&self, collection: &Collection) -> u64 {
+        self.catalog.settled_revision(collection.id, self.revision())
+    }
+
+    /// Whether an API key exists whose [`api_key_id`] is `key_id`.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn has_api_key(&self, key_id: &str) -> Result<bool, QueryError> {
+        Ok(self.document(API_KEYS, key_id.as_bytes())?.is_some())
+    }
+
+    /// Identifies `caller` in this view, or returns why it is no longer valid. `now_ms` is the
+    /// node's clock.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn identify_caller(
+        &self,
+        caller: &proto::Caller,
+        now_ms: u64,
+    ) -> Result<Result<Principal, CredentialError>, QueryError> {
+        identify(caller, now_ms, self.catalog.has_postgres_rules(), |collection, id| {
+            let collection = match collection == SERVICE_KEYS.name {
+                true => Some(API_KEYS),
+                false => self.catalog.get(collection).map(|found| found.id),
+            };
+            let Some(collection) = collection else { return Ok(None) };
+            Ok(self.document(collection, id.as_bytes())?.map(|document| document.body))
+        })
+    }
+
+    fn document(&self, collection: u32, id: &[u8]) -> Result<Option<DocumentRecord>, QueryError> {
+        let key = keys::doc(collection, id);
+        let mut found = self.unless_newer(self.document_cache.get(&key))?;
+        if found.is_none() {
+            let stored = self.snapshot.get(DOC, &key)?;
+            found = stored.map(|stored| self.to_cache(&key, stored)).transpose()?;
+        }
+        Ok(self.catalog.upgrade_record(collection, found)?)
+    }
+
+    /// Several documents of one collection, in the order of their `keys`.
+    fn documents(&self, keys: &PackedKeys) -> Result<Vec<Option<DocumentRecord>>, QueryError> {
+        let mut found = self.read_stored(keys)?;
+        let collection = keys.iter().next().map_or(0, keys::doc_collection);
+        let changes = self.catalog.column_changes(collection);
+        for record in found.iter_mut().flatten() {
+            column_changes::upgrade_record(changes, record)?;
+        }
+        Ok(found)
+    }
+
+    /// Several documents as they were written, in the order of their `keys`.
+    fn read_stored(&self, keys: &PackedKeys) -> Result<Vec<Option<DocumentRecord>>, QueryError> {
+        let mut keys: Vec<&[u8]> = keys.iter().collect();
+        let found =
+            self.document_cache.get_many(&keys).into_iter().map(|cached| self.unless_newer(cached));
+        let mut found = found.collect::<Result<Vec<_>, _>>()?;
+        let places: Vec<usize> = (0..found.len()).filter(|place| found[*place].is_none()).collect();
+        if places.is_empty() {
+            return Ok(found);
+        }
+        keys = places.iter().map(|place| keys[*place]).collect();
+        let stored = self.snapshot.get_many(DOC, &keys)?;
+        for (place, (key, stored)) in places.into_iter().zip(keys.iter().zip(stored)) {
+            found[place] = stored.map(|stored| self.to_cache(key, stored)).transpose()?;
+        }
+        Ok(found)
+    }
+
+    /// A cached version, unless it is newer than this view.
+    fn unless_newer(&self, cached: Option<Bytes>) -> Result<Option<DocumentRecord>, QueryError> {
+        let cached = cached.map(DocumentRecord::decode).transpose()?;
+        Ok(cached.filter(|document| document.revision <= self.meta.revision))
+    }
+
+    /// Decodes the document at `key` and caches it for the next reader.
+    fn to_cache(&self, key: &[u8], stored: Vec<u8>) -> Result<DocumentRecord, QueryError> {
+        let stored = Bytes::from(stored);
+        // Decoded first: damaged data must not enter the cache.
+        let document = DocumentRecord::decode(stored.clone())?;
+        self.document_cache.fill(key, &stored, self.meta.revision);
+        Ok(document)
+    }
+
+    /// The revision at which a read of `revision` actually runs. A restore that was in progress at
+    /// that revision is hidden, so that no reader sees a part of it.
+    ///
+    /// # Errors
+    /// If the revision is in the future, or is below the watermark and not pinned by a snapshot.
+    fn readable_revision(&self, collection: &Collection, revision: u64) -> Result<u64, QueryError> {
+        if revision > self.meta.revision {
+            return Err(QueryError::RevisionAhead { current: self.meta.revision });
+        }
+        let revision = self.catalog.settled_revision(collection.id, revision);
+        match self.check_kept(collection, revision) {
+            Err(QueryError::Compacted { .. })
+                if self.pins()?.of(collection.id).contains(&revision) =>
+            {
+                Ok(revision)
+            }
+            checked => checked.map(|()| revision),
+        }
+    }
+
+    /// Rejects a revision unless all of the collection's later events are retained.
+    fn check_kept(&self, collection: &Collection, revision: u64) -> Result<(), QueryError> {
+        if revision > self.meta.revision {
+            return Err(QueryError::RevisionAhead { current: self.meta.revision });
+        }
+        let oldest = self.watermark(collection.id)?;
+        if revision < oldest {
+            return Err(QueryError::Compacted { oldest });
+        }
+        Ok(())
+    }
+
+    /// The revisions whose versions are kept below the watermarks.
+    fn pins(&self) -> Result<&SnapshotPins, QueryError> {
+        if let Some(pins) = self.pins.get() {
+            return Ok(pins);
+        }
+        let pins = SnapshotPins::load(&*self.snapshot, &self.catalog, &self.snapshot_index)?;
+        Ok(self.pins.get_or_init(|| pins))
+    }
+
+    /// What the view reads from, and the catalog that belongs to it.
+    pub(crate) fn storage(&self) -> (&dyn KvSnapshot, &Catalog) {
+        (&*self.snapshot, &*self.catalog)
+    }
+}
+
+impl From<DocumentRecord> for StoredDocument {
+    fn from(document: DocumentRecord) -> Self {
+        Self { revision: document.revision, body: document.body }
+    }
+}
+
+const HEX: [u8; 16] = *b"0123456789abcdef";
+
+/// The document ID of an API key. It is a hash, so that the key itself is never stored. Unlike
+/// passwords, keys are long and random (or chosen by the operator), so a fast hash is enough.
+pub fn api_key_id(secret: &str) -> String {
+    let mut hash = Sha256::new();
+    hash.update(b"aerodb api key v1\0");
+    hash.update(secret);
+    let mut id = String::with_capacity(2 * Sha256::output_size());
+    for byte in hash.finalize() {
+        for digit in [byte >> 4, byte & 15] {
+            id.push(char::from(HEX[usize::from(digit)]));
+        }
+    }
+    id
+}

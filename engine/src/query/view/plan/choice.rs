@@ -1,0 +1,307 @@
+//! Chooses among the candidates: by rule where the best one is obvious, and otherwise by cost.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use aerodb_proto::Collection;
+
+use super::cost::{self, ALL, AccessRequirements};
+use super::merge::has_disjunction;
+use super::{
+    AccessPath, AccessPlan, CountLimits, CountRound, EstimatedAccess, EstimatedEntries,
+    IdRangeScan, MergedAccess, PlanCandidate, PlanStatistics, PlannedAccess, VIEW_ROUND,
+    remove_implied,
+};
+use crate::document::filter::Filter;
+use crate::document::index::{CompiledIndex, IndexScan};
+use crate::document::order::list_sql_columns;
+use crate::document::query_error::QueryError;
+use crate::query::view::list::{CountMode, ListQuery};
+use crate::query::view::scan::adaptive::AlternativePath;
+
+/// The assumed selectivity of conditions without statistics.
+const SHARE_UNKNOWN: f64 = 0.3;
+/// Key ranges sampled to estimate the size of a scan.
+const ESTIMATE_RANGES_MAX: usize = 128;
+/// A path with fewer entries costs less than the search for a better one.
+const SHORT_PATH: CountLimits =
+    CountLimits { entries_max: 33, ranges_max: ESTIMATE_RANGES_MAX, is_enough: true };
+
+/// The executor that a plan is for.
+#[derive(Clone, Copy)]
+pub(crate) enum PlanReader<'a> {
+    /// A list, whose order is total. With `checks_latest`, policies must also admit the latest
+    /// version of each document, which index entries do not show.
+    Documents { checks_latest: bool },
+    /// A SQL scan, which returns ties in any order. `columns` are the fields that it reads, if
+    /// they can come from an index.
+    Sql { columns: Option<&'a [&'a str]> },
+}
+
+/// Plans one query.
+#[derive(Clone, Copy)]
+pub(crate) struct QueryPlanner<'a> {
+    pub(crate) collection: &'a Collection,
+    pub(crate) indexes: &'a [Arc<CompiledIndex>],
+    pub(crate) query: &'a ListQuery,
+    pub(crate) reader: PlanReader<'a>,
+    pub(crate) statistics: &'a dyn PlanStatistics,
+    /// Estimates are repeated with each of these, until the size of some path is known.
+    pub(crate) rounds: &'a [CountRound],
+    /// The plan lists all candidates.
+    pub(crate) explains: bool,
+}
+
+/// The candidates and their sizes.
+struct EstimatedPaths {
+    by_id: EstimatedAccess<IdRangeScan>,
+    scans: Vec<EstimatedAccess<IndexScan>>,
+    unions: Vec<EstimatedAccess<MergedAccess>>,
+}
+
+impl EstimatedPaths {
+    /// The entries of each path that excludes documents, and whether that number is known.
+    fn list_narrowed(&self) -> impl Iterator<Item = (f64, bool)> {
+        let scans = self.scans.iter().filter(|path| path.access.is_narrowed());
+        let by_id = self.by_id.access.bounded.then_some((self.by_id.entries, self.by_id.known));
+        let unions = self.unions.iter().map(|path| (path.entries, path.known));
+        scans.map(|path| (path.entries, path.known)).chain(by_id).chain(unions)
+    }
+}
+
+impl QueryPlanner<'_> {
+    pub(super) fn is_for_sql(&self) -> bool {
+        matches!(self.reader, PlanReader::Sql { .. })
+    }
+
+    /// Whether rules come before costs. Tables have overlapping indexes, and joins and embeds plan
+    /// many small lookups, for which estimates would take longer than the reads.
+    pub(super) fn is_relational(&self) -> bool {
+        self.is_for_sql()
+            || (self.query.grouping.is_none() && !list_sql_columns(self.collection).is_empty())
+    }
+
+    pub(crate) fn choose_plan(&self) -> Result<AccessPlan, QueryError> {
+        let by_id = IdRangeScan::bounded(self.query.filter.as_ref(), &self.query.order);
+        let points = by_id.points().map(|points| points.count() as u64);
+        if let Some(points) =
+            points.filter(|it| self.is_relational() && *it < SHORT_PATH.entries_max)
+        {
+            return Ok(self.accept_path(PlannedAccess::Ids(by_id), points as f64));
+        }
+        let filter = self.query.filter.as_ref().map(remove_implied);
+        let filter = filter.as_deref();
+        let mut rejected = Vec::new();
+        let scans = self.list_scans(filter, &mut |index, reason| {
+            if self.explains {
+                let path = AccessPath::Index(index.definition.name.clone());
+                rejected.push(PlanCandidate::impossible(path, reason));
+            }
+        })?;
+        let mut plan = match self.find_obvious(filter, &by_id, &scans)? {
+            Some((access, entries)) => self.accept_path(access, entries),
+            None => self.compare_paths(filter, &by_id, &scans, &mut rejected)?,
+        };
+        plan.candidates.append(&mut rejected);
+        Ok(plan)
+    }
+
+    /// The path that needs no comparison of costs, and the entries that it is known to read.
+    fn find_obvious(
+        &self,
+        filter: Option<&Filter>,
+        by_id: &IdRangeScan,
+        scans: &[IndexScan],
+    ) -> Result<Option<(PlannedAccess, f64)>, QueryError> {
+        let accept = |scan: &IndexScan, entries: f64| -> Result<_, QueryError> {
+            Ok(Some((PlannedAccess::Index(scan.clone()), entries)))
+        };
+        let has_unions = filter.is_some_and(has_disjunction);
+        if let ([scan], false) = (scans, has_unions || by_id.bounded || self.explains) {
+            let is_best = if self.is_for_sql() {
+                let is_lookup = scan.equal_fields > 0 || scan.ranges.len() > 1;
+                is_lookup && scan.search.is_none() && (scan.ordered || !by_id.ordered)
+            } else {
+                cost::is_surely_best(scan, self.statistics.count_documents()?, self.query)
+            };
+            if is_best {
+                return accept(scan, 0.0);
+            }
+        }
+        if !self.is_relational() {
+            return Ok(None);
+        }
+        if self.is_for_sql() && scans.is_empty() && !has_unions {
+            return Ok(Some((PlannedAccess::Ids(by_id.clone()), 0.0)));
+        }
+        let mut bounded: Vec<&IndexScan> = scans.iter().filter(|scan| scan.bounded > 0).collect();
+        bounded.sort_by_key(|it| Reverse((it.equal_fields, it.bounded, it.ordered)));
+        for scan in &bounded {
+            // Each entry is a row of the page, so no path reads less.
+            let page = cost::count_page_entries(self.query);
+            let page = page.filter(|_| scan.ordered && scan.covers_filter && !scan.repeats);
+            if let Some(entries) = scan.is_unique_lookup().then_some(1).or(page) {
+                return accept(scan, entries as f64);
+            }
+        }
+        for scan in bounded {
+            let entries = self.statistics.estimate_entries(scan, SHORT_PATH)?.entries;
+            if entries < SHORT_PATH.entries_max as f64 {
+                return accept(scan, entries);
+            }
+        }
+        Ok(None)
+    }
+
+    fn accept_path(&self, access: PlannedAccess, entries: f64) -> AccessPlan {
+        let (wanted, known) = (AccessRequirements::new(self.query, entries), true);
+        let (access, candidate) = match access {
+            PlannedAccess::Ids(access) if self.explains => {
+                wanted.by_id(EstimatedAccess { access, entries, known })
+            }
+            // Its IDs may have to be gathered.
+            PlannedAccess::Index(access) if self.explains || access.repeats || !access.ordered => {
+                wanted.scan(EstimatedAccess { access, entries, known })
+            }
+            access => return AccessPlan::of(access),
+        };
+        let candidates = vec![PlanCandidate { chosen: true, ..candidate }];
+        AccessPlan { candidates, ..AccessPlan::of(access) }
+    }
+
+    fn compare_paths(
+        &self,
+        filter: Option<&Filter>,
+        by_id: &IdRangeScan,
+        scans: &[IndexScan],
+        rejected: &mut Vec<PlanCandidate>,
+    ) -> Result<AccessPlan, QueryError> {
+        let documents = self.statistics.count_documents()?;
+        let mut rounds = self.rounds.iter().copied();
+        loop {
+            let round = rounds.next().unwrap_or(VIEW_ROUND);
+            let unions = self.list_unions(filter, documents, round.branch_max, rejected)?;
+            let limits =
+                CountLimits { entries_max: round.scan_max, is_enough: false, ..SHORT_PATH };
+            let narrowed = scans.iter().filter(|scan| scan.is_narrowed()).count();
+            let has_rival = narrowed + unions.len() + usize::from(by_id.bounded) > 1;
+            let scans = scans.iter().map(|scan| self.estimate_scan(scan, limits, has_rival));
+            let scans = scans.collect::<Result<_, _>>()?;
+            let by_id = if by_id.bounded {
+                self.estimate_ids(by_id, limits)?
+            } else {
+                EstimatedAccess { access: by_id.clone(), entries: documents, known: true }
+            };
+            let paths = EstimatedPaths { by_id, scans, unions };
+            // A longer count is wasted if one path is shorter than this round has counted.
+            let is_short = |(entries, known): (f64, bool)| known && entries < round.scan_max as f64;
+            if rounds.len() == 0 || !has_rival || paths.list_narrowed().any(is_short) {
+                return Ok(self.choose_cheapest(paths, documents));
+            }
+        }
+    }
+
+    pub(super) fn estimate_ids(
+        &self,
+        by_id: &IdRangeScan,
+        limits: CountLimits,
+    ) -> Result<EstimatedAccess<IdRangeScan>, QueryError> {
+        let EstimatedEntries { entries, known } = match by_id.points() {
+            Some(points) => EstimatedEntries { entries: points.count() as f64, known: true },
+            None => self.statistics.estimate_documents(&by_id.ranges, limits)?,
+        };
+        Ok(EstimatedAccess { access: by_id.clone(), entries, known })
+    }
+
+    /// `has_rival`: another path can show that few of the scan's entries match.
+    fn estimate_scan(
+        &self,
+        scan: &IndexScan,
+        mut limits: CountLimits,
+        has_rival: bool,
+    ) -> Result<EstimatedAccess<IndexScan>, QueryError> {
+        let page = cost::met_anyway(scan, self.query);
+        if let Some(entries_max) = page.filter(|_| scan.covers_filter || !has_rival) {
+            limits = CountLimits { entries_max, is_enough: true, ..limits };
+        } else if page.is_some() && !self.is_for_sql() {
+            // A longer count would take more time than the page.
+            limits.entries_max = VIEW_ROUND.branch_max;
+        } else if self.query.limit >= ALL && !self.is_for_sql() {
+            // The result can be an estimated count, which a sample would distort.
+            limits.ranges_max = usize::MAX;
+        }
+        let EstimatedEntries { entries, known } = self.statistics.estimate_entries(scan, limits)?;
+        Ok(EstimatedAccess { access: scan.clone(), entries, known })
+    }
+
+    fn choose_cheapest(&self, paths: EstimatedPaths, documents: f64) -> AccessPlan {
+        let query = self.query;
+        // The selectivity that one path knows holds for the others too.
+        let is_covered = query.filter.is_none()
+            || paths.by_id.access.alone
+            || paths.scans.iter().any(|path| path.access.covers_filter);
+        let find_share = |entries: f64| entries.max(1.0) / documents.max(1.0);
+        let shares = paths.list_narrowed().map(|(entries, _)| find_share(entries));
+        let share = shares.fold(if is_covered { 1.0 } else { SHARE_UNKNOWN }, f64::min);
+        let (needs_bounds, needs_index) = self.restrict_sql_paths(&paths);
+        let EstimatedPaths { by_id, scans, unions } = paths;
+
+        let counts = query.count == CountMode::Exact
+            && query.filter.is_some()
+            && matches!(self.reader, PlanReader::Documents { checks_latest: false });
+        let covers = scans.iter().filter(|path| counts && path.access.covers_filter);
+        let counter = covers.min_by(|a, b| a.entries.total_cmp(&b.entries)).cloned();
+        let forbids_scan = self.collection.full_scans_forbidden;
+        let mut wanted =
+            AccessRequirements { query, documents, share, forbids_scan, counter: counter.as_ref() };
+        let intersection = wanted.intersection(&by_id, &scans);
+        // An intersection matches fewer documents than each of its parts.
+        if let Some(both) = &intersection {
+            wanted.share = share.min(find_share(both.entries));
+        }
+        let all = by_id.entries;
+        let mut paths = Vec::new();
+        if by_id.access.bounded || !needs_index {
+            paths.push(wanted.by_id(by_id));
+        }
+        let scans = scans.into_iter().filter(|path| path.access.is_narrowed() || !needs_bounds);
+        paths.extend(scans.map(|path| wanted.scan(path)));
+        paths.extend(intersection.into_iter().chain(unions).map(|path| wanted.merged(path)));
+        // The first of the cheapest: the order of candidates is fixed, so a query always gets the
+        // same plan.
+        let best = (0..paths.len())
+            .reduce(|best, path| if paths[path].1.cost < paths[best].1.cost { path } else { best });
+        let best = best.unwrap_or(0);
+        paths[best].1.chosen = true;
+        let alternative =
+            if self.is_for_sql() { None } else { AlternativePath::beside(&paths, all) };
+        if let Some(alternative) = &alternative {
+            let note = alternative.note(&paths[best].0);
+            paths[best].1.reason.push_str(&note);
+        }
+        let (access, forbidden) = (paths[best].0.clone(), paths[best].1.cost.is_infinite());
+        let candidates = paths.into_iter().map(|(_, candidate)| candidate).collect();
+        let counter = counter.map(|path| path.access);
+        AccessPlan { access, candidates, forbidden, counter, alternative }
+    }
+
+    /// Whether SQL must take a narrowed path, and whether it must avoid a full scan by ID. It has
+    /// limits on rows and memory and cannot change its path midway, so it reads a whole table only
+    /// if all narrowed paths are known to be long and no index saves a sort.
+    fn restrict_sql_paths(&self, paths: &EstimatedPaths) -> (bool, bool) {
+        if !self.is_for_sql() {
+            return (false, false);
+        }
+        let is_limited = self.query.limit < ALL;
+        let takes_any_rows = is_limited && self.query.order.keys().is_empty();
+        let needs_bounds = paths.list_narrowed().any(|(entries, known)| {
+            takes_any_rows || !known || entries < VIEW_ROUND.scan_max as f64
+        });
+        let saves_sort = |scan: &IndexScan| {
+            (is_limited && scan.sequence.sorted_keys > 0) || (scan.ordered && scan.covers_filter)
+        };
+        let needs_order =
+            !paths.by_id.access.ordered && paths.scans.iter().any(|path| saves_sort(&path.access));
+        (needs_bounds, needs_bounds || needs_order)
+    }
+}

@@ -1,0 +1,322 @@
+//! The cost model. The unit of cost is one document read by a sequential scan.
+
+use super::{EstimatedAccess, IdRangeScan, MergeKind, MergedAccess, PlanCandidate, PlannedAccess};
+use crate::document::index::IndexScan;
+use crate::query::view::list::{CountMode, ListQuery};
+
+/// The longest page, with its offset, that is read from an ordered index without an estimate.
+const PAGE_ENTRIES_MAX: u64 = 1_000;
+/// How many times as many documents a page reads if an index provides only a prefix of its order.
+const TIES_FACTOR: f64 = 2.0;
+/// The cost of fetching a document by id; reading the next one of a scan costs 1.
+const FETCH_COST: f64 = 4.0;
+/// The cost of counting an entry.
+const ENTRY_COST: f64 = 0.3;
+/// The cost of an entry in an index-only scan.
+const INDEX_ONLY_COST: f64 = 0.4;
+/// The cost of gathering an id.
+const GATHER_COST: f64 = 0.5;
+/// The cost of sorting a document.
+const SORT_COST: f64 = 0.5;
+/// The approximate number of IDs gathered in one pass. A larger intersection is not worthwhile.
+const GATHERED_MAX: f64 = 200_000.0;
+/// A page size that stands for all documents.
+pub(crate) const ALL: usize = usize::MAX / 2;
+/// The reason why a full scan is impossible.
+const FORBIDDEN: &str = "requires a full scan, which the collection forbids (`full_scans`)";
+
+/// Costs that tests lower, so that small collections get the plans of large ones.
+#[cfg(test)]
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TestCosts {
+    Nothing,
+    Fetches,
+    Merges,
+}
+
+#[cfg(test)]
+thread_local! {
+    pub(crate) static CHEAP: std::cell::Cell<TestCosts> = const { std::cell::Cell::new(TestCosts::Nothing) };
+}
+
+/// [`FETCH_COST`], unless a test lowers it.
+fn fetch_cost() -> f64 {
+    #[cfg(test)]
+    if CHEAP.get() == TestCosts::Fetches {
+        return 0.01;
+    }
+    FETCH_COST
+}
+
+/// The cost of each document of an access path. Each pass of gathered ids reads all entries again.
+pub(in crate::query::view) fn cost_of_each(access: &PlannedAccess) -> f64 {
+    match access {
+        PlannedAccess::Ids(by_id) if by_id.points().is_none() => 1.0,
+        PlannedAccess::Ids(_) | PlannedAccess::Index(_) => fetch_cost(),
+        PlannedAccess::Merged(merged) => fetch_cost() + merged.entries * GATHER_COST / GATHERED_MAX,
+    }
+}
+
+fn merge_factor() -> f64 {
+    #[cfg(test)]
+    if CHEAP.get() == TestCosts::Merges {
+        return 0.0;
+    }
+    1.0
+}
+
+/// The number of entries that the page reads regardless of the scan's size, if only this index
+/// provides the requested order.
+pub(super) fn met_anyway(scan: &IndexScan, query: &ListQuery) -> Option<u64> {
+    count_page_entries(query).filter(|_| scan.ordered && query.order.by_id().is_none())
+}
+
+/// The matches that a short page without a count reads.
+pub(super) fn count_page_entries(query: &ListQuery) -> Option<u64> {
+    let entries = (query.offset + query.limit + 1) as u64;
+    (query.count == CountMode::None && entries <= PAGE_ENTRIES_MAX).then_some(entries)
+}
+
+/// Whether this index scan beats the scan by ID regardless of its size, because its first entries
+/// fill the page and cost less than reading all documents.
+pub(super) fn is_surely_best(scan: &IndexScan, documents: f64, query: &ListQuery) -> bool {
+    let most = met_anyway(scan, query).map(|enough| enough as f64 * fetch_cost());
+    scan.bounded > 0 && most.is_some_and(|most| most < documents)
+}
+
+/// The requirements on an access path.
+pub(super) struct AccessRequirements<'a> {
+    pub(super) query: &'a ListQuery,
+    /// Documents of the collection.
+    pub(super) documents: f64,
+    /// The expected share of matches.
+    pub(super) share: f64,
+    /// The collection forbids full scans.
+    pub(super) forbids_scan: bool,
+    /// The index scan that counts all matches, if an exact count is requested and an index covers
+    /// the filter.
+    pub(super) counter: Option<&'a EstimatedAccess<IndexScan>>,
+}
+
+impl<'a> AccessRequirements<'a> {
+    /// The requirements of `query` if all `documents` match.
+    pub(super) fn new(query: &'a ListQuery, documents: f64) -> Self {
+        Self { query, documents, share: 1.0, forbids_scan: false, counter: None }
+    }
+
+    /// The number of documents that an ordered path reads to fill the page. It is infinite if the
+    /// path must also count every match.
+    fn until_enough(&self, share: f64) -> f64 {
+        match self.query.count == CountMode::Exact
+            && self.query.filter.is_some()
+            && self.counter.is_none()
+        {
+            true => f64::INFINITY,
+            false => (self.query.offset + self.query.limit + 1) as f64 / share,
+        }
+    }
+
+    /// The expected share of matches among `entries` documents that include all matches.
+    fn share_of(&self, entries: f64) -> f64 {
+        (self.share * self.documents / entries.max(1.0)).min(1.0)
+    }
+
+    /// The additional cost of counting, and a note for the explanation, if the path does not read
+    /// all matches anyway.
+    fn counting(&self, ordered: bool) -> (f64, String) {
+        match self.counter.filter(|_| ordered) {
+            None => (0.0, String::new()),
+            Some(EstimatedAccess { access, entries, .. }) => {
+                let name = &access.index.definition.name;
+                (entries * ENTRY_COST, format!("; the total is counted from index {name}"))
+            }
+        }
+    }
+
+    pub(super) fn by_id(
+        &self,
+        EstimatedAccess { access, entries, .. }: EstimatedAccess<IdRangeScan>,
+    ) -> (PlannedAccess, PlanCandidate) {
+        let filtered = self.query.filter.is_some();
+        let share = self.share_of(entries);
+        let rows = if access.ordered { entries.min(self.until_enough(share)) } else { entries };
+        let (counting, counted) = self.counting(access.ordered);
+        let counts = self.query.count != CountMode::None
+            && (self.query.as_of.is_some() || self.query.cursor.is_some());
+        let looks_at_all = !access.ordered || counts || filtered || self.query.limit >= ALL;
+        let forbidden = self.forbids_scan && !access.bounded && looks_at_all;
+        let sorting = if access.ordered { 0.0 } else { rows * SORT_COST * share };
+        let each = if access.points().is_some() { fetch_cost() } else { 1.0 };
+        let cost = if forbidden { f64::INFINITY } else { rows * each + sorting + counting };
+        let which = if access.bounded { "the filter bounds the IDs" } else { "full scan" };
+        let reason = match (access.ordered, access.reverse) {
+            _ if forbidden => FORBIDDEN.to_owned(),
+            _ if self.query.grouping.is_some() => format!("{which}, then grouped"),
+            (true, false) => {
+                format!("{which}, in ascending ID order until the limit is reached{counted}")
+            }
+            (true, true) => {
+                format!("{which}, in descending ID order until the limit is reached{counted}")
+            }
+            (false, _) => format!("{which}, then sorted"),
+        };
+        candidate(PlannedAccess::Ids(access), rows, cost, reason)
+    }
+
+    pub(super) fn scan(
+        &self,
+        EstimatedAccess { access, entries, known }: EstimatedAccess<IndexScan>,
+    ) -> (PlannedAccess, PlanCandidate) {
+        let scan = access;
+        let is_by_id = self.query.order.by_id().is_some() && self.query.grouping.is_none();
+        // Each pass reads all entries. If several would be needed, for example to count all
+        // matches, documents are sorted instead.
+        let in_one_pass = || entries.min(self.until_enough(self.share_of(entries))) <= GATHERED_MAX;
+        // A scan of the whole index reads all documents, any of which the filter may exclude.
+        let is_full_scan = self.forbids_scan && scan.bounded == 0;
+        if !is_full_scan && (scan.repeats || (is_by_id && !scan.ordered && in_one_pass())) {
+            // Its ids are sorted and deduplicated before any document is fetched.
+            let access = MergedAccess::new(
+                MergeKind::Intersection,
+                vec![PlannedAccess::Index(scan)],
+                entries,
+                &self.query.order,
+            );
+            return self.merged(EstimatedAccess { access, entries, known });
+        }
+        // Conditions beyond the bounds may still exclude documents.
+        let share =
+            if known || is_by_id || scan.bounded == 0 { self.share_of(entries) } else { 1.0 };
+        let is_presorted = !scan.ordered && scan.sequence.sorted_keys > 0;
+        let rows = entries.min(match (scan.ordered, is_presorted) {
+            (true, _) => self.until_enough(share),
+            (_, true) => self.until_enough(share) * TIES_FACTOR,
+            _ => entries,
+        });
+        let (counting, counted) = self.counting(scan.ordered || is_presorted);
+        let forbidden =
+            is_full_scan && (!scan.covers_filter || !scan.ordered || self.query.limit >= ALL);
+        let is_grouped = self.query.grouping.is_some();
+        let each = match scan.ordered || is_grouped {
+            _ if scan.index_only => INDEX_ONLY_COST,
+            true => fetch_cost(),
+            false => fetch_cost() + SORT_COST,
+        };
+        let cost = if forbidden { f64::INFINITY } else { rows * each + counting };
+        let order = match (scan.ordered, scan.reverse) {
+            _ if scan.index_only => "the index covers the aggregation, so no documents are read",
+            _ if is_grouped => "results are grouped",
+            (true, false) => "the index provides the requested order",
+            (true, true) => "the index provides the requested order when scanned backwards",
+            _ if is_presorted => "the index provides a prefix of the order, and ties are sorted",
+            (false, _) => "results are sorted",
+        };
+        let reason = match forbidden {
+            true => FORBIDDEN.to_owned(),
+            false => format!("{}; {order}{counted}", bounds_of(&scan)),
+        };
+        candidate(PlannedAccess::Index(scan), rows, cost, reason)
+    }
+
+    pub(super) fn merged(
+        &self,
+        EstimatedAccess { access, entries, .. }: EstimatedAccess<MergedAccess>,
+    ) -> (PlannedAccess, PlanCandidate) {
+        let until_enough = self.until_enough(self.share_of(entries));
+        let rows = if access.ordered { entries.min(until_enough) } else { entries };
+        let (counting, counted) = self.counting(access.ordered);
+        let sorting = if access.ordered { 0.0 } else { SORT_COST };
+        let passes = (rows / GATHERED_MAX).ceil().max(1.0);
+        let factor = if access.only().is_some() { 1.0 } else { merge_factor() };
+        let gathering = passes * access.entries * GATHER_COST;
+        let cost = (gathering + rows * (fetch_cost() + sorting)) * factor + counting;
+        let which = match (access.only(), access.kind) {
+            (Some(PlannedAccess::Index(scan)), _) => bounds_of(scan),
+            (_, MergeKind::Intersection) => "intersection of these scans".to_owned(),
+            (_, MergeKind::Union) => "union of these scans".to_owned(),
+        };
+        let order = match access.ordered {
+            _ if self.query.grouping.is_some() => "results are grouped",
+            true => "documents are fetched in the requested order until the limit is reached",
+            false => "results are sorted",
+        };
+        let reason =
+            format!("{which}; about {:.0} IDs are collected, and {order}{counted}", access.entries);
+        candidate(PlannedAccess::Merged(access), rows, cost, reason)
+    }
+
+    /// The intersection of the access paths that each make it cheaper than the best path alone. If
+    /// there is none, returns the two best paths, whose cost explains why.
+    pub(super) fn intersection(
+        &self,
+        by_id: &EstimatedAccess<IdRangeScan>,
+        scans: &[EstimatedAccess<IndexScan>],
+    ) -> Option<EstimatedAccess<MergedAccess>> {
+        let bounding = scans.iter().filter(|path| path.access.bounded > 0 && path.known);
+        let mut paths: Vec<_> = bounding
+            .map(|path| (PlannedAccess::Index(path.access.clone()), path.entries))
+            .collect();
+        if by_id.access.bounded {
+            paths.push((PlannedAccess::Ids(by_id.access.clone()), by_id.entries));
+        }
+        paths.sort_by(|(_, a), (_, b)| a.total_cmp(b));
+        let cost = |gathered: f64, left: f64| {
+            gathered * GATHER_COST * merge_factor() + left * fetch_cost()
+        };
+        let mut paths = paths.into_iter();
+        let (first, entries) = paths.next()?;
+        let (mut gathered, mut left) = (entries, entries);
+        let mut said = first.bounds(self.query);
+        let (mut parts, mut second) = (vec![first], None);
+        for (path, entries) in paths {
+            // The planner assumes that conditions are independent.
+            let fewer = left * (entries / self.documents.max(1.0)).min(1.0);
+            let more = gathered + entries;
+            let before = if parts.len() == 1 { left * fetch_cost() } else { cost(gathered, left) };
+            let bounds = path.bounds(self.query);
+            let says_more = bounds.iter().any(|bound| !said.contains(bound));
+            if !says_more || more > GATHERED_MAX {
+                continue;
+            }
+            if cost(more, fewer) <= before {
+                (gathered, left) = (more, fewer);
+                said.extend(bounds);
+                parts.push(path);
+            } else if second.is_none() {
+                second = Some((path, more, fewer));
+            }
+        }
+        if let (1, Some((path, more, fewer))) = (parts.len(), second) {
+            (gathered, left) = (more, fewer);
+            parts.push(path);
+        }
+        (parts.len() > 1).then(|| EstimatedAccess {
+            access: MergedAccess::new(MergeKind::Intersection, parts, gathered, &self.query.order),
+            entries: left,
+            known: false,
+        })
+    }
+}
+
+/// Describes the bounds of an index scan.
+fn bounds_of(scan: &IndexScan) -> String {
+    if let Some(search) = &scan.search {
+        return search.text.clone();
+    }
+    match scan.bounded {
+        0 => "the filter bounds no index fields".to_owned(),
+        bounded => {
+            format!("the filter bounds {bounded} of {} index fields", scan.index.fields.len())
+        }
+    }
+}
+
+fn candidate(
+    access: PlannedAccess,
+    rows: f64,
+    cost: f64,
+    reason: String,
+) -> (PlannedAccess, PlanCandidate) {
+    let path = access.path();
+    (access, PlanCandidate { path, rows, cost, chosen: false, reason })
+}

@@ -1,0 +1,85 @@
+//! Index cardinality: the number of distinct values in the first field, which shows users how
+//! selective an index is.
+
+use aerodb_proto::Collection;
+
+use crate::document::index::{CompiledIndex, EntryRange};
+use crate::document::query_error::QueryError;
+use crate::query::view::StateView;
+use crate::query::view::scan::entries::IndexWalk;
+use crate::query::view::scan::parts::DividedRange;
+use crate::storage::kv::prefix_end;
+use crate::storage::state::{INDEX, keys};
+
+/// Distinct values that are counted exactly; a larger number is estimated.
+const COUNTED_MAX: u64 = if cfg!(test) { 8 } else { 256 };
+/// The number of sampled positions in the index, and of entries read at each.
+const PLACES: usize = 8;
+const PLACE_ENTRIES: u64 = 512;
+
+impl StateView {
+    /// The number of distinct values in the first field of each index, in the order of
+    /// [`StateView::indexes`]: exact up to a few hundred, an estimate beyond.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn distinct_values(&self, collection: &Collection) -> Result<Vec<u64>, QueryError> {
+        self.catalog
+            .indexes(collection.id)
+            .iter()
+            .filter(|index| index.definition.replaces == 0)
+            .map(|index| self.distinct_values_of(collection, index))
+            .collect()
+    }
+
+    fn distinct_values_of(
+        &self,
+        collection: &Collection,
+        index: &CompiledIndex,
+    ) -> Result<u64, QueryError> {
+        let entries = self.index_counts(collection, index)?.entries;
+        let walk = |from: &[u8]| {
+            let ranges = vec![(from.to_vec(), vec![u8::MAX])];
+            IndexWalk::new(self, collection.id, index, self.revision(), ranges, false)
+        };
+        let (mut counted, mut all) = (0, walk(&[]));
+        while all.advance()? {
+            if counted == COUNTED_MAX {
+                let prefix = keys::index_prefix(collection.id, index.definition.id);
+                let range: EntryRange = (Vec::new(), vec![u8::MAX]);
+                let mut places = self.cuts(
+                    &DividedRange { cf: INDEX, prefix, range: &range, byte_min: 0 },
+                    PLACES,
+                )?;
+                places.push(Vec::new());
+                let (mut met, mut values) = (0, 0);
+                for place in places {
+                    let (entries, different) = look(walk(&place))?;
+                    (met, values) = (met + entries, values + different);
+                }
+                return Ok((entries.saturating_mul(values) / met.max(1))
+                    .clamp(counted + 1, entries.max(counted + 1)));
+            }
+            counted += 1;
+            let value = &all.key()?[..all.leading_length(1)?];
+            let next = prefix_end(value).unwrap_or_else(|| vec![u8::MAX]);
+            all.pass_to(next);
+        }
+        Ok(counted)
+    }
+}
+
+/// Reads up to [`PLACE_ENTRIES`] entries. Returns their number and how often the value changed.
+fn look(mut walk: IndexWalk<'_>) -> Result<(u64, u64), QueryError> {
+    let (mut met, mut different, mut value) = (0, 0, Vec::new());
+    while met < PLACE_ENTRIES && walk.advance()? {
+        let length = walk.leading_length(1)?;
+        let found = &walk.key()?[..length];
+        if met > 0 && value != found {
+            different += 1;
+        }
+        found.clone_into(&mut value);
+        met += 1;
+    }
+    Ok((met, different))
+}

@@ -1,0 +1,228 @@
+//! Policies evaluated in a view.
+
+use std::sync::Arc;
+
+use aerodb_proto::Collection;
+use parking_lot::Mutex;
+
+use super::list::ListQuery;
+use super::plan::{CountLimits, PlanStatistics, PlannedAccess, ViewStatistics};
+use super::scan::gather;
+use super::scan::run::{MemberReads, QueryRun};
+use super::{QueryError, StateView};
+use crate::catalog::credential::{AccessOperation, Principal};
+use crate::catalog::is_system;
+use crate::catalog::policy::{
+    AccessPath, CollectionPolicies, DocumentAccess, MembershipLookup, PolicyResult, PolicySide,
+};
+use crate::document::date_time::InCollection;
+use crate::document::filter::{FILTER_LIST_LEN_MAX, MembershipQuery, PredicateOutcome};
+use crate::document::json::{FieldPath, Value};
+use crate::document::projection::Projection;
+
+impl StateView {
+    /// The access of `who` to the documents of `collection`. Operators have full access, scoped
+    /// keys have their scope, and policies decide for all others. `now_ms` is the node's clock.
+    ///
+    /// This reads no document unless [`StateView::policies_look_elsewhere`]; it may then block.
+    ///
+    /// # Errors
+    /// If a `$from` lookup returns too many values, or the storage fails.
+    pub fn access(
+        &self,
+        collection: &Collection,
+        who: &Principal,
+        operation: AccessOperation,
+        side: PolicySide,
+        now_ms: u64,
+    ) -> Result<DocumentAccess, QueryError> {
+        self.resolve_access(AccessPath::Direct, collection, who, (operation, side), now_ms)
+    }
+
+    pub(super) fn resolve_access(
+        &self,
+        path: AccessPath,
+        collection: &Collection,
+        who: &Principal,
+        (operation, side): (AccessOperation, PolicySide),
+        now_ms: u64,
+    ) -> Result<DocumentAccess, QueryError> {
+        if !who.is_bound_by_policies() {
+            // Operators, and scoped keys that name no collections, can access all user collections.
+            // System collections contain credentials, so only owners can read them.
+            let is_theirs = who.is_owner() || !is_system(&collection.name);
+            return Ok(if is_theirs && who.may(operation, &collection.name) {
+                DocumentAccess::Open
+            } else {
+                DocumentAccess::Closed
+            });
+        }
+        crate::query::sql::check_available(&self.catalog, &collection.name, who).map_err(
+            |error| QueryError::Policy(Box::new(crate::catalog::sql::to_refusal(&error))),
+        )?;
+        let Some(policies) = self.catalog.policies(collection.id) else {
+            return Ok(DocumentAccess::Closed);
+        };
+        Ok(policies.resolve(path, who, (operation, side), now_ms, self)?.access())
+    }
+
+    /// Fails as [`crate::query::sql::check_privilege`] does.
+    ///
+    /// # Errors
+    /// If PostgreSQL rejects the operation before it reads a row.
+    pub fn check_privilege(
+        &self,
+        collection: &str,
+        who: &Principal,
+        operation: AccessOperation,
+    ) -> Result<(), QueryError> {
+        crate::query::sql::check_privilege(&self.catalog, collection, who, operation)
+            .map_err(|error| QueryError::Policy(Box::new(crate::catalog::sql::to_refusal(&error))))
+    }
+
+    /// See [`crate::query::sql::affects_no_rows`].
+    pub fn affects_no_rows(
+        &self,
+        collection: &str,
+        who: &Principal,
+        operation: AccessOperation,
+    ) -> bool {
+        crate::query::sql::affects_no_rows(&self.catalog, collection, who, operation)
+    }
+
+    /// See [`crate::query::sql::is_delete_unread`].
+    pub fn is_delete_unread(&self, collection: &str, who: &Principal) -> bool {
+        crate::query::sql::is_delete_unread(&self.catalog, collection, who)
+    }
+
+    /// Whether the setting `aerodb.postgres_rules` is on.
+    pub fn has_postgres_rules(&self) -> bool {
+        self.catalog.has_postgres_rules()
+    }
+
+    /// Whether SQL has defined a policy on `storage.objects`.
+    pub fn has_sql_file_policies(&self) -> bool {
+        self.catalog.sql_definitions().is_some_and(|all| all.has_file_policies)
+    }
+
+    /// Whether [`StateView::access`] may run SQL.
+    pub fn policies_run_sql(&self, collection: &Collection) -> bool {
+        self.catalog.policies(collection.id).is_some_and(|policies| policies.run_sql())
+    }
+
+    /// Whether `access` admits the document `id` as it is now, or as it last was if it is deleted.
+    /// Former versions are shown only to callers for whom this holds.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn admits_latest(
+        &self,
+        access: &DocumentAccess,
+        collection: &Collection,
+        id: &str,
+    ) -> Result<bool, QueryError> {
+        if !matches!(access, DocumentAccess::Where(_)) {
+            return Ok(*access == DocumentAccess::Open);
+        }
+        let revision = self.settled_revision(collection);
+        let latest = match revision < self.revision() {
+            true => self.document_at(collection.id, id.as_bytes(), revision)?,
+            false => self.last_version(collection.id, id.as_bytes())?,
+        };
+        match latest {
+            Some(latest) => access.admits(&latest.body),
+            None => Ok(false),
+        }
+    }
+
+    /// Whether reads of `collection` at `revision` can return versions that are no longer the
+    /// latest.
+    pub fn has_former_versions(&self, collection: &Collection, revision: u64) -> bool {
+        revision < self.revision() && self.may_have_changed(collection, revision)
+    }
+
+    /// Whether [`StateView::access`] may read documents of other collections.
+    pub fn policies_look_elsewhere(&self, collection: &Collection) -> bool {
+        self.catalog.policies(collection.id).is_some_and(|policies| policies.look_elsewhere())
+    }
+
+    /// The result of each of `policies`, which need not be stored, for a document.
+    ///
+    /// # Errors
+    /// As [`StateView::access`].
+    pub fn findings(
+        &self,
+        policies: &CollectionPolicies,
+        who: &Principal,
+        operation: AccessOperation,
+        side: PolicySide,
+        now_ms: u64,
+        document: &Value,
+    ) -> Result<Vec<PolicyResult>, QueryError> {
+        Ok(policies.rules(who, operation, side, now_ms, self)?.findings(document))
+    }
+}
+
+impl MembershipLookup for StateView {
+    type Error = QueryError;
+
+    fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
+        let Some(collection) = self.collection(&of.collection) else { return Ok(None) };
+        let field = Value::Array(vec![Value::from(of.field.to_string())]);
+        let query = &ListQuery {
+            filter: Some(of.filter.clone().in_collection(&collection)),
+            select: Projection::from_value(&field).ok(),
+            ..ListQuery::of(FILTER_LIST_LEN_MAX + 1)
+        };
+        let revision = self.settled_revision(&collection);
+        let plan = self.plan_lookup(&collection, query, revision)?;
+        let id_entries = plan.access.covering().filter(|_| of.field == FieldPath::id());
+        if let Some(PlannedAccess::Index(scan)) = id_entries.filter(|_| revision == self.revision())
+        {
+            // The view caches this count, which is exact up to its limit.
+            let entries_max = FILTER_LIST_LEN_MAX as u64 + 1;
+            let limits = CountLimits { entries_max, ranges_max: usize::MAX, is_enough: true };
+            let statistics = ViewStatistics { view: self, collection: &collection, revision };
+            let count = statistics.estimate_entries(scan, limits)?.entries as usize;
+            crate::catalog::policy::check_values(of, count).map_err(QueryError::TooExpensive)?;
+        }
+        let actual = Mutex::default();
+        let run = QueryRun::new(self, &collection, query, revision, &|| false, &actual);
+        let run = QueryRun { alternative: plan.alternative.as_ref(), ..run };
+        let mut values = Vec::new();
+        match id_entries {
+            // A policy that follows the parent row needs only IDs, and often finds too many.
+            Some(entries) => gather::each_id(&run, entries, &mut |id| {
+                actual.lock().examined += 1;
+                values.push(Value::String(String::from_utf8_lossy(id).into_owned()));
+                Ok(values.len() <= FILTER_LIST_LEN_MAX)
+            })?,
+            None => run.each(&plan.access, None, MemberReads::Always, |_, document| {
+                crate::catalog::policy::add_values(&of.field, document, &mut values);
+                Ok(values.len() <= FILTER_LIST_LEN_MAX)
+            })?,
+        }
+        crate::query::sql::record_policy_lookup(|| {
+            let table = self.sql_schema().table(collection.id).map(|it| it.table.qualified_name());
+            let (rows_read, rows_returned) = (actual.lock().examined, values.len() as u64);
+            let work = aerodb_sql::OperatorWork { runs: 1, rows_read, rows_returned, steps: 0 };
+            let index = crate::query::sql::describe_access(&plan.access).index;
+            (table.unwrap_or_else(|| collection.name.clone()), index, work)
+        });
+        crate::catalog::policy::check_values(of, values.len()).map_err(QueryError::TooExpensive)?;
+        Ok(Some(values))
+    }
+
+    fn is_too_large(&self, error: &QueryError) -> bool {
+        matches!(error, QueryError::TooExpensive(_))
+    }
+
+    fn prepare_predicate(
+        &self,
+        policies: &CollectionPolicies,
+        caller: (&Principal, u64),
+        source: Arc<str>,
+    ) -> Result<PredicateOutcome, QueryError> {
+        self.bind_predicate(policies, caller, source)
+    }
+}

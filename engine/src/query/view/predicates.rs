@@ -1,0 +1,116 @@
+//! Binds the SQL predicates of policies to a view, so that every read evaluates them as part of its
+//! filter.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use aerodb_proto::Collection;
+use aerodb_sql::SqlLimits;
+
+use super::{QueryError, StateView};
+use crate::catalog::credential::{AccessOperation, Principal};
+use crate::catalog::policy::{
+    CollectionPolicies, DocumentAccess, MembershipLookup, PolicySide, PredicateInputs,
+};
+use crate::document::filter::{Filter, PredicateEvaluator, PredicateOutcome, RowTest};
+use crate::document::json::Value;
+use crate::query::predicates::PredicateRun;
+
+/// The SQL steps of one evaluation, during which no deadline is checked.
+const EVALUATION_STEPS_MAX: u64 = 4_000_000;
+/// The SQL steps of one predicate for all documents of a read.
+const READ_STEPS_MAX: u64 = SqlLimits::READING.steps_max;
+/// The steps of a `WorkMeter` that one SQL step counts as.
+const WORK_STEPS_PER_SQL_STEP: u64 = 32;
+
+/// Evaluates a predicate with lookups in a view.
+struct ViewEvaluator {
+    view: StateView,
+    spent: AtomicU64,
+    failure: OnceLock<QueryError>,
+}
+
+impl PredicateEvaluator for ViewEvaluator {
+    fn evaluate(&self, predicate: &dyn RowTest, document: &Value) -> Option<(bool, usize)> {
+        if self.failure.get().is_some() {
+            return None;
+        }
+        let steps_left = READ_STEPS_MAX.saturating_sub(self.spent.load(Ordering::Relaxed));
+        let run = self.view.begin_predicate_run(steps_left.min(EVALUATION_STEPS_MAX));
+        let result = run.test(predicate, document);
+        self.spent.fetch_add(run.spent(), Ordering::Relaxed);
+        let steps = usize::try_from(run.spent() * WORK_STEPS_PER_SQL_STEP).unwrap_or(usize::MAX);
+        let holds = result.map_err(|failure| self.failure.get_or_init(|| failure)).ok()?;
+        Some((holds, steps))
+    }
+
+    fn failure(&self) -> Option<QueryError> {
+        self.failure.get().cloned()
+    }
+}
+
+impl StateView {
+    fn begin_predicate_run(&self, steps_max: u64) -> PredicateRun<'_> {
+        PredicateRun::new(self, self, SqlLimits { steps_max, ..SqlLimits::READING })
+    }
+
+    /// Prepares a predicate whose remaining lookups read this view.
+    pub(super) fn bind_predicate(
+        &self,
+        policies: &CollectionPolicies,
+        caller: (&Principal, u64),
+        source: Arc<str>,
+    ) -> Result<PredicateOutcome, QueryError> {
+        let run = self.begin_predicate_run(EVALUATION_STEPS_MAX);
+        let mut outcome = run.prepare_predicate(policies, caller, source)?;
+        if let PredicateOutcome::PerRow(predicate) = &mut outcome {
+            predicate.evaluator = Some(Arc::new(ViewEvaluator {
+                view: self.with_snapshot(self.snapshot.clone()),
+                spent: AtomicU64::new(run.spent()),
+                failure: OnceLock::new(),
+            }));
+        }
+        Ok(outcome)
+    }
+
+    /// The read access that `visible` stands for. If it has predicates, which may be detached, the
+    /// policies are evaluated again in this view.
+    ///
+    /// # Errors
+    /// As [`StateView::access`].
+    pub fn renew_read_access(
+        &self,
+        collection: &Collection,
+        visible: &Filter,
+    ) -> Result<DocumentAccess, QueryError> {
+        let Some(caller) = visible.find_in_predicates(&mut |it| it.find_caller()) else {
+            return Ok(DocumentAccess::Where(visible.clone()));
+        };
+        let (select, now_ms) = (AccessOperation::Select, caller.now_ms.max(self.time_ms()));
+        self.access(collection, &caller.who, select, PolicySide::Before, now_ms)
+    }
+
+    /// A string that changes whenever the predicates of `visible` can admit other documents
+    /// although those have not changed. It is empty without predicates.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn mark_predicate_inputs(&self, visible: &Filter) -> Result<String, QueryError> {
+        let mut predicates = Vec::new();
+        visible.find_in_predicates::<()>(&mut |predicate| {
+            predicates.extend(predicate.find_caller().map(|it| (predicate.source.clone(), it)));
+            None
+        });
+        let mut mark = String::new();
+        for (source, caller) in predicates {
+            let inputs = PredicateInputs::of(&self.catalog, &source);
+            let collections = inputs.collections.iter().filter_map(|id| self.catalog.by_id(*id));
+            let events = collections.map(|collection| self.events_mark(collection));
+            let events = events.collect::<Result<Vec<_>, _>>()?;
+            let (catalog, time) =
+                (self.catalog_revision(), inputs.reads_time.then_some(caller.now_ms));
+            mark.push_str(&format!("\n{catalog} {events:?} {time:?} {:?}", caller.described));
+        }
+        Ok(mark)
+    }
+}

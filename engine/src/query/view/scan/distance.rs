@@ -1,0 +1,435 @@
+//! Ordering by distance: the nearest geo points, or the most similar vectors.
+//!
+//! A geospatial search reads growing circles until it has enough points. A vector search selects
+//! candidates by their quantized vectors, and re-ranks them by the exact vectors in the documents.
+//! Without an index, or if few documents are preselected, each document is compared directly.
+
+mod candidates;
+mod lists;
+
+use std::sync::Arc;
+
+use aerodb_proto::Collection;
+use aerodb_search::places::{Place, PlaceArea, PlaceCell};
+
+use super::deadline;
+use super::entries::IndexWalk;
+use super::other_conditions::EarlyCheck;
+use super::preselection::PreselectedIds;
+use super::ranked::{
+    CANDIDATES_MIN, FETCHED_MAX, FirstOnes, RankedId, RankedRun, RankedSource, candidates_max,
+};
+use crate::base::packed_keys::PackedKeys;
+use crate::base::work::WorkMeter;
+use crate::document::body::BodyReader;
+use crate::document::filter::{
+    FieldTest, Filter, FilterCondition, NearTest, NearVector, add_vectors,
+};
+use crate::document::index::{
+    CompiledIndex, EntryRange, SearchIndex, VectorField, entries_of_area, read_place,
+};
+use crate::document::json::{FieldPath, MemberNames, Value, member_as_text};
+use crate::document::order::DISTANCE;
+use crate::document::query_error::QueryError;
+use crate::query::view::StateView;
+use crate::query::view::list::ListQuery;
+use crate::storage::error::Error;
+use crate::storage::state::keys;
+
+/// The units of distance ranks: millimeters for geo points, and millionths for vectors. Rounding to
+/// them makes ranks the same on every machine.
+const PLACE_STEPS: f64 = 1e3;
+const VECTOR_STEPS: f64 = 1e6;
+/// The radius of the first circle in meters, and the growth factor of each further one.
+const FIRST_RADIUS: f64 = 1_000.0;
+const RADIUS_FACTOR: f64 = 4.0;
+/// The number of candidates that are re-ranked for each wanted result.
+const COMPARED_FACTOR: usize = 2;
+/// With up to this many preselected documents, a search reads all IVF lists.
+const EXACT_DOCUMENTS_MAX: usize = if cfg!(test) { 200 } else { 1_000 };
+/// The number of entries that can be scanned in the time that one document's distance takes.
+const ENTRIES_PER_DOCUMENT: u64 = 50;
+/// Entries or documents between two checks of the deadline.
+const STEPS_PER_CHECK: usize = 4_096;
+
+/// The first `$near` that all documents must pass, and its field.
+pub(super) fn near_of(conditions: &[FilterCondition]) -> Option<(&FieldPath, &NearTest)> {
+    conditions.iter().find_map(|condition| match condition {
+        FilterCondition::And(filters) => {
+            filters.iter().find_map(|filter| near_of(&filter.conditions))
+        }
+        FilterCondition::Field { path, tests } => tests.iter().find_map(|test| match test {
+            FieldTest::Near(near) => Some((path, near)),
+            _ => None,
+        }),
+        _ => None,
+    })
+}
+
+/// Whether a filter is only a vector `$near` without a distance limit, so that all indexed
+/// documents match it.
+fn has_only_vector(filter: &Filter) -> bool {
+    match &filter.conditions[..] {
+        [FilterCondition::And(filters)] => {
+            matches!(&filters[..], [filter] if has_only_vector(filter))
+        }
+        [FilterCondition::Field { tests, .. }] => match &tests[..] {
+            [FieldTest::Near(NearTest::Vector(near))] => near.distance_max.is_none(),
+            _ => false,
+        },
+        _ => false,
+    }
+}
+
+/// The rank of a document's nearest value.
+fn rank_of(path: &FieldPath, near: &NearTest, document: &Value) -> Option<i64> {
+    let of = |value: &Value| match near {
+        NearTest::Place(center, _) => read_place(value).map(|place| place_rank(*center, place)),
+        NearTest::Vector(near) => near.distance_to(value).map(vector_rank),
+    };
+    let mut least: Option<i64> = None;
+    path.any(document, &mut |value| {
+        let values = std::iter::once(value).chain(value.as_array().into_iter().flatten());
+        least = values.filter_map(of).chain(least).min();
+        false
+    });
+    least
+}
+
+/// [`rank_of`] for a stored document, of which `reader` reads the field.
+fn rank_stored(
+    path: &FieldPath,
+    near: &NearTest,
+    reader: &mut BodyReader,
+    body: &[u8],
+) -> Result<Option<i64>, Error> {
+    // The usual case needs no parser: one array of numbers in a top-level field.
+    if let (NearTest::Vector(wanted), [field]) = (near, path.segments())
+        && let Some(Some(json)) = member_as_text(body, 0, field.name())
+        && let Some(distance) = wanted.distance_to_stored(json)
+    {
+        return Ok(Some(vector_rank(distance)));
+    }
+    let document = reader.read(body).map_err(|error| Error::malformed("a document", error))?;
+    Ok(rank_of(path, near, document))
+}
+
+/// The `_distance` member for a rank: meters for geo points, or the vector distance.
+fn shown(near: &NearTest, rank: i64) -> (&'static str, Value) {
+    let steps = match near {
+        NearTest::Place(..) => PLACE_STEPS,
+        NearTest::Vector(_) => VECTOR_STEPS,
+    };
+    (DISTANCE, Value::Float(rank as f64 / steps))
+}
+
+fn vector_rank(distance: f64) -> i64 {
+    (distance * VECTOR_STEPS).round() as i64
+}
+
+/// Ranks a geo point by its cell, which is all that an index stores.
+fn place_rank(center: Place, place: Place) -> i64 {
+    (center.distance(PlaceCell::from(place).place()) * PLACE_STEPS).round() as i64
+}
+
+impl StateView {
+    /// Rejects a query vector whose length differs from that of the field's index, because no
+    /// document could be compared with it.
+    pub(in crate::query::view) fn check_vectors(
+        &self,
+        collection: &Collection,
+        query: &ListQuery,
+        revision: u64,
+    ) -> Result<(), QueryError> {
+        let mut wanted = Vec::new();
+        add_vectors(query.own_conditions(), &mut wanted);
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let indexes = self.catalog.indexes(collection.id).iter();
+        for index in indexes.filter(|index| index.serves(revision) && index.filter.is_none()) {
+            let Some(SearchIndex::Vector(own)) = &index.search else { continue };
+            let differs = |(path, near): &&(&FieldPath, &NearVector)| {
+                **path == own.path && near.numbers.len() != own.dimensions
+            };
+            if let Some((path, near)) = wanted.iter().find(differs) {
+                return Err(QueryError::VectorLength {
+                    path: path.to_string(),
+                    index: index.definition.name.clone(),
+                    dimensions: own.dimensions,
+                    found: near.numbers.len(),
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<'a> RankedRun<'a> {
+    /// The documents by distance.
+    pub(super) fn by_distance(&self) -> Result<Box<dyn RankedSource + 'a>, QueryError> {
+        let Some((path, near)) = near_of(self.query.own_conditions()) else {
+            let problem = "ordering by distance requires a `$near` condition in the filter";
+            return Err(QueryError::InvalidOrder(problem.to_owned()));
+        };
+        let run = *self;
+        let indexes = self.view.catalog.indexes(self.collection.id);
+        let mut indexes =
+            indexes.iter().filter(|index| index.serves(self.revision) && index.filter.is_none());
+        let found = indexes.find_map(|index| match (&index.search, near) {
+            (Some(SearchIndex::Place(own)), NearTest::Place(center, distance_max))
+                if own.path == *path =>
+            {
+                let (center, distance_max) = (*center, *distance_max);
+                Some(Box::new(NearPlaces { run, index, path, near, center, distance_max })
+                    as Box<dyn RankedSource + 'a>)
+            }
+            (Some(SearchIndex::Vector(own)), NearTest::Vector(wanted))
+                if own.path == *path
+                    && own.dimensions == wanted.numbers.len()
+                    && wanted.distance == Some(own.distance) =>
+            {
+                Some(Box::new(NearVectors { run, index, field: own, near, wanted })
+                    as Box<dyn RankedSource + 'a>)
+            }
+            _ => None,
+        });
+        let documents = self.view.counts(self.collection)?.documents;
+        let are_cheaper = |ids: &[Vec<u8>]| ids.len() as u64 * ENTRIES_PER_DOCUMENT <= documents;
+        match found {
+            Some(source) if !self.few_preselected().is_some_and(are_cheaper) => Ok(source),
+            None if self.collection.full_scans_forbidden => {
+                Err(QueryError::FullScan { collection: self.collection.name.clone() })
+            }
+            _ => Ok(Box::new(NearDocuments { run, path, near })),
+        }
+    }
+}
+
+/// A search in a geospatial index.
+struct NearPlaces<'a> {
+    run: RankedRun<'a>,
+    index: &'a Arc<CompiledIndex>,
+    path: &'a FieldPath,
+    near: &'a NearTest,
+    center: Place,
+    distance_max: f64,
+}
+
+impl RankedSource for NearPlaces<'_> {
+    fn best(&self, behind: Option<&RankedId>, wanted: usize) -> Result<Vec<RankedId>, QueryError> {
+        let passed = behind.map_or(0.0, |(rank, _)| *rank as f64 / PLACE_STEPS);
+        let mut radius = (passed * 2.0).max(FIRST_RADIUS);
+        loop {
+            let is_last = radius >= self.distance_max;
+            // Add a margin, because a point on the edge can be rounded outwards.
+            let around = PlaceArea::Circle(self.center, radius.min(self.distance_max) + 1.0);
+            let complete = (radius * PLACE_STEPS) as i64;
+            let mut first = FirstOnes::new(wanted);
+            let mut walk = self.run.walk(self.index, entries_of_area(&around));
+            let mut steps = 0;
+            while walk.advance()? {
+                steps += 1;
+                if steps % STEPS_PER_CHECK == 0 {
+                    deadline::check(self.run.expired)?;
+                }
+                let cell =
+                    walk.key()?.first_chunk().map(|cell| PlaceCell(u64::from_be_bytes(*cell)));
+                let cell =
+                    cell.ok_or_else(|| Error::malformed("a geospatial index", "truncated key"))?;
+                let rank = (self.center.distance(cell.place()) * PLACE_STEPS).round() as i64;
+                let id = walk.id()?;
+                let is_behind = behind.is_none_or(|behind| (rank, id) > (behind.0, &behind.1[..]));
+                if is_behind && (is_last || rank <= complete) && self.run.may_match(id) {
+                    first.add(rank, id);
+                }
+            }
+            if is_last || first.found.len() >= wanted {
+                return Ok(first.found.into_iter().collect());
+            }
+            radius *= RADIUS_FACTOR;
+        }
+    }
+
+    fn is_place_of(&self, document: &Value, rank: i64) -> bool {
+        rank_of(self.path, self.near, document) == Some(rank)
+    }
+
+    fn shown(&self, rank: i64) -> (&'static str, Value) {
+        shown(self.near, rank)
+    }
+}
+
+/// A search in a vector index.
+struct NearVectors<'a> {
+    run: RankedRun<'a>,
+    index: &'a CompiledIndex,
+    field: &'a VectorField,
+    near: &'a NearTest,
+    wanted: &'a NearVector,
+}
+
+impl RankedSource for NearVectors<'_> {
+    fn best(&self, behind: Option<&RankedId>, wanted: usize) -> Result<Vec<RankedId>, QueryError> {
+        let entries_max = COMPARED_FACTOR * candidates_max(self.run.view).max(wanted);
+        // Short pages use as many candidates as longer ones, so that they have the same order.
+        let mut entries = wanted.max(CANDIDATES_MIN) * COMPARED_FACTOR;
+        loop {
+            let (mut found, others) = self.find_nearest(behind, wanted, entries)?;
+            let last = wanted.checked_sub(1).and_then(|last| found.get(last));
+            let is_enough = match (others, last) {
+                (None, _) => true,
+                (Some(others), Some((last, _))) => !self.wanted.is_exact || *last < others,
+                (Some(_), None) => false,
+            };
+            if is_enough {
+                found.truncate(wanted);
+                // A short result ends the page, which would otherwise read every other document.
+                let rank_max = self.wanted.distance_max.map_or(i64::MAX, vector_rank);
+                found.retain(|(rank, _)| *rank <= rank_max);
+                return Ok(found);
+            }
+            if entries >= entries_max {
+                let problem = "too many vectors are at nearly the same distance: narrow the filter";
+                return Err(QueryError::TooExpensive(problem.to_owned()));
+            }
+            entries = (entries * COMPARED_FACTOR).min(entries_max);
+        }
+    }
+
+    fn covers_filter(&self) -> bool {
+        self.has_one_vector() && self.run.query.filter.as_ref().is_some_and(has_only_vector)
+    }
+
+    fn shown(&self, rank: i64) -> (&'static str, Value) {
+        shown(self.near, rank)
+    }
+}
+
+impl NearVectors<'_> {
+    /// Whether each document has at most one vector. A nested path can pass through an array.
+    fn has_one_vector(&self) -> bool {
+        self.field.path.segments().len() == 1
+    }
+
+    /// Re-ranks the `entries` best candidates after `behind` by their exact distances. The first
+    /// `wanted` results are complete. Also returns the rank from which entries were left out, if
+    /// any were.
+    fn find_nearest(
+        &self,
+        behind: Option<&RankedId>,
+        wanted: usize,
+        entries: usize,
+    ) -> Result<(Vec<RankedId>, Option<i64>), QueryError> {
+        let candidates = self.select_candidates(behind, entries)?;
+        let (found, path) = (&candidates.found, &self.field.path);
+        let others = found.last_key_value().map_or(i64::MIN, |((rank, _), _)| *rank);
+        // After `wanted` documents, only those are read that may be nearer than the last of them.
+        let read_first = if behind.is_none() && self.has_one_vector() { wanted } else { entries };
+        let first = found.keys().take(read_first).map(estimated);
+        let mut exact = self.run.ranked(first, path, self.near)?;
+        let last = wanted.checked_sub(1).and_then(|last| exact.get(last));
+        let rank_max = last.map_or(i64::MAX, |(rank, _)| *rank);
+        let further = found.iter().skip(read_first).filter(|(_, least)| **least <= rank_max);
+        let further = further.map(|(candidate, _)| estimated(candidate));
+        exact.extend(self.run.ranked(further, path, self.near)?);
+        exact.sort_unstable();
+        exact.retain(|place| behind.is_none_or(|behind| place > behind));
+        Ok((exact, (!candidates.is_complete).then_some(others)))
+    }
+}
+
+/// A document, and its rank as estimated from an index entry.
+type EstimatedId<'i> = (Option<i64>, &'i [u8]);
+
+fn estimated((rank, id): &RankedId) -> EstimatedId<'_> {
+    (Some(*rank), id)
+}
+
+/// Ranks every candidate document directly, when there are few or the field has no index.
+struct NearDocuments<'a> {
+    run: RankedRun<'a>,
+    path: &'a FieldPath,
+    near: &'a NearTest,
+}
+
+impl RankedSource for NearDocuments<'_> {
+    fn best(&self, behind: Option<&RankedId>, wanted: usize) -> Result<Vec<RankedId>, QueryError> {
+        let RankedRun { view, collection, revision, expired, preselected, .. } = self.run;
+        if let Some(ids) = preselected {
+            let ids = ids.as_slice().iter().map(|id| (None, id.as_slice()));
+            let mut ranked = self.run.ranked(ids, self.path, self.near)?;
+            ranked.retain(|place| behind.is_none_or(|behind| place > behind));
+            ranked.truncate(wanted);
+            return Ok(ranked);
+        }
+        let mut members = MemberNames::default();
+        members.add(self.path);
+        let (mut reader, mut first) = (BodyReader::new(members), FirstOnes::new(wanted));
+        let mut documents = view
+            .documents_at(collection.id, revision, &keys::ids_behind(None), false)
+            .until(expired);
+        while let Some(document) = documents.next()? {
+            let rank = rank_stored(self.path, self.near, &mut reader, document.body)?;
+            let Some(rank) = rank else { continue };
+            if behind.is_none_or(|behind| (rank, document.id) > (behind.0, &behind.1[..])) {
+                first.add(rank, document.id);
+            }
+        }
+        Ok(first.found.into_iter().collect())
+    }
+
+    fn shown(&self, rank: i64) -> (&'static str, Value) {
+        shown(self.near, rank)
+    }
+}
+
+impl<'a> RankedRun<'a> {
+    /// The preselected IDs, if there are few enough to rank them exactly.
+    fn few_preselected(&self) -> Option<&'a [Vec<u8>]> {
+        self.preselected
+            .map(PreselectedIds::as_slice)
+            .filter(|ids| ids.len() <= EXACT_DOCUMENTS_MAX)
+    }
+
+    fn walk(&self, index: &'a CompiledIndex, ranges: Vec<EntryRange>) -> IndexWalk<'a> {
+        let Self { view, collection, revision, expired, .. } = *self;
+        IndexWalk::new(view, collection.id, index, revision, ranges, false).in_one().until(expired)
+    }
+
+    /// Computes the exact ranks of documents. Those that the other conditions exclude keep their
+    /// estimates, which only tell the page how far the search has progressed.
+    fn ranked<'f>(
+        &self,
+        ids: impl Iterator<Item = EstimatedId<'f>>,
+        path: &FieldPath,
+        near: &NearTest,
+    ) -> Result<Vec<RankedId>, QueryError> {
+        let Self { view, collection, revision, expired, .. } = *self;
+        let prefix = collection.id.to_be_bytes();
+        let mut members = MemberNames::default();
+        members.add(path);
+        let (mut reader, mut early) = (BodyReader::new(members), EarlyCheck::new(self.others));
+        let (ids, meter): (Vec<EstimatedId<'_>>, _) =
+            (ids.collect(), WorkMeter::with_deadline(expired));
+        let mut ranked = Vec::with_capacity(ids.len());
+        for ids in ids.chunks(FETCHED_MAX) {
+            deadline::check(expired)?;
+            let mut wanted = PackedKeys::with_capacity(ids.len());
+            ids.iter().for_each(|(_, id)| wanted.push(keys::doc_parts(&prefix, id)));
+            let documents = view.documents_of(collection.id, &wanted, revision)?;
+            for ((estimate, id), document) in ids.iter().zip(documents) {
+                let Some(document) = document else { continue };
+                if !early.passes(&document.body, &meter)? {
+                    ranked.extend(estimate.map(|rank| (rank, id.to_vec())));
+                    continue;
+                }
+                let rank = rank_stored(path, near, &mut reader, &document.body)?;
+                ranked.extend(rank.map(|rank| (rank, id.to_vec())));
+            }
+        }
+        ranked.sort_unstable();
+        ranked.dedup();
+        Ok(ranked)
+    }
+}

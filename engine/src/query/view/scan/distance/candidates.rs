@@ -1,0 +1,137 @@
+//! The first stage of a vector search: selects candidates from the nearest IVF lists by their
+//! quantized vectors, without reading documents.
+
+use std::collections::BTreeMap;
+
+use aerodb_search::vectors::{DistanceBounds, QuantizedQuery};
+
+use super::lists::visit_list;
+use super::{NearVectors, STEPS_PER_CHECK, VECTOR_STEPS, vector_rank};
+use crate::document::query_error::QueryError;
+use crate::query::view::scan::deadline;
+use crate::query::view::scan::ranked::RankedId;
+use crate::query::view::scan::segments::SegmentSource;
+use crate::storage::error::Error;
+
+/// Without `probes`, a search reads this many entries per candidate, and at least `ENTRIES_MIN`.
+const ENTRIES_PER_CANDIDATE: usize = 50;
+const ENTRIES_MIN: usize = 5_000;
+/// Without `probes`, a search reads at least one in this many lists.
+const LISTS_PER_PROBE: usize = 32;
+/// Preselected entries to read per candidate. They are spread over many more lists than as many
+/// unfiltered entries.
+const PRESELECTED_PER_CANDIDATE: usize = 4;
+
+/// The entries with the smallest estimated distances.
+pub(super) struct VectorCandidates {
+    capacity: usize,
+    /// Maps each candidate to the lower bound of its true rank.
+    pub(super) found: BTreeMap<RankedId, i64>,
+    /// The rank of the last candidate once `capacity` is reached.
+    cutoff: i64,
+    /// Whether the index has no other eligible entries.
+    pub(super) is_complete: bool,
+}
+
+impl VectorCandidates {
+    fn new(capacity: usize) -> Self {
+        Self { capacity, found: BTreeMap::new(), cutoff: i64::MAX, is_complete: false }
+    }
+
+    fn is_full(&self) -> bool {
+        self.found.len() >= self.capacity
+    }
+
+    /// Rejects most entries cheaply. It truncates, because rounding is a library call on x86-64.
+    fn may_accept(&self, distance: f32) -> bool {
+        ((f64::from(distance) * VECTOR_STEPS) as i64).saturating_sub(1) <= self.cutoff
+    }
+
+    fn add(&mut self, rank: i64, least: i64, id: &[u8]) {
+        // Several vectors of one document can have the same rank.
+        let bound = self.found.entry((rank, id.to_vec())).or_insert(least);
+        *bound = least.min(*bound);
+        if self.found.len() > self.capacity {
+            self.found.pop_last();
+        }
+        if self.is_full() {
+            self.cutoff = self.found.last_key_value().map_or(i64::MAX, |((rank, _), _)| *rank);
+        }
+    }
+}
+
+impl NearVectors<'_> {
+    /// Selects up to `capacity` candidates that may come after `behind`. An exact search ranks them
+    /// by their lower bounds, and an approximate search by their estimates.
+    pub(super) fn select_candidates(
+        &self,
+        behind: Option<&RankedId>,
+        capacity: usize,
+    ) -> Result<VectorCandidates, QueryError> {
+        let Self { run, index, field, wanted, .. } = *self;
+        let reads_all = wanted.is_exact || run.few_preselected().is_some();
+        // Narrower bounds save document reads, and cost far less recall than skipping lists does.
+        let is_exhaustive = reads_all || field.centers.is_empty();
+        let is_certain = wanted.is_exact || (is_exhaustive && behind.is_none());
+        let query = QuantizedQuery::new(field.distance, &wanted.numbers, is_certain);
+        let lists = field.centers.nearest(&wanted.numbers);
+        let (lists_min, entries_min) = match wanted.probes {
+            _ if reads_all => (lists.len(), 0),
+            Some(probes) => (usize::from(probes), 0),
+            None => (
+                lists.len().div_ceil(LISTS_PER_PROBE),
+                (capacity * ENTRIES_PER_CANDIDATE).max(ENTRIES_MIN),
+            ),
+        };
+        let is_filtered = run.preselected.is_some() && !reads_all;
+        let mut matches_needed = if is_filtered { capacity * PRESELECTED_PER_CANDIDATE } else { 0 };
+        let source = SegmentSource {
+            view: run.view,
+            collection: run.collection.id,
+            index,
+            revision: run.revision,
+            expired: run.expired,
+        };
+        let rank = |distance: f32| vector_rank(f64::from(distance));
+        let (mut candidates, mut entries) = (VectorCandidates::new(capacity), 0_usize);
+        for (lists_read, list) in lists.into_iter().enumerate() {
+            let has_read_enough =
+                lists_read >= lists_min && entries >= entries_min && matches_needed == 0;
+            if has_read_enough && candidates.is_full() {
+                return Ok(candidates);
+            }
+            visit_list(&source, list, |key| {
+                entries += 1;
+                if entries.is_multiple_of(STEPS_PER_CHECK) {
+                    deadline::check(run.expired)?;
+                }
+                let (packed, id) = field.split_key(key).ok_or_else(report_truncated_key)?;
+                // Looking up an ID costs more than an estimate, so it comes last unless matches
+                // are still being counted.
+                let is_counted = matches_needed > 0;
+                if is_counted {
+                    if !run.may_match(id) {
+                        return Ok(());
+                    }
+                    matches_needed -= 1;
+                }
+                let DistanceBounds { about, least, most } =
+                    query.estimate(packed).ok_or_else(report_truncated_key)?;
+                let distance = if wanted.is_exact { least } else { about };
+                if candidates.may_accept(distance)
+                    && behind.is_none_or(|behind| rank(most) >= behind.0)
+                    && (is_counted || run.may_match(id))
+                {
+                    candidates.add(rank(distance), rank(least), id);
+                }
+                Ok(())
+            })?;
+        }
+        candidates.is_complete = !candidates.is_full();
+        Ok(candidates)
+    }
+}
+
+fn report_truncated_key() -> Error {
+    Error::malformed("a vector index", "truncated key")
+}

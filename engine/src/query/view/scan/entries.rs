@@ -1,0 +1,488 @@
+//! The entries of an index at a revision: current ones merged with former ones whose interval
+//! contains it.
+
+use std::collections::VecDeque;
+
+use aerodb_proto::Collection;
+
+use super::deadline::{self, DeadlineCheck};
+use super::lookahead::LookaheadScan;
+use crate::document::index::{CompiledIndex, EntryRange, EntryRole};
+use crate::document::query_error::QueryError;
+use crate::planted;
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+use crate::storage::kv::{Cf, KvScan, prefix_end};
+use crate::storage::state::record::IndexEntry;
+use crate::storage::state::{INDEX, INDEX_HISTORY, keys};
+
+/// The size on disk from which RocksDB's estimates, which are by block, are useful.
+const PART_KNOWN_BYTES_MIN: u64 = 64 << 10;
+
+/// Entries counted between two checks of the deadline.
+const ENTRIES_PER_CHECK: u64 = 4_096;
+
+/// A sample of many key ranges, evenly spread; the rest is extrapolated.
+#[derive(Clone, Copy)]
+pub(in crate::query::view) struct RangeSample<'s> {
+    ranges: &'s [EntryRange],
+    step: usize,
+}
+
+impl<'s> RangeSample<'s> {
+    /// A sample of at most `max` ranges.
+    pub(in crate::query::view) fn new(ranges: &'s [EntryRange], max: usize) -> Self {
+        Self { ranges, step: ranges.len().div_ceil(max).max(1) }
+    }
+
+    fn iter(self) -> impl Iterator<Item = &'s EntryRange> {
+        self.ranges.iter().step_by(self.step)
+    }
+
+    /// The factor for extrapolation.
+    fn factor(self) -> f64 {
+        self.ranges.len() as f64 / self.ranges.len().div_ceil(self.step).max(1) as f64
+    }
+}
+
+/// The entries of one key range, ascending or descending by key.
+struct RangeEntries<'a> {
+    revision: u64,
+    reverse: bool,
+    now: LookaheadScan<'a>,
+    /// `None` at the view's own revision, which has no former entries.
+    former: Option<LookaheadScan<'a>>,
+    /// The source of the current entry, and its role.
+    from_now: bool,
+    role: EntryRole,
+    /// Skips entries that are not sort keys.
+    wholes: bool,
+}
+
+impl StateView {
+    fn entries<'a>(
+        &'a self,
+        collection: u32,
+        index: &CompiledIndex,
+        revision: u64,
+        (from, to): &EntryRange,
+        reverse: bool,
+    ) -> RangeEntries<'a> {
+        let id = index.definition.id;
+        let key = |rest: &[u8]| keys::index_entry(collection, id, rest, &[]);
+        let (from, to) = (key(from), key(to));
+        self.merged(revision, reverse, |cf| self.snapshot.scan(cf, &from, &to, reverse))
+    }
+
+    /// The entries of several ranges, which are disjoint and in order.
+    fn entries_of<'a>(
+        &'a self,
+        collection: u32,
+        index: &CompiledIndex,
+        revision: u64,
+        ranges: &[EntryRange],
+    ) -> RangeEntries<'a> {
+        let id = index.definition.id;
+        let key = |rest: &[u8]| keys::index_entry(collection, id, rest, &[]);
+        let ranges: Vec<EntryRange> =
+            ranges.iter().map(|(from, to)| (key(from), key(to))).collect();
+        self.merged(revision, false, |cf| self.snapshot.scan_ranges(cf, ranges.clone()))
+    }
+
+    /// Merges current and former entries, each from a `scan` of their column family.
+    fn merged<'a>(
+        &'a self,
+        revision: u64,
+        reverse: bool,
+        scan: impl Fn(Cf) -> Box<dyn KvScan + 'a>,
+    ) -> RangeEntries<'a> {
+        let past = revision < self.revision() && !planted!("former-entries-forgotten");
+        let former = past.then(|| LookaheadScan::new(scan(INDEX_HISTORY)));
+        let now = LookaheadScan::new(scan(INDEX));
+        RangeEntries {
+            revision,
+            reverse,
+            now,
+            former,
+            from_now: true,
+            role: EntryRole::WHOLE,
+            wholes: false,
+        }
+    }
+
+    /// The number of entries in these ranges at `revision`. Checks `expired` periodically.
+    pub(super) fn count_all_entries(
+        &self,
+        collection: u32,
+        index: &CompiledIndex,
+        revision: u64,
+        ranges: &[EntryRange],
+        expired: &(dyn Fn() -> bool + Sync),
+    ) -> Result<u64, QueryError> {
+        let mut count = 0;
+        for range in ranges {
+            let mut entries =
+                self.entries(collection, index, revision, range, false).until(expired);
+            while entries.advance()? {
+                count += 1;
+                if count % ENTRIES_PER_CHECK == 0 && expired() {
+                    return Err(QueryError::TooExpensive(
+                        "the count timed out: narrow the filter".into(),
+                    ));
+                }
+            }
+        }
+        Ok(count)
+    }
+
+    /// The number of current entries in these ranges, counted up to `max`.
+    pub(in crate::query::view) fn count_entries(
+        &self,
+        collection: u32,
+        index: &CompiledIndex,
+        ranges: RangeSample<'_>,
+        max: u64,
+    ) -> Result<u64, QueryError> {
+        let mut count = 0;
+        let sample: Vec<EntryRange> = ranges.iter().cloned().collect();
+        let mut entries = self.entries_of(collection, index, self.revision(), &sample);
+        while count < max && entries.advance()? {
+            count += 1;
+        }
+        Ok(((count as f64 * ranges.factor()) as u64).min(max))
+    }
+
+    /// An estimate of the entries in these ranges.
+    pub(in crate::query::view) fn entries_in(
+        &self,
+        collection: &Collection,
+        index: &CompiledIndex,
+        ranges: RangeSample<'_>,
+    ) -> Result<f64, QueryError> {
+        let all = self.index_counts(collection, index)?.entries;
+        let (collection, id) = (collection.id, index.definition.id);
+        let (prefix, end) = (keys::index_prefix(collection, id), keys::index_end(collection, id));
+        self.pairs_in(INDEX, all as f64, (&prefix, &end), ranges)
+    }
+
+    /// Estimates how many of the `all` pairs between `prefix` and `end` are in `ranges`. Pairs on
+    /// disk are estimated by their size. If that is too small to be reliable, half of them are
+    /// assumed.
+    pub(in crate::query::view) fn pairs_in(
+        &self,
+        cf: Cf,
+        all: f64,
+        (prefix, end): (&[u8], &[u8]),
+        ranges: RangeSample<'_>,
+    ) -> Result<f64, QueryError> {
+        // Use sizes on disk but counts in memory, because compressed and uncompressed bytes are not
+        // comparable.
+        let between = |from: &[u8], to: &[u8]| -> Result<(u64, u64), QueryError> {
+            let unflushed = self.snapshot.unflushed_between(cf, from, to)?;
+            Ok((
+                self.snapshot.bytes_between(cf, from, to)?.saturating_sub(unflushed.bytes),
+                unflushed.pairs,
+            ))
+        };
+        let (all_bytes, all_unflushed) = between(prefix, end)?;
+        let (mut bytes, mut unflushed) = (0, 0);
+        for (from, to) in ranges.iter() {
+            let found = between(&[prefix, from].concat(), &[prefix, to].concat())?;
+            (bytes, unflushed) = (bytes + found.0, unflushed + found.1);
+        }
+        let part = match all_bytes < PART_KNOWN_BYTES_MIN {
+            true => 0.5,
+            false => (bytes as f64 * ranges.factor() / all_bytes as f64).min(1.0),
+        };
+        // The in-memory count can be too high, because it includes replaced and deleted pairs.
+        let flushed = (all - all_unflushed as f64).max(0.0);
+        Ok((unflushed as f64 * ranges.factor() + flushed * part).min(all))
+    }
+}
+
+impl<'a> RangeEntries<'a> {
+    /// Sets a deadline.
+    fn until(mut self, expired: DeadlineCheck<'a>) -> Self {
+        self.now.until(expired);
+        if let Some(former) = &mut self.former {
+            former.until(expired);
+        }
+        self
+    }
+
+    /// Advances to the next entry; false at the end.
+    fn advance(&mut self) -> Result<bool, QueryError> {
+        while self.pass()? {
+            let holds = match &self.former {
+                Some(former) if !self.from_now => {
+                    let ((_, added), entry) =
+                        (past(former.key())?, IndexEntry::decode(former.value())?);
+                    self.role = entry.role;
+                    added <= self.revision && self.revision < entry.revision
+                }
+                _ => {
+                    let entry = IndexEntry::decode(self.now.value())?;
+                    self.role = entry.role;
+                    entry.revision <= self.revision
+                }
+            };
+            if holds && !(self.wholes && self.role == EntryRole::Member) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Advances by one stored entry, whether or not it exists at the revision; false at the end.
+    fn pass(&mut self) -> Result<bool, QueryError> {
+        // Most scans have nothing to merge and need no look-ahead.
+        let Some(former) = &mut self.former else { return self.now.advance() };
+        self.from_now = match (self.now.head()?, former.head()?) {
+            (None, None) => return Ok(false),
+            (Some((now, _)), Some((former, _))) if self.reverse => now >= past(former)?.0,
+            (Some((now, _)), Some((former, _))) => now <= past(former)?.0,
+            (now, _) => now.is_some(),
+        };
+        let met = if self.from_now { &mut self.now } else { former };
+        met.pass();
+        Ok(true)
+    }
+
+    /// The values and the id of the current entry.
+    fn key(&self) -> Result<&[u8], QueryError> {
+        let key = match &self.former {
+            Some(former) if !self.from_now => past(former.key())?.0,
+            _ => self.now.key(),
+        };
+        Ok(keys::index_parts(key))
+    }
+}
+
+fn past(key: &[u8]) -> Result<(&[u8], u64), Error> {
+    keys::index_past_parts(key)
+        .ok_or_else(|| Error::malformed("a historical index entry", "corrupt key"))
+}
+
+/// A scan through key ranges of an index, forwards or backwards. Entries with equal values come in
+/// ascending order of ids either way: ids break ties.
+pub(in crate::query::view) struct IndexWalk<'a> {
+    view: &'a StateView,
+    collection: u32,
+    index: &'a CompiledIndex,
+    revision: u64,
+    expired: DeadlineCheck<'a>,
+    /// Remaining ranges, the next one last.
+    ranges: Vec<EntryRange>,
+    reverse: bool,
+    /// Entries with equal values come in descending order of IDs instead.
+    reverses_ties: bool,
+    wholes: bool,
+    /// All ranges are read by one scan.
+    in_one: bool,
+    running: Option<RangeEntries<'a>>,
+    /// The end of the current range of a forward scan.
+    end: Vec<u8>,
+    backwards: Option<ReverseRange<'a>>,
+    /// In a backward scan, the buffered keys of entries with equal values, starting with the
+    /// current one.
+    group: VecDeque<Vec<u8>>,
+}
+
+/// A key range that is read backwards.
+struct ReverseRange<'a> {
+    entries: RangeEntries<'a>,
+    range: EntryRange,
+    /// The key of the entry that follows the previous group.
+    ahead: Option<Vec<u8>>,
+}
+
+/// The maximum number of entries with equal values that are reversed in memory. Larger groups are
+/// read again with a forward scan.
+const GROUP_MAX: usize = if cfg!(test) { 2 } else { 64 };
+
+impl<'a> IndexWalk<'a> {
+    /// Scans `ranges`, beginning with the last one if `reverse`.
+    pub(in crate::query::view) fn new(
+        view: &'a StateView,
+        collection: u32,
+        index: &'a CompiledIndex,
+        revision: u64,
+        mut ranges: Vec<EntryRange>,
+        reverse: bool,
+    ) -> Self {
+        if !reverse {
+            ranges.reverse();
+        }
+        let (running, end, backwards, group) = (None, Vec::new(), None, VecDeque::new());
+        let (wholes, in_one, expired) = (false, false, deadline::NEVER);
+        Self {
+            view,
+            collection,
+            index,
+            revision,
+            expired,
+            ranges,
+            reverse,
+            reverses_ties: false,
+            wholes,
+            in_one,
+            running,
+            end,
+            backwards,
+            group,
+        }
+    }
+
+    /// Reads all ranges with one scan, which is cheaper but rules out [`IndexWalk::pass_to`].
+    pub(super) fn in_one(self) -> Self {
+        Self { in_one: !self.reverse && self.ranges.iter().rev().is_sorted(), ..self }
+    }
+
+    /// With `reverses_ties`, a backward scan returns all keys in descending order.
+    pub(super) fn reversing_ties(self, reverses_ties: bool) -> Self {
+        Self { reverses_ties, ..self }
+    }
+
+    /// With `wholes`, returns only sort keys.
+    pub(super) fn of_wholes(self, wholes: bool) -> Self {
+        Self { wholes, ..self }
+    }
+
+    /// Sets a deadline.
+    pub(in crate::query::view) fn until(self, expired: DeadlineCheck<'a>) -> Self {
+        Self { expired, ..self }
+    }
+
+    /// Advances to the next entry; false at the end.
+    pub(in crate::query::view) fn advance(&mut self) -> Result<bool, QueryError> {
+        self.group.pop_front();
+        while self.group.is_empty() {
+            if self.running.as_mut().map(RangeEntries::advance).transpose()? == Some(true) {
+                break;
+            }
+            self.running = None;
+            let is_grouped = self.reverse && !self.reverses_ties;
+            let more = if is_grouped { self.previous_group()? } else { self.next_range() };
+            if !more {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The current entry's values and id, as stored in its key.
+    pub(in crate::query::view) fn key(&self) -> Result<&[u8], QueryError> {
+        match (self.group.front(), &self.running) {
+            (Some(key), _) => Ok(key),
+            (None, Some(running)) => running.key(),
+            (None, None) => Ok(&[]),
+        }
+    }
+
+    /// The role of the current entry. Valid only in forward scans.
+    pub(in crate::query::view) fn role(&self) -> EntryRole {
+        self.running.as_ref().map_or(EntryRole::WHOLE, |running| running.role)
+    }
+
+    /// The length of the first `fields` values in the current key.
+    pub(in crate::query::view) fn leading_length(
+        &self,
+        fields: usize,
+    ) -> Result<usize, QueryError> {
+        Ok(self.index.leading_length(self.key()?, fields).ok_or_else(damaged)?)
+    }
+
+    /// Skips all entries before `key`. Valid only in forward scans.
+    pub(in crate::query::view) fn pass_to(&mut self, key: Vec<u8>) {
+        let range = (key, std::mem::take(&mut self.end));
+        self.running = None;
+        if range.0 < range.1 {
+            self.ranges.push(range);
+        }
+    }
+
+    /// The id of the current entry's document.
+    pub(in crate::query::view) fn id(&self) -> Result<&[u8], QueryError> {
+        let key = self.key()?;
+        Ok(&key[values_of(self.index, key)?.len()..])
+    }
+
+    fn entries(&self, range: &EntryRange, reverse: bool) -> RangeEntries<'a> {
+        let entries = self.view.entries(self.collection, self.index, self.revision, range, reverse);
+        RangeEntries { wholes: self.wholes, ..entries.until(self.expired) }
+    }
+
+    fn next_range(&mut self) -> bool {
+        if self.in_one && self.ranges.len() > 1 {
+            let ranges: Vec<EntryRange> =
+                std::mem::take(&mut self.ranges).into_iter().rev().collect();
+            let entries = self.view.entries_of(self.collection, self.index, self.revision, &ranges);
+            self.running =
+                Some(RangeEntries { wholes: self.wholes, ..entries.until(self.expired) });
+            return true;
+        }
+        let Some(range) = self.ranges.pop() else { return false };
+        self.running = Some(self.entries(&range, self.reverse));
+        self.end = range.1;
+        true
+    }
+
+    /// Backward scans: loads the group of entries with the greatest remaining values; false if none
+    /// are left.
+    fn previous_group(&mut self) -> Result<bool, QueryError> {
+        loop {
+            let Some(backwards) = &mut self.backwards else {
+                let Some(range) = self.ranges.pop() else { return Ok(false) };
+                let (entries, ahead) = (self.entries(&range, true), None);
+                self.backwards = Some(ReverseRange { entries, range, ahead });
+                continue;
+            };
+            let last = match backwards.ahead.take() {
+                Some(ahead) => ahead,
+                None if backwards.entries.advance()? => backwards.entries.key()?.to_vec(),
+                None => {
+                    self.backwards = None;
+                    continue;
+                }
+            };
+            let values = values_of(self.index, &last)?.len();
+            self.group.push_front(last);
+            while self.group.len() < GROUP_MAX {
+                if !backwards.entries.advance()? {
+                    return Ok(true);
+                }
+                let key = backwards.entries.key()?;
+                // No encoded value is a prefix of another.
+                if !key.starts_with(&self.group[0][..values]) {
+                    backwards.ahead = Some(key.to_vec());
+                    return Ok(true);
+                }
+                self.group.push_front(key.to_vec());
+            }
+            let values = self.group[0][..values].to_vec();
+            self.walk_forwards(&values);
+            return Ok(true);
+        }
+    }
+
+    /// Scans a group forwards because it is too large to reverse in memory.
+    fn walk_forwards(&mut self, values: &[u8]) {
+        self.group.clear();
+        let Some(ReverseRange { range: (from, to), .. }) = self.backwards.take() else { return };
+        let end = prefix_end(values).map_or_else(|| to.clone(), |end| end.min(to.clone()));
+        let begin = from.clone().max(values.to_vec());
+        if *from < *values {
+            self.ranges.push((from, values.to_vec()));
+        }
+        self.running = Some(self.entries(&(begin, end), false));
+    }
+}
+
+/// The values in the key of an entry.
+fn values_of<'k>(index: &CompiledIndex, key: &'k [u8]) -> Result<&'k [u8], QueryError> {
+    Ok(&key[..index.values_length(key).ok_or_else(damaged)?])
+}
+
+fn damaged() -> Error {
+    Error::malformed("an index entry", "corrupt values")
+}

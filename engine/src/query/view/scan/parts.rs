@@ -1,0 +1,257 @@
+//! Parallel scans: several threads each read a part of the documents. Only for work that does not
+//! depend on the order of documents.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use aerodb_proto::Collection;
+use aerodb_sql::MemoryLease;
+use parking_lot::Mutex;
+
+use super::run::{MemberReads, QueryRun};
+use super::source::SourceDocument;
+use crate::document::index::{EntryRange, IndexScan};
+use crate::document::json::Value;
+use crate::document::query_error::QueryError;
+use crate::query::scan_threads::{ThreadPermit, begin_helper_thread, repeat_panic};
+use crate::query::view::StateView;
+use crate::query::view::plan::{IdRangeScan, PlannedAccess};
+use crate::storage::kv::Cf;
+use crate::storage::state::{DOC, INDEX, keys};
+
+/// Collections with fewer documents are scanned by one thread.
+const DOCUMENTS_MIN: u64 = if cfg!(test) { 1_000 } else { 50_000 };
+/// Ranges with fewer bytes are scanned by one thread.
+const BYTES_MIN: f64 = if cfg!(test) { 1.0 } else { 1_048_576.0 };
+/// The maximum number of threads for one query.
+const THREADS_MAX: usize = 8;
+/// The number of bytes after the common prefix that distinguish parts.
+const PLACE_BYTES: usize = 16;
+/// The tolerated difference in size between parts, as a fraction.
+const NEAR: f64 = 0.02;
+
+/// The memory limit of a query, shared by its threads.
+pub(in crate::query::view) struct MemoryBudget<B> {
+    /// Measures the memory of a thread's state.
+    pub(in crate::query::view) bytes: B,
+    pub(in crate::query::view) bytes_max: usize,
+    /// The error message if the limit is exceeded.
+    pub(in crate::query::view) problem: &'static str,
+}
+
+/// Takes `bytes` from the memory that the node's queries share.
+fn cover_memory(lease: &MemoryLease, bytes: usize) -> Result<(), QueryError> {
+    lease.cover(bytes).map_err(|error| QueryError::TooExpensive(error.message.clone()))
+}
+
+/// Reasons why a part ended early.
+enum PartError {
+    Error(QueryError),
+    /// The part exceeded its share of memory. The scan is retried on one thread, which can use the
+    /// whole limit.
+    Crowded,
+}
+
+impl QueryRun<'_> {
+    /// Calls `visit` with each matching document and the members read of it. Several threads may do
+    /// so at a time, each with a state of its own; the states are returned in the order of their
+    /// parts. The result does not depend on the number of free threads: if their shares of the
+    /// memory are too small, one thread does all the work. A part ends when `visit` returns false.
+    pub(in crate::query::view) fn each_in_parts<T: Send>(
+        &self,
+        access: &PlannedAccess,
+        memory: MemoryBudget<impl Fn(&T) -> usize + Sync>,
+        new: impl Fn() -> T + Sync,
+        visit: impl Fn(&mut T, &SourceDocument<'_>, &Value) -> Result<bool, QueryError> + Sync,
+    ) -> Result<Vec<T>, QueryError> {
+        let MemoryBudget { bytes, bytes_max, problem } = memory;
+        let alone = || {
+            let (mut state, lease) = (new(), MemoryLease::default());
+            self.each(access, None, MemberReads::Always, |met, value| {
+                let continues = visit(&mut state, met, value)?;
+                let held = bytes(&state) + met.ids_bytes;
+                if held > bytes_max {
+                    return Err(QueryError::TooExpensive(problem.into()));
+                }
+                cover_memory(&lease, held).map(|()| continues)
+            })?;
+            Ok(vec![state])
+        };
+        let (parts, _helping) = self.view.parts(self.collection, access)?;
+        let Some((first, others)) = parts.split_first() else { return alone() };
+        // The first failure cancels the other parts, and their resulting errors are ignored.
+        let (failure, failed) = (Mutex::new(None), AtomicBool::new(false));
+        let fail = |found: PartError| {
+            failure.lock().get_or_insert(found);
+            failed.store(true, Ordering::Relaxed);
+        };
+        let over = || failed.load(Ordering::Relaxed) || (self.expired)();
+        let actual = Mutex::default();
+        let one = |part: &PlannedAccess| -> Option<T> {
+            let members = self.members.clone();
+            let run = QueryRun { expired: &over, start: None, members, actual: &actual, ..*self };
+            let (mut state, lease) = (new(), MemoryLease::default());
+            let mut crowded = false;
+            let done = run.each(part, None, MemberReads::Always, |met, value| {
+                let continues = visit(&mut state, met, value)?;
+                crowded = bytes(&state) > bytes_max / parts.len();
+                // Only the query's own thread has a memory pool, so it is charged for all parts.
+                cover_memory(&lease, bytes(&state) * parts.len())?;
+                Ok(continues && !crowded)
+            });
+            match done {
+                Ok(()) if !crowded => return Some(state),
+                Ok(()) => fail(PartError::Crowded),
+                Err(error) => fail(PartError::Error(error)),
+            }
+            None
+        };
+        let states: Option<Vec<T>> = std::thread::scope(|scope| {
+            let one = &one;
+            let help = |part| {
+                let work = move || {
+                    begin_helper_thread();
+                    one(part)
+                };
+                std::thread::Builder::new().spawn_scoped(scope, work).map_err(|_| part)
+            };
+            let others: Vec<_> = others.iter().map(help).collect();
+            let mut states = vec![one(first)];
+            for other in others {
+                states.push(match other {
+                    Ok(helping) => helping.join().unwrap_or_else(|panic| repeat_panic(&*panic)),
+                    // The system refused another thread.
+                    Err(part) => one(part),
+                });
+            }
+            states.into_iter().collect()
+        });
+        match (failure.into_inner(), states) {
+            (Some(PartError::Error(error)), _) => Err(error),
+            (None, Some(states)) => {
+                self.actual.lock().add(&actual.into_inner());
+                Ok(states)
+            }
+            _ => alone(),
+        }
+    }
+}
+
+/// The keys to divide: `prefix` followed by a key within `range`.
+pub(in crate::query::view) struct DividedRange<'a> {
+    pub(in crate::query::view) cf: Cf,
+    pub(in crate::query::view) prefix: Vec<u8>,
+    pub(in crate::query::view) range: &'a EntryRange,
+    /// The smallest byte that can follow the prefix.
+    pub(in crate::query::view) byte_min: u8,
+}
+
+impl StateView {
+    /// Splits a scan into parts of about equal size, and reserves threads for all but the first.
+    /// Returns no parts if that is not worthwhile.
+    fn parts(
+        &self,
+        collection: &Collection,
+        access: &PlannedAccess,
+    ) -> Result<(Vec<PlannedAccess>, Option<ThreadPermit>), QueryError> {
+        let none = Ok((Vec::new(), None));
+        let Some(whole) = DividedRange::of(collection.id, access) else { return none };
+        if self.counts(collection)?.documents < DOCUMENTS_MIN {
+            return none;
+        }
+        let helping = self.helpers.take(THREADS_MAX - 1);
+        if helping.threads() == 0 {
+            return none;
+        }
+        let mut cuts = self.cuts(&whole, helping.threads() + 1)?;
+        if cuts.is_empty() {
+            return none;
+        }
+        let (from, end) = whole.range.clone();
+        cuts.insert(0, from);
+        cuts.push(end);
+        let part = |cut: &[Vec<u8>]| access.clone().within((cut[0].clone(), cut[1].clone()));
+        Ok((cuts.windows(2).map(part).collect(), Some(helping)))
+    }
+
+    /// Ascending boundaries between parts of about equal size; fewer than `parts - 1` if the keys
+    /// cannot be divided further.
+    pub(in crate::query::view) fn cuts(
+        &self,
+        DividedRange { cf, prefix, range: (from, to), byte_min }: &DividedRange<'_>,
+        parts: usize,
+    ) -> Result<Vec<Vec<u8>>, QueryError> {
+        let key = |place: &[u8]| [prefix, place].concat();
+        let (begin, end) = (key(from), key(to));
+        let outermost = |reverse| -> Result<Vec<u8>, QueryError> {
+            let mut scan = self.snapshot.scan(*cf, &begin, &end, reverse);
+            Ok(scan.next()?.map(|(key, _)| key[prefix.len()..].to_vec()).unwrap_or_default())
+        };
+        let (first, last) = (outermost(false)?, outermost(true)?);
+        let common = first.iter().zip(&last).take_while(|(a, b)| a == b).count();
+        let number = |place: &[u8]| {
+            let mut bytes = [0; PLACE_BYTES];
+            let rest = &place[common..place.len().min(common + PLACE_BYTES)];
+            bytes[..rest.len()].copy_from_slice(rest);
+            u128::from_be_bytes(bytes)
+        };
+        let place = |number: u128| {
+            let bytes = number.to_be_bytes().map(|byte| byte.max(*byte_min));
+            [&first[..common], &bytes].concat()
+        };
+        let until = |number: u128| -> Result<f64, QueryError> {
+            Ok(self.snapshot.bytes_between(*cf, &begin, &key(&place(number)))? as f64)
+        };
+        let all = self.snapshot.bytes_between(*cf, &begin, &end)? as f64;
+        if all < BYTES_MIN {
+            return Ok(Vec::new());
+        }
+        let mut cuts: Vec<Vec<u8>> = Vec::new();
+        for part in 1..parts {
+            let wanted = all * part as f64 / parts as f64;
+            let (mut low, mut high) = (number(&first), number(&last));
+            while high - low > 1 {
+                let middle = low + (high - low) / 2;
+                let found = until(middle)?;
+                if found < wanted {
+                    low = middle
+                } else {
+                    high = middle
+                }
+                if (found - wanted).abs() < all * NEAR {
+                    (low, high) = (middle, middle);
+                }
+            }
+            let cut = place(high);
+            if cuts.last().is_none_or(|last| *last < cut) {
+                cuts.push(cut);
+            }
+        }
+        Ok(cuts)
+    }
+}
+
+impl<'a> DividedRange<'a> {
+    /// All documents of a collection, or a key range of an index-only scan.
+    fn of(collection: u32, access: &'a PlannedAccess) -> Option<Self> {
+        match access {
+            PlannedAccess::Ids(IdRangeScan { bounded: false, ranges, .. }) => {
+                let prefix = keys::collection_prefix(collection);
+                // No ID contains a smaller byte. A boundary with one could separate an ID from its
+                // former versions.
+                Some(Self { cf: DOC, prefix, range: ranges.first()?, byte_min: b' ' })
+            }
+            PlannedAccess::Index(IndexScan {
+                index_only: true,
+                distinct: None,
+                index,
+                ranges,
+                ..
+            }) => {
+                let [range] = &ranges[..] else { return None };
+                let prefix = keys::index_prefix(collection, index.definition.id);
+                Some(Self { cf: INDEX, prefix, range, byte_min: 0 })
+            }
+            _ => None,
+        }
+    }
+}

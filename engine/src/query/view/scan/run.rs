@@ -1,0 +1,401 @@
+//! Running a query: documents come from a source, are checked against the filter, and fill a page.
+
+use aerodb_proto::Collection;
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::adaptive::AlternativePath;
+use super::deadline::{self, DeadlineCheck};
+use super::parts::MemoryBudget;
+use super::source::{DocumentBody, DocumentSource, SourceDocument};
+use super::top_k::{CandidateRow, TopK};
+use crate::base::work::WorkMeter;
+use crate::document::body;
+use crate::document::filter::Filter;
+use crate::document::index::IndexScan;
+use crate::document::json::{self, MemberNames, Value};
+use crate::document::order::{self, SortOrder};
+use crate::document::query_error::QueryError;
+use crate::query::view::StateView;
+use crate::query::view::cursor::PagePosition;
+use crate::query::view::list::{CountMode, ListQuery, QueryCost};
+use crate::query::view::plan::{PlannedAccess, remove_implied};
+
+/// Documents, and bytes of them, between two checks of the deadline.
+const STEPS_PER_CHECK: u64 = 256;
+const BYTES_PER_CHECK: usize = 1 << 20;
+/// The maximum initial capacity of a page, in items.
+const ITEMS_EXPECTED_MAX: usize = 128;
+
+/// A running query.
+pub(in crate::query::view) struct QueryRun<'a> {
+    pub(in crate::query::view) view: &'a StateView,
+    pub(in crate::query::view) collection: &'a Collection,
+    pub(in crate::query::view) query: &'a ListQuery,
+    pub(in crate::query::view) revision: u64,
+    pub(in crate::query::view) start: Option<PagePosition>,
+    pub(in crate::query::view) expired: DeadlineCheck<'a>,
+    pub(in crate::query::view) actual: &'a Mutex<QueryCost>,
+    /// The index scan that counts all matches, if a count is requested and not all matches are
+    /// read.
+    pub(in crate::query::view) counter: Option<&'a IndexScan>,
+    /// The alternative of an adaptive scan.
+    pub(in crate::query::view) alternative: Option<&'a AlternativePath>,
+    /// The members that are read of each document.
+    pub(in crate::query::view) members: MemberNames,
+}
+
+impl<'a> QueryRun<'a> {
+    /// `query` from its first document on, by one access path. Its cost is added to `actual`.
+    pub(in crate::query::view) fn new(
+        view: &'a StateView,
+        collection: &'a Collection,
+        query: &'a ListQuery,
+        revision: u64,
+        expired: DeadlineCheck<'a>,
+        actual: &'a Mutex<QueryCost>,
+    ) -> Self {
+        let (start, counter, alternative, members) = (None, None, None, query.members());
+        Self {
+            view,
+            collection,
+            query,
+            revision,
+            start,
+            expired,
+            actual,
+            counter,
+            alternative,
+            members,
+        }
+    }
+}
+
+/// When to parse the members of a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::query::view) enum MemberReads {
+    /// For every document.
+    Always,
+    /// Only if the filter must be checked.
+    ForTheFilter,
+}
+
+impl MemberReads {
+    fn when(needed: bool) -> Self {
+        if needed { MemberReads::Always } else { MemberReads::ForTheFilter }
+    }
+}
+
+/// The result of a list.
+pub(in crate::query::view) struct ListResult {
+    /// The returned documents.
+    pub(in crate::query::view) items: Vec<Bytes>,
+    /// The sort key and id of the last one, if more documents follow.
+    pub(in crate::query::view) next: Option<(Vec<Value>, String)>,
+    pub(in crate::query::view) count: Option<u64>,
+}
+
+impl QueryRun<'_> {
+    /// Pages of an ordered access path: they begin where the last page ended.
+    pub(in crate::query::view) fn ordered(
+        &self,
+        access: &PlannedAccess,
+    ) -> Result<ListResult, QueryError> {
+        let items = Vec::with_capacity(self.query.limit.min(ITEMS_EXPECTED_MAX));
+        let (mut items, mut last, mut more) = (items, None, false);
+        let mut skip = self.skip();
+        let (mut matched, mut bytes) = (0, 0);
+        // A count includes all matches, so it begins at the start.
+        let counting = self.counts_matches();
+        let start = self.start.as_ref().filter(|_| !counting);
+        let looks_behind = counting && self.start.is_some();
+        let read = MemberReads::when(self.query.select.is_some() || looks_behind);
+        let alone = self.query.filter.is_some() && !access.covers();
+        let met = self.each(access, start, read, |met, value| {
+            matched += 1;
+            if looks_behind && !self.is_behind_start(value, met.id)? {
+                return Ok(true);
+            }
+            if skip > 0 {
+                skip -= 1;
+                return Ok(true);
+            }
+            if last.is_some() {
+                more = true;
+                return Ok(counting);
+            }
+            let item = self.project(met, value, alone);
+            bytes += item.len();
+            items.push(item);
+            // Only the last document's sort key is needed, for the cursor.
+            if items.len() >= self.query.limit || bytes > self.page_bytes_max() {
+                last = Some((self.key(&met.body)?, met.id.to_owned()));
+            }
+            Ok(true)
+        });
+        met.map_err(|error| match error {
+            // Suggest half as many items, which leaves time for the extra one that shows whether
+            // more follow.
+            QueryError::OutOfTime { .. } if !counting => {
+                QueryError::OutOfTime { page_items: items.len() / 2 }
+            }
+            error => error,
+        })?;
+        let met_all = counting || (self.start.is_none() && !more);
+        Ok(ListResult { items, next: last.filter(|_| more), count: self.count(matched, met_all)? })
+    }
+
+    fn page_bytes_max(&self) -> usize {
+        self.query.bytes_max.min(self.view.limits.page_bytes_max)
+    }
+
+    /// Whether all matches have to be read for the count.
+    pub(super) fn counts_matches(&self) -> bool {
+        self.query.count == CountMode::Exact && !self.count_is_kept() && self.counter.is_none()
+    }
+
+    /// Whether the count is the collection's maintained document count.
+    pub(in crate::query::view) fn count_is_kept(&self) -> bool {
+        let matches_all = self.query.filter.as_ref().is_none_or(|all| all.conditions.is_empty());
+        matches_all && self.revision == self.view.revision()
+    }
+
+    /// The requested count. `matched` documents were read, which may be all.
+    fn count(&self, matched: u64, met_all: bool) -> Result<Option<u64>, QueryError> {
+        let Self { view, collection, revision, .. } = *self;
+        Ok(match (self.query.count, self.counter) {
+            (CountMode::None, _) => None,
+            _ if self.count_is_kept() => Some(view.counts(collection)?.documents),
+            _ if met_all => Some(matched),
+            (CountMode::Exact, Some(IndexScan { index, ranges, .. })) => Some(
+                view.count_all_entries(collection.id, index, revision, ranges, self.expired)?,
+            ),
+            _ => Some(view.estimate(collection, self.query, revision)?.max(matched)),
+        })
+    }
+
+    /// The sort key of a document.
+    fn key(&self, body: &[u8]) -> Result<Vec<Value>, QueryError> {
+        sort_key(body, &self.members, &self.query.order)
+    }
+
+    fn is_behind_start(&self, document: &Value, id: &str) -> Result<bool, QueryError> {
+        let Some(start) = &self.start else { return Ok(true) };
+        let order = self.query.order.compare_document(document, id, (&start.key, &start.id));
+        Ok(order.map_err(unsortable)?.is_gt())
+    }
+
+    /// Pages of an unordered access path. A heap keeps the best `offset + limit` rows after the
+    /// cursor, so memory is bounded by the page. With an offset, only sort keys are kept, and the
+    /// page's documents are fetched again. If an index provides a prefix of the order, the scan
+    /// ends after the ties of the page's last row.
+    pub(in crate::query::view) fn sorted(
+        &self,
+        access: &PlannedAccess,
+    ) -> Result<ListResult, QueryError> {
+        let (skip, order, limits) = (self.skip(), &self.query.order, &self.view.limits);
+        // Without an offset, the page ends once its rows reach this size. Gathered IDs take at most
+        // half of the query's memory, so the rows always fit.
+        let enough_bytes = if skip == 0 {
+            self.page_bytes_max().min(limits.query_bytes_max / 4)
+        } else {
+            usize::MAX
+        };
+        let new = || TopK::new(order, skip + self.query.limit, enough_bytes);
+        let memory = MemoryBudget {
+            bytes: |best: &TopK<'_>| best.bytes,
+            bytes_max: limits.query_bytes_max,
+            problem: "the sort exceeds the query memory limit: paginate with a cursor instead of \
+                 `offset`",
+        };
+        let sorted_keys = match access {
+            PlannedAccess::Index(scan) if !self.counts_matches() => scan.sequence.sorted_keys,
+            _ => 0,
+        };
+        let start = self.start.as_ref().filter(|_| sorted_keys > 0);
+        let resumed = start.map(|start| access.clone().behind(order, &start.key, &start.id));
+        let access = resumed.as_ref().unwrap_or(access);
+        let parts = self.each_in_parts(access, memory, new, |best, met, value| {
+            best.matched += 1;
+            if !self.is_behind_start(value, met.id)? {
+                return Ok(true);
+            }
+            if let Some(last) = best.last_of_enough()
+                && order
+                    .compare_document(value, met.id, (&last.key, &last.id))
+                    .map_err(unsortable)?
+                    .is_gt()
+            {
+                let is_tied = order.is_tied(value, &last.key, sorted_keys);
+                best.more = true;
+                return Ok(is_tied);
+            }
+            let key = order.key(value).map_err(unsortable)?;
+            // Copy the body, because documents fetched together share a buffer that it would keep
+            // alive.
+            let body = (skip == 0).then(|| Bytes::copy_from_slice(&met.body));
+            best.add(CandidateRow { key, id: met.id.to_owned(), body });
+            Ok(true)
+        })?;
+        let mut parts = parts.into_iter();
+        let mut best = parts.next().unwrap_or_else(new);
+        parts.for_each(|part| best.add_all(part));
+        let met_all = sorted_keys == 0 || (start.is_none() && !best.more);
+        let (count, mut more) = (self.count(best.matched, met_all)?, best.more);
+        let (mut items, mut last, mut bytes) = (Vec::new(), None, 0);
+        let mut reader = body::BodyReader::new(self.members.clone());
+        for row in best.into_rows().skip(skip) {
+            if bytes > self.page_bytes_max() {
+                more = true;
+                break;
+            }
+            let body = match row.body {
+                Some(body) => body,
+                None => self.met_before(&row.id)?,
+            };
+            let item: Bytes = match &self.query.select {
+                Some(select) => {
+                    select.apply(reader.read(&body).map_err(damaged)?).to_bytes().into()
+                }
+                None => body,
+            };
+            bytes += item.len();
+            items.push(item);
+            last = Some((row.key, row.id));
+        }
+        Ok(ListResult { items, next: last.filter(|_| more), count })
+    }
+
+    /// Reads a document again.
+    fn met_before(&self, id: &str) -> Result<Bytes, QueryError> {
+        let found = self.view.document_at(self.collection.id, id.as_bytes(), self.revision)?;
+        let lost = || {
+            crate::Error::malformed(
+                "a document",
+                format!("{id:?} was found by the scan but could not be read again"),
+            )
+        };
+        Ok(found.ok_or_else(lost)?.body)
+    }
+
+    /// Visits documents as [`QueryRun::each`] does, through one access path. It also stops after
+    /// `vain_max` non-matching documents, and then returns the position.
+    pub(in crate::query::view) fn each_by(
+        &self,
+        access: &PlannedAccess,
+        start: Option<&PagePosition>,
+        vain_max: u64,
+        read: MemberReads,
+        visit: &mut impl FnMut(&SourceDocument<'_>, &Value) -> Result<bool, QueryError>,
+    ) -> Result<Option<PagePosition>, QueryError> {
+        let behind;
+        let access = match start {
+            Some(start) => {
+                behind = access.clone().behind(&self.query.order, &start.key, &start.id);
+                &behind
+            }
+            None => access,
+        };
+        // A filter that the index covers is not evaluated again.
+        let filter = self.query.filter.as_ref().filter(|_| !access.covers());
+        let residual = filter.and_then(|filter| simplify_filter(filter, access));
+        let filter = residual.as_ref().or(filter);
+        let reads = filter.is_some() || read == MemberReads::Always;
+        let Self { view, collection, .. } = *self;
+        let policies_now = self.query.policies_now(view, collection, self.revision);
+        let mut reader = body::BodyReader::new(self.members.clone());
+        let mut source = DocumentSource::new(self, access);
+        let (mut actual, meter) = (QueryCost::default(), WorkMeter::with_deadline(self.expired));
+        let (mut steps, mut bytes, mut last) = (0, 0, None);
+        while let Some(met) = source.next()? {
+            (steps, bytes) = (steps + 1, bytes + met.body.len());
+            if steps == STEPS_PER_CHECK || bytes >= BYTES_PER_CHECK {
+                (steps, bytes) = (0, 0);
+                self.check_time()?;
+            }
+            let value = match met.body {
+                DocumentBody::Fields(value) => value,
+                _ if reads => reader.read(&met.body).map_err(damaged)?,
+                _ => &Value::Null,
+            };
+            let matches = deadline::matches_in_time(filter, value, &meter)?
+                && match &policies_now {
+                    Some(access) => view.admits_latest(access, collection, met.id)?,
+                    None => true,
+                };
+            actual.examined += 1;
+            actual.examined_bytes += met.body.len() as u64;
+            actual.matched += u64::from(matches);
+            if matches && !visit(&met, value)? {
+                break;
+            }
+            if !matches && actual.examined - actual.matched >= vain_max {
+                last = Some(PagePosition {
+                    revision: self.revision,
+                    key: self.key(&met.body)?,
+                    id: met.id.to_owned(),
+                });
+                break;
+            }
+        }
+        self.actual.lock().add(&actual);
+        Ok(last)
+    }
+
+    /// Fails once the deadline has passed.
+    pub(super) fn check_time(&self) -> Result<(), QueryError> {
+        deadline::check(self.expired)
+    }
+
+    fn skip(&self) -> usize {
+        if self.start.is_some() { 0 } else { self.query.offset }
+    }
+
+    /// The document as it is returned. Documents fetched together share a buffer. `alone` copies
+    /// this one, so that it does not keep the memory of filtered-out documents alive.
+    fn project(&self, met: &SourceDocument<'_>, value: &Value, alone: bool) -> Bytes {
+        match &self.query.select {
+            Some(select) => select.apply(value).to_bytes().into(),
+            None if alone => Bytes::copy_from_slice(&met.body),
+            None => met.body.to_bytes(),
+        }
+    }
+}
+
+/// A cheaper filter that accepts the same documents of `access`, if there can be one.
+fn simplify_filter(filter: &Filter, access: &PlannedAccess) -> Option<Filter> {
+    let mut residual = match access {
+        _ if filter.conditions.len() < 2 => return None,
+        PlannedAccess::Index(scan) => scan.find_residual(&remove_implied(filter)),
+        _ if filter.has_predicates() => remove_implied(filter).into_owned(),
+        _ => return None,
+    };
+    if residual.has_predicates() {
+        // Plain comparisons cannot fail, so they may precede the SQL predicates of policies.
+        residual
+            .conditions
+            .sort_by_cached_key(|it| Filter { conditions: vec![it.clone()] }.has_pattern());
+    }
+    Some(residual)
+}
+
+/// The sort key of a document, from its `members`.
+pub(in crate::query::view) fn sort_key(
+    body: &[u8],
+    members: &MemberNames,
+    order: &SortOrder,
+) -> Result<Vec<Value>, QueryError> {
+    if order.is_by_id() {
+        return Ok(Vec::new());
+    }
+    let document = body::read(body, members).map_err(damaged)?;
+    order.key(&document).map_err(unsortable)
+}
+
+fn damaged(error: json::Error) -> QueryError {
+    crate::Error::malformed("a document", error).into()
+}
+
+fn unsortable(error: order::Error) -> QueryError {
+    QueryError::InvalidOrder(error.to_string())
+}

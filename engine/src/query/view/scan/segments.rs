@@ -1,0 +1,50 @@
+//! Reads index entries through the derived cache, and builds the segments that it lacks.
+
+use super::deadline::{self, DeadlineCheck};
+use super::entries::IndexWalk;
+use crate::document::index::CompiledIndex;
+use crate::document::query_error::QueryError;
+use crate::query::derived_cache::{SegmentBuilder, SegmentLookup, SegmentRead};
+use crate::query::view::StateView;
+use crate::storage::kv::prefix_end;
+use crate::storage::state::keys;
+
+/// An index at a revision that it serves.
+#[derive(Clone, Copy)]
+pub(super) struct SegmentSource<'a> {
+    pub(super) view: &'a StateView,
+    pub(super) collection: u32,
+    pub(super) index: &'a CompiledIndex,
+    pub(super) revision: u64,
+    pub(super) expired: DeadlineCheck<'a>,
+}
+
+impl SegmentSource<'_> {
+    /// The entries whose values start with `prefix`. Returns `None` if they do not fit into the
+    /// cache or another query is loading them; the caller then scans the index instead.
+    pub(super) fn read<B: SegmentBuilder>(
+        &self,
+        prefix: &[u8],
+        mut builder: B,
+    ) -> Result<Option<SegmentRead<B::Segment>>, QueryError> {
+        let Self { view, collection, index, revision, expired } = *self;
+        let key = keys::index_entry(collection, index.definition.id, prefix, &[]);
+        let mut build = match view.derived_cache.look_up::<B::Segment>(&key, revision) {
+            SegmentLookup::Hit(read) => return Ok(Some(read)),
+            SegmentLookup::Unavailable => return Ok(None),
+            SegmentLookup::Miss(build) => build,
+        };
+        deadline::check(expired)?;
+        let end = prefix_end(prefix).unwrap_or_else(|| vec![u8::MAX; prefix.len() + 1]);
+        let ranges = vec![(prefix.to_vec(), end)];
+        let mut walk =
+            IndexWalk::new(view, collection, index, revision, ranges, false).until(expired);
+        while walk.advance()? {
+            builder.push(walk.key()?, walk.role())?;
+            if !build.grow(builder.bytes()) {
+                return Ok(None);
+            }
+        }
+        Ok(Some(build.finish(builder)))
+    }
+}

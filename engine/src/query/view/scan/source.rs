@@ -1,0 +1,342 @@
+//! Sources of documents: a scan by id; ids that are fetched, from the filter or from indexes; or an
+//! index-only scan.
+
+use std::ops::Deref;
+
+use bytes::Bytes;
+
+use super::deadline::DeadlineCheck;
+use super::entries::IndexWalk;
+use super::gather::GatheredIds;
+use super::index_only::IndexOnlyScan;
+use super::run::QueryRun;
+use crate::base::packed_keys::PackedKeys;
+use crate::document::index::EntryRange;
+use crate::document::json::Value;
+use crate::document::query_error::QueryError;
+use crate::query::view::StateView;
+use crate::query::view::history::as_of::{BorrowedDocument, DocumentsAt};
+use crate::query::view::plan::{IdRangeScan, PlannedAccess};
+use crate::storage::state::keys;
+use crate::storage::state::record::DocumentRecord;
+
+/// The documents of an access path.
+pub(super) enum DocumentSource<'a> {
+    Scan(Box<DocumentScan<'a>>),
+    Fetch(Box<DocumentFetch<'a>>),
+    IndexOnly(Box<IndexOnlyScan<'a>>),
+}
+
+/// A document from a source.
+pub(in crate::query::view) struct SourceDocument<'a> {
+    /// Empty for index-only scans: groups do not need it.
+    pub(in crate::query::view) id: &'a str,
+    /// 0 for index-only scans.
+    pub(in crate::query::view) revision: u64,
+    pub(super) body: DocumentBody<'a>,
+    /// The approximate memory of the gathered IDs.
+    pub(in crate::query::view) ids_bytes: usize,
+}
+
+/// The content of a document.
+#[derive(Clone, Copy)]
+pub(super) enum DocumentBody<'a> {
+    /// JSON borrowed from a scan.
+    Lent(&'a [u8]),
+    /// JSON in a reference-counted buffer.
+    Own(&'a Bytes),
+    /// The indexed fields, in an index-only scan.
+    Fields(&'a Value),
+}
+
+impl DocumentBody<'_> {
+    /// A copy that outlives the source.
+    pub(super) fn to_bytes(self) -> Bytes {
+        match self {
+            DocumentBody::Lent(bytes) => Bytes::copy_from_slice(bytes),
+            DocumentBody::Own(bytes) => bytes.clone(),
+            DocumentBody::Fields(_) => Bytes::new(),
+        }
+    }
+}
+
+impl Deref for DocumentBody<'_> {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        match self {
+            DocumentBody::Lent(bytes) => bytes,
+            DocumentBody::Own(bytes) => bytes,
+            DocumentBody::Fields(_) => &[],
+        }
+    }
+}
+
+impl<'a> DocumentSource<'a> {
+    pub(super) fn new(run: &'a QueryRun<'a>, access: &'a PlannedAccess) -> Self {
+        let ids = match access {
+            PlannedAccess::Ids(by_id) => match by_id.points() {
+                None => return Self::Scan(Box::new(DocumentScan::new(run, by_id))),
+                Some(points) => {
+                    let mut ids: Vec<_> = points.collect();
+                    if by_id.reverse {
+                        ids.reverse();
+                    }
+                    IdSource::Named(ids.into_iter())
+                }
+            },
+            PlannedAccess::Index(scan) if scan.index_only => {
+                return Self::IndexOnly(Box::new(IndexOnlyScan::new(run, scan)));
+            }
+            PlannedAccess::Index(scan) => {
+                let walk = IndexWalk::new(
+                    run.view,
+                    run.collection.id,
+                    &scan.index,
+                    run.revision,
+                    scan.list_ranges(),
+                    scan.reverse,
+                );
+                let walk = walk.in_one().reversing_ties(scan.sequence.reverses_ties);
+                IdSource::Walked(Box::new(walk.of_wholes(scan.sort_keys_only).until(run.expired)))
+            }
+            PlannedAccess::Merged(merged) => {
+                IdSource::Gathered(Box::new(GatheredIds::new(run, merged)))
+            }
+        };
+        Self::Fetch(Box::new(DocumentFetch::new(run, ids)))
+    }
+
+    /// The next document.
+    pub(super) fn next(&mut self) -> Result<Option<SourceDocument<'_>>, QueryError> {
+        let ids_bytes = match self {
+            DocumentSource::Fetch(fetched) => fetched.ids.bytes(),
+            DocumentSource::Scan(_) | DocumentSource::IndexOnly(_) => 0,
+        };
+        let met = match self {
+            DocumentSource::Scan(scanned) => {
+                scanned.next()?.map(|BorrowedDocument { id, revision, body }| {
+                    (id, revision, DocumentBody::Lent(body))
+                })
+            }
+            DocumentSource::Fetch(fetched) => fetched
+                .next()?
+                .map(|(id, document)| (id, document.revision, DocumentBody::Own(&document.body))),
+            DocumentSource::IndexOnly(entries) => {
+                entries.next()?.map(|value| (&b""[..], 0, DocumentBody::Fields(value)))
+            }
+        };
+        let Some((id, revision, body)) = met else { return Ok(None) };
+        let id = std::str::from_utf8(id).map_err(|e| crate::Error::malformed("an id", e))?;
+        Ok(Some(SourceDocument { id, revision, body, ids_bytes }))
+    }
+}
+
+/// A scan of ranges of ids.
+pub(super) struct DocumentScan<'a> {
+    view: &'a StateView,
+    collection: u32,
+    revision: u64,
+    expired: DeadlineCheck<'a>,
+    reverse: bool,
+    /// Remaining ranges, the next one last.
+    ranges: Vec<&'a EntryRange>,
+    running: Option<DocumentsAt<'a>>,
+}
+
+impl<'a> DocumentScan<'a> {
+    pub(super) fn new<'r: 'a>(run: &QueryRun<'r>, by_id: &'a IdRangeScan) -> Self {
+        let mut ranges: Vec<_> = by_id.ranges.iter().collect();
+        if !by_id.reverse {
+            ranges.reverse();
+        }
+        let (view, revision, collection, expired) =
+            (run.view, run.revision, run.collection.id, run.expired);
+        Self { view, collection, revision, expired, reverse: by_id.reverse, ranges, running: None }
+    }
+
+    /// The next document.
+    pub(super) fn next(&mut self) -> Result<Option<BorrowedDocument<'_>>, QueryError> {
+        loop {
+            match &mut self.running {
+                Some(running) => {
+                    if running.advance()? {
+                        break;
+                    }
+                    self.running = None;
+                }
+                None => {
+                    let Some(range) = self.ranges.pop() else { return Ok(None) };
+                    let documents =
+                        self.view.documents_at(self.collection, self.revision, range, self.reverse);
+                    self.running = Some(documents.until(self.expired));
+                }
+            }
+        }
+        self.running.as_ref().map(DocumentsAt::lend).transpose()
+    }
+}
+
+/// Documents by id, fetched in batches.
+pub(super) struct DocumentFetch<'a> {
+    view: &'a StateView,
+    collection: u32,
+    revision: u64,
+    ids: IdSource<'a>,
+    batch: usize,
+    /// The keys of the current batch, and the documents found.
+    keys: PackedKeys,
+    documents: Vec<Option<DocumentRecord>>,
+    /// The number of documents of the batch that were returned.
+    met: usize,
+}
+
+/// The maximum number of documents in a batch. Larger batches are no faster.
+const FETCHED_MAX: usize = 64;
+/// Documents of the first batch, whose sizes are not known yet.
+const FIRST_FETCHED_MAX: usize = 8;
+/// Bytes of a later batch, if its documents are as large as the largest of the batch before it.
+const FETCHED_BYTES_MAX: usize = 2 << 20;
+
+impl<'a> DocumentFetch<'a> {
+    fn new<'r: 'a>(run: &QueryRun<'r>, ids: IdSource<'a>) -> Self {
+        let (view, revision, collection) = (run.view, run.revision, run.collection.id);
+        let batch = (run.query.offset + run.query.limit + 1).clamp(1, FETCHED_MAX);
+        let (keys, documents) = (PackedKeys::with_capacity(batch), Vec::new());
+        Self { view, collection, revision, ids, batch, keys, documents, met: 0 }
+    }
+
+    fn next(&mut self) -> Result<Option<(&[u8], &DocumentRecord)>, QueryError> {
+        while !self.advance()? {
+            if !self.fetch()? {
+                return Ok(None);
+            }
+        }
+        let place = self.met - 1;
+        Ok(self.documents[place]
+            .as_ref()
+            .map(|document| (keys::doc_id(self.keys.get(place)), document)))
+    }
+
+    /// Advances within the batch; false at its end.
+    fn advance(&mut self) -> Result<bool, QueryError> {
+        while let Some(document) = self.documents.get(self.met) {
+            self.met += 1;
+            if document.is_some() {
+                return Ok(true);
+            }
+            if self.ids.are_sure() {
+                return Err(crate::Error::malformed(
+                    "an index",
+                    "an entry points to a missing document",
+                )
+                .into());
+            }
+        }
+        Ok(false)
+    }
+
+    /// Fetches the next batch; false at the end.
+    fn fetch(&mut self) -> Result<bool, QueryError> {
+        self.keys.clear();
+        let largest = self.documents.drain(..).flatten().map(|document| document.body.len()).max();
+        let fitting = largest.map_or(FIRST_FETCHED_MAX, |bytes| FETCHED_BYTES_MAX / bytes.max(1));
+        self.ids.next(self.collection, fitting.clamp(1, self.batch), &mut self.keys)?;
+        self.documents = self.view.documents_of(self.collection, &self.keys, self.revision)?;
+        self.met = 0;
+        Ok(!self.documents.is_empty())
+    }
+}
+
+/// Sources of ids.
+enum IdSource<'a> {
+    /// An index scan with one entry per document.
+    Walked(Box<IndexWalk<'a>>),
+    Gathered(Box<GatheredIds<'a>>),
+    /// IDs listed in the filter, whose documents may not exist.
+    Named(std::vec::IntoIter<&'a [u8]>),
+}
+
+impl IdSource<'_> {
+    /// The approximate memory of the gathered IDs.
+    fn bytes(&self) -> usize {
+        match self {
+            IdSource::Gathered(gathered) => gathered.bytes,
+            IdSource::Walked(_) | IdSource::Named(_) => 0,
+        }
+    }
+
+    /// Adds the keys of up to `max` next documents of `collection`; none at the end.
+    fn next(
+        &mut self,
+        collection: u32,
+        max: usize,
+        keys: &mut PackedKeys,
+    ) -> Result<(), QueryError> {
+        let collection = &collection.to_be_bytes();
+        match self {
+            IdSource::Walked(walk) => {
+                while keys.len() < max && walk.advance()? {
+                    keys.push(keys::doc_parts(collection, walk.id()?));
+                }
+            }
+            IdSource::Gathered(gathered) => {
+                gathered.next(max)?.for_each(|id| keys.push(keys::doc_parts(collection, &id)));
+            }
+            IdSource::Named(ids) => {
+                ids.take(max).for_each(|id| keys.push(keys::doc_parts(collection, id)))
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether every id belongs to an existing document.
+    fn are_sure(&self) -> bool {
+        match self {
+            IdSource::Walked(_) => true,
+            IdSource::Gathered(gathered) => gathered.are_sure(),
+            IdSource::Named(_) => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use parking_lot::Mutex;
+
+    use super::*;
+    use crate::query::view::tests::query;
+    use crate::testing::{TestLeader, put};
+
+    /// The sizes of the batches in which `count` documents of about `bytes` each are fetched.
+    fn list_batch_sizes(count: usize, bytes: usize, limit: usize) -> Vec<usize> {
+        let mut leader = TestLeader::new();
+        let ids: Vec<String> = (0..count).map(|number| format!("d{number:03}")).collect();
+        let document = format!(r#"{{"text":"{}"}}"#, "x".repeat(bytes));
+        for id in &ids {
+            leader.submit(&put("c", id, &document));
+        }
+        let (view, query, cost) = (leader.node.view(), query(limit), Mutex::default());
+        let collection = view.collection("c").unwrap();
+        let run = QueryRun::new(&view, &collection, &query, view.revision(), &|| false, &cost);
+        let ids: Vec<&[u8]> = ids.iter().map(String::as_bytes).collect();
+        let mut fetch = DocumentFetch::new(&run, IdSource::Named(ids.into_iter()));
+        let mut sizes = Vec::new();
+        while fetch.fetch().unwrap() {
+            sizes.push(fetch.documents.iter().flatten().count());
+        }
+        sizes
+    }
+
+    #[test]
+    fn read_ahead_is_bounded_by_count_and_by_the_page() {
+        assert_eq!(list_batch_sizes(80, 10, 1_000), [FIRST_FETCHED_MAX, FETCHED_MAX, 8]);
+        assert_eq!(list_batch_sizes(7, 10, 2), [3, 3, 1]);
+    }
+
+    #[test]
+    fn read_ahead_is_bounded_by_bytes() {
+        let bytes = FETCHED_BYTES_MAX / 4;
+        assert_eq!(list_batch_sizes(12, bytes, 1_000), [FIRST_FETCHED_MAX, 3, 1]);
+    }
+}

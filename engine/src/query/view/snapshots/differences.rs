@@ -1,0 +1,212 @@
+//! Compares the documents of a collection at two revisions.
+
+use std::cmp::Ordering;
+
+use crate::document::body::BodyHeader;
+use crate::document::json;
+use crate::document::query_error::QueryError;
+use crate::prepare::fields_of;
+use crate::query::view::StateView;
+use crate::query::view::history::as_of::{BorrowedDocument, DocumentsAt};
+use crate::query::view::scan::deadline::DeadlineCheck;
+use crate::storage::error::Error;
+use crate::storage::state::keys;
+
+/// The number of documents compared between two checks of the deadline.
+const COMPARED_PER_CHECK: u64 = 1_024;
+
+/// A collection as it was at a revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PastCollection {
+    /// The collection's ID, or 0 if it did not exist and so has no documents.
+    pub id: u32,
+    /// A revision at which it can be read.
+    pub revision: u64,
+}
+
+/// How a document changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DifferenceKind {
+    /// It did not exist before.
+    Added,
+    /// Its fields differ.
+    Changed,
+    /// It no longer exists.
+    Deleted,
+}
+
+/// A document that differs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DocumentDifference {
+    /// The document's id.
+    pub id: String,
+    /// How it changed.
+    pub kind: DifferenceKind,
+}
+
+/// Some of the documents that differ, and how many there are.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DifferencePage {
+    /// The differences, sorted by ID.
+    pub items: Vec<DocumentDifference>,
+    /// Whether more differences follow.
+    pub more: bool,
+    /// The total numbers of added, changed and deleted documents after the requested ID.
+    pub counts: [u64; 3],
+}
+
+impl StateView {
+    /// Up to `limit` documents after the ID `after` that differ between two revisions, and their
+    /// total number.
+    ///
+    /// # Errors
+    /// When it takes too long, or the storage fails.
+    pub fn differences(
+        &self,
+        (before, now): (PastCollection, PastCollection),
+        after: Option<&str>,
+        limit: usize,
+        expired: &(dyn Fn() -> bool + Sync),
+    ) -> Result<DifferencePage, QueryError> {
+        let mut walk = DifferenceWalk::new(self, before, now, after, expired);
+        let mut page = DifferencePage::default();
+        while let Some(found) = walk.next()? {
+            page.counts[found.kind as usize] += 1;
+            match page.items.len() < limit {
+                true => page.items.push(found),
+                false => page.more = true,
+            }
+        }
+        Ok(page)
+    }
+}
+
+/// One of the two revisions, and its current document.
+struct WalkSide<'v> {
+    documents: DocumentsAt<'v>,
+    is_there: bool,
+}
+
+impl<'v> WalkSide<'v> {
+    fn new(
+        view: &'v StateView,
+        of: PastCollection,
+        after: Option<&str>,
+        expired: DeadlineCheck<'v>,
+    ) -> Self {
+        let ids = keys::ids_behind(after);
+        let documents = view.documents_at(of.id, of.revision, &ids, false).until(expired);
+        Self { documents, is_there: true }
+    }
+
+    fn advance(&mut self) -> Result<(), QueryError> {
+        self.is_there = self.is_there && self.documents.advance()?;
+        Ok(())
+    }
+
+    fn document(&self) -> Result<Option<BorrowedDocument<'_>>, QueryError> {
+        self.is_there.then(|| self.documents.lend()).transpose()
+    }
+}
+
+/// The documents that differ, by id.
+pub(super) struct DifferenceWalk<'v> {
+    before: WalkSide<'v>,
+    now: WalkSide<'v>,
+    /// Whether both sides are the same collection, in which equal revisions mean the same version.
+    is_one: bool,
+    has_begun: bool,
+    compared: u64,
+    expired: DeadlineCheck<'v>,
+}
+
+impl<'v> DifferenceWalk<'v> {
+    pub(super) fn new(
+        view: &'v StateView,
+        before: PastCollection,
+        now: PastCollection,
+        after: Option<&str>,
+        expired: DeadlineCheck<'v>,
+    ) -> Self {
+        Self {
+            before: WalkSide::new(view, before, after, expired),
+            now: WalkSide::new(view, now, after, expired),
+            is_one: before.id == now.id,
+            has_begun: false,
+            compared: 0,
+            expired,
+        }
+    }
+
+    /// The next difference.
+    pub(super) fn next(&mut self) -> Result<Option<DocumentDifference>, QueryError> {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            self.before.advance()?;
+            self.now.advance()?;
+        }
+        loop {
+            self.compared += 1;
+            if self.compared.is_multiple_of(COMPARED_PER_CHECK) && (self.expired)() {
+                return Err(QueryError::TooExpensive("the snapshot comparison timed out".into()));
+            }
+            let (found, order) = match (self.before.document()?, self.now.document()?) {
+                (None, None) => return Ok(None),
+                (Some(before), None) => {
+                    (Some(difference(&before, DifferenceKind::Deleted)?), Ordering::Less)
+                }
+                (None, Some(now)) => {
+                    (Some(difference(&now, DifferenceKind::Added)?), Ordering::Greater)
+                }
+                (Some(before), Some(now)) => match before.id.cmp(now.id) {
+                    Ordering::Less => {
+                        (Some(difference(&before, DifferenceKind::Deleted)?), Ordering::Less)
+                    }
+                    Ordering::Greater => {
+                        (Some(difference(&now, DifferenceKind::Added)?), Ordering::Greater)
+                    }
+                    Ordering::Equal => {
+                        let is_same = self.is_one && before.revision == now.revision
+                            || has_same_fields(before.body, now.body)?;
+                        let found = match is_same {
+                            true => None,
+                            false => Some(difference(&now, DifferenceKind::Changed)?),
+                        };
+                        (found, Ordering::Equal)
+                    }
+                },
+            };
+            if order.is_le() {
+                self.before.advance()?;
+            }
+            if order.is_ge() {
+                self.now.advance()?;
+            }
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+    }
+}
+
+fn difference(
+    document: &BorrowedDocument<'_>,
+    kind: DifferenceKind,
+) -> Result<DocumentDifference, QueryError> {
+    let id = String::from_utf8(document.id.to_vec()).map_err(|e| Error::malformed("an id", e))?;
+    Ok(DocumentDifference { id, kind })
+}
+
+/// Whether two versions have the same fields, regardless of when they were written.
+fn has_same_fields(a: &[u8], b: &[u8]) -> Result<bool, QueryError> {
+    if let (Some(head_a), Some(head_b)) = (BodyHeader::of(a), BodyHeader::of(b)) {
+        return Ok(a[head_a.end..] == b[head_b.end..]);
+    }
+    Ok(fields(a)? == fields(b)?)
+}
+
+/// The caller's fields of a document, as canonical JSON.
+pub(super) fn fields(body: &[u8]) -> Result<Vec<u8>, Error> {
+    let document =
+        json::parse(body, &json::STORED).map_err(|e| Error::malformed("a document", e))?;
+    Ok(fields_of(document).to_bytes())
+}

@@ -1,0 +1,231 @@
+//! Reads named snapshots: their retained data, their differences from the current state, and the
+//! steps of a restore.
+
+mod differences;
+mod obstacles;
+mod restore;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use aerodb_proto::Collection;
+
+pub use self::differences::{DifferenceKind, DifferencePage, DocumentDifference, PastCollection};
+pub use self::restore::RestoreWork;
+
+use crate::catalog::Catalog;
+use crate::catalog::snapshots::{
+    NamedSnapshot, RESTORES, RestoreJob, SNAPSHOTS, SnapshotSummary, in_order_of_removal,
+};
+use crate::document::query_error::QueryError;
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+use crate::storage::state::keys;
+
+impl StateView {
+    /// All snapshots, the oldest first.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn snapshots(&self) -> Result<Vec<NamedSnapshot>, QueryError> {
+        let Some(collection) = self.system_collection(SNAPSHOTS.name) else {
+            return Ok(Vec::new());
+        };
+        let all = keys::ids_behind(None);
+        let mut documents = self.documents_at(collection.id, self.revision(), &all, false);
+        let mut found = Vec::new();
+        while let Some(document) = documents.next()? {
+            found.push(NamedSnapshot::decode(document.body)?);
+        }
+        found.sort_by(|a, b| (a.revision, &a.name).cmp(&(b.revision, &b.name)));
+        Ok(found)
+    }
+
+    /// All snapshots by name, without the settings of their collections.
+    fn snapshot_summaries(&self) -> Result<Arc<[SnapshotSummary]>, QueryError> {
+        match self.system_collection(SNAPSHOTS.name) {
+            Some(collection) => Ok(self.snapshot_index.all(&*self.snapshot, collection.id)?),
+            None => Ok(Arc::default()),
+        }
+    }
+
+    /// The snapshot of this name.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn snapshot(&self, name: &str) -> Result<Option<NamedSnapshot>, QueryError> {
+        let Some(collection) = self.system_collection(SNAPSHOTS.name) else { return Ok(None) };
+        let document = self.get(&collection, name)?;
+        Ok(document.map(|document| NamedSnapshot::decode(&document.body)).transpose()?)
+    }
+
+    /// The bytes retained for a snapshot, which are freed once it and all earlier ones are deleted.
+    /// Counts only what this node's garbage collection has seen so far.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn snapshot_bytes(&self, snapshot: &NamedSnapshot) -> Result<u64, QueryError> {
+        self.bytes_kept_at(snapshot.revision, snapshot.collections.iter().map(|of| of.id))
+    }
+
+    fn bytes_kept_at(
+        &self,
+        revision: u64,
+        collections: impl Iterator<Item = u32>,
+    ) -> Result<u64, QueryError> {
+        let mut bytes = 0;
+        for id in collections {
+            bytes += self.retained.bytes(id, revision);
+            let dropped = self.catalog.by_id(id).filter(|found| found.dropped().is_some());
+            if let Some(dropped) = dropped
+                && self.pins()?.of(id).last() == Some(&revision)
+            {
+                let stats = self.stats(dropped)?;
+                bytes += stats.bytes + stats.history_bytes;
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// The revisions below the watermark at which a collection can still be read, because snapshots
+    /// pin them. Its documents have changed since.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn pinned_revisions(&self, collection: &Collection) -> Result<&[u64], QueryError> {
+        Ok(self.pins()?.of(collection.id))
+    }
+
+    /// The collection that had this name at `revision`: the current one, or a dropped one that a
+    /// snapshot pins at this revision.
+    pub fn collection_at(&self, name: &str, revision: u64) -> Option<Arc<Collection>> {
+        let current = self.collection(name);
+        if revision >= self.revision() {
+            return current;
+        }
+        let is_kept = |dropped: &&Arc<Collection>| {
+            self.pins().is_ok_and(|pins| pins.of(dropped.id).contains(&revision))
+        };
+        let former = self.catalog.dropped_at(name, revision).filter(is_kept).map(|dropped| {
+            Arc::new(Collection { name: name.to_owned(), ..Collection::clone(dropped) })
+        });
+        former.or(current.filter(|current| !current.was_absent(revision)))
+    }
+
+    /// If restoring `names` (none: all) from `snapshot` brings back or removes SQL tables: this
+    /// view with those changes to its collections, and the tables that come back. It is only for
+    /// planning.
+    ///
+    /// # Errors
+    /// When the record of a dropped collection is damaged.
+    pub fn preview_restored_tables(
+        &self,
+        snapshot: &NamedSnapshot,
+        names: &[String],
+    ) -> Result<Option<(Self, Vec<String>)>, QueryError> {
+        let (mut catalog, mut returning) = (Catalog::clone(&self.catalog), Vec::new());
+        let mut has_tables = false;
+        for saved in
+            snapshot.collections.iter().filter(|it| names.is_empty() || names.contains(&it.name))
+        {
+            match (self.catalog.get(&saved.name), self.catalog.by_id(saved.id)) {
+                (Some(current), _) if saved.id == 0 => {
+                    has_tables |= current.sql_table.is_some();
+                    catalog.remove(&saved.name);
+                }
+                (None, Some(dropped))
+                    if dropped.dropped().is_some_and(|it| it.name == saved.name) =>
+                {
+                    has_tables |= dropped.sql_table.is_some();
+                    returning.push(saved.name.clone());
+                    catalog.remove(&dropped.name);
+                    let name = saved.name.clone();
+                    catalog.insert(Collection {
+                        name,
+                        past: None,
+                        ..Collection::clone(dropped)
+                    })?;
+                }
+                _ => {}
+            }
+        }
+        let view = Self { catalog: Arc::new(catalog), ..self.with_snapshot(self.snapshot.clone()) };
+        Ok(has_tables.then_some((view, returning)))
+    }
+
+    /// Whether a collection that was dropped is still kept for a snapshot.
+    pub fn keeps_dropped(&self, collection: &Collection) -> bool {
+        self.catalog.by_id(collection.id).is_some_and(|found| found.dropped().is_some())
+    }
+
+    /// A dropped collection that no snapshot needs any more.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn unneeded_collection(&self) -> Result<Option<u32>, QueryError> {
+        for collection in self.catalog.iter().filter(|found| found.dropped().is_some()) {
+            if self.pins()?.of(collection.id).is_empty() {
+                return Ok(Some(collection.id));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The oldest automatic snapshot, if those retain more than their limit or `has_no_room`
+    /// reports that the disk is nearly full.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn surplus_snapshot(&self, has_no_room: bool) -> Result<Option<String>, QueryError> {
+        let snapshots = self.snapshot_summaries()?;
+        let mut bytes = 0;
+        for automatic in snapshots.iter().filter(|found| found.before.is_some()) {
+            let collections = automatic.collections.iter().map(|of| of.id);
+            bytes += self.bytes_kept_at(automatic.revision, collections)?;
+        }
+        if bytes <= self.limits.automatic_snapshot_bytes_max && !has_no_room {
+            return Ok(None);
+        }
+        let removable = in_order_of_removal(snapshots.to_vec(), &self.restore_jobs()?);
+        Ok(removable.into_iter().next().map(|oldest| oldest.name))
+    }
+
+    /// The restores that are running or ended within the last day.
+    fn restore_jobs(&self) -> Result<Vec<RestoreJob>, QueryError> {
+        let Some(collection) = self.system_collection(RESTORES.name) else { return Ok(Vec::new()) };
+        let all = keys::ids_behind(None);
+        let mut documents = self.documents_at(collection.id, self.revision(), &all, false);
+        let mut found = Vec::new();
+        while let Some(document) = documents.next()? {
+            found.push(RestoreJob::decode(document.body)?);
+        }
+        Ok(found)
+    }
+
+    /// A restore, by its id.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn restore_job(&self, id: &str) -> Result<Option<RestoreJob>, QueryError> {
+        let Some(collection) = self.system_collection(RESTORES.name) else { return Ok(None) };
+        let document = self.get(&collection, id)?;
+        Ok(document.map(|document| RestoreJob::decode(&document.body)).transpose()?)
+    }
+
+    /// The running restore.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn running_restore(&self) -> Result<Option<RestoreJob>, QueryError> {
+        let Some(id) = self.catalog.iter().find_map(|found| Some(&found.restore()?.job)) else {
+            return Ok(None);
+        };
+        match self.restore_job(id)? {
+            Some(job) => Ok(Some(job)),
+            None => {
+                Err(Error::Inconsistent(format!("the record of restore {id} is missing")).into())
+            }
+        }
+    }
+}

@@ -1,0 +1,292 @@
+//! Finds the problems that prevent a restore. Restored documents must satisfy the current schema,
+//! indexes and references, and no document may refer to one that the restore deletes.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use aerodb_proto::{Collection, RestoreProblem};
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::differences::{DifferenceKind, DifferenceWalk, PastCollection};
+use crate::catalog::snapshots::{RestoreJob, obstacle_message};
+use crate::document::body;
+use crate::document::index::CompiledIndex;
+use crate::document::json::Value;
+use crate::document::query_error::QueryError;
+use crate::query::view::StateView;
+use crate::storage::error::Error;
+use crate::storage::state::{INDEX, keys};
+
+/// The maximum number of problems that are described. All are counted.
+const NAMED_MAX: usize = 20;
+/// The maximum number of unique index values that are compared. Each takes 16 bytes.
+const UNIQUE_VALUES_MAX: usize = 4_000_000;
+
+/// Returns the first problems that prevent `job`, and their total number.
+pub(super) fn find(
+    view: &StateView,
+    job: &RestoreJob,
+) -> Result<(Vec<RestoreProblem>, u64), QueryError> {
+    let mut search = ObstacleSearch { view, job, found: Vec::new(), count: 0 };
+    for target in &job.collections {
+        let Some(collection) = view.catalog.by_id(target.id) else { continue };
+        match search.source_of(target.id) {
+            Some(source) => search.collection(collection, &target.name, source)?,
+            None => search.dropped(collection),
+        }
+    }
+    Ok((search.found, search.count))
+}
+
+struct ObstacleSearch<'v> {
+    view: &'v StateView,
+    job: &'v RestoreJob,
+    found: Vec<RestoreProblem>,
+    count: u64,
+}
+
+impl ObstacleSearch<'_> {
+    fn note(&mut self, collection: &str, id: &str, message: String) {
+        self.count += 1;
+        if self.found.len() < NAMED_MAX {
+            let (collection, id) = (collection.to_owned(), id.to_owned());
+            let message = obstacle_message(&message);
+            self.found.push(RestoreProblem { collection, id, message });
+        }
+    }
+
+    /// The source that a collection is restored from, or `None` if the restore drops it or does not
+    /// touch it.
+    fn source_of(&self, collection: u32) -> Option<PastCollection> {
+        let target = self.job.collections.iter().find(|target| target.id == collection)?;
+        let restore = self.view.catalog.by_id(collection)?.restore().filter(|_| !target.goes)?;
+        Some(PastCollection { id: restore.source_id, revision: restore.source_revision })
+    }
+
+    fn is_dropped(&self, collection: u32) -> bool {
+        self.job.collections.iter().any(|target| target.id == collection && target.goes)
+    }
+
+    /// Checks that no other collection refers to one that the restore drops.
+    fn dropped(&mut self, collection: &Collection) {
+        let view = self.view;
+        let referrers = view.catalog.referrers(collection.id).iter();
+        let others: Vec<u32> = referrers.map(|(referrer, _)| *referrer).collect();
+        for referrer in others {
+            if referrer != collection.id && !self.is_dropped(referrer) {
+                let by = view.catalog.by_id(referrer).map_or("", |found| &*found.name);
+                let message = format!(
+                    "{by:?} references this collection, which did not exist in the snapshot: drop \
+                     that reference first"
+                );
+                self.note(&collection.name, "", message);
+            }
+        }
+    }
+
+    fn collection(
+        &mut self,
+        collection: &Collection,
+        name: &str,
+        source: PastCollection,
+    ) -> Result<(), QueryError> {
+        let view = self.view;
+        // Check this even if no document uses the reference yet, because later ones could not.
+        for index in view.catalog.indexes(collection.id) {
+            let Some(reference) = index.reference() else { continue };
+            if self.place_at_end(reference.collection_id).is_none() {
+                let to = &reference.collection;
+                let message = format!(
+                    "it references collection {to:?}, which no longer exists: restore both \
+                     collections"
+                );
+                self.note(name, "", message);
+            }
+        }
+        let indexes = view.catalog.indexes(collection.id).iter();
+        for index in indexes.filter(|index| index.is_kept() && index.definition.unique) {
+            // An index that was complete at that revision had no duplicates.
+            if index.is_building() || index.definition.ready_revision > source.revision {
+                self.unique(index, name, source)?;
+            }
+        }
+        // The targets of a dropped collection's references may have been deleted since, so check
+        // unchanged documents too.
+        let is_dropped = collection.dropped().is_some();
+        if is_dropped
+            && view.catalog.indexes(collection.id).iter().any(|of| of.reference().is_some())
+        {
+            let all = keys::ids_behind(None);
+            let mut documents = view.documents_at(source.id, source.revision, &all, false);
+            while let Some(document) = documents.next()? {
+                let id = String::from_utf8_lossy(document.id);
+                self.references(collection.id, name, &id, document.body)?;
+            }
+        }
+        let now = PastCollection { id: collection.id, revision: view.revision() };
+        let mut walk = DifferenceWalk::new(view, now, source, None, &|| false);
+        while let Some(found) = walk.next()? {
+            match found.kind {
+                DifferenceKind::Deleted => self.referrers(collection.id, name, &found.id)?,
+                DifferenceKind::Added | DifferenceKind::Changed => {
+                    let document =
+                        view.document_at(source.id, found.id.as_bytes(), source.revision)?;
+                    let Some(document) = document else { continue };
+                    self.document(collection.id, name, &found.id, &document.body)?;
+                    if !is_dropped {
+                        self.references(collection.id, name, &found.id, &document.body)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no two restored documents have the same values in a unique index.
+    fn unique(
+        &mut self,
+        index: &Arc<CompiledIndex>,
+        name: &str,
+        source: PastCollection,
+    ) -> Result<(), QueryError> {
+        let (view, all) = (self.view, keys::ids_behind(None));
+        let mut documents = view.documents_at(source.id, source.revision, &all, false);
+        let (mut values_seen, of) = (HashSet::new(), &index.definition.name);
+        while let Some(document) = documents.next()? {
+            let Ok(entries) = index.entries(&read(index, document.body)?) else { continue };
+            for values in entries.keys().filter(|values| index.claims(values)) {
+                if values_seen.len() >= UNIQUE_VALUES_MAX {
+                    let message = format!(
+                        "unique index {of:?} was created after the snapshot, which has too many \
+                         documents to check: drop the index first"
+                    );
+                    self.note(name, "", message);
+                    return Ok(());
+                }
+                if !values_seen.insert(xxh3_128(values)) {
+                    let id = String::from_utf8_lossy(document.id).into_owned();
+                    let message = format!("duplicate value violates unique index {of:?}");
+                    self.note(name, &id, message);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a restored document satisfies the schema and the indexes.
+    fn document(
+        &mut self,
+        collection: u32,
+        name: &str,
+        id: &str,
+        body: &[u8],
+    ) -> Result<(), QueryError> {
+        let view = self.view;
+        for schema in view.catalog.schemas(collection).into_iter().flat_map(|found| found.binding())
+        {
+            match schema.first_violation_of(body) {
+                Ok(None) => {}
+                Ok(Some(violation)) => {
+                    let message = format!("it does not match the schema: {}", violation.message);
+                    self.note(name, id, message);
+                }
+                Err(problem) => self.note(name, id, format!("the schema is invalid: {problem}")),
+            }
+        }
+        for index in view.catalog.indexes(collection).iter().filter(|index| index.is_kept()) {
+            let read = read(index, body)?;
+            if let Err(unfit) = index.check_comparable(&read).and_then(|()| index.entries(&read)) {
+                self.note(name, id, format!("index {:?}: {unfit}", index.definition.name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the targets of a restored document's references will exist after the restore.
+    fn references(
+        &mut self,
+        collection: u32,
+        name: &str,
+        id: &str,
+        body: &[u8],
+    ) -> Result<(), QueryError> {
+        let view = self.view;
+        for index in view.catalog.indexes(collection) {
+            let Some(reference) = index.reference() else { continue };
+            let (found, at) = (index.ids(&read(index, body)?), index.path());
+            if let Some(kind) = found.invalid_type {
+                let message = format!(
+                    "a value of type {} in field {at:?} is not a valid reference",
+                    kind.name()
+                );
+                self.note(name, id, message);
+            }
+            for referenced in &found.ids {
+                if !self.will_exist(reference.collection_id, referenced)? {
+                    let to = &reference.collection;
+                    let message = format!(
+                        "field {at:?} references {referenced:?} in {to:?}, which does not exist"
+                    );
+                    self.note(name, id, message);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The contents of a collection after the restore, or `None` if it will not exist.
+    fn place_at_end(&self, collection: u32) -> Option<PastCollection> {
+        if let Some(source) = self.source_of(collection) {
+            return Some(source);
+        }
+        let found = self.view.catalog.by_id(collection)?;
+        let stays = !self.is_dropped(collection) && found.dropped().is_none();
+        stays.then(|| PastCollection { id: collection, revision: self.view.revision() })
+    }
+
+    /// Whether a document will exist after the restore.
+    fn will_exist(&self, collection: u32, id: &str) -> Result<bool, QueryError> {
+        let Some(place) = self.place_at_end(collection) else { return Ok(false) };
+        Ok(self.view.document_at(place.id, id.as_bytes(), place.revision)?.is_some())
+    }
+
+    /// Checks that no remaining document refers to one that the restore deletes.
+    fn referrers(&mut self, collection: u32, name: &str, id: &str) -> Result<(), QueryError> {
+        let view = self.view;
+        for (referrer, index) in view.catalog.referrers(collection) {
+            if self.is_dropped(*referrer) {
+                continue;
+            }
+            let key = index.referrers_key(*referrer, id);
+            // No ID contains 0xff, and no encoded value is a prefix of another.
+            let mut scan = view.snapshot.scan(INDEX, &key, &[&*key, &[u8::MAX]].concat(), false);
+            while let Some((entry, _)) = scan.next()? {
+                let by = entry.get(key.len()..).unwrap_or_default();
+                // If the referring document is restored too, its restored version decides.
+                let refers = match self.source_of(*referrer) {
+                    None => true,
+                    Some(source) => match view.document_at(source.id, by, source.revision)? {
+                        Some(then) => index.ids(&read(index, &then.body)?).ids.contains(id),
+                        None => false,
+                    },
+                };
+                if refers {
+                    let by = String::from_utf8_lossy(by).into_owned();
+                    let of = view.catalog.by_id(*referrer).map_or("", |found| &*found.name);
+                    let message = format!(
+                        "it did not exist in the snapshot, but document {by:?} in {of:?} \
+                         references it"
+                    );
+                    self.note(name, id, message);
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Parses the members of a document that `index` needs.
+fn read(index: &CompiledIndex, body: &[u8]) -> Result<Value, Error> {
+    body::read(body, &index.members).map_err(|e| Error::malformed("a document", e))
+}

@@ -1,0 +1,101 @@
+//! The steps of a restore, as the leader proposes them.
+
+use aerodb_proto::{EndRestore, RestoreStep, RestoredDocument};
+use bytes::Bytes;
+
+use super::differences::{DifferenceKind, DifferenceWalk, PastCollection, fields};
+use super::obstacles;
+use crate::catalog::snapshots::{RestoreJob, RestoreState};
+use crate::document::query_error::QueryError;
+use crate::query::view::StateView;
+
+/// The approximate size of the documents in one step.
+const STEP_BYTES_MAX: usize = 1 << 20;
+
+/// What a restore has to do next.
+#[derive(Clone, Debug, PartialEq)]
+pub enum RestoreWork {
+    /// Write the differences in a range of IDs.
+    Step(RestoreStep),
+    /// Finish the restore.
+    End(EndRestore),
+}
+
+impl StateView {
+    /// The next step of `job`, which writes up to `documents_max` documents. Before the first step,
+    /// this checks for problems that prevent the restore.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn restore_work(
+        &self,
+        job: &RestoreJob,
+        documents_max: usize,
+    ) -> Result<RestoreWork, QueryError> {
+        // A restore into another collection uses the snapshot's columns, even if the source's have
+        // changed since.
+        let mut view: Option<Self> = None;
+        for target in &job.collections {
+            let restore = self.catalog.by_id(target.id).and_then(|marked| marked.restore());
+            if let Some(restore) = restore.filter(|restore| restore.source_id != target.id) {
+                let base = view.as_ref().unwrap_or(self);
+                view = Some(base.with_columns_at(restore.source_id, restore.source_revision));
+            }
+        }
+        view.as_ref().unwrap_or(self).find_restore_work(job, documents_max)
+    }
+
+    fn find_restore_work(
+        &self,
+        job: &RestoreJob,
+        documents_max: usize,
+    ) -> Result<RestoreWork, QueryError> {
+        let mut end = EndRestore { job: job.id.clone(), ..EndRestore::default() };
+        if job.state == RestoreState::Checking {
+            (end.problems, end.problem_count) = obstacles::find(self, job)?;
+            if !end.problems.is_empty() {
+                return Ok(RestoreWork::End(end));
+            }
+        }
+        let Some(target) = job.collections.get(job.at) else { return Ok(RestoreWork::End(end)) };
+        let mut step = RestoreStep {
+            job: job.id.clone(),
+            collection: job.at as u32,
+            after: job.after.clone(),
+            up_to: job.after.clone(),
+            last: true,
+            documents: Vec::new(),
+        };
+        let marked = self.catalog.by_id(target.id).filter(|_| !target.goes);
+        let Some(restore) = marked.and_then(|marked| marked.restore()) else {
+            return Ok(RestoreWork::Step(step));
+        };
+        let source = PastCollection { id: restore.source_id, revision: restore.source_revision };
+        // The state after the steps so far, which no other reader sees.
+        let now = PastCollection { id: target.id, revision: self.revision() };
+        let after = Some(&*job.after).filter(|after| !after.is_empty());
+        let (mut walk, mut bytes) = (DifferenceWalk::new(self, now, source, after, &|| false), 0);
+        while let Some(found) = walk.next()? {
+            let is_full = step.documents.len() >= documents_max || bytes > STEP_BYTES_MAX;
+            // A step cannot end at the empty ID, which also stands for the start.
+            if is_full && !step.up_to.is_empty() {
+                step.last = false;
+                break;
+            }
+            let returning = match found.kind {
+                DifferenceKind::Deleted => None,
+                DifferenceKind::Added | DifferenceKind::Changed => {
+                    self.document_at(source.id, found.id.as_bytes(), source.revision)?
+                }
+            };
+            let (fields, created_ms) = match returning {
+                Some(document) => (Bytes::from(fields(&document.body)?), document.created_ms),
+                None => (Bytes::new(), 0),
+            };
+            bytes += found.id.len() + fields.len();
+            step.up_to.clone_from(&found.id);
+            step.documents.push(RestoredDocument { id: found.id, fields, created_ms });
+        }
+        Ok(RestoreWork::Step(step))
+    }
+}

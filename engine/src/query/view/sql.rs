@@ -1,0 +1,373 @@
+//! Runs SQL that cannot write against a view, on any node.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use aerodb_proto::{AuditScope, Collection, Refusal, RunSql, SqlDefinitions, SqlResults};
+use aerodb_sql::{
+    ErrorKind, RowOperation, ScanCursor, ScanPage, ScanPath, ScanRequest, ScanSearch, SearchKind,
+    SqlCaller, SqlError, SqlHost, SqlLimits, SqlMeter, SqlResult, SqlTable,
+};
+use bytes::Bytes;
+
+use super::sql_search::add_search;
+use super::{ListQuery, QueryError, StateView};
+use crate::base::packed_keys::PackedKeys;
+use crate::catalog::Catalog;
+use crate::catalog::credential::{AccessOperation, Principal};
+use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
+use crate::catalog::sql::{MappedTable, SQL_COLLECTION, SqlSchema};
+use crate::document::json::{self, Value};
+use crate::query::sql::{self, NoticeLog, READ_RESULT_BYTES_MAX, ScanError, ScanSource, SqlRandom};
+use crate::query::sql::{ScanReport, SqlInspection};
+use crate::storage::error::Error;
+use crate::storage::kv::KvSnapshot;
+
+/// The request that SQL runs for.
+pub struct SqlReadContext<'a> {
+    /// The caller.
+    pub who: &'a Principal,
+    /// The node's clock.
+    pub now_ms: u64,
+    /// A secret seed for random values, used for this request only.
+    pub seed: [u8; 32],
+    /// Whether the deadline has passed or the client has gone.
+    pub is_cancelled: &'a (dyn Fn() -> bool + Sync),
+}
+
+/// The result of SQL that ran on a view.
+#[derive(Debug)]
+pub struct SqlReadOutcome {
+    /// The results, or the error that SQL raised.
+    pub result: Result<SqlResults, Refusal>,
+    /// The work done.
+    pub steps: u64,
+    /// The collections that were read and whose reads are audited. The caller must record them even
+    /// if SQL failed, because an error message can contain data.
+    pub audited: Vec<Arc<Collection>>,
+}
+
+impl StateView {
+    /// The compiled SQL definitions. The first call after a change compiles them.
+    pub fn sql_schema(&self) -> &Arc<SqlSchema> {
+        self.catalog.sql()
+    }
+
+    /// The stored SQL definitions that belong to no collection.
+    pub fn sql_definitions(&self) -> SqlDefinitions {
+        self.catalog.sql_definitions().cloned().unwrap_or_default()
+    }
+
+    /// See [`Catalog::has_sql_behavior`].
+    pub fn has_sql_behavior(&self, collection: &Collection, operation: RowOperation) -> bool {
+        self.catalog.has_sql_behavior(collection, operation)
+    }
+
+    /// The last value of the sequence `schema.name`, unless it has never been used.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn sql_sequence_value(&self, qualified: &str) -> Result<Option<i64>, QueryError> {
+        let Some(sequences) = self.catalog.get(SQL_COLLECTION) else { return Ok(None) };
+        let Some(document) = self.get(sequences, qualified)? else { return Ok(None) };
+        let document = json::parse(&document.body, &json::STORED);
+        let document = document.map_err(|e| Error::malformed("a sequence", e))?;
+        Ok(if let Some(Value::Int(last)) = document.get("last") { Some(*last) } else { None })
+    }
+
+    /// Runs a call or statements. A write fails with `25006`.
+    ///
+    /// # Errors
+    /// When the request is cancelled, a policy's lookup exceeds its limit, or the storage fails.
+    pub fn run_sql(
+        &self,
+        run: &RunSql,
+        context: &SqlReadContext<'_>,
+    ) -> Result<SqlReadOutcome, QueryError> {
+        self.inspect_sql(run, context, &SqlInspection::default())
+    }
+
+    /// Like [`Self::run_sql`], with an operator's `inspection`. The caller in `context` must be
+    /// allowed to run statements; the assumed caller determines what they can read.
+    ///
+    /// # Errors
+    /// As for [`Self::run_sql`].
+    pub fn inspect_sql(
+        &self,
+        run: &RunSql,
+        context: &SqlReadContext<'_>,
+        inspection: &SqlInspection,
+    ) -> Result<SqlReadOutcome, QueryError> {
+        let _settings = crate::catalog::policy::SettingScope::begin();
+        let requester = context.who;
+        let who = inspection.assumed.as_ref().filter(|_| requester.is_developer());
+        let context = &SqlReadContext { who: who.unwrap_or(requester), ..*context };
+        let schema = self.sql_schema();
+        let mut host = ReadingHost {
+            view: self,
+            schema,
+            run,
+            context,
+            caller: sql::describe_caller(context.who),
+            random: SqlRandom::new(context.seed),
+            is_definer: false,
+            policies: BTreeMap::new(),
+            audited: BTreeMap::new(),
+            notices: NoticeLog::default(),
+            failure: None,
+            report: inspection.explain.map(ScanReport::new),
+        };
+        // Without an allowance the interpreter would report a limit instead of `25006`.
+        let limits = SqlLimits { written_rows_max: 1, ..SqlLimits::READING };
+        let mut output =
+            sql::execute(schema, &mut host, run, requester, limits, READ_RESULT_BYTES_MAX);
+        if let Some(report) = host.report.take() {
+            output = report.replace_results(output);
+        }
+        if output.result.as_ref().is_err_and(|error| error.kind == ErrorKind::Host) {
+            return Err(host.failure.unwrap_or(QueryError::OutOfTime { page_items: 0 }));
+        }
+        Ok(SqlReadOutcome {
+            steps: output.steps,
+            result: output.into_result(host.notices.into_notices()),
+            audited: host.audited.into_values().collect(),
+        })
+    }
+}
+
+fn to_storage_error(error: QueryError) -> Error {
+    match error {
+        QueryError::Storage(error) => error,
+        other => Error::malformed("a document", other),
+    }
+}
+
+impl ScanSource for StateView {
+    fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    fn applied(&self) -> (u64, Arc<dyn KvSnapshot>) {
+        (self.revision(), self.snapshot.clone())
+    }
+
+    fn read_document(&self, collection: u32, id: &str) -> Result<Option<Bytes>, Error> {
+        let document = self.document(collection, id.as_bytes()).map_err(to_storage_error)?;
+        Ok(document.map(|document| document.body))
+    }
+
+    fn read_documents(&self, _: u32, batch: &PackedKeys) -> Result<Vec<Option<Bytes>>, Error> {
+        let documents = self.documents(batch).map_err(to_storage_error)?;
+        Ok(documents.into_iter().map(|found| found.map(|document| document.body)).collect())
+    }
+
+    fn as_view(&self) -> Option<&StateView> {
+        Some(self)
+    }
+
+    fn is_changed(&self, _: u32, _: &str) -> bool {
+        false
+    }
+
+    fn list_changed_keys(
+        &self,
+        _: u32,
+        _: Option<u32>,
+        _: &[u8],
+        _: &[u8],
+        _: bool,
+        _: usize,
+    ) -> Result<Vec<Vec<u8>>, Error> {
+        Ok(Vec::new())
+    }
+}
+
+struct ReadingHost<'a> {
+    view: &'a StateView,
+    schema: &'a SqlSchema,
+    run: &'a RunSql,
+    context: &'a SqlReadContext<'a>,
+    caller: SqlCaller,
+    random: SqlRandom,
+    is_definer: bool,
+    /// What the caller's policies allow, by collection and operation.
+    policies: BTreeMap<(u32, &'static str), Rc<DocumentAccess>>,
+    audited: BTreeMap<u32, Arc<Collection>>,
+    notices: NoticeLog,
+    /// The cause of an error of the kind [`ErrorKind::Host`].
+    failure: Option<QueryError>,
+    /// The scans so far, for `EXPLAIN`.
+    report: Option<ScanReport>,
+}
+
+impl ReadingHost<'_> {
+    fn fail(&mut self, cause: QueryError) -> SqlError {
+        let error = SqlError::new("58000", cause.to_string()).with_kind(ErrorKind::Host);
+        self.failure = Some(cause);
+        error
+    }
+
+    fn convert_error(&mut self, error: ScanError, access: &DocumentAccess) -> SqlError {
+        match error {
+            ScanError::Sql(error) => access.find_failure().map_or(error, |cause| self.fail(cause)),
+            ScanError::Storage(cause) => self.fail(cause.into()),
+        }
+    }
+
+    fn find_access(
+        &mut self,
+        table: &MappedTable,
+        operation: AccessOperation,
+    ) -> SqlResult<Rc<DocumentAccess>> {
+        let (view, SqlReadContext { who, now_ms, .. }) = (self.view, self.context);
+        if let Some(access) = sql::decide_access(table, who, operation, self.is_definer)? {
+            return Ok(Rc::new(access));
+        }
+        let Some(collection) = view.catalog.get(&table.collection) else {
+            return Ok(Rc::new(DocumentAccess::Closed));
+        };
+        let key = (collection.id, operation.name());
+        if let Some(access) = self.policies.get(&key) {
+            return Ok(access.clone());
+        }
+        sql::check_privilege(&view.catalog, &table.collection, who, operation)?;
+        let (path, checked) = (AccessPath::of(table), (operation, PolicySide::Before));
+        let access = view.resolve_access(path, collection, who, checked, *now_ms);
+        let access = Rc::new(access.map_err(|cause| self.fail(cause))?);
+        self.policies.insert(key, access.clone());
+        Ok(access)
+    }
+
+    /// Reads a collection as direct reads do. These use search indexes, and see a collection as it
+    /// was before the restore that is writing to it.
+    fn scan_by_query(
+        &mut self,
+        (table, collection): (&MappedTable, &Collection),
+        request: &ScanRequest<'_>,
+        access: &DocumentAccess,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<ScanPage> {
+        table.check_readable()?;
+        let filter = sql::narrow_conditions(table, collection, request.conditions);
+        let mut query = ListQuery {
+            filter: Some(filter).filter(|filter| !filter.conditions.is_empty()),
+            cursor: request.cursor.as_deref().and_then(|it| it.downcast_ref::<String>()).cloned(),
+            ..ListQuery::of(request.rows_wanted)
+        };
+        if let Some(search) = request.search {
+            add_search(&mut query, table.field_name(search.field), search)?;
+        }
+        let kind = match request.search.map(|search| &search.kind) {
+            Some(SearchKind::Text(_)) => "text index search",
+            Some(SearchKind::Nearest { .. }) => "vector index search",
+            None => "document query",
+        };
+        meter.report_path(ScanPath { access: kind, index: None });
+        let page = self.view.list(collection, &query.within(access), self.context.is_cancelled);
+        let page = page.map_err(|cause| self.fail(cause))?;
+        let rows = page.items.iter().map(|body| {
+            meter.count_read(body.len())?;
+            sql::decode_row(table, body, meter)
+        });
+        let rows = rows.collect::<SqlResult<_>>()?;
+        let next = page.next_cursor.map(|cursor| Rc::new(cursor) as ScanCursor);
+        Ok(ScanPage { rows, next, ordered_keys: 0 })
+    }
+}
+
+impl SqlHost for ReadingHost<'_> {
+    fn now_micros(&self) -> i64 {
+        self.context.now_ms.cast_signed().saturating_mul(1_000)
+    }
+
+    fn fill_random(&mut self, bytes: &mut [u8]) {
+        self.random.fill(bytes);
+    }
+
+    fn caller(&self) -> &SqlCaller {
+        &self.caller
+    }
+
+    fn authorize_fields(&self, uses: &[aerodb_sql::FieldUse]) -> SqlResult<()> {
+        if self.is_definer {
+            return Ok(());
+        }
+        sql::authorize_fields(&self.view.catalog, self.schema, self.context.who, uses)
+    }
+
+    fn authorize_definer(&self) -> SqlResult<()> {
+        sql::authorize_definer(self.context.who)
+    }
+
+    fn set_definer(&mut self, is_definer: bool) {
+        self.is_definer = is_definer;
+    }
+
+    fn profile(&mut self) -> Option<&mut aerodb_sql::QueryProfile> {
+        self.report.as_mut().map(|it| &mut it.profile)
+    }
+
+    fn estimate_rows(
+        &mut self,
+        request: &ScanRequest<'_>,
+        rows_max: usize,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<usize>> {
+        let table = self.schema.mapped(request.table)?;
+        let access = self.find_access(table, AccessOperation::Select)?;
+        let rows = sql::estimate_rows(self.view, table, (request, rows_max), &access, meter);
+        rows.map_err(|error| self.convert_error(error, &access))
+    }
+
+    fn can_search(&self, table: &SqlTable, search: &ScanSearch<'_>) -> bool {
+        self.schema.mapped(table).is_ok_and(|table| {
+            self.view.catalog.get(&table.collection).is_some_and(|collection| {
+                self.view.has_search_index(collection, table.field_name(search.field), search)
+            })
+        })
+    }
+
+    fn scan(&mut self, request: &ScanRequest<'_>, meter: &mut SqlMeter) -> SqlResult<ScanPage> {
+        self.check_interrupt()?;
+        let (view, table) = (self.view, self.schema.mapped(request.table)?);
+        let mut access = self.find_access(table, AccessOperation::Select)?;
+        if let Some(purpose) = request.purpose {
+            let is_delete = purpose == RowOperation::Delete;
+            let operation =
+                if is_delete { AccessOperation::Delete } else { AccessOperation::Update };
+            let writable = Rc::unwrap_or_clone(self.find_access(table, operation)?);
+            access = Rc::new(Rc::unwrap_or_clone(access).and(writable));
+        }
+        if let Some(collection) = view.catalog.get(&table.collection) {
+            if collection.audit() == AuditScope::ReadsAndWrites {
+                self.audited.entry(collection.id).or_insert_with(|| collection.clone());
+            }
+            if request.search.is_some() || view.catalog.is_restoring(collection.id) {
+                return self.scan_by_query((table, collection), request, &access, meter);
+            }
+        }
+        let page = sql::scan_page(view, table, request, &access, meter);
+        page.map_err(|error| self.convert_error(error, &access))
+    }
+
+    fn check_interrupt(&self) -> SqlResult<()> {
+        if (self.context.is_cancelled)() {
+            let error = SqlError::new("57014", "canceling statement due to statement timeout");
+            return Err(error.with_kind(ErrorKind::Host));
+        }
+        Ok(())
+    }
+
+    fn read_setting(&self, name: &str) -> Option<String> {
+        self.run.settings.get(name).cloned()
+    }
+
+    fn authorize_setting(&mut self, name: &str) -> SqlResult<()> {
+        crate::catalog::policy::record_setting_change(name)
+    }
+
+    fn report_notice(&mut self, level: &str, message: &str) {
+        self.notices.push(level, message);
+    }
+}

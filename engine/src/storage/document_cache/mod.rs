@@ -1,0 +1,169 @@
+//! An in-memory cache of recently written or read documents. A lookup here costs a tenth of one in
+//! RocksDB, where each document of an index page is in a different location.
+//!
+//! Each document is stored contiguously with its key, and an eight-byte slot points to it. A lookup
+//! therefore touches two memory locations, compared with seven for a map of keys and shared
+//! buffers. With high memory latency, these accesses are most of the cost of a page.
+
+mod log;
+mod shard;
+#[cfg(test)]
+mod tests;
+
+use std::hash::{BuildHasher, RandomState};
+use std::hint::black_box;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use log::zeroed;
+use shard::CacheShard;
+
+/// The typical size of a cached document, including its entry.
+const DOCUMENT_BYTES_TYPICAL: usize = 512;
+/// The cache has one write stamp for this many bytes of documents. A reader's snapshot is only
+/// milliseconds old, so few stamps are newer than it.
+const BYTES_FOR_PLACE: usize = 4 << 10;
+/// The maximum number of shards, and so of concurrent writers.
+const SHARDS_MAX: usize = 16;
+/// The minimum size of a shard, if there are several.
+const SHARD_BYTES_MIN: usize = 1 << 20;
+
+/// The latest versions of documents, with the same keys and values as in [`crate::storage::state::DOC`]. The
+/// size is bounded, and unread entries are evicted first.
+///
+/// Writers and readers fill the cache concurrently. A cached version is the latest one, or belongs
+/// to the batch that is being written. A reader uses it unless it is newer than the reader's
+/// revision, and otherwise reads its snapshot.
+///
+/// A reader must not cache a version that has been replaced since it was fetched. Apply therefore
+/// stamps each document with its revision *before* the batch is written, and then replaces the
+/// cached version. A reader caches its version only if its snapshot is at least as new as the
+/// stamp, and holds the shard's lock from that check until the insert. So either the reader sees
+/// the stamp, or apply replaces the reader's version.
+///
+/// Documents share stamps by hash, so a reader sometimes skips caching unnecessarily.
+pub(crate) struct DocumentCache {
+    /// The length is a power of two.
+    shards: Box<[CacheShard]>,
+    /// The write stamps: the last revision that wrote any document in each hash bucket. The length
+    /// is a power of two.
+    written: Box<[AtomicU64]>,
+    /// The number of misses. Hits are not counted, because all readers would contend for the
+    /// counter.
+    misses: AtomicU64,
+    /// Random, so that callers cannot choose IDs that collide.
+    seed: u64,
+}
+
+impl DocumentCache {
+    /// An empty cache of at most `bytes_max` bytes, plus a tenth of that for its tables.
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        let shards = 1 << (bytes_max / SHARD_BYTES_MIN).clamp(1, SHARDS_MAX).ilog2();
+        Self {
+            shards: (0..shards).map(|_| CacheShard::new(bytes_max / shards)).collect(),
+            written: zeroed((bytes_max / BYTES_FOR_PLACE).next_power_of_two()),
+            misses: AtomicU64::new(0),
+            seed: RandomState::new().hash_one(bytes_max),
+        }
+    }
+
+    /// The stored form of the document at `key`. After `None`, it may still be in the store.
+    pub(crate) fn get(&self, key: &[u8]) -> Option<Bytes> {
+        let mut document = Vec::new();
+        let hash = self.hash(key);
+        let is_here = self.shard(hash).get(hash, key, &mut document);
+        self.note_misses(usize::from(!is_here));
+        is_here.then(|| document.into())
+    }
+
+    /// The documents at `keys`, in order. Memory latency dominates scattered reads, so all are
+    /// prefetched before the first is read.
+    pub(crate) fn get_many(&self, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
+        let hashes: Vec<u64> = keys.iter().map(|key| self.hash(key)).collect();
+        let touched = |touch: &dyn Fn(u64) -> u64| {
+            black_box(hashes.iter().fold(0, |all, hash| all ^ touch(*hash)))
+        };
+        touched(&|hash| self.shard(hash).touch_slot(hash));
+        touched(&|hash| self.shard(hash).touch_entry(hash));
+        let mut documents = Vec::with_capacity(keys.len() * DOCUMENT_BYTES_TYPICAL);
+        let found: Vec<_> = keys
+            .iter()
+            .zip(hashes)
+            .map(|(key, hash)| {
+                let begin = documents.len();
+                self.shard(hash).get(hash, key, &mut documents).then_some(begin..documents.len())
+            })
+            .collect();
+        self.note_misses(found.iter().filter(|range| range.is_none()).count());
+        let documents = Bytes::from(documents);
+        found.into_iter().map(|range| range.map(|range| documents.slice(range))).collect()
+    }
+
+    /// Caches the version that the store has at revision `at`, unless it may have been replaced
+    /// since.
+    pub(crate) fn fill(&self, key: &[u8], document: &[u8], at: u64) {
+        let hash = self.hash(key);
+        // Relaxed is enough: the previous holder of the shard's lock stored its revision before
+        // releasing it.
+        let is_latest = || at >= self.place(hash).load(Ordering::Relaxed);
+        self.shard(hash).insert(hash, key, document, is_latest);
+    }
+
+    /// Caches the final version of each document that a batch writes (`None`: deleted), stamped
+    /// with `revision`.
+    pub(crate) fn update<'w>(
+        &self,
+        written: impl Iterator<Item = (&'w [u8], Option<&'w [u8]>)>,
+        revision: u64,
+    ) {
+        for (key, document) in written {
+            let hash = self.hash(key);
+            self.place(hash).store(revision, Ordering::Relaxed);
+            match document {
+                Some(document) => self.shard(hash).insert(hash, key, document, || true),
+                None => self.shard(hash).remove(hash, key),
+            }
+        }
+    }
+
+    fn note_misses(&self, misses: usize) {
+        if misses > 0 {
+            self.misses.fetch_add(misses as u64, Ordering::Relaxed);
+        }
+    }
+
+    /// Figures for metrics, as [`crate::storage::kv::KvStore::figures`].
+    pub(crate) fn figures(&self) -> [(&'static str, f64); 3] {
+        let (mut documents, mut bytes) = (0, 0);
+        for shard in &self.shards {
+            let held = shard.held();
+            (documents, bytes) = (documents + held.0, bytes + held.1);
+        }
+        let misses = self.misses.load(Ordering::Relaxed);
+        [
+            ("document_cache_documents", documents as f64),
+            ("document_cache_bytes", bytes as f64),
+            ("document_cache_misses", misses as f64),
+        ]
+    }
+
+    #[cfg(test)]
+    pub(crate) fn clear(&self) {
+        self.shards.iter().for_each(CacheShard::clear);
+    }
+
+    fn hash(&self, key: &[u8]) -> u64 {
+        xxh3_64_with_seed(key, self.seed)
+    }
+
+    /// Slots and their tags use other bits of the hash.
+    fn shard(&self, hash: u64) -> &CacheShard {
+        &self.shards[(hash >> 40) as usize & (self.shards.len() - 1)]
+    }
+
+    fn place(&self, hash: u64) -> &AtomicU64 {
+        &self.written[(hash >> 16) as usize & (self.written.len() - 1)]
+    }
+}

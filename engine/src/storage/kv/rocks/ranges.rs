@@ -1,0 +1,103 @@
+//! Scans several key ranges with one iterator, because creating an iterator costs more than reading
+//! a few pairs with it.
+
+use rocksdb::ErrorKind;
+
+use super::{RawIterator, RocksSnapshot, SKIPPED_AT_ONCE_MAX};
+use crate::storage::kv::{Cf, KeyRange, KeyValue, KvScan, Result};
+
+/// A scan of several ranges in sequence.
+pub(super) struct MultiRangeScan<'a> {
+    snapshot: &'a RocksSnapshot,
+    cf: Cf,
+    /// The iterator over all ranges. It finds a range's end by advancing to the next key, and gives
+    /// up after too many tombstones, because they may lie between two ranges, where separate scans
+    /// would not read.
+    shared: RawIterator<'a>,
+    /// A fallback iterator over the rest of the current range, used once `shared` has given up.
+    alone: Option<RawIterator<'a>>,
+    /// The next ranges.
+    ranges: std::vec::IntoIter<KeyRange>,
+    /// The rest of the current range, after the last returned pair.
+    rest: KeyRange,
+    /// Whether an iterator is positioned at a pair in the current range.
+    is_within: bool,
+}
+
+impl<'a> MultiRangeScan<'a> {
+    /// A scan of `ranges`; `None` if there are none.
+    pub(super) fn new(
+        snapshot: &'a RocksSnapshot,
+        cf: Cf,
+        ranges: Vec<KeyRange>,
+    ) -> Result<Option<Self>> {
+        let (Some((from, _)), Some((_, to))) = (ranges.first(), ranges.last()) else {
+            return Ok(None);
+        };
+        if from >= to {
+            return Ok(None);
+        }
+        let mut options = snapshot.options();
+        options.set_max_skippable_internal_keys(SKIPPED_AT_ONCE_MAX);
+        let shared = snapshot.iterator(cf, from, to, options)?;
+        let (ranges, rest) = (ranges.into_iter(), KeyRange::default());
+        Ok(Some(Self { snapshot, cf, shared, alone: None, ranges, rest, is_within: false }))
+    }
+
+    /// Returns whether the iterator is at a pair in the current range, falling back to `alone` if
+    /// needed.
+    fn settle(&mut self) -> Result<bool> {
+        let (from, to) = &mut self.rest;
+        if self.alone.is_none() {
+            if let Some(key) = self.shared.key() {
+                let is_within = *key < **to;
+                if is_within {
+                    key.clone_into(from);
+                    from.push(0);
+                }
+                return Ok(is_within);
+            }
+            match self.shared.status() {
+                Ok(()) => return Ok(false),
+                Err(error) if error.kind() == ErrorKind::Incomplete && self.snapshot.reads_disk => {
+                }
+                Err(error) => return Err(self.snapshot.error("scanning ranges", &error)),
+            }
+            if from >= to {
+                return Ok(false);
+            }
+            let mut alone = self.snapshot.iterator(self.cf, from, to, self.snapshot.options())?;
+            alone.seek_to_first();
+            self.alone = Some(alone);
+        }
+        let Some(alone) = &self.alone else { return Ok(false) };
+        match alone.valid() {
+            true => Ok(true),
+            false => alone
+                .status()
+                .map(|()| false)
+                .map_err(|e| self.snapshot.error("scanning a range", &e)),
+        }
+    }
+}
+
+impl KvScan for MultiRangeScan<'_> {
+    fn next(&mut self) -> Result<Option<KeyValue<'_>>> {
+        if self.is_within {
+            self.alone.as_mut().unwrap_or(&mut self.shared).next();
+            self.is_within = self.settle()?;
+        }
+        while !self.is_within {
+            let Some(range) = self.ranges.next() else { return Ok(None) };
+            // The shared iterator may already be at the first key of this range.
+            let is_there = self.alone.take().is_none()
+                && self.shared.key().is_some_and(|key| *key >= *range.0);
+            if !is_there {
+                self.shared.seek(&range.0);
+            }
+            self.rest = range;
+            self.is_within = self.settle()?;
+        }
+        Ok(self.alone.as_ref().unwrap_or(&self.shared).item())
+    }
+}

@@ -1,0 +1,173 @@
+//! Roles of index entries. The encoding loses detail, because equal values (1 and 1.0) have equal
+//! bytes. The role records what was lost.
+
+use aerodb_proto::{EntriesOfRole, IndexCounts};
+use aerodb_search::text::WordWeight;
+use bytes::Bytes;
+
+/// The role of an entry, stored as one byte.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum EntryRole {
+    /// One of several values of the document.
+    Member,
+    /// The document's sort key. If the index holds exact values, they are the document's, and the
+    /// marked fields are floats.
+    Whole(FloatFields),
+    /// As `Whole`, but the document cannot be sorted by these fields: a path leads through an array
+    /// of objects, or a decimal is [misplaced](super::encode::is_misplaced).
+    Unsortable,
+    /// As `Whole`, but a value is not exact: -0.0 is stored as 0, and an object with its members in
+    /// another order.
+    Inexact,
+    /// A word in a text index, with its weight for ranking.
+    Word(WordWeight),
+}
+
+/// The fields of an entry that hold floats without a fraction, one bit each.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct FloatFields(u8);
+
+/// Marks the byte of a `Whole` entry with floats. The lower bits identify their fields.
+const WITH_FLOATS: u8 = 0x80;
+/// The byte of a word with the lowest weight.
+const WORDS: u8 = 4;
+/// The number of fields that have a bit.
+const FLOAT_FIELDS: usize = 7;
+
+impl FloatFields {
+    pub(crate) fn has(self, field: usize) -> bool {
+        field < FLOAT_FIELDS && self.0 >> field & 1 == 1
+    }
+
+    pub(crate) fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    fn with(self, field: usize) -> Option<Self> {
+        (field < FLOAT_FIELDS).then(|| Self(self.0 | 1 << field))
+    }
+}
+
+impl EntryRole {
+    /// The initial role, which is also final in an index without exact values.
+    pub(crate) const WHOLE: Self = EntryRole::Whole(FloatFields(0));
+
+    /// This role for an entry that does not hold exact values.
+    pub(crate) fn inexact(self) -> Self {
+        if matches!(self, EntryRole::Whole(_)) { EntryRole::Inexact } else { self }
+    }
+
+    pub(crate) fn byte(self) -> u8 {
+        match self {
+            EntryRole::Member => 0,
+            EntryRole::Whole(FloatFields(0)) => 1,
+            EntryRole::Unsortable => 2,
+            EntryRole::Inexact => 3,
+            EntryRole::Whole(FloatFields(floats)) => WITH_FLOATS | floats,
+            EntryRole::Word(weight) => WORDS + weight.number(),
+        }
+    }
+
+    pub(crate) fn from_byte(byte: u8) -> Option<Self> {
+        match byte {
+            0 => Some(EntryRole::Member),
+            1 => Some(EntryRole::WHOLE),
+            2 => Some(EntryRole::Unsortable),
+            3 => Some(EntryRole::Inexact),
+            // Without floats it is written as 1.
+            byte if byte > WITH_FLOATS => Some(EntryRole::Whole(FloatFields(byte & !WITH_FLOATS))),
+            byte => WordWeight::from_number(byte.checked_sub(WORDS)?).map(EntryRole::Word),
+        }
+    }
+
+    /// Encodes an entry in its log format.
+    pub(crate) fn entry(self, values: &[u8]) -> Bytes {
+        [&[self.byte()], values].concat().into()
+    }
+}
+
+/// The roles that occur among the entries of an index at a revision.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct EntryRoles {
+    /// A document may have several entries.
+    pub(crate) members: bool,
+    /// Some document cannot be sorted by these fields.
+    pub(crate) unsortable: bool,
+    /// Some entry does not hold exact values.
+    pub(crate) inexact: bool,
+    /// Equal values may differ in type: 1 and 1.0.
+    pub(crate) whole_floats: bool,
+}
+
+impl EntryRoles {
+    pub(crate) fn at(counts: &IndexCounts, revision: u64) -> Self {
+        let some = |counted: &Option<EntriesOfRole>| {
+            counted
+                .as_ref()
+                .is_some_and(|counted| counted.entries > 0 || revision < counted.gone_revision)
+        };
+        Self {
+            members: counts.has_members || some(&counts.members),
+            unsortable: counts.has_unsortable || some(&counts.unsortable),
+            inexact: some(&counts.untold),
+            whole_floats: some(&counts.whole_floats),
+        }
+    }
+
+    /// Whether there may be entries of this role.
+    pub(crate) fn may_contain(self, role: EntryRole) -> bool {
+        match role {
+            EntryRole::Member => self.members,
+            EntryRole::Unsortable => self.unsortable,
+            EntryRole::Inexact => self.inexact,
+            EntryRole::Whole(floats) => floats.is_empty() || self.whole_floats,
+            EntryRole::Word(_) => true,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::document::json::Value;
+
+    #[test]
+    fn entry_roles_count_removed_entries_at_earlier_revisions() {
+        let members = |entries, gone_revision| IndexCounts {
+            members: Some(EntriesOfRole { entries, gone_revision }),
+            ..IndexCounts::default()
+        };
+        for (counts, at_7, at_6) in
+            [(members(0, 7), false, true), (members(1, 7), true, true), (members(1, 0), true, true)]
+        {
+            assert_eq!(
+                (EntryRoles::at(&counts, 7).members, EntryRoles::at(&counts, 6).members),
+                (at_7, at_6),
+                "{counts:?}"
+            );
+        }
+        assert!(
+            EntryRoles::at(&IndexCounts { has_unsortable: true, ..IndexCounts::default() }, 9)
+                .unsortable
+        );
+    }
+
+    #[test]
+    fn entry_role_has_one_byte() {
+        let known = || (0..=u8::MAX).filter_map(|byte| Some((byte, EntryRole::from_byte(byte)?)));
+        assert_eq!(known().count(), 4 + usize::from(WordWeight::COUNT) + 127);
+        assert!(known().all(|(byte, role)| role.byte() == byte));
+    }
+
+    #[test]
+    fn entry_role_marks_float_fields() {
+        let role = EntryRole::WHOLE
+            .with(0, &Value::Int(1))
+            .with(6, &Value::Float(1.0))
+            .with(1, &Value::Float(1.5));
+        let EntryRole::Whole(floats) = role else { panic!("{role:?}") };
+        assert_eq!((0..8).filter(|field| floats.has(*field)).collect::<Vec<_>>(), [6]);
+        assert_eq!(role.with(7, &Value::Float(2.0)), EntryRole::Inexact);
+        assert_eq!(EntryRole::Unsortable.with(0, &Value::Float(1.0)), EntryRole::Unsortable);
+    }
+}

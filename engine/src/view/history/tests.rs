@@ -1,5 +1,0 @@
-//! Tests of document versions and change events.
-
-use crate::view::tests::*;
-
-mod versions;

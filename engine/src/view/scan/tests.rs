@@ -1,8 +1,0 @@
-//! Tests that all kinds of scans find the same documents.
-
-use crate::view::tests::*;
-
-mod adaptive;
-mod gathered;
-mod index_only;
-mod parts;

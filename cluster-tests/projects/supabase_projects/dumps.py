@@ -16,7 +16,7 @@ _SCHEMAS_WITHOUT_DATA = (
     "information_schema|pg_*|extensions|graphql|graphql_public|pgsodium|realtime"
     "|supabase_migrations|tiger|tiger_data|topology|vault"
 )
-_PLATFORM_SCHEMAS = f"{_SCHEMAS_WITHOUT_DATA}|auth|cron|net|storage|supabase_functions"
+_PLATFORM_SCHEMAS = f"{_SCHEMAS_WITHOUT_DATA}|auth|cron|net|pgmq|pgtle|storage|supabase_functions"
 
 _REQUIRED_DUMPS = ("schema.sql", "services.sql", "data.sql")
 _JOBS_DUMP = "jobs.sql"

@@ -29,14 +29,24 @@ _STAND_IN_EXTENSIONS = {
     "index_advisor": None,
     "pg_cron": None,
     "pg_graphql": "graphql",
+    "pg_hashids": None,
+    "pg_jsonschema": None,
     "pg_net": None,
+    "pg_stat_monitor": None,
+    "pg_tle": "pgtle",
     "pgaudit": None,
     "pgjwt": None,
+    "pgmq": "pgmq",
+    "pgroonga": None,
     "pgsodium": "pgsodium",
     "pgtap": None,
+    "plpgsql_check": None,
     "supabase_vault": "vault",
+    "timescaledb": None,
     "wrappers": None,
 }
+# The versions that migrations name, the default first. All get the same stand-in.
+_STAND_IN_VERSIONS = {"pgmq": ("1.5.1", "1.4.4"), "supabase_vault": ("0.3.1",)}
 
 _INITDB_OPTIONS = """
 --auth=trust --no-sync --wal-segsize=1
@@ -129,10 +139,14 @@ def create_template(bin_dir: Path) -> Iterator[PostgresTemplate]:
 def write_extensions(directory: Path) -> None:
     directory.mkdir(exist_ok=True)
     for name, schema in _STAND_IN_EXTENSIONS.items():
-        control = "default_version = '1'\n" + (f"schema = {schema}\n" if schema else "")
+        versions = _STAND_IN_VERSIONS.get(name, ("1",))
+        control = f"default_version = '{versions[0]}'\n"
+        control += f"schema = {schema}\n" if schema else ""
         (directory / f"{name}.control").write_text(control)
         source = STAND_INS / "extensions" / f"{name}.sql"
-        (directory / f"{name}--1.sql").write_text(source.read_text() if source.exists() else "")
+        script = source.read_text() if source.exists() else ""
+        for version in versions:
+            (directory / f"{name}--{version}.sql").write_text(script)
 
 
 @contextmanager

@@ -18,8 +18,8 @@ pub struct ChannelVerdict {
     pub has_native_policies: bool,
 }
 
-/// `None` if no such policy exists, or policies do not bind the caller. A policy that raises an
-/// error allows nothing.
+/// Returns `None` if no such policy exists or the caller bypasses policies. A policy that raises an
+/// error denies access.
 ///
 /// # Errors
 /// If the node cannot run the query.

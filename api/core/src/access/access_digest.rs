@@ -65,7 +65,8 @@ impl DocumentReader<'_> {
         let text = format!("{epoch}\n{}\n{moments:?}\n{readable}\n{wanted}", collection.id);
         let mut digest = blake3::hash(text.as_bytes()).to_hex().to_string();
         digest.truncate(DIGEST_CHARS);
-        // A separate part, because a client must then fetch even the documents that it has.
+        // Field access is a separate part of the digest: when it changes, a client must also fetch
+        // its cached documents again.
         if let Some(names) = self.fields.names() {
             let fields = blake3::hash(format!("{names:?}").as_bytes()).to_hex();
             digest.push('.');

@@ -146,7 +146,7 @@ async fn is_visible_now(
         .await
 }
 
-/// The stored documents that the policies' `filter` admits.
+/// Returns the stored documents that match the policy `filter`.
 fn keep_matching(filter: &Filter, documents: Vec<Bytes>) -> Result<Vec<Bytes>, QueryError> {
     let (mut matcher, mut kept) = (FilterMatcher::new(filter), Vec::with_capacity(documents.len()));
     for document in documents {
@@ -459,7 +459,7 @@ impl<'a> DocumentReader<'a> {
         time: Duration,
     ) -> Result<DocumentPage, Problem> {
         let budgets = self.state.front().budgets();
-        // A service key is spared from sorting or counting twice while slots are free.
+        // While slots are free, avoid sorting or counting twice for a service key.
         let is_cheap_to_repeat = query.order.is_by_id() && query.count == CountMode::None;
         loop {
             let is_probe = !has_build_slot() && (self.caller.is_some() || is_cheap_to_repeat);

@@ -1,4 +1,4 @@
-//! What anonymous callers and users can read of the earlier versions of a SQL table's rows.
+//! Restricts which earlier versions of a SQL table's rows users and anonymous callers can read.
 //!
 //! They never get a dropped column. Under PostgreSQL's rules, they also get no version that was
 //! replaced before their request arrived. One request can still read several times at one revision.
@@ -64,7 +64,7 @@ pub(crate) fn find_readable_in_history(
     if !caller.is_bound_by_policies() || collection.sql_table.is_none() {
         return Ok(fields);
     }
-    // A stream keeps the record with which it began.
+    // A stream holds the collection definition from when it started, so look up the current one.
     let current = view.collection_by_id(collection.id);
     Ok(fields.limit_to_columns(current.as_deref().unwrap_or(collection)))
 }

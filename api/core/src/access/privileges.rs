@@ -10,7 +10,7 @@ use crate::caller::Caller;
 use crate::state::ApiState;
 use aerodb_api_http::error::{Code, Problem};
 
-/// What a caller's write to a table can achieve.
+/// The rows that a caller's write to a table can affect.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum WriteScope {
     /// The policies decide for each row.

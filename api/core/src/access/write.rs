@@ -160,7 +160,8 @@ impl CallerWriter<'_> {
     /// Submits `op` to the leader.
     pub(super) async fn submit(&self, op: Op) -> Result<proto::Outcome, Problem> {
         let (idempotency, minimal) = (self.key.clone(), self.minimal);
-        // The leader has applied the read policies then. A retry may come after they have changed.
+        // In this case, the leader has already applied the read policies. They may have changed
+        // before a retry.
         let is_checked =
             self.key.is_none() && matches!(&op, Op::Transaction(it) if it.is_read_back);
         let command = proto::Command { idempotency, minimal, op: Some(op), ..Default::default() };
@@ -181,7 +182,8 @@ impl CallerWriter<'_> {
     }
 
     /// Removes the bodies of SQL rows from the response to a scoped key that cannot read them. They
-    /// are not only what it sent: a trigger can copy values from the old row or from other tables.
+    /// can contain more than the key sent: a trigger can copy values from the old row or other
+    /// tables.
     fn hide_from_write_only_key(&self, outcome: &mut proto::Outcome) {
         let view = self.state.local().ok();
         let is_shown = |view: &Arc<StateView>, id| {

@@ -58,7 +58,7 @@ pub struct Caller {
     network: Option<IpAddr>,
     /// The request has [`SKIP_TRIGGERS`]. The leader checks whether the caller may send it.
     pub(crate) skips_triggers: bool,
-    /// What the SQL triggers of this caller's writes learn about the request.
+    /// The request settings that are visible to the SQL triggers of this caller's writes.
     pub(crate) request_settings: Option<Arc<BTreeMap<String, String>>>,
     meter: RequestMeter,
 }

@@ -22,7 +22,7 @@ pub struct Subscription {
     wanted: Arc<SubscriptionRequest>,
     /// All changes up to this revision have been delivered.
     since: u64,
-    /// Where it continues within the next revision, if it has delivered a part of that.
+    /// The resume position within the next revision, if that revision was partly delivered.
     resume_at: Option<u32>,
     /// The approximate number of changes left to deliver.
     left: usize,
@@ -89,7 +89,7 @@ impl Subscription {
         }
         let read = || {
             let from = (self.since, self.resume_at.unwrap_or(0));
-            // A revision that was begun is finished, even beyond the limit.
+            // Finish a partly delivered revision, even if that exceeds the limit.
             let left = if self.resume_at.is_some() { self.left.max(1) } else { self.left };
             let reading = read_changes(self.feed.clone(), self.wanted.clone(), from, left);
             AbortOnDropHandle::new(panics::spawn(reading))

@@ -56,9 +56,9 @@ pub struct TableSchema {
     sql_types: Option<(Arc<MappedTable>, Arc<proto::Collection>)>,
     /// The fields that a JSON Schema declares as `date-time`.
     date_times: Vec<String>,
-    /// The time that `now` stands for in a filter.
+    /// The value of `now` in a filter.
     pub(super) now_ms: Option<u64>,
-    /// Text searches of SQL columns have PostgreSQL's meaning.
+    /// Whether text searches of SQL columns use PostgreSQL semantics.
     pub(super) has_postgres_rules: bool,
 }
 
@@ -68,7 +68,8 @@ impl TableSchema {
         Self { is_untyped: true, ..Self::default() }
     }
 
-    /// Like [`Self::of`], with what filters need. Without `now_ms`, they cannot use `now`.
+    /// Like [`Self::of`], plus the type information for filters. Without `now_ms`, filters cannot
+    /// use `now`.
     pub fn for_filters(
         catalog: &Catalog,
         collection: &proto::Collection,
@@ -386,7 +387,8 @@ impl TableSchema {
             .map(|field| if field == ID_COLUMN_FIELD && self.has_id_column { "id" } else { field })
     }
 
-    /// The column `name`, if it has a SQL type. A column of a SQL table is never compared without.
+    /// Returns the column `name`, if it has a SQL type. Comparisons on a SQL table's columns are
+    /// always typed.
     pub(super) fn find_typed_column(
         &self,
         name: &str,

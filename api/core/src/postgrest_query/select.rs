@@ -62,7 +62,7 @@ pub struct SelectedColumn {
     pub path: String,
     /// Whether the value is cast to text, by `->>` or `::text`.
     pub as_text: bool,
-    /// The same in the detail that SQL needs.
+    /// The full conversion, for SQL generation.
     pub conversion: ValueConversion,
 }
 

@@ -73,9 +73,9 @@ pub struct SqlRelation<'r> {
     pub type_name: &'r str,
     /// The functions of its row, which requests can use as computed columns.
     pub functions: &'r [Arc<SqlFunction>],
-    /// The time that `now` stands for in a filter.
+    /// The value of `now` in a filter.
     pub now_ms: u64,
-    /// How far the request's time zone is ahead of UTC at that time.
+    /// The UTC offset of the request's time zone at `now_ms`.
     pub zone_offset_ms: i64,
 }
 
@@ -107,8 +107,7 @@ impl SqlRelation<'_> {
         format!("(to_jsonb({column}) {operator} {})", quote_string(&format_array(steps)))
     }
 
-    /// `condition` as SQL. `embedded` has, for each embedded resource, the condition that a row has
-    /// one.
+    /// Renders `condition` as SQL. `embedded` holds the existence test for each embedded resource.
     pub fn render_condition(
         &self,
         condition: &RowCondition,
@@ -219,8 +218,8 @@ impl SqlRelation<'_> {
     }
 }
 
-/// A field of a schemaless collection matches a value as a string, and as the number or boolean
-/// that the value spells.
+/// A field of a schemaless collection matches a value both as a string and as the number or boolean
+/// that it parses as.
 fn render_dynamic_list(column: &str, values: &[impl AsRef<str>]) -> String {
     let mut items = Vec::new();
     for value in values.iter().map(|value| value.as_ref()) {

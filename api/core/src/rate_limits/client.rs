@@ -1,4 +1,4 @@
-//! The client that a request is counted for.
+//! Client identities for rate limiting.
 
 use std::net::IpAddr;
 

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::hash::Hash;
 
-/// Buckets in one table.
+/// Maximum buckets in one table.
 const BUCKETS_MAX: usize = 100_000;
 
 /// What a request adds to one bucket.
@@ -16,7 +16,7 @@ pub trait BucketCost {
     /// The bucket to add to.
     fn key(&self) -> &Self::Key;
 
-    /// The time that this cost takes to leak out.
+    /// The time that this cost takes to drain.
     fn amount(&self) -> u64;
 
     /// The time that the full bucket takes to empty.

@@ -44,7 +44,7 @@ struct CachedRules {
     rules: Arc<[NamedRule]>,
 }
 
-/// Requests against one rule, in nanoseconds.
+/// The cost of requests under one rule, in nanoseconds.
 struct RuleCost {
     /// A hash of the rule and the subject: keys have a fixed size, and a changed rule starts over.
     key: u64,

@@ -158,7 +158,7 @@ impl RequestUsage {
             && self.written.as_deref() == access.target
     }
 
-    /// What `accesses` count against a rule; `None` if it covers none of them.
+    /// The cost of `accesses` under a rule, or `None` if the rule covers none of them.
     fn count_against(&self, named: &NamedRule, accesses: &[TargetAccess<'_>]) -> Option<u64> {
         let documents = accesses
             .iter()

@@ -16,7 +16,7 @@ use aerodb_api_http::error::{Code, Problem};
 /// The collection of the rules.
 pub const RATE_LIMITS: SystemCollection =
     SystemCollection { name: "_rate_limits", indexes: &[], history_seconds: 0 };
-/// Rules in a cluster.
+/// Maximum rules in a cluster.
 pub const RULES_MAX: usize = 1_000;
 const REQUESTS_MAX: u32 = 1_000_000;
 const PERIOD_SECONDS_MAX: u32 = 86_400;

@@ -105,7 +105,7 @@ async fn authenticate(
     access: RouteAccess,
 ) -> Result<Caller, Problem> {
     let found = caller(state, secret(headers)?, access).await?;
-    // Only operators are believed, so that users cannot hide their errors.
+    // Trust this header only from operators, so that users cannot hide their errors.
     if (found.is_service() || found.is_operator_account())
         && headers.get(CLIENT_INFO).is_some_and(|client| client == DASHBOARD_CLIENT)
     {
@@ -169,7 +169,7 @@ pub fn key_holder(state: &ApiState, secret: &str) -> Result<Caller, Problem> {
     Caller::authorized(Arc::new(known), RouteAccess::OPEN)
 }
 
-/// The caller behind a well-known key, which only a node in local mode accepts.
+/// Resolves a well-known key to its caller. Only a node in local mode accepts these keys.
 fn find_local_caller(state: &ApiState, secret: &str) -> Option<proto::Caller> {
     state.options().local_mode.as_ref()?.find_caller(secret)
 }

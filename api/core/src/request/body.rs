@@ -20,7 +20,7 @@ use aerodb_api_http::route::begin_stage;
 const COUNTED_BYTES_MIN: usize = 16 << 10;
 /// Larger bodies can take milliseconds to parse, so they are isolated from other requests.
 const ISOLATED_BYTES_MIN: usize = 128 << 10;
-/// So are smaller bodies with more values.
+/// Smaller bodies are also isolated if they have more values than this.
 const ISOLATED_VALUES_MIN: usize = 16 << 10;
 /// Approximate memory of a parsed JSON value or member name.
 const PARSED_VALUE_BYTES: usize = 32;

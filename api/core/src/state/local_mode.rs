@@ -10,10 +10,10 @@ use aerodb_api_http::outgoing::OwnFunctions;
 use aerodb_engine::view::api_key_id;
 use aerodb_proto as proto;
 
-/// Ends the version in the header of a local node's backup, which a restore refuses.
+/// The version suffix in the header of a local node's backup. Restore rejects such backups.
 pub const LOCAL_VERSION_SUFFIX: &str = "+local";
 
-/// What a well-known key stands for.
+/// The role that a well-known key grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LocalKeyRole {
     /// A publishable key.
@@ -24,11 +24,11 @@ pub enum LocalKeyRole {
 
 /// Recognizes the well-known keys.
 pub trait LocalKeyVerifier: Send + Sync {
-    /// The role of `secret`, if it is one of them.
+    /// The role of `secret`, if it is a well-known key.
     fn find_role(&self, secret: &str) -> Option<LocalKeyRole>;
 }
 
-/// Opens a node to the apps on its machine, and closes it to all other web pages.
+/// Local mode: the node accepts apps on its own machine and rejects other web origins.
 #[derive(Clone)]
 pub struct LocalMode {
     /// Origins that are allowed besides those on this machine.
@@ -37,12 +37,12 @@ pub struct LocalMode {
     pub own_functions: OwnFunctions,
     /// The well-known keys, if the node accepts them.
     pub keys: Option<Arc<dyn LocalKeyVerifier>>,
-    /// The key that a well-known secret key stands for.
+    /// The service key that a well-known secret key maps to.
     pub service_key: String,
 }
 
 impl LocalMode {
-    /// The caller behind `secret`, if it is a well-known key.
+    /// Resolves `secret` to a caller, if it is a well-known key.
     pub(crate) fn find_caller(&self, secret: &str) -> Option<proto::Caller> {
         Some(match self.keys.as_ref()?.find_role(secret)? {
             LocalKeyRole::Anonymous => proto::Caller::default(),

@@ -198,7 +198,8 @@ impl ApiState {
         &self.0.limits
     }
 
-    /// The limits for a native write to `collection`. Its SQL columns decide what is rounded.
+    /// The limits for a native write to `collection`. Its SQL columns determine which numbers are
+    /// rounded.
     pub fn write_limits(&self, collection: &str) -> Limits {
         let catalog = self.catalog();
         let table = catalog.get(collection).and_then(|found| found.sql_table.as_deref());
@@ -207,7 +208,8 @@ impl ApiState {
         Limits { keeps_digits, ..self.limits().clone() }
     }
 
-    /// Prepares a transaction, whose operations keep digits as [`Self::write_limits`] says.
+    /// Prepares a transaction whose operations preserve numeric precision according to
+    /// [`Self::write_limits`].
     pub fn prepare_transaction(
         &self,
         body: &[u8],
@@ -601,7 +603,7 @@ impl ApiState {
         }
     }
 
-    /// Whether `access` admits a stored document.
+    /// Whether `access` allows a stored document.
     pub async fn test_access(
         &self,
         caller: Option<&Caller>,

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::query_threads::wait_without_slot;
 
-/// The memory of one query, and what ends its wait for more.
+/// One query's memory reservation, and the conditions that cancel a wait for more memory.
 pub(super) struct QueryMemory {
     pub(super) reservation: Reservation,
     pub(super) deadline: Instant,

@@ -41,7 +41,7 @@ pub struct GroupFollower {
     woken: Arc<Notify>,
     /// All events up to this revision have been taken.
     since: u64,
-    /// Where it continues within the next revision, if it has taken a part of that.
+    /// The resume position within the next revision, if that revision was partly consumed.
     resume_at: Option<u32>,
     /// Events up to this revision precede the subscription and are read from disk, because the
     /// cached ones may show documents that have since become hidden.
@@ -52,7 +52,7 @@ pub struct GroupFollower {
     /// the restore changes the catalog.
     held: u64,
     reading: Option<PendingPage>,
-    /// Wakes it after it has found the backlog budget full.
+    /// A timer that wakes the subscriber to retry when the backlog budget was full.
     retry: Option<AbortOnDropHandle<()>>,
     _counted: GaugeGuard,
 }

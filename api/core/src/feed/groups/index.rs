@@ -1,4 +1,4 @@
-//! Finds the groups that a change may concern.
+//! Finds the groups that a change may affect.
 
 use std::collections::HashMap;
 use std::sync::Arc;

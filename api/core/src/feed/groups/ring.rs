@@ -65,12 +65,12 @@ impl EventRing {
         }
     }
 
-    /// Whether the group has begun.
+    /// Whether the group has started.
     pub(super) fn has_begun(&self) -> bool {
         self.from.is_some()
     }
 
-    /// The events after `since` and up to `to`; `None` when some of them are no longer here.
+    /// The events after `since` and up to `to`, or `None` if any of them is no longer cached.
     pub(super) fn between(
         &self,
         since: u64,

@@ -1,5 +1,5 @@
-//! Translates conditions into engine filters. A column with a SQL type has the meaning of SQL. Any
-//! other field has the meaning of document filters, which this module defines.
+//! Translates conditions into engine filters. Columns with a SQL type use SQL semantics. Other
+//! fields use document filter semantics, which this module defines.
 
 use aerodb_engine::json::Value;
 use aerodb_engine::sql::translate_like;

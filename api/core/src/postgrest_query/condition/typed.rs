@@ -40,7 +40,8 @@ pub(in crate::postgrest_query) fn resolve_times(
     }
 }
 
-/// `numeric` has no infinity or `NaN`. A number beyond all that can be stored compares like them.
+/// `numeric` has no infinity or `NaN`, so substitute a number outside the storable range, which
+/// compares the same way.
 fn bound_infinity(literal: &str, column_type: &SqlType) -> String {
     if !matches!(column_type, SqlType::Numeric(_)) {
         return literal.to_owned();
@@ -76,7 +77,8 @@ impl ColumnCondition {
         *column_type == SqlType::TEXT_VECTOR && !self.path.contains('.')
     }
 
-    /// The text search with PostgreSQL's meaning, unless this is another or a fuzzy condition.
+    /// Converts this condition to a text search with PostgreSQL semantics. Returns `None` for fuzzy
+    /// searches and other operators.
     pub(super) fn to_postgres_search(
         &self,
         column_type: &SqlType,
@@ -124,7 +126,8 @@ impl ColumnCondition {
         steps.collect()
     }
 
-    /// Rejects operators that the type lacks in PostgreSQL, but that could be evaluated.
+    /// Rejects operators that PostgreSQL does not define for the type, even if they could be
+    /// evaluated.
     fn check_operator(&self, column_type: &SqlType) -> Result<(), QuerySyntaxError> {
         use SqlType::*;
         let exists = match (self.operator, column_type.base()) {

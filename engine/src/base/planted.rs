@@ -7,7 +7,7 @@
 #[macro_export]
 macro_rules! planted {
     ($name:literal) => {
-        cfg!(planted) && $crate::base::planted::is_on($name)
+        cfg!(planted) && $crate::planted::is_on($name)
     };
 }
 

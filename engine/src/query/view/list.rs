@@ -19,6 +19,7 @@ use crate::document::json::{FieldPath, MemberNames};
 use crate::document::order::{DISTANCE, RELEVANCE, SortOrder};
 use crate::document::projection::{ALWAYS_SHOWN, Projection};
 use crate::planted;
+use crate::storage::error::Error;
 
 /// Whether a list also counts all matches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -341,8 +342,8 @@ impl StateView {
         if let Some(entries) = plan.access.covering() {
             // The index covers the filter and the order does not matter, so no document is read.
             gather::each_id(&run, entries, &mut |id| {
-                let id = String::from_utf8(id.to_vec())
-                    .map_err(|e| crate::Error::malformed("an id", e))?;
+                let id =
+                    String::from_utf8(id.to_vec()).map_err(|e| Error::malformed("an id", e))?;
                 Ok(visit(Candidate { id, revision: 0 }))
             })?;
             return Ok(());

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use super::plan::{CountLimits, EstimatedEntries};
 use super::{QueryError, StateView};
 use crate::document::index::{CompiledIndex, EntryRange};
+use crate::storage::error::Error;
 use crate::storage::kv;
 use crate::storage::state::{self, META, keys, record};
 
@@ -90,7 +91,7 @@ impl StateView {
 
     /// The revision below which nothing of `collection` is kept.
     pub(super) fn watermark(&self, collection: u32) -> Result<u64, QueryError> {
-        let bytes = self.statistic(&keys::watermark(collection)).map_err(crate::Error::from)?;
+        let bytes = self.statistic(&keys::watermark(collection)).map_err(Error::from)?;
         Ok(bytes.map(|bytes| record::number(&bytes)).transpose()?.unwrap_or(0))
     }
 }

@@ -7,6 +7,7 @@ use crate::catalog::credential::{CLIENT_KEYS, SERVICE_KEYS};
 use crate::document::query_error::QueryError;
 use crate::planted;
 use crate::query::view::{ChangeKind, StateView};
+use crate::storage::error::Error;
 use crate::storage::state::record;
 use crate::storage::state::{CHANGE, HISTORY, keys};
 
@@ -192,7 +193,7 @@ impl StateView {
         let mut bytes = 0;
         while let Some((key, value)) = scan.next()? {
             let Some((revision, position)) = keys::change_parts(key) else {
-                return Err(crate::Error::malformed("a change", "corrupt key").into());
+                return Err(Error::malformed("a change", "corrupt key").into());
             };
             let full = page.items.len() >= limit || bytes >= bytes_max;
             let between = page.items.last().is_some_and(|last| last.revision != revision);
@@ -252,8 +253,7 @@ impl StateView {
         (revision, position): (u64, u32),
         event: record::ChangeRecord,
     ) -> Result<FeedEvent, QueryError> {
-        let id = String::from_utf8(event.id.into())
-            .map_err(|e| crate::Error::malformed("a change", e))?;
+        let id = String::from_utf8(event.id.into()).map_err(|e| Error::malformed("a change", e))?;
         let after = match event.kind {
             ChangeKind::Insert | ChangeKind::Update if images != EventImages::None => {
                 self.image(collection.id, &id, revision)?

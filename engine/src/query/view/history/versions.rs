@@ -8,6 +8,7 @@ use crate::document::json::Value;
 use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::query::view::cursor::{CursorPosition, PagePosition};
+use crate::storage::error::Error;
 use crate::storage::state::record::HistoryRecord;
 use crate::storage::state::{HISTORY, keys};
 
@@ -162,7 +163,7 @@ impl StateView {
                 ));
             }
             let Some((_, from)) = keys::history_parts(key) else {
-                return Err(crate::Error::malformed("an earlier version", "corrupt key").into());
+                return Err(Error::malformed("an earlier version", "corrupt key").into());
             };
             let to = HistoryRecord::decode_to(value)?;
             if to <= oldest || from > revision {
@@ -228,7 +229,7 @@ impl VersionsPosition {
             // Revisions are below 2^53 (A4), and the MAC proves that this cluster wrote these.
             return Ok(Self { revision, from: from.unsigned_abs(), to: to.unsigned_abs() });
         }
-        Err(crate::Error::malformed("a cursor", "its position is not a valid version").into())
+        Err(Error::malformed("a cursor", "its position is not a valid version").into())
     }
 }
 

@@ -20,6 +20,7 @@ use crate::query::view::StateView;
 use crate::query::view::cursor::PagePosition;
 use crate::query::view::list::{CountMode, ListQuery, QueryCost};
 use crate::query::view::plan::{PlannedAccess, remove_implied};
+use crate::storage::error::Error;
 
 /// Documents, and bytes of them, between two checks of the deadline.
 const STEPS_PER_CHECK: u64 = 256;
@@ -270,7 +271,7 @@ impl QueryRun<'_> {
     fn met_before(&self, id: &str) -> Result<Bytes, QueryError> {
         let found = self.view.document_at(self.collection.id, id.as_bytes(), self.revision)?;
         let lost = || {
-            crate::Error::malformed(
+            Error::malformed(
                 "a document",
                 format!("{id:?} was found by the scan but could not be read again"),
             )
@@ -393,7 +394,7 @@ pub(in crate::query::view) fn sort_key(
 }
 
 fn damaged(error: json::Error) -> QueryError {
-    crate::Error::malformed("a document", error).into()
+    Error::malformed("a document", error).into()
 }
 
 fn unsortable(error: order::Error) -> QueryError {

@@ -17,6 +17,7 @@ use crate::document::query_error::QueryError;
 use crate::query::view::StateView;
 use crate::query::view::history::as_of::{BorrowedDocument, DocumentsAt};
 use crate::query::view::plan::{IdRangeScan, PlannedAccess};
+use crate::storage::error::Error;
 use crate::storage::state::keys;
 use crate::storage::state::record::DocumentRecord;
 
@@ -127,7 +128,7 @@ impl<'a> DocumentSource<'a> {
             }
         };
         let Some((id, revision, body)) = met else { return Ok(None) };
-        let id = std::str::from_utf8(id).map_err(|e| crate::Error::malformed("an id", e))?;
+        let id = std::str::from_utf8(id).map_err(|e| Error::malformed("an id", e))?;
         Ok(Some(SourceDocument { id, revision, body, ids_bytes }))
     }
 }
@@ -226,11 +227,9 @@ impl<'a> DocumentFetch<'a> {
                 return Ok(true);
             }
             if self.ids.are_sure() {
-                return Err(crate::Error::malformed(
-                    "an index",
-                    "an entry points to a missing document",
-                )
-                .into());
+                return Err(
+                    Error::malformed("an index", "an entry points to a missing document").into()
+                );
             }
         }
         Ok(false)

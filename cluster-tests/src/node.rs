@@ -60,6 +60,8 @@ struct TestNodeState {
     died: Option<ExitStatus>,
     /// The program of its next start, if that is another than the first one's.
     binary: Option<PathBuf>,
+    /// Additional arguments of its next starts.
+    added_args: Vec<String>,
 }
 
 impl TestNode {
@@ -144,7 +146,8 @@ impl TestNode {
         state.starts += 1;
         writeln!(log, "--- harness: start {} of node {} ---", state.starts, self.id)?;
         let binary = state.binary.as_ref().unwrap_or(&setup.binary);
-        let command = process::build_node_command(binary, &setup.args, &setup.env, log)?;
+        let args = [&setup.args[..], &state.added_args].concat();
+        let command = process::build_node_command(binary, &args, &setup.env, log)?;
         let child = match &setup.network {
             Some(network) => network.enter(self.id, || process::spawn(command)),
             None => process::spawn(command),
@@ -204,6 +207,11 @@ impl TestNode {
     /// Its next start is of this program: another version takes over its data.
     pub fn set_binary(&self, binary: &Path) {
         self.look().binary = Some(binary.to_owned());
+    }
+
+    /// Adds arguments to its next starts.
+    pub fn add_args(&self, args: &[&str]) {
+        self.look().added_args.extend(args.iter().map(|arg| (*arg).to_owned()));
     }
 
     /// Kills it if it runs, and starts it again.

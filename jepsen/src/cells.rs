@@ -67,6 +67,7 @@ pub const SETS: &[CellSet] = &[
             "set:corrupt-false-tail:20",
             "set:replace:25",
             "seats:kill-leader:20",
+            "register:leases-partition:20",
         ],
     },
     CellSet {
@@ -80,6 +81,7 @@ pub const SETS: &[CellSet] = &[
             "register:pause",
             "register:power",
             "register:clock",
+            "register:leases",
             "register:corrupt",
             "set:none",
             "set:partition",

@@ -378,6 +378,7 @@ impl Handle {
                 certificate_expires_ms: status.certificate_expires_ms,
                 https_certificate_expires_ms: status.https_certificate_expires_ms,
                 zone: status.zone,
+                wants_leadership: status.wants_leadership,
                 uptime_ms: status.uptime_ms,
                 cpu_micros: status.cpu_micros,
                 memory_bytes: status.memory_bytes,
@@ -560,6 +561,7 @@ impl Handle {
     /// Shuts this node down: it stops accepting requests, makes its state durable, and stops.
     pub async fn shutdown(&self) {
         self.node.upkeep.stop.cancel();
+        self.node.storage.log.vote_hold().disable().await;
         if let Err(error) = self.node.storage.log.sync().await {
             tracing::warn!(%error, "cannot sync the Raft log to disk");
         }

@@ -33,6 +33,7 @@ pub(crate) struct Metrics {
     pub(crate) disk_free_bytes: IntGauge,
     pub(crate) backup_time: Gauge,
     pub(crate) messages_dropped: IntCounter,
+    pub(crate) lease_reads: IntCounter,
 }
 
 /// Histogram buckets from 50 µs to 1 s.
@@ -53,6 +54,13 @@ impl Metrics {
             register(registry, Histogram::with_opts(options)?)
         };
         Ok(Self {
+            lease_reads: register(
+                registry,
+                IntCounter::new(
+                    "aerodb_raft_lease_reads_total",
+                    "Linearizable reads that the leader served under its lease.",
+                )?,
+            )?,
             messages_dropped: register(
                 registry,
                 IntCounter::new(

@@ -27,6 +27,7 @@ use crate::metrics::Metrics;
 use crate::network::{Connector, NodeIdentity, VoteGate};
 use crate::options::Options;
 use crate::propose::{CommandObserver, Proposer};
+use crate::read::lease::LeaderLease;
 use crate::read::read_index::{LeaderReads, ReadIndexClient};
 use crate::read::voter_check::Voter;
 use crate::runtime::Random;
@@ -131,6 +132,8 @@ pub(crate) struct NodeConsensus {
     pub(crate) leader_reads: LeaderReads,
     /// ReadIndex rounds against the current leader. This node's reads wait on them.
     pub(crate) reads: ReadIndexClient,
+    /// Replaces those rounds on the leader, if leases are enabled.
+    pub(crate) lease: LeaderLease,
     /// Decides commands while this node leads, including those forwarded by other nodes. A
     /// promotion pauses it so that no write is lost.
     pub(crate) proposer: Proposer,
@@ -278,6 +281,7 @@ impl RaftNode {
             disk_used_bytes: self.upkeep.process.disk_used_bytes(),
             revision: meta.revision,
             zone: self.options.zone.clone(),
+            wants_leadership: self.wants_leadership(),
             recovering,
             feature_level: self.options.feature_level,
             cluster_feature_level: meta.level_in_force(),

@@ -25,6 +25,10 @@ pub struct Options {
     pub listen_peer: String,
     /// The zone or rack of this node, for the topology.
     pub zone: String,
+    /// Whether leadership should return to this node's zone.
+    pub is_in_leader_zone: bool,
+    /// Whether this node holds and grants leader leases, which assume a bounded clock drift.
+    pub leader_leases: bool,
     /// This binary's version, for the topology.
     pub version: String,
     /// Whether this binary is fully optimized, for the topology.
@@ -47,7 +51,7 @@ pub struct Options {
     pub heartbeat: Duration,
     /// The minimum election timeout.
     pub election_min: Duration,
-    /// The maximum election timeout, which is also the leader's lease.
+    /// The maximum election timeout, and how long a follower stays loyal to a silent leader.
     pub election_max: Duration,
     /// A new snapshot is taken once the log has grown by this many bytes since the last one.
     pub snapshot_log_bytes: u64,
@@ -108,6 +112,8 @@ impl Options {
             peer_addr: String::new(),
             listen_peer: String::new(),
             zone: String::new(),
+            is_in_leader_zone: false,
+            leader_leases: false,
             version: String::new(),
             is_optimized: None,
             peers: BTreeMap::new(),

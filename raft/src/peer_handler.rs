@@ -85,10 +85,10 @@ impl PeerHandler for Handler {
 
     fn second(&self, request: proto::SecondRequest) -> Result<proto::SecondResponse, Status> {
         let leader = request.target.map_or(0, |target| target.from);
-        Ok(proto::SecondResponse {
-            group: GROUP,
-            term: self.node()?.consensus.voter.stands_behind(leader),
-        })
+        let voter = &self.node()?.consensus.voter;
+        let term = voter.stands_behind(leader);
+        let grants_lease = request.asks_lease && voter.log.vote_hold().promise(term);
+        Ok(proto::SecondResponse { group: GROUP, term, grants_lease })
     }
 
     fn forward(

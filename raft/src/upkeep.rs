@@ -28,6 +28,7 @@ use crate::members::reports::{self, ASK_EVERY, SILENCE_MAX};
 use crate::members::topology::{Lag, LagSample};
 use crate::metrics::Metrics;
 use crate::node::RaftNode;
+use crate::read::lease;
 use crate::runtime::spawn::run_blocking;
 use crate::start::bootstrap::draw_cluster_id;
 use crate::time::clock::Clock;
@@ -72,6 +73,10 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     tokio::spawn(levels::raise_feature_level(node.clone()));
     tokio::spawn(members::reconcile_members(node.clone()));
     tokio::spawn(silence::yield_without_majority(node.clone()));
+    tokio::spawn(members::leader_zone::return_leadership(node.clone()));
+    if node.options.leader_leases {
+        every(node, lease::RENEW_EVERY, lease::renew_lease);
+    }
 }
 
 pub(crate) fn every<F>(

@@ -78,3 +78,4 @@ mod transactions;
 mod trigger_backlog;
 mod upgrade;
 mod vector_search;
+mod zones;

@@ -53,6 +53,8 @@ pub(super) struct NemesisPlan {
     beside: &'static [NemesisFault],
     /// Counters that must have moved.
     must: &'static [&'static str],
+    /// Whether the nodes use leader leases.
+    uses_leases: bool,
 }
 
 const fn plan(
@@ -61,7 +63,7 @@ const fn plan(
     faults: &'static [NemesisFault],
     must: &'static [&'static str],
 ) -> NemesisPlan {
-    NemesisPlan { name, about, faults, beside: &[], must }
+    NemesisPlan { name, about, faults, beside: &[], must, uses_leases: false }
 }
 
 const fn mix(
@@ -71,7 +73,7 @@ const fn mix(
     beside: &'static [NemesisFault],
     must: &'static [&'static str],
 ) -> NemesisPlan {
-    NemesisPlan { name, about, faults, beside, must }
+    NemesisPlan { name, about, faults, beside, must, uses_leases: false }
 }
 
 const fn corrupt_class(class: DataFileClass) -> NemesisFault {
@@ -540,6 +542,32 @@ const PLANS: &[NemesisPlan] = &[
             "packets_cut",
         ],
     ),
+    NemesisPlan {
+        uses_leases: true,
+        ..plan(
+            "leases",
+            "leader leases with drifting clocks, under partitions, pauses, promotions and kills",
+            &[
+                Partition(PartitionShape::Leader),
+                Partition(PartitionShape::Ring),
+                Partition(PartitionShape::OneWay),
+                Partition(PartitionShape::Flapping),
+                Pause(StrikeTarget::Leader),
+                Promotions,
+                End(Kill, StrikeTarget::Majority),
+            ],
+            &["leader_changes"],
+        )
+    },
+    NemesisPlan {
+        uses_leases: true,
+        ..plan(
+            "leases-partition",
+            "leader leases with drifting clocks, and the leader cut off",
+            &[Partition(PartitionShape::Leader)],
+            &["leaders_cut_off", "leader_changes"],
+        )
+    },
     plan("overload", "bursts of many connections", &[Overload], &["overload_taken"]),
     plan(
         "replace",
@@ -558,10 +586,10 @@ pub(super) fn find(name: &str) -> Result<&'static NemesisPlan> {
 
 impl NemesisPlan {
     pub(super) fn needs(&self) -> FaultRequirements {
-        self.faults
-            .iter()
-            .chain(self.beside)
-            .fold(FaultRequirements::default(), |all, fault| all.union(needs_of(*fault)))
+        self.faults.iter().chain(self.beside).fold(
+            FaultRequirements { leases: self.uses_leases, ..Default::default() },
+            |all, fault| all.union(needs_of(*fault)),
+        )
     }
 
     /// Whether every strike takes a majority, so that nothing can succeed while it lasts.

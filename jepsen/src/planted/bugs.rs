@@ -140,6 +140,13 @@ pub const BUGS: &[PlantedBug] = &[
     corrupted("snapshot-not-verified", "a snapshot is used without verifying its blocks", 300),
     corrupted("checksum-ignored", "checksums of snapshots are looked at by nobody", 300),
     run(
+        "lease-too-long",
+        "a leader lease outlasts the promises of its voters",
+        ["register", "leases-partition"],
+        30,
+        300,
+    ),
+    run(
         "feed-splits-a-revision",
         "a page of the change feed ends within a revision",
         ["feed", "none"],

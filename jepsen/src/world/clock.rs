@@ -1,8 +1,8 @@
 //! The wall clocks of the nodes, through libfaketime: a file for each node says how far its clock
 //! is off.
 //!
-//! The monotonic clock is left alone. On a real machine a jump of the wall clock does not touch it,
-//! and a program that measures spans by the wall clock is exactly what is to be found.
+//! As on a real machine, a jump of the wall clock does not affect the monotonic clock. That one
+//! drifts only in tests of leader leases.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -44,6 +44,20 @@ pub(crate) fn environment(file: &Path) -> Result<Vec<(String, String)>> {
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
         ("DONT_FAKE_MONOTONIC", "1".to_owned()),
         ("FAKETIME_DONT_RESET", "1".to_owned()),
+        ("NO_FAKE_STAT", "1".to_owned()),
+    ];
+    Ok(pairs.map(|(name, value)| (name.to_owned(), value)).into())
+}
+
+/// The environment of a node whose wall and monotonic clocks drift. The rates differ as much as 0.9
+/// and 1.1 do. None is below 1, because the kernel would end timed waits early and threads would spin.
+pub(crate) fn build_drift_environment(node: u64) -> Result<Vec<(String, String)>> {
+    let library = packages::faketime_library().context("libfaketime is not installed")?;
+    let rate = if node.is_multiple_of(2) { "1.22" } else { "1.0" };
+    let pairs = [
+        ("LD_PRELOAD", library.display().to_string()),
+        ("FAKETIME", format!("+0 x{rate}")),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "0".to_owned()),
         ("NO_FAKE_STAT", "1".to_owned()),
     ];
     Ok(pairs.map(|(name, value)| (name.to_owned(), value)).into())

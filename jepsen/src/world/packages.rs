@@ -30,7 +30,7 @@ pub fn missing(needs: &FaultRequirements) -> Vec<MissingRequirement> {
     program(needs.power_cut, "e2fsprogs", "mkfs.ext4");
     program(needs.power_cut, "mount", "losetup");
     program(needs.fuse, "fuse3", "fusermount3");
-    if needs.clock && faketime_library().is_none() {
+    if (needs.clock || needs.leases) && faketime_library().is_none() {
         missing.push(MissingRequirement::Package("libfaketime", "libfaketimeMT.so.1"));
     }
     if needs.fuse && !Path::new("/dev/fuse").exists() {

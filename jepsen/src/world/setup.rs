@@ -60,6 +60,8 @@ pub struct FaultRequirements {
     pub snapshots: bool,
     /// Nodes that may repair themselves far more often than by default.
     pub repairs: bool,
+    /// Nodes with leader leases, whose clocks drift as far as leases allow.
+    pub leases: bool,
 }
 
 impl FaultRequirements {
@@ -73,6 +75,7 @@ impl FaultRequirements {
             proxy: self.proxy || other.proxy,
             snapshots: self.snapshots || other.snapshots,
             repairs: self.repairs || other.repairs,
+            leases: self.leases || other.leases,
         }
     }
 }
@@ -233,6 +236,10 @@ fn setup(
     let join_args = with(&["--join".to_owned(), others.collect::<Vec<_>>().join(",")]);
     let mut env = vec![("AERODB_SERVICE_KEY".to_owned(), SERVICE_KEY.to_owned())];
     env.extend(spec.planted.iter().map(|bug| (planted::VARIABLE.to_owned(), bug.clone())));
+    if spec.needs.leases {
+        env.push(("AERODB_LEADER_LEASES".to_owned(), "true".to_owned()));
+        env.extend(clock::build_drift_environment(id)?);
+    }
     if spec.needs.clock {
         env.extend(clock::environment(&clock::file(&spec.folder, id))?);
     }

@@ -79,6 +79,11 @@ pub(crate) struct ServerConfig {
     /// The failure domain that it is in.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) zone: Option<String>,
+    /// The zone that leadership returns to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) leader_zone: Option<String>,
+    /// Whether it holds and grants leader leases.
+    pub(crate) leader_leases: bool,
     /// The origins whose pages may use it from a browser.
     pub(crate) cors_origins: Vec<String>,
     /// The proxies whose `X-Forwarded-For` is believed.
@@ -257,6 +262,8 @@ fn fill(layer: ConfigLayer) -> Result<ServerConfig, UserError> {
         join_token,
         insecure: layer.insecure.unwrap_or(false),
         zone: layer.zone.filter(|zone| !zone.is_empty()),
+        leader_zone: layer.leader_zone.filter(|zone| !zone.is_empty()),
+        leader_leases: layer.leader_leases.unwrap_or(false),
         cors_origins: layer
             .cors_origins
             .unwrap_or_default()
@@ -466,6 +473,7 @@ mod tests {
             &["trusted_proxies", "proxy.example"],
         );
         refused(&["--election-min-ms=60"], "", &["election_min_ms", "heartbeat_ms"]);
+        refused(&["--leader-zone=a"], "", &["--zone"]);
         refused(&["--election-max-ms=200"], "", &["election_max_ms"]);
         refused(
             &["--insecure", "--http-addr=0.0.0.0:7400", "--advertise-http=db:7400"],

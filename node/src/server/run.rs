@@ -294,6 +294,8 @@ fn replication(config: &ServerConfig, key: &str) -> Options {
         peer_addr: config.advertise_peer.clone(),
         listen_peer: config.peer_addr.to_string(),
         zone: config.zone.clone().unwrap_or_default(),
+        is_in_leader_zone: config.zone.is_some() && config.zone == config.leader_zone,
+        leader_leases: config.leader_leases,
         version: version::PROGRAM.to_string(),
         is_optimized: Some(version::IS_OPTIMIZED),
         peers: config.peers.clone(),

@@ -105,6 +105,10 @@ fn exposed_secret(file: &Path) -> Option<String> {
 }
 
 fn check_identity(config: &ServerConfig) -> Result<(), UserError> {
+    if config.leader_zone.is_some() && config.zone.is_none() {
+        return Err(UserError::usage("leader_zone is set, but this node has no zone")
+            .remedy("set --zone on every node"));
+    }
     let may_lack_id =
         !config.join.is_empty() || (config.peers.is_empty() && config.is_folder_used());
     if (config.node_id == 0 && !may_lack_id) || config.node_id > NODE_ID_MAX {

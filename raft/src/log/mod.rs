@@ -17,6 +17,7 @@ mod ring;
 mod shared;
 mod state;
 mod store;
+mod vote_hold;
 mod writer;
 
 #[cfg(test)]
@@ -41,6 +42,7 @@ pub(crate) use metrics::LogMetrics;
 pub(crate) use reader::LogReader;
 pub(crate) use records::{LOG_FAMILIES, note_cluster, read_node_record, write_node_record};
 pub(crate) use store::LogStore;
+pub(crate) use vote_hold::VOTE_HOLD;
 
 /// The options for opening the log's key-value store.
 pub(crate) const LOG_SPEC: StoreOptions = StoreOptions {
@@ -166,7 +168,7 @@ pub(crate) struct LogHooks {
     /// Called once, with the reason, when this store's data can no longer be trusted. It must stop
     /// the process.
     pub(crate) fatal: Arc<dyn Fn(&str) + Send + Sync>,
-    /// Measures how long fsyncs take.
+    /// Measures fsyncs and lease promises.
     pub(crate) clock: Arc<dyn Clock>,
     /// The log store's metrics.
     pub(crate) metrics: LogMetrics,

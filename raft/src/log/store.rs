@@ -12,6 +12,7 @@ use tokio::sync::{oneshot, watch};
 use super::records::{self, COMMITTED, PURGED};
 use super::shared::LogCore;
 use super::state::{MemoryLog, RecoveredLog};
+use super::vote_hold::VoteHold;
 use super::writer::{self, JobCallback, LogChange, WriterQueue};
 use super::{Error, LogHooks, LogOptions, LogReader, discard};
 use crate::runtime::spawn::Spawner;
@@ -22,6 +23,7 @@ use crate::types::{LogId, ReplicatedEntry, TypeConfig, Vote};
 pub(crate) struct LogStore {
     shared: Arc<LogCore>,
     queue: WriterQueue,
+    vote_hold: Arc<VoteHold>,
 }
 
 impl LogStore {
@@ -39,13 +41,14 @@ impl LogStore {
         hooks.metrics.log_bytes.set(state.bytes() as i64);
         hooks.metrics.log_entries.set(state.entries() as i64);
         let (standing, state) = (state.standing(), Mutex::new(state));
+        let vote_hold = Arc::new(VoteHold::new(hooks.clock.clone()));
         let shared = Arc::new(LogCore { store, spawner, options, hooks, state, standing });
         let (queue, jobs) = WriterQueue::new();
         let (purged_tx, purged) = watch::channel(0);
         let writing = writer::run(shared.clone(), jobs, purged_tx);
         shared.spawner.dedicated("aerodb-log", Box::pin(writing));
         shared.spawner.dedicated("aerodb-log-gc", Box::pin(discard::run(shared.clone(), purged)));
-        Ok(Self { shared, queue })
+        Ok(Self { shared, queue, vote_hold })
     }
 
     /// A reader; it stays valid when the log changes.
@@ -84,6 +87,11 @@ impl LogStore {
             None => last.is_some_and(|last| last.index() < applied.index() && last > applied),
         };
         if conflicts { self.truncate_after(committed).await } else { Ok(()) }
+    }
+
+    /// The promises that delay this node's votes.
+    pub(crate) fn vote_hold(&self) -> &VoteHold {
+        &self.vote_hold
     }
 
     /// The durable vote.
@@ -225,6 +233,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        self.vote_hold.admit_vote(vote).await;
         let vote = *vote;
         let saved =
             self.wait_for(|state| state.check_vote(&vote).map(|()| Some(LogChange::Vote(vote))));

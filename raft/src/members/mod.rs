@@ -9,6 +9,7 @@
 //! Node IDs are never reused, because the documents of removed nodes are kept.
 
 mod join;
+pub(crate) mod leader_zone;
 mod names;
 pub(crate) mod pause;
 pub(crate) mod peers;

@@ -87,7 +87,8 @@ impl RaftNode {
             return Promotion::of(checks);
         }
         let contact = self.consensus.heartbeat_age(node);
-        let patience = self.options.election_min;
+        // The age includes a heartbeat interval and a round trip, which is long across zones.
+        let patience = self.options.election_max;
         checks.push(match contact {
             Some(age) => check(
                 "contact",
@@ -150,6 +151,8 @@ impl RaftNode {
         if leadership.leader != Some(self.options.node_id) {
             return Err(Error::NoLeader.into());
         }
+        // The lease is no longer renewed. Writes continue until the voters are free to vote.
+        self.storage.log.vote_hold().wait_for_expiry().await;
         self.wait_until_fit(node, begun + timeout.min(self.options.promotion_catch_up)).await?;
         match tokio::time::timeout(self.options.election_max, self.consensus.proposer.drain()).await
         {

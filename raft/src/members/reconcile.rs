@@ -191,8 +191,13 @@ impl RaftNode {
     pub(crate) async fn hand_over(self: &Arc<Self>) -> Result<bool, Error> {
         let mut others = self.network.peers.voters();
         others.retain(|id| *id != self.options.node_id);
+        let preferred = self.list_preferred_successors();
         others.sort_by_key(|id| {
-            (!self.eligibility(*id).eligible, self.consensus.replication_lag(*id))
+            (
+                !self.eligibility(*id).eligible,
+                !preferred.contains(id),
+                self.consensus.replication_lag(*id),
+            )
         });
         for id in others {
             match self.promote_here(id, CHANGE_PATIENCE).await {

@@ -63,6 +63,8 @@ pub struct NodeStatus {
     pub https_certificate_expires_ms: Option<u64>,
     /// Its zone.
     pub zone: String,
+    /// Whether it is in the preferred zone and ready to lead.
+    pub wants_leadership: bool,
     /// The uptime of its process, in milliseconds.
     pub uptime_ms: u64,
     /// CPU time that its process has used, microseconds.

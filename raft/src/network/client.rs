@@ -3,6 +3,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use aerodb_proto as proto;
@@ -43,6 +44,7 @@ pub(crate) struct PeerClientFactory {
     transfers: Arc<OutgoingTransfers>,
     spawner: Arc<dyn Spawner>,
     log_begins: FirstLogIndex,
+    announced_commit: Arc<AtomicU64>,
     verifier: Option<SnapshotVerifier>,
 }
 
@@ -56,7 +58,15 @@ impl PeerClientFactory {
         spawner: Arc<dyn Spawner>,
         log_begins: FirstLogIndex,
     ) -> Self {
-        Self { identity, channels, transfers: Arc::default(), spawner, log_begins, verifier: None }
+        Self {
+            identity,
+            channels,
+            transfers: Arc::default(),
+            spawner,
+            log_begins,
+            announced_commit: Arc::default(),
+            verifier: None,
+        }
     }
 
     /// Verifies each snapshot before it is sent, and reports damage instead of stopping Raft.
@@ -76,6 +86,11 @@ impl PeerClientFactory {
         client.send_snapshot(no_leader_vote(), snapshot, install_timeout).await.map(drop)
     }
 
+    /// The highest commit index that has been sent to another node.
+    pub(crate) fn announced_commit(&self) -> Arc<AtomicU64> {
+        self.announced_commit.clone()
+    }
+
     /// The progress of outgoing snapshots.
     pub(crate) fn transfers(&self) -> &Arc<OutgoingTransfers> {
         &self.transfers
@@ -88,6 +103,7 @@ impl PeerClientFactory {
             lanes: self.channels.connections_to(target, &peer.peer_addr),
             to: target,
             log_begins: self.log_begins.clone(),
+            announced_commit: self.announced_commit.clone(),
         };
         RaftPeerClient {
             link,
@@ -123,6 +139,7 @@ pub(super) struct PeerLink {
     lanes: Lanes,
     to: u64,
     log_begins: FirstLogIndex,
+    announced_commit: Arc<AtomicU64>,
 }
 
 impl PeerLink {
@@ -141,6 +158,13 @@ impl PeerLink {
     /// The index of the first entry that this node could send.
     pub(super) fn log_begins(&self) -> u64 {
         (self.log_begins)()
+    }
+
+    /// Encodes `request` and records its commit index, which the receiver may then expose to reads.
+    pub(super) fn announce(&self, request: &Append) -> proto::AppendRequest {
+        let committed = request.leader_commit.map_or(0, |id| id.index());
+        self.announced_commit.fetch_max(committed, Ordering::SeqCst);
+        wire::append_to_wire(request, self.target())
     }
 
     /// The target header of every message.
@@ -206,7 +230,7 @@ impl RaftPeerClient {
         limit: Duration,
     ) -> Result<AppendResult, RpcError> {
         let mut client = link.client(Lane::Control);
-        let call = client.append_once(wire::append_to_wire(request, link.target()));
+        let call = client.append_once(link.announce(request));
         let answer = link.with_timeout(RPCTypes::AppendEntries, limit, call).await?;
         wire::appended_from_wire(&answer).map_err(|status| errors::from_status(&status))
     }

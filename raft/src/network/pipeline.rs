@@ -172,7 +172,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
     }
 
     fn send(&mut self, request: &Append) {
-        let message = wire::append_to_wire(request, self.link.target());
+        let message = self.link.announce(request);
         let bytes = message.entries.iter().map(bytes::Bytes::len).sum();
         if let Some(requests) = &self.requests {
             // The channel's capacity is the in-flight limit, so it is never full. If it is closed,

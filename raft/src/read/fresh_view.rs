@@ -99,13 +99,20 @@ impl RaftNode {
         }
     }
 
-    /// Returns a linearizable view without waiting, if this node is the sole voter and has applied
-    /// the read index.
+    /// Returns a linearizable view without waiting, if this node is the sole voter or holds a lease,
+    /// and has applied the read index.
     fn linearizable_at_once(&self) -> Result<Option<Arc<StateView>>, Error> {
-        let Some(point) = self.consensus.reads.confirm_at_once() else { return Ok(None) };
+        let leased = self.confirm_by_lease();
+        let Some(point) = leased.or_else(|| self.consensus.reads.confirm_at_once()) else {
+            return Ok(None);
+        };
         // Taken after the read arrived, so it includes every write acknowledged before then.
         let view = self.storage.local_view()?;
-        Ok((view.applied_index() >= point.index).then_some(view))
+        let is_current = view.applied_index() >= point.index;
+        if is_current && leased.is_some() {
+            self.upkeep.metrics.lease_reads.inc();
+        }
+        Ok(is_current.then_some(view))
     }
 
     async fn linearizable(&self, deadline: Instant) -> Result<FreshView, Error> {
@@ -113,7 +120,13 @@ impl RaftNode {
             return Ok(FreshView { view: self.storage.local_view()?, age: None });
         }
         loop {
-            let round = timeout_at(deadline, self.consensus.reads.confirm()).await;
+            let round = match self.confirm_by_lease() {
+                Some(point) => {
+                    self.upkeep.metrics.lease_reads.inc();
+                    Ok(Ok(point))
+                }
+                None => timeout_at(deadline, self.consensus.reads.confirm()).await,
+            };
             match round {
                 Ok(Ok(_)) if planted!("read-before-applied") => {
                     return Ok(FreshView { view: self.storage.local_view()?, age: None });

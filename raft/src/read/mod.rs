@@ -2,6 +2,7 @@
 //! log up to an index that a quorum confirms after the read arrives ([`read_index`]).
 
 pub(crate) mod fresh_view;
+pub(crate) mod lease;
 pub(crate) mod read_index;
 mod rounds;
 pub(crate) mod sole_voter;

@@ -76,8 +76,10 @@ impl VoterCheck {
         term: u64,
     ) -> Result<Option<ReadPoint>, Error> {
         let node_id = self.node_id;
-        let point =
-            self.raft.with_raft_state(move |state| read_point(state, node_id, voter, term)).await;
+        let point = self
+            .raft
+            .with_raft_state(move |state| find_read_point(state, node_id, term, |id| id == voter))
+            .await;
         point.map_err(|fatal| Error::Fenced(fatal.to_string()))
     }
 
@@ -91,7 +93,8 @@ impl VoterCheck {
         let asked = self.asked.load(Ordering::Relaxed);
         let Some(&voter) = voters.get(asked % voters.len().max(1)) else { return Ok(None) };
         let Some(mut client) = self.peers.client(voter, Lane::Control) else { return Ok(None) };
-        let request = proto::SecondRequest { target: Some(self.peers.target(voter)) };
+        let request =
+            proto::SecondRequest { target: Some(self.peers.target(voter)), asks_lease: false };
         let point = match tokio::time::timeout(ANSWER_WITHIN, client.second(request)).await {
             Ok(Ok(answer)) => self.confirm_by_voter(voter, answer.into_inner().term).await?,
             Ok(Err(_)) | Err(_) => None,
@@ -103,11 +106,12 @@ impl VoterCheck {
     }
 }
 
-fn read_point(
+/// The read index, if this node leads `term` and forms a majority with the voters that support it.
+pub(super) fn find_read_point(
     state: &RaftState<TypeConfig>,
     node_id: u64,
-    voter: u64,
     term: u64,
+    is_supporter: impl Fn(u64) -> bool,
 ) -> Option<ReadPoint> {
     let vote = state.vote_ref();
     // A restarted leader finds this vote on disk, but openraft marks it as uncommitted in memory.
@@ -117,9 +121,8 @@ fn read_point(
     let settled = members.committed().log_id() == members.effective().log_id();
     let is_majority = match members.effective().membership().get_joint_config().as_slice() {
         [voters] => {
-            voters.len() <= VOTERS_MAX
-                && voter != node_id
-                && [voter, node_id].iter().all(|id| voters.contains(id))
+            let supporters = voters.iter().filter(|id| **id != node_id && is_supporter(**id));
+            voters.contains(&node_id) && supporters.count() >= (voters.len() / 2).max(1)
         }
         _ => false,
     };

@@ -52,6 +52,7 @@ use crate::node::{NodeConsensus, NodeNetwork, NodeStorage, NodeUpkeep, RaftNode}
 use crate::options::Options;
 use crate::peer_handler::Handler;
 use crate::propose::{Proposer, ProposerContext};
+use crate::read::lease::LeaderLease;
 use crate::read::read_index::{LeaderReads, ReadIndexClient};
 use crate::read::sole_voter::SoleVoter;
 use crate::read::voter_check::{Voter, VoterCheck};
@@ -376,6 +377,9 @@ impl StartingNode {
         let config =
             Config { enable_elect: mode != BootstrapMode::Relearn, ..raft_config(options) };
         let config = Arc::new(config.validate().map_err(|e| StartError::Options(e.to_string()))?);
+        if options.leader_leases {
+            log.vote_hold().enable();
+        }
         let raft = Raft::new(options.node_id, config, network.clone(), log.clone(), machine);
         let raft =
             run_consensus(&**spawner, raft).await.map_err(|e| StartError::Raft(e.to_string()))?;
@@ -456,6 +460,7 @@ impl StartingNode {
             voter,
             leader_reads,
             reads,
+            lease: LeaderLease::new(self.network.announced_commit()),
             proposer,
             observer: OnceLock::new(),
             submitter,

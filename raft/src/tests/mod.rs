@@ -5,6 +5,7 @@ mod clocks;
 mod forward;
 mod group;
 mod hazards;
+mod leases;
 mod levels;
 mod messages;
 mod pause;

@@ -120,6 +120,9 @@ pub struct ClusterNode {
     /// When the HTTPS certificate expires, in milliseconds since the epoch. Null without HTTPS.
     pub https_certificate_expires_ms: Option<u64>,
     pub zone: String,
+    /// Whether it is in the zone that `leader_zone` names, and ready to lead.
+    #[serde(default)]
+    pub preferred_leader: bool,
     pub uptime_ms: Option<u64>,
     /// The CPU time used by the process.
     pub cpu_seconds: Option<f64>,
@@ -518,6 +521,7 @@ mod shapes {
             certificate_expires_ms: node.certificate_expires_ms,
             https_certificate_expires_ms: node.https_certificate_expires_ms,
             zone: node.zone,
+            preferred_leader: node.wants_leadership,
         }
     }
 

@@ -98,6 +98,13 @@ pub(crate) struct ConfigLayer {
     /// Failure domain of this node, such as a rack or data center; shown in /cluster
     #[arg(long, env = "AERODB_ZONE", value_name = "NAME")]
     pub(crate) zone: Option<String>,
+    /// Zone that leadership returns to once a node there is healthy; requires --zone
+    #[arg(long, env = "AERODB_LEADER_ZONE", value_name = "NAME")]
+    pub(crate) leader_zone: Option<String>,
+    /// Serve linearizable reads on the leader without a round trip. Assumes that the clocks of all
+    /// nodes run within 10% of real time
+    #[arg(long, env = "AERODB_LEADER_LEASES", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    pub(crate) leader_leases: Option<bool>,
     /// Allowed CORS origins, such as https://app.example,https://admin.example, or * for all
     /// [default: none]
     #[arg(long, env = "AERODB_CORS_ORIGINS", value_name = "ORIGIN", value_delimiter = ',')]
@@ -185,6 +192,8 @@ impl ConfigLayer {
             acme_http_addr: self.acme_http_addr.or(lower.acme_http_addr),
             insecure: self.insecure.or(lower.insecure),
             zone: self.zone.or(lower.zone),
+            leader_zone: self.leader_zone.or(lower.leader_zone),
+            leader_leases: self.leader_leases.or(lower.leader_leases),
             cors_origins: self.cors_origins.or(lower.cors_origins),
             trusted_proxies: self.trusted_proxies.or(lower.trusted_proxies),
             path_prefix: self.path_prefix.or(lower.path_prefix),

@@ -25,6 +25,7 @@ pub(crate) fn render(response: &Value) -> Result<String, UserError> {
     let has_https = cluster.nodes.iter().any(|node| node.https_certificate_expires_ms.is_some());
     // Nodes of earlier versions do not report scrubs.
     let has_scrubs = raw_nodes.iter().any(|node| node["integrity"].is_object());
+    let has_zones = cluster.nodes.iter().any(|node| !node.zone.is_empty());
     let columns = [
         ("id", Align::Right),
         ("role", Align::Left),
@@ -35,7 +36,12 @@ pub(crate) fn render(response: &Value) -> Result<String, UserError> {
         ("version", Align::Left),
         ("last contact", Align::Right),
     ];
-    let optional = [(has_tls, "certificate"), (has_https, "https"), (has_scrubs, "last scrub")];
+    let optional = [
+        (has_tls, "certificate"),
+        (has_https, "https"),
+        (has_scrubs, "last scrub"),
+        (has_zones, "zone"),
+    ];
     let optional = optional.map(|(is_shown, title)| is_shown.then_some((title, Align::Right)));
     let mut table = TextTable::new(columns.into_iter().chain(optional.into_iter().flatten()));
     for (node, raw) in cluster.nodes.iter().zip(raw_nodes) {
@@ -54,10 +60,15 @@ pub(crate) fn render(response: &Value) -> Result<String, UserError> {
             has_tls.then(|| certificate_left(node.certificate_expires_ms)),
             has_https.then(|| certificate_left(node.https_certificate_expires_ms)),
             has_scrubs.then(|| describe_last_scrub(node)),
+            has_zones.then(|| describe_zone(node)),
         ];
         table.row(cells.into_iter().chain(optional.into_iter().flatten()));
     }
     Ok(format!("{}\n{}\n{table}", summary(&cluster), notes(&cluster)))
+}
+
+fn describe_zone(node: &ClusterNode) -> String {
+    format!("{}{}", node.zone, if node.preferred_leader { " (preferred)" } else { "" })
 }
 
 /// Tasks for the operator, one per line.

@@ -118,7 +118,7 @@ async fn peer_calls_all_check_their_target() {
     }));
     refused!(client.send_snapshot(stream::iter([chunk])));
     refused!(client.read_index(proto::ReadIndexRequest { target: wrong(), seconds_term: TERM }));
-    refused!(client.second(proto::SecondRequest { target: wrong() }));
+    refused!(client.second(proto::SecondRequest { target: wrong(), asks_lease: false }));
     refused!(client.tell(proto::TellRequest { target: wrong(), messages: Vec::new() }));
     refused!(client.ask(proto::AskRequest { target: wrong(), message: None }));
     refused!(client.promote(proto::PromoteRequest { target: wrong(), ..Default::default() }));
@@ -145,7 +145,12 @@ async fn peer_calls_beside_those_of_raft_are_answered() {
     let read_index = proto::ReadIndexRequest { target: here(), seconds_term: 0 };
     assert_eq!(client.read_index(read_index).await.unwrap().into_inner().term, TERM);
     assert_eq!(
-        client.second(proto::SecondRequest { target: here() }).await.unwrap().into_inner().term,
+        client
+            .second(proto::SecondRequest { target: here(), asks_lease: false })
+            .await
+            .unwrap()
+            .into_inner()
+            .term,
         TERM
     );
     let promote = proto::PromoteRequest { target: here(), ..Default::default() };

@@ -14,7 +14,7 @@ use crate::runtime::spawn::run_blocking;
 use crate::snapshot::{remove, remove_notes};
 
 /// The subdirectory of the data directory that holds all checkpoints.
-const FOLDER: &str = "backups";
+const CHECKPOINTS_DIR: &str = "backups";
 
 /// A checkpoint of the state. Its files are deleted when the last clone is dropped.
 #[derive(Clone)]
@@ -81,7 +81,7 @@ impl Handle {
                 std::fs::create_dir_all(&root)?;
                 let contents = engine.checkpoint(folder.path())?;
                 remove_notes(folder.path())?;
-                let files = files(folder.path())?;
+                let files = list_files(folder.path())?;
                 Ok(Checkpoint { folder, engine, contents, time_ms, files })
             });
         made.await.map_err(|error| {
@@ -92,7 +92,7 @@ impl Handle {
 
 /// The directory of temporary checkpoints, which every start empties.
 pub(crate) fn root(data_dir: &Path) -> PathBuf {
-    data_dir.join(FOLDER)
+    data_dir.join(CHECKPOINTS_DIR)
 }
 
 /// Removes checkpoints left by a previous process.
@@ -100,7 +100,7 @@ pub(crate) fn clean(data_dir: &Path) -> io::Result<()> {
     remove(&root(data_dir))
 }
 
-fn files(dir: &Path) -> io::Result<Vec<(String, u64)>> {
+fn list_files(dir: &Path) -> io::Result<Vec<(String, u64)>> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;

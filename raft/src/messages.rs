@@ -52,22 +52,22 @@ pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
     /// The cluster has no such member.
-    #[error("node {0} is not a member of the cluster")]
+    #[convert_status("node {0} is not a member of the cluster")]
     UnknownNode(u64),
     /// The message or response exceeds [`MESSAGE_BYTES_MAX`].
-    #[error("the message exceeds the limit of {MESSAGE_BYTES_MAX} bytes")]
+    #[convert_status("the message exceeds the limit of {MESSAGE_BYTES_MAX} bytes")]
     TooLarge,
     /// The queue is full on the sender or the receiver.
-    #[error("too many messages are queued for node {0}")]
+    #[convert_status("too many messages are queued for node {0}")]
     Busy(u64),
     /// No service on the node handles the topic: the node is starting or runs an older version.
-    #[error("node {0} does not support this message type")]
+    #[convert_status("node {0} does not support this message type")]
     NotServed(u64),
     /// The response timed out. The request may have been delivered.
-    #[error("the request to node {0} timed out")]
+    #[convert_status("the request to node {0} timed out")]
     TimedOut(u64),
     /// The node is unreachable or dropped the request.
-    #[error("the request to node {node} failed: {reason}")]
+    #[convert_status("the request to node {node} failed: {reason}")]
     Failed {
         /// The node's ID.
         node: u64,
@@ -105,9 +105,9 @@ impl Messages {
     /// # Errors
     /// If the message is known to be lost.
     pub fn send(&self, to: u64, topic: &str, body: impl Into<Bytes>) -> Result<(), MessageError> {
-        let message = message(topic, body.into())?;
+        let message = build_message(topic, body.into())?;
         if to == self.peers.node_id() {
-            return self.inboxes.deliver(to, message).map_err(|status| error(to, &status));
+            return self.inboxes.deliver(to, message).map_err(|status| convert_status(to, &status));
         }
         match self.peers.is_member(to) {
             true => self.outboxes.send(to, message),
@@ -120,7 +120,7 @@ impl Messages {
     /// # Errors
     /// If the message is too large.
     pub fn send_to_others(&self, topic: &str, body: impl Into<Bytes>) -> Result<(), MessageError> {
-        let message = message(topic, body.into())?;
+        let message = build_message(topic, body.into())?;
         for to in self.others() {
             // The outbox counts dropped messages.
             let _ = self.outboxes.send(to, message.clone());
@@ -139,7 +139,7 @@ impl Messages {
         body: impl Into<Bytes>,
         timeout: Duration,
     ) -> Result<Bytes, MessageError> {
-        let message = message(topic, body.into())?;
+        let message = build_message(topic, body.into())?;
         let asking = async {
             if to == self.peers.node_id() {
                 return self.inboxes.ask(to, message).await;
@@ -153,7 +153,7 @@ impl Messages {
             client.ask(request).await.map(|answer| answer.into_inner().body)
         };
         match tokio::time::timeout(timeout, asking).await {
-            Ok(answer) => answer.map_err(|status| error(to, &status)),
+            Ok(answer) => answer.map_err(|status| convert_status(to, &status)),
             Err(_) => Err(MessageError::TimedOut(to)),
         }
     }
@@ -191,14 +191,14 @@ impl Messages {
     }
 }
 
-fn message(topic: &str, body: Bytes) -> Result<proto::PeerMessage, MessageError> {
+fn build_message(topic: &str, body: Bytes) -> Result<proto::PeerMessage, MessageError> {
     match body.len() > MESSAGE_BYTES_MAX {
         true => Err(MessageError::TooLarge),
         false => Ok(proto::PeerMessage { topic: topic.to_owned(), body }),
     }
 }
 
-fn error(node: u64, status: &Status) -> MessageError {
+fn convert_status(node: u64, status: &Status) -> MessageError {
     match status.code() {
         Code::ResourceExhausted => MessageError::Busy(node),
         Code::NotFound | Code::Unimplemented => MessageError::NotServed(node),

@@ -52,13 +52,13 @@ pub(crate) struct StateMachine {
 
 impl StateMachine {
     /// Fences the node after a storage error, and returns the error for openraft.
-    fn fatal(&self, error: impl std::fmt::Display) -> io::Error {
+    fn fence_on_error(&self, error: impl std::fmt::Display) -> io::Error {
         self.fence.fence(&error.to_string());
         io::Error::other(error.to_string())
     }
 
     /// Publishes the applied position to the tasks that wait for it.
-    fn note(&self, meta: &aerodb_proto::StateMeta) {
+    fn publish_applied(&self, meta: &aerodb_proto::StateMeta) {
         self.identity.set_cluster_level(meta.level_in_force());
         send_if_changed(&self.revision, meta.revision);
         self.applied.send_replace(Progress::of(meta));
@@ -68,15 +68,15 @@ impl StateMachine {
     fn apply_batch(&self, entries: &[ReplicatedEntry]) -> io::Result<Vec<EntryResult>> {
         let start = self.clock.monotonic();
         let entries: Vec<ApplyEntry> = entries.iter().map(to_apply).collect();
-        let applied = self.engine.apply(&entries).map_err(|error| self.fatal(error))?;
+        let applied = self.engine.apply(&entries).map_err(|error| self.fence_on_error(error))?;
         self.metrics.apply_seconds.observe((self.clock.monotonic() - start).as_secs_f64());
         self.metrics.apply_entries.observe(entries.len() as f64);
-        self.note(&self.engine.meta());
+        self.publish_applied(&self.engine.meta());
         Ok(applied.into_iter().map(from_engine).collect())
     }
 
     fn snapshot_of(&self, dir: SnapshotDir) -> io::Result<Snapshot> {
-        let meta = manifest::meta(&dir.manifest).map_err(|error| self.fatal(error))?;
+        let meta = manifest::meta(&dir.manifest).map_err(|error| self.fence_on_error(error))?;
         Ok(Snapshot { meta, snapshot: dir })
     }
 }
@@ -130,7 +130,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
         let applied = self.engine.meta().applied.as_ref().map(convert::log_id);
-        let membership = self.engine.membership().map_err(|error| self.fatal(error))?;
+        let membership = self.engine.membership().map_err(|error| self.fence_on_error(error))?;
         Ok((applied, convert::stored_membership(&membership)?))
     }
 
@@ -182,12 +182,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let snapshot = store.adopt(snapshot)?;
             Ok(engine.install(snapshot.path())?)
         });
-        installed.await.map_err(|error| self.fatal(error))?;
+        installed.await.map_err(|error| self.fence_on_error(error))?;
         let applied = self.engine.meta();
         if applied.applied.as_ref().map(convert::log_id) != meta.last_log_id {
-            return Err(self.fatal("the installed snapshot does not match its metadata"));
+            return Err(self.fence_on_error("the installed snapshot does not match its metadata"));
         }
-        self.note(&applied);
+        self.publish_applied(&applied);
         tracing::info!(
             event = "snapshot_installed",
             revision = applied.revision,
@@ -207,7 +207,7 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let store = self.snapshots.clone();
         let built = run_blocking(self.spawner.as_ref(), move || store.build()).await;
-        let dir = built.map_err(|error| self.fatal(error))?;
+        let dir = built.map_err(|error| self.fence_on_error(error))?;
         tracing::info!(
             event = "snapshot_built",
             index = dir.manifest.last_log_id.map(|id| id.index),

@@ -13,9 +13,9 @@ use crate::members::{PauseError, reports};
 use crate::network::Lane;
 
 /// How long a node may take to acknowledge a maintenance request.
-const ASK_PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a leadership transfer may take before the node continues without it.
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(5);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Handle {
     /// Waits until maintenance of this node is requested. Only one task may wait.
@@ -47,7 +47,7 @@ impl Handle {
             pause: planned == MaintenanceKind::Pause,
             resume: planned == MaintenanceKind::Resume,
         };
-        match timeout(ASK_PATIENCE, client.plan(request)).await {
+        match timeout(REQUEST_TIMEOUT, client.plan(request)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Error::DeadlineExceeded(format!(
                 "node {id} is not responding: check that it is running and reachable"
@@ -110,7 +110,7 @@ impl Handle {
     pub async fn hand_over(&self) {
         let node = &self.node;
         if node.consensus.is_leader() && node.network.peers.voters().len() > 1 {
-            match timeout(HAND_OVER_PATIENCE, node.hand_over()).await {
+            match timeout(HAND_OVER_TIMEOUT, node.hand_over()).await {
                 Ok(Ok(true)) => tracing::info!("transferred leadership to another node"),
                 Ok(Ok(false) | Err(_)) | Err(_) => {
                     tracing::warn!("cannot transfer leadership to any other node")

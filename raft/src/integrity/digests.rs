@@ -57,7 +57,7 @@ pub(super) async fn serve(node: Arc<RaftNode>, mut requests: Inbox) {
 }
 
 async fn start_digests_everywhere(node: &Arc<RaftNode>) {
-    let (consensus, patience) = (&node.consensus, node.options.election_min);
+    let (consensus, step_timeout) = (&node.consensus, node.options.election_min);
     // A promotion also holds and resumes writes.
     let Ok(_promoting) = consensus.promoting.try_lock() else { return };
     // Writes must not wait for a replica that is down or far behind.
@@ -71,12 +71,12 @@ async fn start_digests_everywhere(node: &Arc<RaftNode>) {
     if replicas.is_empty() {
         return;
     }
-    match timeout(patience, consensus.proposer.drain()).await {
+    match timeout(step_timeout, consensus.proposer.drain()).await {
         Ok(false) => return,
         Ok(true) => {
             let index = node.storage.applied.borrow().index.to_be_bytes();
             start_digest(node);
-            let ask = |id: u64| node.network.messages.ask(id, TOPIC, index.to_vec(), patience);
+            let ask = |id: u64| node.network.messages.ask(id, TOPIC, index.to_vec(), step_timeout);
             join_all(replicas.into_iter().map(ask)).await;
         }
         Err(_) => {}

@@ -55,7 +55,7 @@ struct ExaminedStores {
 
 impl ExaminedStores {
     /// The directories to quarantine, with their damage.
-    fn damaged(&self) -> Vec<(&'static str, &String)> {
+    fn list_damaged(&self) -> Vec<(&'static str, &String)> {
         let (state, log) = (self.state.as_ref().err(), self.log.as_ref().err());
         let all = [(STATE, state), (LOG, log), (SNAPSHOTS, self.snapshot.as_ref().err())];
         all.into_iter().filter_map(|(name, damage)| Some((name, damage?))).collect()
@@ -71,7 +71,7 @@ impl StoreOpener {
         let this = Arc::new(self);
         let opener = this.clone();
         let stores = run_blocking(spawner, move || opener.examine()).await?;
-        if let Some((_, damage)) = stores.damaged().first() {
+        if let Some((_, damage)) = stores.list_damaged().first() {
             this.wait_for_repair_limit(damage).await;
         }
         run_blocking(spawner, move || this.repair(stores)).await
@@ -81,7 +81,7 @@ impl StoreOpener {
         self.options.data_dir.join(name)
     }
 
-    fn failed(&self, error: impl std::fmt::Display) -> StartError {
+    fn data_error(&self, error: impl std::fmt::Display) -> StartError {
         let dir = self.options.data_dir.display().to_string();
         StartError::Data { dir, reason: error.to_string() }
     }
@@ -100,11 +100,11 @@ impl StoreOpener {
         let snapshot = self.examine_snapshot(verifies, applied.map_or(0, |id| id.index + 1))?;
 
         let is_restored = engine.map_or(Ok(false), Engine::lacks_members);
-        if is_restored.map_err(|error| self.failed(error))? {
+        if is_restored.map_err(|error| self.data_error(error))? {
             // The log and the snapshot belong to the former cluster.
             return Ok(ExaminedStores { state, log, snapshot });
         }
-        let applied = engine.map(Engine::membership).transpose().map_err(|e| self.failed(e))?;
+        let applied = engine.map(Engine::membership).transpose().map_err(|e| self.data_error(e))?;
         let newest = newest_membership([record.membership.clone(), applied]);
         // A learner may not have received anything yet, so only voters count as copies.
         let has_other_voters = match newest.and_then(|newest| newest.membership) {
@@ -117,7 +117,7 @@ impl StoreOpener {
         // Without another copy, damaged data stays in place and is used as far as it opens.
         if let (Err(damage), false) = (&log, has_other_voters) {
             self.integrity.report_damage(damage, super::RepairUrgency::WhenSafe);
-            log = Ok(self.open_log(false)?.map_err(|damage| self.irreparable(&damage))?);
+            log = Ok(self.open_log(false)?.map_err(|damage| self.irreparable_error(&damage))?);
         }
         let next_index = snapshot.as_ref().copied().unwrap_or(0);
         let rebuilds_locally = log.as_ref().is_ok_and(|ExaminedLog { extent, .. }| {
@@ -125,7 +125,8 @@ impl StoreOpener {
         }) && self.integrity.status().damage.is_empty();
         if let (Err(damage), false) = (&state, has_other_voters || rebuilds_locally) {
             self.integrity.report_damage(damage, super::RepairUrgency::WhenSafe);
-            state = Ok(self.open_state(false)?.map_err(|damage| self.irreparable(&damage))?);
+            state =
+                Ok(self.open_state(false)?.map_err(|damage| self.irreparable_error(&damage))?);
             return Ok(ExaminedStores { state, log, snapshot: Ok(next_index) });
         }
         Ok(ExaminedStores { state, log, snapshot })
@@ -137,8 +138,8 @@ impl StoreOpener {
         recorded.or(Some(self.options.node_id).filter(|id| *id != 0))
     }
 
-    fn irreparable(&self, damage: &str) -> StartError {
-        self.failed(format!(
+    fn irreparable_error(&self, damage: &str) -> StartError {
+        self.data_error(format!(
             "{damage}; no replica has a copy to repair it from, so nothing was changed"
         ))
     }
@@ -158,7 +159,7 @@ impl StoreOpener {
             Err(error @ aerodb_engine::Error::NewerData { .. }) => {
                 Err(StartError::OlderProgram(error.to_string()))
             }
-            Err(error) => Err(self.failed(error)),
+            Err(error) => Err(self.data_error(error)),
         }
     }
 
@@ -166,7 +167,7 @@ impl StoreOpener {
         match self.try_open_log(verifies) {
             Ok(log) => Ok(Ok(log)),
             Err(error) if error.is_corruption() => Ok(Err(error.to_string())),
-            Err(error) => Err(self.failed(error)),
+            Err(error) => Err(self.data_error(error)),
         }
     }
 
@@ -219,7 +220,7 @@ impl StoreOpener {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 return Ok(Err(error.to_string()));
             }
-            Err(error) => return Err(self.failed(error)),
+            Err(error) => return Err(self.data_error(error)),
         };
         let verify = || -> io::Result<()> {
             let mut files = snapshot.manifest.files.iter();
@@ -267,22 +268,22 @@ impl StoreOpener {
     }
 
     fn repair(&self, stores: ExaminedStores) -> Result<(Engine, Arc<dyn KvStore>), StartError> {
-        self.quarantine(&stores).map_err(|error| self.failed(error))?;
+        self.quarantine(&stores).map_err(|error| self.data_error(error))?;
         let engine = match stores.state {
             Ok(engine) => engine,
-            Err(_) => self.open_state(false)?.map_err(|damage| self.failed(damage))?,
+            Err(_) => self.open_state(false)?.map_err(|damage| self.data_error(damage))?,
         };
         let log = match stores.log {
             Ok(log) => log,
-            Err(_) => self.open_log(false)?.map_err(|damage| self.failed(damage))?,
+            Err(_) => self.open_log(false)?.map_err(|damage| self.data_error(damage))?,
         };
-        self.mark_loss(&engine, &*log.store).map_err(|error| self.failed(error))?;
+        self.mark_loss(&engine, &*log.store).map_err(|error| self.data_error(error))?;
         self.integrity.metrics.show(&self.integrity.status());
         Ok((engine, log.store))
     }
 
     fn quarantine(&self, stores: &ExaminedStores) -> io::Result<()> {
-        let damaged = stores.damaged();
+        let damaged = stores.list_damaged();
         if damaged.is_empty() {
             return Ok(());
         }

@@ -48,7 +48,7 @@ mod tests {
     use crate::log::{Error, check, read_from};
     use crate::types::Vote;
 
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
 
     async fn wait_until(condition: impl Fn() -> bool) {
         let polling = async {
@@ -56,7 +56,7 @@ mod tests {
                 sleep(Duration::from_millis(1)).await;
             }
         };
-        timeout(PATIENCE, polling).await.expect("the condition is met");
+        timeout(TIMEOUT, polling).await.expect("the condition is met");
     }
 
     /// Entries 0 to 119 in tables of ten. At least the first six tables have left level 0.

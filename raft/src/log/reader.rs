@@ -32,7 +32,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let Range { start: from, end: to } = indexes(&range);
+        let Range { start: from, end: to } = to_index_range(&range);
         let request = EntryRequest {
             from,
             to,
@@ -76,7 +76,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let Range { start, end } = indexes(&range);
+        let Range { start, end } = to_index_range(&range);
         // Entries appended from now on are not part of the result.
         let to = end.min(self.shared.state.lock().next_index());
         let steps = EntryStream {
@@ -135,7 +135,7 @@ impl EntryStream {
 }
 
 /// The indexes that `range` spans.
-fn indexes(range: &impl RangeBounds<u64>) -> Range<u64> {
+fn to_index_range(range: &impl RangeBounds<u64>) -> Range<u64> {
     let start = match range.start_bound() {
         Bound::Included(&index) => index,
         Bound::Excluded(&index) => index.saturating_add(1),

@@ -77,7 +77,7 @@ pub(super) fn encode_entry(entry: &ReplicatedEntry, position: u64) -> Bytes {
     value.extend_from_slice(&[0; CRC_BYTES]);
     value.extend_from_slice(&position.to_le_bytes());
     value.extend_from_slice(&body);
-    seal(value)
+    write_checksum(value)
 }
 
 /// Decodes the entry stored under `key`, verifying its checksum and index.
@@ -181,7 +181,7 @@ fn key_index(key: &[u8]) -> Result<u64, Error> {
 fn encode_message(message: &impl Message) -> Bytes {
     let mut value = vec![0; CRC_BYTES];
     value.extend_from_slice(&message.encode_to_vec());
-    seal(value)
+    write_checksum(value)
 }
 
 fn read_message<M: Message + Default>(store: &dyn KvStore, key: &[u8]) -> Result<Option<M>, Error> {
@@ -215,7 +215,7 @@ pub(crate) fn note_cluster(store: &dyn KvStore, cluster_id: &str) -> Result<(), 
 }
 
 /// Writes the CRC into the reserved first bytes of a record.
-fn seal(mut value: Vec<u8>) -> Bytes {
+fn write_checksum(mut value: Vec<u8>) -> Bytes {
     let crc = crc32c::crc32c(&value[CRC_BYTES..]);
     value[..CRC_BYTES].copy_from_slice(&crc.to_le_bytes());
     value.into()

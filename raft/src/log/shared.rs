@@ -125,14 +125,16 @@ impl LogCore {
             });
             let result = read.await;
             if self.state.lock().is_read_valid(index, truncations) {
-                return result.map(|stored| Some(stored.place())).map_err(|error| self.fail(error));
+                return result
+                    .map(|stored| Some(stored.to_location()))
+                    .map_err(|error| self.fail(error));
             }
         }
     }
 }
 
 impl StoredEntry {
-    fn place(&self) -> EntryLocation {
+    fn to_location(&self) -> EntryLocation {
         EntryLocation {
             log_id: self.entry.log_id,
             begins_at: self.begins_at(),

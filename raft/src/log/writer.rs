@@ -117,7 +117,7 @@ pub(super) async fn run(
     purged: watch::Sender<u64>,
 ) {
     while let Some(first) = jobs.recv().await {
-        let fold = gather(first, &mut jobs, &shared.options);
+        let fold = collect_batch(first, &mut jobs, &shared.options);
         let metrics = &shared.hooks.metrics;
         metrics.queue_depth.sub(fold.len() as i64);
         metrics.queue_bytes.sub(fold.iter().map(|job| job.work.bytes()).sum::<u64>() as i64);
@@ -136,7 +136,7 @@ pub(super) async fn run(
 }
 
 /// Collects `first` and the jobs queued after it, up to the batch limits.
-fn gather(
+fn collect_batch(
     first: WriterJob,
     jobs: &mut mpsc::UnboundedReceiver<WriterJob>,
     options: &LogOptions,

@@ -14,9 +14,9 @@ use crate::node::{NodeNetwork, RaftNode};
 use crate::read::fresh_view::ReadConsistency;
 
 /// How long the joining node may take to respond at its advertised address.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of the linearizable read of `_nodes`.
-const READ_PATIENCE: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl RaftNode {
     /// Assigns the joining node an ID. The same data directory always gets the same ID.
@@ -55,7 +55,7 @@ impl RaftNode {
         }
         let incarnation = format!("{:016x}", request.incarnation);
         loop {
-            self.read(ReadConsistency::Linearizable, READ_PATIENCE).await.map_err(unavailable)?;
+            self.read(ReadConsistency::Linearizable, READ_TIMEOUT).await.map_err(unavailable)?;
             let ((revision, records), members) =
                 (self.storage.records().await.map_err(unavailable)?, self.network.peers.all());
             let known = records.iter().find(|(_, record)| record.incarnation == incarnation);
@@ -66,7 +66,7 @@ impl RaftNode {
                          rejoin, start it with an empty data directory"
                     ));
                 }
-                return Ok(self.network.joined(node_id));
+                return Ok(self.network.build_join_response(node_id));
             }
             if let Err(why) =
                 self.network.names.check_new(&request.certificate, &request.join_token)
@@ -133,7 +133,7 @@ impl RaftNode {
                     addr = request.peer_addr,
                     "a node is joining the cluster"
                 );
-                return Ok(self.network.joined(highest + 1));
+                return Ok(self.network.build_join_response(highest + 1));
             }
         }
     }
@@ -141,7 +141,7 @@ impl RaftNode {
 
 impl NodeNetwork {
     /// The response to a successful join.
-    fn joined(&self, node_id: u64) -> proto::JoinResponse {
+    fn build_join_response(&self, node_id: u64) -> proto::JoinResponse {
         let cluster_id = self.identity.cluster_id().to_string();
         proto::JoinResponse { group: GROUP, refused: String::new(), node_id, cluster_id }
     }
@@ -155,7 +155,7 @@ impl NodeNetwork {
         let asked =
             proto::StatusRequest { target: Some(self.peers.target(0)), ..Default::default() };
         let mut client = self.peers.client_at_address(addr);
-        let Ok(Ok(status)) = timeout(ANSWER_PATIENCE, client.status(asked)).await else {
+        let Ok(Ok(status)) = timeout(RESPONSE_TIMEOUT, client.status(asked)).await else {
             return Err(Status::unavailable(format!(
                 "node {} cannot reach the joining node at {addr}: if this persists, set \
                  --advertise-peer to an address that the other nodes can reach, and open that \

@@ -18,7 +18,7 @@ const NODES: SystemCollection =
 const AUDIT: SystemCollection =
     SystemCollection { name: "_audit", indexes: &[], history_seconds: 0 };
 /// The number of documents read per page.
-const PAGE: usize = 1_000;
+const PAGE_DOCUMENTS: usize = 1_000;
 
 /// The desired role of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -76,7 +76,7 @@ struct ReplacementDetail {
 }
 
 impl MemberReplacement {
-    fn entry(&self) -> ReplacementEntry {
+    fn build_audit_entry(&self) -> ReplacementEntry {
         ReplacementEntry {
             time: rfc3339(self.now_ms),
             action: "node_replaced",
@@ -130,7 +130,7 @@ impl MemberRecord {
 pub(super) fn read(view: &StateView) -> Result<MemberRecords, QueryError> {
     let mut records = MemberRecords::new();
     let Some(nodes) = view.system_collection(NODES.name) else { return Ok(records) };
-    let mut query = ListQuery::of(PAGE);
+    let mut query = ListQuery::of(PAGE_DOCUMENTS);
     loop {
         let page = view.list(&nodes, &query, &|| false)?;
         for document in page.items.iter().filter_map(|item| json::parse(item, &json::STORED).ok()) {
@@ -173,7 +173,7 @@ pub(super) fn write(
         write = write.put(&NODES, &id.to_string(), record)?;
     }
     if let Some(replacement) = replacement {
-        write = write.insert(&AUDIT, &replacement.entry_id(), &replacement.entry())?;
+        write = write.insert(&AUDIT, &replacement.entry_id(), &replacement.build_audit_entry())?;
     }
     Ok(write.command(None))
 }

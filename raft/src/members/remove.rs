@@ -12,7 +12,7 @@ use crate::node::RaftNode;
 use crate::read::fresh_view::ReadConsistency;
 
 /// The timeout of the linearizable read of `_nodes`.
-const READ_PATIENCE: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a member cannot be removed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,7 +28,7 @@ pub enum RemoveError {
     Failed(#[from] Error),
 }
 
-fn list(ids: impl IntoIterator<Item = u64>) -> String {
+fn format_ids(ids: impl IntoIterator<Item = u64>) -> String {
     let ids: Vec<String> = ids.into_iter().map(|id| id.to_string()).collect();
     match ids.as_slice() {
         [] => "none".to_owned(),
@@ -42,7 +42,7 @@ impl RaftNode {
     pub(crate) async fn remove_here(self: &Arc<Self>, id: u64) -> Result<(), RemoveError> {
         let _one = self.consensus.joining.lock().await;
         loop {
-            self.read(ReadConsistency::Linearizable, READ_PATIENCE).await?;
+            self.read(ReadConsistency::Linearizable, READ_TIMEOUT).await?;
             if self.note_removal(id).await? {
                 return Ok(());
             }
@@ -100,23 +100,23 @@ impl RaftNode {
                 format!(
                     "files that node {id} may hold are still being replicated to {}: retry when \
                      that has finished",
-                    list(fetching.clone())
+                    format_ids(fetching.clone())
                 )
             };
             return (!healthy(&rest, &complete)).then(waits);
         }
         if !healthy(&voters, &up) {
-            let down = list(voters.difference(&up).copied());
-            let voters = list(voters);
+            let down = format_ids(voters.difference(&up).copied());
+            let voters = format_ids(voters);
             return Some(format!(
                 "the membership cannot be changed because a majority of {voters} is not \
                  available: start {down} first"
             ));
         }
-        let down = list(rest.difference(&up).copied());
+        let down = format_ids(rest.difference(&up).copied());
         Some(format!(
             "removing node {id} would leave {} without a quorum: start {down} first",
-            list(rest)
+            format_ids(rest)
         ))
     }
 }

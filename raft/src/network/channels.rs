@@ -143,12 +143,12 @@ impl PeerConnections {
 
     /// A client for a node known only by its address, for status and join requests.
     pub(crate) fn client_at_address(&self, addr: &str) -> PeerRpcClient {
-        self.channel(addr.into(), Lane::Control)
+        self.open_channel(addr.into(), Lane::Control)
     }
 
     fn open(&self, addr: &str) -> Lanes {
         let addr: Arc<str> = addr.into();
-        let open = |lane| self.channel(addr.clone(), lane);
+        let open = |lane| self.open_channel(addr.clone(), lane);
         Lanes {
             replication: open(Lane::Replication),
             control: open(Lane::Control),
@@ -159,7 +159,7 @@ impl PeerConnections {
         }
     }
 
-    fn channel(&self, addr: Arc<str>, lane: Lane) -> PeerRpcClient {
+    fn open_channel(&self, addr: Arc<str>, lane: Lane) -> PeerRpcClient {
         let traffic = lane.traffic();
         let (connector, limit) = (self.connector.clone(), self.options.connect_timeout);
         // The endpoint's URI is never resolved: `connector` uses `addr` for every connection
@@ -176,12 +176,12 @@ impl PeerConnections {
                 }
             }
         });
-        PeerClient::new(self.endpoint(lane).connect_with_connector_lazy(connect))
+        PeerClient::new(self.build_endpoint(lane).connect_with_connector_lazy(connect))
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    fn endpoint(&self, lane: Lane) -> Endpoint {
+    fn build_endpoint(&self, lane: Lane) -> Endpoint {
         let (probe_interval, probe_timeout) = match lane {
             Lane::Control => (self.options.keepalive_interval, self.options.keepalive_timeout),
             // A keepalive ping with a long timeout need not be sent often.

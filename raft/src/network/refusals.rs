@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::connector::RemotePeer;
 
 /// How long repeats of a line are suppressed.
-const PAUSE: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of distinct lines logged within that time.
 const LINES_MAX: usize = 100;
 
@@ -38,7 +38,7 @@ impl Refusals {
     /// Returns whether `line` should be logged now, and if so records it as logged.
     pub fn is_new(&self, line: String) -> bool {
         let (mut logged, now) = (self.logged.lock(), Instant::now());
-        logged.retain(|_, at| now.duration_since(*at) < PAUSE);
+        logged.retain(|_, at| now.duration_since(*at) < LOG_INTERVAL);
         if logged.len() >= LINES_MAX || logged.contains_key(&line) {
             return false;
         }
@@ -60,7 +60,7 @@ mod tests {
             (0..2 * LINES_MAX).filter(|n| refusals.is_new(n.to_string())).count(),
             LINES_MAX - 1
         );
-        tokio::time::advance(PAUSE).await;
+        tokio::time::advance(LOG_INTERVAL).await;
         assert!(refusals.is_new("a".to_owned()));
     }
 }

@@ -113,12 +113,12 @@ pub(crate) async fn serve(
     service: PeerService,
 ) -> io::Result<()> {
     let (options, stop) = (service.options.clone(), service.stop.clone());
-    let incoming = limited(connections, options.connections_max).map(Ok::<_, io::Error>);
+    let incoming = limit_connections(connections, options.connections_max).map(Ok::<_, io::Error>);
     let peer = PeerServer::new(service)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let serving = tonic::transport::Server::builder()
-        .layer(MapResponseLayer::new(undated))
+        .layer(MapResponseLayer::new(set_constant_date))
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES_MAX)
@@ -140,7 +140,7 @@ pub(crate) async fn serve(
 
 /// Sets a constant `Date` header. Otherwise hyper would read the system clock every second. No node
 /// uses the header, and in a simulation it would change the number of bytes sent.
-fn undated<B>(mut answer: http::Response<B>) -> http::Response<B> {
+fn set_constant_date<B>(mut answer: http::Response<B>) -> http::Response<B> {
     answer.headers_mut().insert(
         http::header::DATE,
         http::HeaderValue::from_static("Thu, 01 Jan 1970 00:00:00 GMT"),
@@ -149,7 +149,7 @@ fn undated<B>(mut answer: http::Response<B>) -> http::Response<B> {
 }
 
 /// Yields connections up to the limit, and closes the others.
-fn limited(
+fn limit_connections(
     accepted: BoxStream<'static, BoxedIo>,
     connections_max: usize,
 ) -> impl Stream<Item = BoxedIo> {
@@ -175,7 +175,7 @@ fn limited(
 type Refusal = Arc<Mutex<Option<Status>>>;
 
 /// Sender of a request.
-fn sender<T>(request: &Request<T>) -> RemotePeer {
+fn identify_sender<T>(request: &Request<T>) -> RemotePeer {
     let unknown = || RemotePeer { addr: "an unknown address".into(), name: None };
     request.extensions().get().cloned().unwrap_or_else(unknown)
 }
@@ -183,7 +183,7 @@ fn sender<T>(request: &Request<T>) -> RemotePeer {
 impl PeerService {
     /// Rejects a message that is misaddressed or has an unauthorized sender.
     fn check(&self, sender: &RemotePeer, target: Option<&proto::Target>) -> Result<(), Status> {
-        self.judged(sender, target, self.identity.check(target))
+        self.authorize_sender(sender, target, self.identity.check(target))
     }
 
     /// As [`Self::check`], for messages that only Raft sends.
@@ -192,10 +192,10 @@ impl PeerService {
         sender: &RemotePeer,
         target: Option<&proto::Target>,
     ) -> Result<(), Status> {
-        self.judged(sender, target, self.identity.check_raft(target))
+        self.authorize_sender(sender, target, self.identity.check_raft(target))
     }
 
-    fn judged(
+    fn authorize_sender(
         &self,
         sender: &RemotePeer,
         target: Option<&proto::Target>,
@@ -207,7 +207,7 @@ impl PeerService {
     }
 
     /// Yields a stream's messages until `admit` rejects one or the node stops.
-    fn admitted<M, T, F>(
+    fn admit_messages<M, T, F>(
         &self,
         request: Request<Streaming<M>>,
         admit: F,
@@ -218,7 +218,7 @@ impl PeerService {
         F: Fn(&Self, &RemotePeer, M) -> Result<T, Status> + Send + 'static,
     {
         let refusal = Refusal::default();
-        let sender = sender(&request);
+        let sender = identify_sender(&request);
         let admit = move |service: &Self, message| admit(service, &sender, message);
         let state = (request.into_inner(), self.clone(), admit, refusal.clone());
         let admitted =
@@ -258,7 +258,7 @@ impl PeerService {
     fn admit_ballot(&self, request: &Request<proto::VoteRequest>) -> Result<wire::Ballot, Status> {
         let message = request.get_ref();
         self.gate.check_candidate(message.last_log_id)?;
-        self.check_raft(&sender(request), message.target.as_ref())?;
+        self.check_raft(&identify_sender(request), message.target.as_ref())?;
         wire::ballot_from_wire(message)
     }
 
@@ -267,7 +267,7 @@ impl PeerService {
         &self,
         request: Request<Streaming<proto::SnapshotChunk>>,
     ) -> Result<String, Status> {
-        let sender = sender(&request);
+        let sender = identify_sender(&request);
         let mut chunks = request.into_inner();
         let mut transfer = None;
         loop {
@@ -296,7 +296,7 @@ impl PeerService {
         let ReceivedSnapshot { vote, snapshot } = self.incoming.finish(&transfer).await?;
         let installed = self.consensus.install(vote, snapshot).await;
         self.incoming.installed(&transfer, installed.is_ok()).await;
-        let vote = installed.map_err(stopped)?;
+        let vote = installed.map_err(stopped_status)?;
         Ok(proto::SnapshotResponse { group: GROUP, vote: Some(convert::vote_proto(&vote)) })
     }
 }
@@ -310,7 +310,7 @@ fn with_refusal<T: Send + 'static>(
     answers.chain(last.filter_map(|refused| async move { refused.map(Err) })).boxed()
 }
 
-fn stopped(fatal: RaftStopped) -> Status {
+fn stopped_status(fatal: RaftStopped) -> Status {
     Status::unavailable(format!("replication has stopped on the node: {fatal}"))
 }
 
@@ -323,10 +323,10 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<proto::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let (requests, refusal) = self.admitted(request, Self::admit_append);
+        let (requests, refusal) = self.admit_messages(request, Self::admit_append);
         let answers = self.consensus.append_stream(requests);
-        let answers =
-            answers.map(|answer| answer.map(|a| wire::appended_to_wire(&a)).map_err(stopped));
+        let answers = answers
+            .map(|answer| answer.map(|a| wire::appended_to_wire(&a)).map_err(stopped_status));
         Ok(Response::new(with_refusal(answers, refusal)))
     }
 
@@ -334,8 +334,8 @@ impl Peer for PeerService {
         &self,
         request: Request<proto::AppendRequest>,
     ) -> Result<Response<proto::AppendResponse>, Status> {
-        let request = self.admit_append(&sender(&request), request.into_inner())?;
-        let answer = self.consensus.append_once(request).await.map_err(stopped)?;
+        let request = self.admit_append(&identify_sender(&request), request.into_inner())?;
+        let answer = self.consensus.append_once(request).await.map_err(stopped_status)?;
         Ok(Response::new(wire::appended_to_wire(&answer)))
     }
 
@@ -344,7 +344,7 @@ impl Peer for PeerService {
         request: Request<proto::VoteRequest>,
     ) -> Result<Response<proto::VoteResponse>, Status> {
         let ballot = self.admit_ballot(&request)?;
-        let answer = self.consensus.vote(ballot).await.map_err(stopped)?;
+        let answer = self.consensus.vote(ballot).await.map_err(stopped_status)?;
         Ok(Response::new(wire::voted_to_wire(&answer)))
     }
 
@@ -353,7 +353,7 @@ impl Peer for PeerService {
         request: Request<proto::VoteRequest>,
     ) -> Result<Response<proto::VoteResponse>, Status> {
         let ballot = self.admit_ballot(&request)?;
-        let answer = self.consensus.pre_vote(ballot).await.map_err(stopped)?;
+        let answer = self.consensus.pre_vote(ballot).await.map_err(stopped_status)?;
         Ok(Response::new(wire::voted_to_wire(&answer)))
     }
 
@@ -361,11 +361,11 @@ impl Peer for PeerService {
         &self,
         request: Request<proto::TransferLeaderRequest>,
     ) -> Result<Response<proto::TransferLeaderResponse>, Status> {
-        let (sender, message) = (sender(&request), request.into_inner());
+        let (sender, message) = (identify_sender(&request), request.into_inner());
         self.gate.check_vote()?;
         self.check_raft(&sender, message.target.as_ref())?;
         let transfer = wire::transfer_from_wire(&message)?;
-        let answer = self.consensus.transfer_leader(transfer).await.map_err(stopped)?;
+        let answer = self.consensus.transfer_leader(transfer).await.map_err(stopped_status)?;
         Ok(Response::new(wire::transferred_to_wire(&answer)))
     }
 
@@ -373,7 +373,7 @@ impl Peer for PeerService {
         &self,
         request: Request<proto::OfferSnapshotRequest>,
     ) -> Result<Response<proto::OfferSnapshotResponse>, Status> {
-        let (sender, message) = (sender(&request), request.into_inner());
+        let (sender, message) = (identify_sender(&request), request.into_inner());
         self.gate.check_append()?;
         self.check_raft(&sender, message.target.as_ref())?;
         let vote = convert::required_vote(message.vote.as_ref())?;
@@ -415,7 +415,7 @@ impl Peer for PeerService {
         &self,
         request: Request<proto::ReadIndexRequest>,
     ) -> Result<Response<proto::ReadIndexResponse>, Status> {
-        let (sender, message) = (sender(&request), request.into_inner());
+        let (sender, message) = (identify_sender(&request), request.into_inner());
         self.check(&sender, message.target.as_ref())?;
         Ok(Response::new(self.handler.read_index(message).await?))
     }
@@ -424,7 +424,7 @@ impl Peer for PeerService {
         &self,
         request: Request<proto::SecondRequest>,
     ) -> Result<Response<proto::SecondResponse>, Status> {
-        let (sender, message) = (sender(&request), request.into_inner());
+        let (sender, message) = (identify_sender(&request), request.into_inner());
         self.check_raft(&sender, message.target.as_ref())?;
         Ok(Response::new(self.handler.second(message)?))
     }
@@ -433,7 +433,7 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<proto::ForwardRequest>>,
     ) -> Result<Response<Self::ForwardStream>, Status> {
-        let (requests, refusal) = self.admitted(request, Self::admit_forward);
+        let (requests, refusal) = self.admit_messages(request, Self::admit_forward);
         Ok(Response::new(with_refusal(self.handler.forward(requests), refusal)))
     }
 
@@ -450,7 +450,7 @@ impl Peer for PeerService {
         &self,
         request: Request<proto::TellRequest>,
     ) -> Result<Response<proto::TellResponse>, Status> {
-        let (sender, message) = (sender(&request), request.into_inner());
+        let (sender, message) = (identify_sender(&request), request.into_inner());
         self.check(&sender, message.target.as_ref())?;
         Ok(Response::new(self.handler.tell(message)?))
     }
@@ -459,7 +459,7 @@ impl Peer for PeerService {
         &self,
         request: Request<proto::AskRequest>,
     ) -> Result<Response<proto::AskResponse>, Status> {
-        let (sender, message) = (sender(&request), request.into_inner());
+        let (sender, message) = (identify_sender(&request), request.into_inner());
         self.check(&sender, message.target.as_ref())?;
         Ok(Response::new(self.handler.ask(message).await?))
     }
@@ -468,7 +468,7 @@ impl Peer for PeerService {
         &self,
         request: Request<proto::PromoteRequest>,
     ) -> Result<Response<proto::PromoteResponse>, Status> {
-        let (sender, message) = (sender(&request), request.into_inner());
+        let (sender, message) = (identify_sender(&request), request.into_inner());
         self.check(&sender, message.target.as_ref())?;
         Ok(Response::new(self.handler.promote(message).await?))
     }
@@ -477,7 +477,7 @@ impl Peer for PeerService {
         &self,
         request: Request<proto::JoinRequest>,
     ) -> Result<Response<proto::JoinResponse>, Status> {
-        let (sender, mut message) = (sender(&request), request.into_inner());
+        let (sender, mut message) = (identify_sender(&request), request.into_inner());
         if message.forwarded {
             self.check(&sender, message.target.as_ref())?;
         } else {
@@ -493,7 +493,7 @@ impl Peer for PeerService {
         &self,
         request: Request<proto::RemoveNodeRequest>,
     ) -> Result<Response<proto::RemoveNodeResponse>, Status> {
-        let (sender, message) = (sender(&request), request.into_inner());
+        let (sender, message) = (identify_sender(&request), request.into_inner());
         self.check(&sender, message.target.as_ref())?;
         Ok(Response::new(self.handler.remove_node(message).await?))
     }
@@ -502,7 +502,7 @@ impl Peer for PeerService {
         &self,
         request: Request<proto::PlanRequest>,
     ) -> Result<Response<proto::PlanResponse>, Status> {
-        let (sender, message) = (sender(&request), request.into_inner());
+        let (sender, message) = (identify_sender(&request), request.into_inner());
         self.check(&sender, message.target.as_ref())?;
         Ok(Response::new(self.handler.plan(message)?))
     }

@@ -116,8 +116,11 @@ impl SnapshotFeeder<'_> {
     async fn run(self, mut reader: SnapshotReader) -> Result<(), SnapshotStreamError> {
         let idle = self.link.options().snapshot_idle_timeout;
         // An empty chunk identifies the transfer even if no data is missing.
-        self.hand_over(self.chunk(SnapshotPiece { file: 0, offset: 0, data: Bytes::new() }), idle)
-            .await?;
+        self.hand_over(
+            self.build_chunk(SnapshotPiece { file: 0, offset: 0, data: Bytes::new() }),
+            idle,
+        )
+        .await?;
         loop {
             let read;
             (reader, read) = run_blocking(self.spawner.as_ref(), move || {
@@ -127,7 +130,7 @@ impl SnapshotFeeder<'_> {
             .await;
             let Some(piece) = read? else { return Ok(()) };
             let bytes = piece.data.len() as u64;
-            self.hand_over(self.chunk(piece), idle).await?;
+            self.hand_over(self.build_chunk(piece), idle).await?;
             self.progress.add(bytes);
         }
     }
@@ -145,7 +148,7 @@ impl SnapshotFeeder<'_> {
         }
     }
 
-    fn chunk(&self, piece: SnapshotPiece) -> proto::SnapshotChunk {
+    fn build_chunk(&self, piece: SnapshotPiece) -> proto::SnapshotChunk {
         proto::SnapshotChunk {
             group: GROUP,
             transfer: self.transfer.clone(),

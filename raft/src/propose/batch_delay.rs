@@ -14,19 +14,19 @@ use tokio::time::Instant;
 
 /// The fraction of all expected commands, answered or new, that an entry waits for. It is rounded
 /// up, so of two it waits for both. The last few of many take too long to arrive.
-const PART: f64 = 0.75;
+const AWAITED_FRACTION: f64 = 0.75;
 /// The maximum delay, regardless of the latency of entries.
 const WAIT_MAX: Duration = Duration::from_millis(3);
 /// The weight of the latest wait in the moving average.
 const SMOOTHING: f64 = 1.0 / 16.0;
-/// If a smaller fraction of waits succeeds, only one entry in [`TRIAL`] waits.
-const PAYS_MIN: f64 = 0.5;
-const TRIAL: u32 = 16;
+/// If a smaller fraction of waits succeeds, only one entry in [`PROBE_EVERY`] waits.
+const SUCCESS_RATE_MIN: f64 = 0.5;
+const PROBE_EVERY: u32 = 16;
 
 pub(super) struct BatchDelay {
     /// The fraction of recent waits that reached their target.
-    pays: f64,
-    /// The number of entries completed since a wait last updated `pays`.
+    success_rate: f64,
+    /// The number of entries completed since a wait last updated `success_rate`.
     passed: u32,
     wait: Option<BatchWait>,
 }
@@ -41,14 +41,14 @@ struct BatchWait {
 
 impl BatchDelay {
     pub(super) fn new() -> Self {
-        Self { pays: 1.0, passed: 0, wait: None }
+        Self { success_rate: 1.0, passed: 0, wait: None }
     }
 
     /// Records that `commands` have just got their responses. `took` is the latency of such an
     /// entry.
     pub(super) fn answered(&mut self, commands: usize, took: Duration) {
         self.passed += 1;
-        if self.pays >= PAYS_MIN || self.passed >= TRIAL {
+        if self.success_rate >= SUCCESS_RATE_MIN || self.passed >= PROBE_EVERY {
             self.wait = Some(BatchWait {
                 answered: commands,
                 target: None,
@@ -61,8 +61,9 @@ impl BatchDelay {
     pub(super) fn is_entry_ready(&mut self, commands: usize) -> bool {
         let Some(wait) = &mut self.wait else { return true };
         let is_first = wait.target.is_none();
-        let target =
-            *wait.target.get_or_insert(((wait.answered + commands) as f64 * PART).ceil() as usize);
+        let target = *wait
+            .target
+            .get_or_insert(((wait.answered + commands) as f64 * AWAITED_FRACTION).ceil() as usize);
         let is_over = Instant::now() >= wait.until;
         if commands < target && !is_over {
             return false;
@@ -71,7 +72,7 @@ impl BatchDelay {
         // Waiting for one command or none gives no information. A wait that timed out counts as a
         // failure.
         if !is_first && target > 1 {
-            self.pays += (f64::from(u8::from(!is_over)) - self.pays) * SMOOTHING;
+            self.success_rate += (f64::from(u8::from(!is_over)) - self.success_rate) * SMOOTHING;
             self.passed = 0;
         }
         true
@@ -164,7 +165,7 @@ mod tests {
                 assert!(gather.is_entry_ready(8), "all at once, long after");
             }
         }
-        assert!(gather.pays < PAYS_MIN, "{}", gather.pays);
+        assert!(gather.success_rate < SUCCESS_RATE_MIN, "{}", gather.success_rate);
     }
 
     #[tokio::test(start_paused = true)]

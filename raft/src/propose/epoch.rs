@@ -140,7 +140,7 @@ impl<'a> Epoch<'a> {
                 self.give_up();
                 return Ok(EpochEnd::TermOver);
             }
-            self.fill(tasks).await?;
+            self.fill_entry(tasks).await?;
             self.answer_reads();
             if let Some(end) = self.end.filter(|_| self.in_flight.is_empty()) {
                 self.take_back();
@@ -152,11 +152,13 @@ impl<'a> Epoch<'a> {
                 // A promotion that has been abandoned in the meantime sends `Resume`.
                 let _ = drained.send(());
             }
-            let (takes, bulk) = (self.takes(), self.bulk_in_flight());
+            let (takes, bulk) = (self.accepts_commands(), self.bulk_in_flight());
             let until = self.gather.deadline().filter(|_| takes && self.decider.has_work());
             let ProposerContext { leadership, .. } = &mut *self.parts;
             tokio::select! {
-                result = front(&mut self.in_flight) => self.handed(result, &mut tasks.bulk),
+                result = wait_for_oldest(&mut self.in_flight) => {
+                    self.handle_entry_result(result, &mut tasks.bulk)
+                }
                 task = tasks.recv(bulk), if takes => match task {
                     Some(task) => self.waiting.push_back(task),
                     None => self.end = Some(EpochEnd::TermOver),
@@ -185,7 +187,7 @@ impl<'a> Epoch<'a> {
         *self.parts.leadership.borrow() != here
     }
 
-    fn takes(&self) -> bool {
+    fn accepts_commands(&self) -> bool {
         self.end.is_none()
             && !self.paused
             && self.large_commit.is_none()
@@ -207,8 +209,8 @@ impl<'a> Epoch<'a> {
 
     /// Decides waiting commands while the pipeline has capacity, and submits the entry unless more
     /// commands are about to arrive.
-    async fn fill(&mut self, tasks: &mut IntakeQueue) -> Result<(), Error> {
-        while self.takes() {
+    async fn fill_entry(&mut self, tasks: &mut IntakeQueue) -> Result<(), Error> {
+        while self.accepts_commands() {
             if self.callers.is_overdue() {
                 self.take_overdue_turns().await?;
                 continue;
@@ -223,7 +225,7 @@ impl<'a> Epoch<'a> {
                 self.waiting.push_front(again);
             }
         }
-        if self.takes()
+        if self.accepts_commands()
             && self.gather.is_entry_ready(self.building.len())
             && self.decider.has_work()
         {
@@ -241,7 +243,7 @@ impl<'a> Epoch<'a> {
     /// take every free slot of the pipeline.
     async fn take_overdue_turns(&mut self) -> Result<(), Error> {
         let until = Instant::now() + OVERDUE_TURNS_TIME;
-        while self.take_turn().await? && self.takes() && Instant::now() < until {}
+        while self.take_turn().await? && self.accepts_commands() && Instant::now() < until {}
         Ok(())
     }
 
@@ -291,7 +293,7 @@ impl<'a> Epoch<'a> {
         match verdict {
             Ok(verdict) => {
                 let is_proposed = matches!(verdict, CommandVerdict::Proposed(_));
-                if let Some(again) = self.conclude(held.task, verdict) {
+                if let Some(again) = self.handle_verdict(held.task, verdict) {
                     self.waiting.push_front(again);
                 }
                 if is_large && is_proposed {
@@ -364,7 +366,7 @@ impl<'a> Epoch<'a> {
         // The resends of an unnumbered command could not be told from other commands in the queue.
         let grant = if place.session == 0 { WorkGrant::Whole } else { grant };
         Ok(match self.evaluate(&task, grant)? {
-            Ok(verdict) => self.conclude(task, verdict),
+            Ok(verdict) => self.handle_verdict(task, verdict),
             Err(CommandDeferral::Expensive(caller, kind)) => {
                 self.callers.defer(HeldCommand::new(task, caller, kind));
                 None
@@ -404,7 +406,7 @@ impl<'a> Epoch<'a> {
     }
 
     /// Acts on `verdict`. Returns the command if the entry under construction is full.
-    fn conclude(
+    fn handle_verdict(
         &mut self,
         task: PendingCommand,
         verdict: CommandVerdict,
@@ -435,11 +437,11 @@ impl<'a> Epoch<'a> {
             .count();
         let certain: Vec<_> = self.acknowledged.drain(..certain).collect();
         for (_, session, range) in certain {
-            self.forget(session, range.first, range.last);
+            self.forget_commands(session, range.first, range.last);
         }
     }
 
-    fn forget(&mut self, session: u64, first: u64, last: u64) {
+    fn forget_commands(&mut self, session: u64, first: u64, last: u64) {
         if last.saturating_sub(first) < self.seen.len() as u64 {
             for number in first..=last {
                 self.seen.remove(&(session, number));
@@ -477,7 +479,11 @@ impl<'a> Epoch<'a> {
     }
 
     /// Handles the result of the oldest entry in flight.
-    fn handed(&mut self, result: Option<ClientWriteResult<TypeConfig>>, held: &mut BulkQueue) {
+    fn handle_entry_result(
+        &mut self,
+        result: Option<ClientWriteResult<TypeConfig>>,
+        held: &mut BulkQueue,
+    ) {
         let in_flight = self.in_flight.len();
         let Some(entry) = self.in_flight.pop_front() else { return };
         self.parts.metrics.entries_in_flight.set(self.in_flight.len() as i64);
@@ -605,7 +611,9 @@ fn is_large(grant: &WorkGrant) -> bool {
 }
 
 /// The result of the oldest entry in flight. Never resolves if there is none.
-async fn front(in_flight: &mut VecDeque<InFlightEntry>) -> Option<ClientWriteResult<TypeConfig>> {
+async fn wait_for_oldest(
+    in_flight: &mut VecDeque<InFlightEntry>,
+) -> Option<ClientWriteResult<TypeConfig>> {
     match in_flight.front_mut() {
         Some(entry) => (&mut entry.result).await.ok(),
         None => std::future::pending().await,

@@ -3,8 +3,8 @@
 //!
 //! A briefly long queue absorbs a burst. A standing queue only adds latency, whereas a command that
 //! is rejected early can be retried elsewhere or later. So commands are rejected once all of them
-//! have waited at least [`TARGET`] for a whole [`INTERVAL`]. This is the rule of CoDel (RFC 8289),
-//! without its slow start, because rejected clients get an explicit error.
+//! have waited at least [`TARGET_DELAY`] for a whole [`OVERLOAD_INTERVAL`]. This is the rule of
+//! CoDel (RFC 8289), without its slow start, because rejected clients get an explicit error.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,9 +18,9 @@ use super::{PendingCommand, ProposeResult, at};
 use crate::metrics::Metrics;
 
 /// The acceptable queueing delay.
-const TARGET: Duration = Duration::from_millis(100);
+const TARGET_DELAY: Duration = Duration::from_millis(100);
 /// How long the delay can exceed the target before commands are rejected.
-const INTERVAL: Duration = Duration::from_millis(500);
+const OVERLOAD_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The sending end of the intake. Cheap to clone.
 #[derive(Clone)]
@@ -38,7 +38,7 @@ pub(super) struct IntakeQueue {
     pub(super) bulk: BulkQueue,
     bytes: Arc<AtomicUsize>,
     metrics: Arc<Metrics>,
-    /// Since when every command has waited in the queue for `TARGET` or longer.
+    /// Since when every command has waited in the queue for `TARGET_DELAY` or longer.
     standing_since: Option<Instant>,
 }
 
@@ -172,11 +172,11 @@ impl IntakeQueue {
     /// Records a command's delay, and returns whether all delays have exceeded the target for an
     /// interval.
     fn is_standing(&mut self, arrived: Instant, now: Instant) -> bool {
-        if now.duration_since(arrived) < TARGET {
+        if now.duration_since(arrived) < TARGET_DELAY {
             self.standing_since = None;
             return false;
         }
-        now.duration_since(*self.standing_since.get_or_insert(now)) >= INTERVAL
+        now.duration_since(*self.standing_since.get_or_insert(now)) >= OVERLOAD_INTERVAL
     }
 }
 
@@ -229,7 +229,7 @@ mod tests {
             })
             .collect();
         for _ in &answers {
-            advance(TARGET).await;
+            advance(TARGET_DELAY).await;
             assert!(intake.try_recv(0).is_some());
         }
         assert!(intake.try_recv(0).is_none());
@@ -242,11 +242,11 @@ mod tests {
         }
         let mut decided = 0;
         for _ in 0..5 {
-            advance(TARGET).await;
+            advance(TARGET_DELAY).await;
             decided += usize::from(intake.try_recv(0).is_some());
         }
         assert_eq!(decided, 5);
-        advance(TARGET).await;
+        advance(TARGET_DELAY).await;
         assert!(intake.try_recv(0).is_none(), "the rest is turned away at once");
         // The admitted commands are dropped here without a response.
         let answers: Vec<_> =

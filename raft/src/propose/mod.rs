@@ -194,7 +194,7 @@ impl ProposerLoop {
                     self.barred = Some(term);
                     break;
                 }
-                EpochEnd::LeaseExpired if self.confirmed(term).await => {}
+                EpochEnd::LeaseExpired if self.confirm_leadership(term).await => {}
                 EpochEnd::LeaseExpired => break,
             }
         }
@@ -207,7 +207,7 @@ impl ProposerLoop {
 
     /// After a standstill, waits for a ReadIndex of this term. It uses heartbeats, because an
     /// expired lease would end the next epoch immediately. Returns false if the term is over.
-    async fn confirmed(&mut self, term: u64) -> bool {
+    async fn confirm_leadership(&mut self, term: u64) -> bool {
         loop {
             let leadership = *self.parts.leadership.borrow_and_update();
             if leadership != (Leadership { term, leader: Some(self.parts.node_id) }) {

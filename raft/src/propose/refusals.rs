@@ -4,7 +4,7 @@ use aerodb_proto::outcome::Result as CommandResult;
 use aerodb_proto::{Command, Outcome};
 
 /// A separate log target, so that it can be enabled without all other debug logs.
-const TARGET: &str = "aerodb_raft::refusals";
+const LOG_TARGET: &str = "aerodb_raft::refusals";
 
 /// Logs `outcome` if it is a refusal.
 pub(super) fn log(command: &Command, outcome: &Outcome) {
@@ -13,7 +13,7 @@ pub(super) fn log(command: &Command, outcome: &Outcome) {
     {
         let (request_id, code) = (command.request_id.as_str(), refusal.code.as_str());
         tracing::debug!(
-            target: TARGET,
+            target: LOG_TARGET,
             event = "write_refused",
             request_id,
             code,

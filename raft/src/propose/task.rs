@@ -135,10 +135,10 @@ impl ReplySender {
 
     /// Sends the response. It is not an error if the caller is gone.
     pub(crate) fn send(mut self, answer: ProposeResult) {
-        self.give(answer);
+        self.send_result(answer);
     }
 
-    fn give(&mut self, answer: ProposeResult) {
+    fn send_result(&mut self, answer: ProposeResult) {
         match self.0.take() {
             None => {}
             Some(ReplyRoute::Here(tx)) => drop(tx.send(answer)),
@@ -158,7 +158,7 @@ impl ReplySender {
 
 impl Drop for ReplySender {
     fn drop(&mut self) {
-        self.give(ProposeResult::Unknown);
+        self.send_result(ProposeResult::Unknown);
     }
 }
 

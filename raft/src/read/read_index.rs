@@ -34,7 +34,7 @@ pub(crate) struct LeaderReads {
     rounds: LeaderRound,
     sole_voter: SoleVoter,
     voter_check: VoterCheck,
-    patience: Duration,
+    round_timeout: Duration,
     /// True while this leader has suspended its heartbeats (`upkeep/silence.rs`). Rounds that need
     /// heartbeats wait.
     silent: watch::Sender<bool>,
@@ -47,12 +47,12 @@ pub(crate) struct LeaderReads {
 }
 
 impl LeaderReads {
-    /// `patience` is the timeout of one round.
+    /// `round_timeout` limits one ReadIndex round.
     pub(crate) fn start(
         raft: Raft,
         sole_voter: SoleVoter,
         voter_check: VoterCheck,
-        patience: Duration,
+        round_timeout: Duration,
     ) -> Self {
         let silent = watch::Sender::new(false);
         let asking = (raft.clone(), sole_voter.clone(), voter_check.clone(), silent.clone());
@@ -62,7 +62,7 @@ impl LeaderReads {
                 // The timeout also covers the Raft core, because all later reads wait for this
                 // round.
                 let round = round(&raft, &sole_voter, &voter_check, &silent);
-                let round = tokio::time::timeout(patience, round);
+                let round = tokio::time::timeout(round_timeout, round);
                 round.await.unwrap_or(Err(Error::QuorumLost))
             })
         });
@@ -71,7 +71,7 @@ impl LeaderReads {
             rounds,
             sole_voter,
             voter_check,
-            patience,
+            round_timeout,
             silent,
             was_asked: Arc::default(),
             #[cfg(planted)]
@@ -115,7 +115,7 @@ impl LeaderReads {
     /// A read index by Raft's heartbeats, which also renew the leader's lease. The voter check does
     /// not renew it.
     pub(crate) async fn confirm_by_heartbeats(&self) -> Result<ReadPoint, Error> {
-        tokio::time::timeout(self.patience, heartbeats(&self.raft, &self.silent))
+        tokio::time::timeout(self.round_timeout, heartbeats(&self.raft, &self.silent))
             .await
             .unwrap_or(Err(Error::QuorumLost))
     }
@@ -159,8 +159,10 @@ async fn round(
 async fn heartbeats(raft: &Raft, silent: &watch::Sender<bool>) -> Result<ReadPoint, Error> {
     // An error means that the node is stopping, which Raft also reports.
     drop(silent.subscribe().wait_for(|silent| !silent).await);
-    let linearizer =
-        raft.get_read_linearizer(ReadPolicy::ReadIndex).await.map_err(|error| refused(&error))?;
+    let linearizer = raft
+        .get_read_linearizer(ReadPolicy::ReadIndex)
+        .await
+        .map_err(|error| convert_read_error(&error))?;
     // The read log ID never precedes the leader's first entry, so its term is the confirmed one.
     let point = linearizer.read_log_id();
     Ok(ReadPoint { term: point.committed_leader_id().term, index: point.index() })
@@ -171,7 +173,7 @@ type ReadIndexError = openraft::errors::RaftError<
     openraft::errors::LinearizableReadError<crate::types::TypeConfig>,
 >;
 
-fn refused(error: &ReadIndexError) -> Error {
+fn convert_read_error(error: &ReadIndexError) -> Error {
     use openraft::errors::{LinearizableReadError, RaftError};
     match error {
         RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => Error::QuorumLost,
@@ -197,7 +199,7 @@ impl ReadIndexClient {
         voter: Voter,
         leadership: watch::Receiver<Leadership>,
         peers: Peers,
-        patience: Duration,
+        round_timeout: Duration,
     ) -> Self {
         let known = (leader.clone(), leadership.clone());
         let rounds = SharedRounds::start(move || {
@@ -213,7 +215,7 @@ impl ReadIndexClient {
                 let seconds_term = voter.stands_behind(known);
                 let request =
                     proto::ReadIndexRequest { target: Some(peers.target(known)), seconds_term };
-                let answer = tokio::time::timeout(patience, client.read_index(request)).await;
+                let answer = tokio::time::timeout(round_timeout, client.read_index(request)).await;
                 match answer {
                     Ok(Ok(response)) => {
                         let response = response.into_inner();

@@ -64,10 +64,11 @@ pub(crate) fn scan(
         }
         check_name(name)?;
         let about = entry.metadata()?;
-        let (size_bytes, crc32c) = match former.and_then(|former| shared(former, name, &about)) {
-            Some(known) => (known.size_bytes, known.crc32c),
-            None => checksum(&entry.path())?,
-        };
+        let (size_bytes, crc32c) =
+            match former.and_then(|former| find_linked_file(former, name, &about)) {
+                Some(known) => (known.size_bytes, known.crc32c),
+                None => checksum(&entry.path())?,
+            };
         files.push(proto::SnapshotFile { name: name.to_owned(), size_bytes, crc32c });
     }
     files.sort_by(|a, b| a.name.cmp(&b.name));
@@ -76,7 +77,7 @@ pub(crate) fn scan(
 
 /// The manifest entry for `name`, if `snapshot` has a hard link to the same file. Checkpoints link
 /// only immutable files.
-fn shared<'s>(
+fn find_linked_file<'s>(
     snapshot: &'s SnapshotDir,
     name: &str,
     about: &Metadata,

@@ -31,7 +31,7 @@ impl SnapshotStore {
         fs::create_dir_all(&root)?;
         remove(&root.join(BUILDING))?;
         let current = Self::find_current(&root)?;
-        for path in directories(&root)? {
+        for path in list_directories(&root)? {
             if current.as_ref().is_none_or(|current| current.path() != path) {
                 remove(&path)?;
             }
@@ -42,7 +42,7 @@ impl SnapshotStore {
     /// The newest snapshot in `root`. A damaged manifest is an error of the kind `InvalidData`,
     /// unless the snapshot has been replaced. Changes nothing.
     pub(crate) fn find_current(root: &Path) -> io::Result<Option<SnapshotDir>> {
-        for path in directories(root)?.into_iter().rev() {
+        for path in list_directories(root)?.into_iter().rev() {
             match manifest::read(&path) {
                 Ok(manifest) => return Ok(Some(SnapshotDir::new(path, manifest))),
                 // Its removal was interrupted.
@@ -74,7 +74,7 @@ impl SnapshotStore {
             cluster_id: contents.cluster_id,
         };
         manifest::write(&dir, &manifest)?;
-        self.take(&dir, manifest)
+        self.adopt_directory(&dir, manifest)
     }
 
     /// Moves a received snapshot into the store and makes it the current one.
@@ -83,10 +83,14 @@ impl SnapshotStore {
         if snapshot.path().parent() == Some(&self.root) {
             return Ok(snapshot);
         }
-        self.take(snapshot.path(), snapshot.manifest.clone())
+        self.adopt_directory(snapshot.path(), snapshot.manifest.clone())
     }
 
-    fn take(&self, dir: &Path, manifest: proto::SnapshotManifest) -> io::Result<SnapshotDir> {
+    fn adopt_directory(
+        &self,
+        dir: &Path,
+        manifest: proto::SnapshotManifest,
+    ) -> io::Result<SnapshotDir> {
         let path = self.root.join(format!("{PREFIX}{}", manifest::name(&manifest)));
         if let Some(same) = self.current().filter(|current| current.path() == path) {
             remove(dir)?;
@@ -94,8 +98,9 @@ impl SnapshotStore {
         }
         // A snapshot may be installed while one is being built: no replica needs the older
         // of the two.
-        if let Some(newer) =
-            self.current().filter(|current| index(&current.manifest) > index(&manifest))
+        if let Some(newer) = self
+            .current()
+            .filter(|current| last_log_index(&current.manifest) > last_log_index(&manifest))
         {
             remove(dir)?;
             return Ok(newer);
@@ -115,7 +120,9 @@ impl SnapshotStore {
     /// entry, because no replica could continue from it. openraft then builds a new one.
     pub(crate) fn forget_before(&self, first: u64) -> io::Result<()> {
         let mut current = self.current.lock();
-        if let Some(useless) = current.take_if(|snapshot| index(&snapshot.manifest) + 1 < first) {
+        if let Some(useless) =
+            current.take_if(|snapshot| last_log_index(&snapshot.manifest) + 1 < first)
+        {
             remove(useless.path())?;
         }
         Ok(())
@@ -123,7 +130,7 @@ impl SnapshotStore {
 }
 
 /// The directories of snapshots, oldest first: their names start with the log index.
-fn directories(root: &Path) -> io::Result<Vec<PathBuf>> {
+fn list_directories(root: &Path) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     if root.exists() {
         for entry in fs::read_dir(root)? {
@@ -137,7 +144,7 @@ fn directories(root: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-fn index(manifest: &proto::SnapshotManifest) -> u64 {
+fn last_log_index(manifest: &proto::SnapshotManifest) -> u64 {
     manifest.last_log_id.map_or(0, |id| id.index)
 }
 

@@ -51,7 +51,7 @@ pub(crate) enum BootstrapMode {
 pub const REMOVED: &str = "this node was removed from the cluster; to rejoin, move its data \
     directory away and start it with --join and the address of a member";
 
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The number of rounds after which a waiting node logs its reason again.
 const LOG_EVERY_ROUNDS: u32 = 50;
 
@@ -105,13 +105,13 @@ impl BootstrapContext<'_> {
     /// Decides how this node starts. Waits for other nodes for as long as it takes.
     pub(crate) async fn decide(&self, log: &mut LogStore) -> Result<BootstrapMode, StartError> {
         let is_blank = log.last_log_id().is_none() && log.vote().is_none();
-        let marked = match loss_marker::read(self.log_db).map_err(failed)? {
+        let marked = match loss_marker::read(self.log_db).map_err(wrap_io_error)? {
             Some(LossMarker { has_vote: true, .. }) => return Ok(BootstrapMode::Relearn),
             Some(_) if planted!("damaged-log-votes") => return Ok(BootstrapMode::Resume),
             None if !is_blank => return Ok(BootstrapMode::Resume),
             // The very first write was torn, so this is the same as an empty directory.
             Some(LossMarker { loss: LogLoss::TornTail, .. }) if is_blank => {
-                loss_marker::clear(self.log_db).map_err(failed)?;
+                loss_marker::clear(self.log_db).map_err(wrap_io_error)?;
                 None
             }
             marked => marked.map(|marked| marked.loss),
@@ -134,7 +134,7 @@ impl BootstrapContext<'_> {
                 tracing::info!("{reason}");
             }
             round = round.wrapping_add(1);
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -156,7 +156,7 @@ impl BootstrapContext<'_> {
         }
         if survey.voters.is_empty() && loss == LogLoss::TornTail {
             // No other node can have the write.
-            loss_marker::clear(self.log_db).map_err(failed)?;
+            loss_marker::clear(self.log_db).map_err(wrap_io_error)?;
             return Ok(Ok(BootstrapMode::Resume));
         }
         if let Some(reason) = survey.describe_lost_majority(loss) {
@@ -165,13 +165,15 @@ impl BootstrapContext<'_> {
         if let Err(conflict) = self.adopt_cluster_id(survey)? {
             return Ok(Err(conflict));
         }
-        loss_marker::write(self.log_db, LossMarker { loss, has_vote: false }).map_err(failed)?;
+        loss_marker::write(self.log_db, LossMarker { loss, has_vote: false })
+            .map_err(wrap_io_error)?;
         // Vote for no node, because this node may already have voted in this term.
         let term = survey.highest_term().max(self.applied_term);
         if log.vote().is_none_or(|held| held.leader_id.term < term) {
-            log.save_vote(&Vote::new(term, 0)).await.map_err(failed)?;
+            log.save_vote(&Vote::new(term, 0)).await.map_err(wrap_io_error)?;
         }
-        loss_marker::write(self.log_db, LossMarker { loss, has_vote: true }).map_err(failed)?;
+        loss_marker::write(self.log_db, LossMarker { loss, has_vote: true })
+            .map_err(wrap_io_error)?;
         tracing::warn!("{what}; it does not vote until it has caught up");
         Ok(Ok(BootstrapMode::Relearn))
     }
@@ -223,13 +225,13 @@ impl BootstrapContext<'_> {
     }
 
     fn store_cluster_id(&self, id: &str) -> Result<(), StartError> {
-        note_cluster(self.log_db, id).map_err(|error| failed(error.into()))?;
+        note_cluster(self.log_db, id).map_err(|error| wrap_io_error(error.into()))?;
         self.identity.set_cluster_id(id);
         Ok(())
     }
 }
 
-fn failed(error: io::Error) -> StartError {
+fn wrap_io_error(error: io::Error) -> StartError {
     StartError::Raft(error.to_string())
 }
 

@@ -23,7 +23,7 @@ use crate::snapshot::{SnapshotStore, remove};
 use crate::state_machine::to_apply;
 
 /// The subdirectory of the data directory in which the new state is built.
-const WORKSHOP: &str = "recovering";
+const STAGING_DIR: &str = "recovering";
 /// The maximum size of the log entries applied in one batch.
 const APPLY_BYTES_MAX: u64 = 16 << 20;
 
@@ -47,7 +47,7 @@ pub struct SurvivingState {
 #[error("{0}")]
 pub struct RecoveryError(String);
 
-fn failed(error: impl std::fmt::Display) -> RecoveryError {
+fn recovery_error(error: impl std::fmt::Display) -> RecoveryError {
     RecoveryError(error.to_string())
 }
 
@@ -62,46 +62,47 @@ pub fn recover(
     data_dir: &Path,
     identity: &proto::Identity,
 ) -> Result<SurvivingState, RecoveryError> {
-    let workshop = data_dir.join(WORKSHOP);
-    remove(&workshop).map_err(failed)?;
+    let workshop = data_dir.join(STAGING_DIR);
+    remove(&workshop).map_err(recovery_error)?;
     let engine = Arc::new(
-        Engine::open(env.clone(), &data_dir.join("state"), Limits::default()).map_err(failed)?,
+        Engine::open(env.clone(), &data_dir.join("state"), Limits::default())
+            .map_err(recovery_error)?,
     );
-    if engine.lacks_members().map_err(failed)? {
+    if engine.lacks_members().map_err(recovery_error)? {
         return Err(RecoveryError(
             "the data directory has already been recovered: start a node with it".to_owned(),
         ));
     }
-    let converted = convert(env, data_dir, &engine, identity);
+    let converted = build_new_state(env, data_dir, &engine, identity);
     let survived = converted.inspect_err(|_| drop(remove(&workshop)))?;
     // It can hold the last copy of writes that the new cluster lacks.
-    preserve_quarantine(data_dir, &survived.former_cluster_id).map_err(failed)?;
+    preserve_quarantine(data_dir, &survived.former_cluster_id).map_err(recovery_error)?;
     // A single rename activates the new state.
-    let made = Engine::folder_of_files(&workshop.join("state")).map_err(failed)?;
-    engine.install(&made).map_err(failed)?;
-    remove(&workshop).map_err(failed)?;
+    let made = Engine::folder_of_files(&workshop.join("state")).map_err(recovery_error)?;
+    engine.install(&made).map_err(recovery_error)?;
+    remove(&workshop).map_err(recovery_error)?;
     Ok(survived)
 }
 
 /// Builds the new cluster's state in a separate directory.
-fn convert(
+fn build_new_state(
     env: &Arc<dyn StoreEnv>,
     data_dir: &Path,
     engine: &Arc<Engine>,
     identity: &proto::Identity,
 ) -> Result<SurvivingState, RecoveryError> {
-    let workshop = data_dir.join(WORKSHOP);
-    let log = env.open(&data_dir.join("log"), &LOG_SPEC).map_err(failed)?;
+    let workshop = data_dir.join(STAGING_DIR);
+    let log = env.open(&data_dir.join("log"), &LOG_SPEC).map_err(recovery_error)?;
     // Work on a copy, so that the old cluster can use the directory until the conversion is
     // complete.
-    let files = Engine::folder_for_files(&workshop.join("state")).map_err(failed)?;
-    remove(&files).map_err(failed)?;
-    engine.checkpoint(&files).map_err(failed)?;
-    let copy =
-        Engine::open(env.clone(), &workshop.join("state"), Limits::default()).map_err(failed)?;
+    let files = Engine::folder_for_files(&workshop.join("state")).map_err(recovery_error)?;
+    remove(&files).map_err(recovery_error)?;
+    engine.checkpoint(&files).map_err(recovery_error)?;
+    let copy = Engine::open(env.clone(), &workshop.join("state"), Limits::default())
+        .map_err(recovery_error)?;
     take_snapshot(&data_dir.join("snapshots"), &copy)?;
     apply_log(&*log, &copy)?;
-    let (meta, membership) = (copy.meta(), copy.membership().map_err(failed)?);
+    let (meta, membership) = (copy.meta(), copy.membership().map_err(recovery_error)?);
     // Checked after applying the log, which may hold all the data of a young cluster.
     if meta.applied.is_none() {
         return Err(RecoveryError(
@@ -112,10 +113,10 @@ fn convert(
     }
     let survived = SurvivingState {
         node_id: log::read_node_record(&*log)
-            .map_err(failed)?
+            .map_err(recovery_error)?
             .map(|own| own.node_id)
             .filter(|id| *id != 0),
-        former_cluster_id: copy.cluster_id().map_err(failed)?,
+        former_cluster_id: copy.cluster_id().map_err(recovery_error)?,
         members: membership
             .membership
             .map(|found| found.nodes.into_keys().collect())
@@ -123,7 +124,7 @@ fn convert(
         revision: meta.revision,
         time_ms: meta.last_clock_ms(),
     };
-    copy.convert_to_new_cluster(identity).map_err(failed)?;
+    copy.convert_to_new_cluster(identity).map_err(recovery_error)?;
     Ok(survived)
 }
 
@@ -132,12 +133,12 @@ fn take_snapshot(dir: &Path, copy: &Engine) -> Result<(), RecoveryError> {
     let current = match SnapshotStore::find_current(dir) {
         // The state and the log are complete without it.
         Err(error) if error.kind() == std::io::ErrorKind::InvalidData => None,
-        found => found.map_err(failed)?,
+        found => found.map_err(recovery_error)?,
     };
     let applied = copy.meta().applied.map_or(0, |id| id.index);
     match current {
         Some(newer) if newer.manifest.last_log_id.is_some_and(|last| last.index > applied) => {
-            copy.install(newer.path()).map_err(failed)
+            copy.install(newer.path()).map_err(recovery_error)
         }
         _ => Ok(()),
     }
@@ -146,12 +147,12 @@ fn take_snapshot(dir: &Path, copy: &Engine) -> Result<(), RecoveryError> {
 fn apply_log(log: &dyn KvStore, copy: &Engine) -> Result<(), RecoveryError> {
     loop {
         let next = copy.meta().applied.map_or(0, |id| id.index + 1);
-        let entries = log::read_from(log, next, APPLY_BYTES_MAX).map_err(failed)?;
+        let entries = log::read_from(log, next, APPLY_BYTES_MAX).map_err(recovery_error)?;
         if entries.is_empty() {
             return Ok(());
         }
         let entries: Vec<_> = entries.iter().map(to_apply).collect();
-        copy.apply(&entries).map_err(failed)?;
+        copy.apply(&entries).map_err(recovery_error)?;
     }
 }
 

@@ -18,11 +18,11 @@ use crate::options::Options;
 use crate::runtime::Random;
 
 /// The timeout of a join request.
-const PATIENCE: Duration = Duration::from_secs(15);
-const PAUSE: Duration = Duration::from_millis(500);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How long to wait for members to report their cluster ID. A node that has data starts without
 /// their responses, because they may all be starting.
-const CLUSTER_PATIENCE: Duration = Duration::from_secs(1);
+const CLUSTER_ID_TIMEOUT: Duration = Duration::from_secs(1);
 /// The ID of a node that starts on a restored directory without one, as the first member of a new
 /// cluster.
 const FIRST_ID: u64 = 1;
@@ -132,7 +132,7 @@ pub(crate) async fn check_cluster(
         let request =
             proto::StatusRequest { target: Some(identity.target(0)), ..Default::default() };
         let mut client = channels.client_at_address(addr);
-        let answer = timeout(CLUSTER_PATIENCE, client.status(request)).await.ok()?.ok()?;
+        let answer = timeout(CLUSTER_ID_TIMEOUT, client.status(request)).await.ok()?.ok()?;
         Some(answer.into_inner().cluster_id).filter(|id| !id.is_empty())
     });
     let found: BTreeSet<String> = join_all(asked).await.into_iter().flatten().collect();
@@ -183,7 +183,8 @@ pub(crate) async fn join(
             join_token: options.join_token.clone(),
             ..Default::default()
         };
-        let why = match timeout(PATIENCE, channels.client_at_address(addr).join(request)).await {
+        let why = match timeout(JOIN_TIMEOUT, channels.client_at_address(addr).join(request)).await
+        {
             Ok(Ok(answer)) => {
                 let answer = answer.into_inner();
                 if !answer.refused.is_empty() {
@@ -203,7 +204,7 @@ pub(crate) async fn join(
                 tracing::info!(node = answer.node_id, "this node is joining the cluster");
                 return Ok(answer.node_id);
             }
-            Ok(Err(status)) => failure(&status, channels.has_certificate()),
+            Ok(Err(status)) => describe_failure(&status, channels.has_certificate()),
             Err(_) => "no response".to_owned(),
         };
         if options
@@ -212,13 +213,13 @@ pub(crate) async fn join(
         {
             tracing::info!(addr, why, "requesting to join the cluster");
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
 /// Describes a failed join request. A member that uses TLS closes connections from a node without a
 /// certificate.
-fn failure(status: &Status, has_certificate: bool) -> String {
+fn describe_failure(status: &Status, has_certificate: bool) -> String {
     let Some(cause) = std::iter::successors(status.source(), |cause| (*cause).source()).last()
     else {
         return status.message().to_owned();

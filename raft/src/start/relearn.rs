@@ -20,7 +20,7 @@ use crate::convert;
 use crate::node::RaftNode;
 use crate::runtime::spawn::run_blocking;
 
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The term and index of the last entry of a log, which order logs as Raft does.
 type LogEnd = (u64, u64);
@@ -91,7 +91,7 @@ async fn catch_up(node: &RaftNode, learned: &LearnedMembership) {
                 Err(reason) => set_step(&reason),
             }
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 

@@ -42,7 +42,7 @@ impl LeaderStream {
         let answers_ended = CancellationToken::new();
         // HTTP/2 closes each direction separately. Without this, the leader would keep accepting
         // commands whose responses can no longer be delivered.
-        let requests = gathered(queued, peers.clone(), leader)
+        let requests = batch_commands(queued, peers.clone(), leader)
             .take_until(answers_ended.clone().cancelled_owned());
         let waiting: PendingAnswers = Arc::new(Mutex::new(Some(BTreeMap::new())));
         let answers = waiting.clone();
@@ -122,7 +122,7 @@ fn note_end(leader: u64, error: Option<&Status>, unanswered: usize) {
 }
 
 /// Queued commands are sent together, because a message costs as much as the command in it.
-fn gathered(
+fn batch_commands(
     queued: mpsc::Receiver<ForwardedCommand>,
     peers: Peers,
     leader: u64,

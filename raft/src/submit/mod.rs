@@ -32,10 +32,10 @@ use session::SessionNumbers;
 pub(crate) use window::SubmitWindow;
 
 /// The delay before retrying a node that was overloaded or not the leader.
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// How long to wait for a response before resending. Lost responses are rare, because a broken
 /// stream reports an error.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends commands to the leader. Cheap to clone.
 #[derive(Clone)]
@@ -89,7 +89,7 @@ impl RaftNode {
         let bytes = command.encoded_len();
         let _slot = submitter.window.enter(bytes).ok_or(Error::Overloaded)?;
         submitter.metrics.session_open.inc();
-        let outcome = submitter.attempts(self, command, bytes, deadline).await;
+        let outcome = submitter.submit_with_retries(self, command, bytes, deadline).await;
         submitter.metrics.session_open.dec();
         outcome
     }
@@ -149,7 +149,7 @@ impl Submitter {
         command: Command,
         deadline: Instant,
     ) -> Result<Outcome, Error> {
-        self.inner.internal(command, deadline).await
+        self.inner.retry_internal(command, deadline).await
     }
 }
 
@@ -170,7 +170,7 @@ impl Drop for NumberGuard<'_> {
 }
 
 impl SubmitterState {
-    async fn attempts(
+    async fn submit_with_retries(
         &self,
         node: &Arc<RaftNode>,
         command: Command,
@@ -184,15 +184,15 @@ impl SubmitterState {
         let mut unknown = false;
         loop {
             let leader = if unknown {
-                self.leader(deadline).await.map_err(|_| Error::OutcomeUnknown)?
+                self.wait_for_leader(deadline).await.map_err(|_| Error::OutcomeUnknown)?
             } else {
-                unless_quorum_lost(node, self.leader(deadline)).await?
+                unless_quorum_lost(node, self.wait_for_leader(deadline)).await?
             };
             attempt += 1;
             // Time without a leader does not indicate overload, so it is not measured.
             let began = Instant::now();
             let place = AttemptId { session: numbered.session, number: numbered.number, attempt };
-            match self.attempt(place, leader, &command, bytes, deadline).await {
+            match self.send_attempt(place, leader, &command, bytes, deadline).await {
                 SubmitAttempt::Answered(ProposeResult::Outcome(outcome, stages)) => {
                     self.window.decided(began);
                     let id = leader.leader.unwrap_or_default();
@@ -217,9 +217,9 @@ impl SubmitterState {
                             return Err(Error::Overloaded);
                         }
                     }
-                    self.pause(leader, deadline).await;
+                    self.wait_before_retry(leader, deadline).await;
                 }
-                SubmitAttempt::NotSent => self.pause(leader, deadline).await,
+                SubmitAttempt::NotSent => self.wait_before_retry(leader, deadline).await,
                 SubmitAttempt::Answered(ProposeResult::Unknown | ProposeResult::Stale) => {
                     unknown = true;
                     if planted!("retry-under-a-new-number") {
@@ -227,7 +227,7 @@ impl SubmitterState {
                         attempt = 0;
                     }
                     // Pause before retrying an unresponsive leader, but try a new one immediately.
-                    self.pause(leader, deadline).await;
+                    self.wait_before_retry(leader, deadline).await;
                 }
             }
             if !unknown && node.confirm_quorum_loss().await {
@@ -244,22 +244,22 @@ impl SubmitterState {
         }
     }
 
-    async fn internal(&self, command: Command, deadline: Instant) -> Result<Outcome, Error> {
+    async fn retry_internal(&self, command: Command, deadline: Instant) -> Result<Outcome, Error> {
         let (bytes, command) = (command.encoded_len(), Arc::new(command));
         loop {
-            let leader = self.leader(deadline).await?;
+            let leader = self.wait_for_leader(deadline).await?;
             let number = self.unnumbered.fetch_add(1, Ordering::Relaxed) + 1;
             let place = AttemptId { session: 0, number, attempt: 1 };
-            match self.attempt(place, leader, &command, bytes, deadline).await {
+            match self.send_attempt(place, leader, &command, bytes, deadline).await {
                 SubmitAttempt::Answered(ProposeResult::Outcome(outcome, _)) => return Ok(outcome),
                 _ if Instant::now() >= deadline => return Err(Error::NoLeader),
-                _ => self.pause(leader, deadline).await,
+                _ => self.wait_before_retry(leader, deadline).await,
             }
         }
     }
 
     /// Sends one attempt, and waits for its response, a leader change or the deadline.
-    async fn attempt(
+    async fn send_attempt(
         &self,
         place: AttemptId,
         to: Leadership,
@@ -296,10 +296,10 @@ impl SubmitterState {
                 SendOutcome::Full | SendOutcome::Broken => return SubmitAttempt::NotSent,
             }
         };
-        self.wait(answer, to, deadline).await
+        self.wait_for_response(answer, to, deadline).await
     }
 
-    async fn wait(
+    async fn wait_for_response(
         &self,
         answer: oneshot::Receiver<ProposeResult>,
         to: Leadership,
@@ -311,12 +311,14 @@ impl SubmitterState {
             let newer = |now: &Leadership| now.term > to.term && now.leader.is_some();
             drop(leadership.wait_for(newer).await);
         };
-        let patience = deadline.min(Instant::now() + ANSWER_PATIENCE);
+        let response_deadline = deadline.min(Instant::now() + RESPONSE_TIMEOUT);
         tokio::select! {
             biased;
             answer = answer => SubmitAttempt::Answered(answer.unwrap_or(ProposeResult::Unknown)),
             () = replaced => SubmitAttempt::Answered(ProposeResult::Unknown),
-            () = tokio::time::sleep_until(patience) => SubmitAttempt::Answered(ProposeResult::Unknown),
+            () = tokio::time::sleep_until(response_deadline) => {
+                SubmitAttempt::Answered(ProposeResult::Unknown)
+            }
         }
     }
 
@@ -332,7 +334,7 @@ impl SubmitterState {
     }
 
     /// The leader; waits until there is one.
-    async fn leader(&self, deadline: Instant) -> Result<Leadership, Error> {
+    async fn wait_for_leader(&self, deadline: Instant) -> Result<Leadership, Error> {
         let mut leadership = self.leadership.clone();
         let known = timeout_at(deadline, leadership.wait_for(|now| now.leader.is_some())).await;
         match known {
@@ -343,9 +345,9 @@ impl SubmitterState {
     }
 
     /// Waits briefly, or until the leader changes.
-    async fn pause(&self, asked: Leadership, deadline: Instant) {
+    async fn wait_before_retry(&self, asked: Leadership, deadline: Instant) {
         let mut leadership = self.leadership.clone();
-        let until = deadline.min(Instant::now() + PAUSE);
+        let until = deadline.min(Instant::now() + RETRY_DELAY);
         let changed = leadership.wait_for(|now| *now != asked && now.leader.is_some());
         let ended = matches!(timeout_at(until, changed).await, Ok(Err(_)));
         if ended {
@@ -373,7 +375,7 @@ impl SubmitterState {
             }
             let open = proto::OpenSession { node_id: self.node_id };
             let command = Command { op: Some(Op::OpenSession(open)), ..Command::default() };
-            match self.internal(command, deadline).await?.result {
+            match self.retry_internal(command, deadline).await?.result {
                 Some(outcome::Result::Session(opened)) => {
                     *self.session.lock() = SessionNumbers::new(opened.session)
                 }

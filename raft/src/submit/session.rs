@@ -5,7 +5,7 @@ use aerodb_engine::RangeSet;
 use aerodb_proto::NumberRange;
 
 /// The number of responses after which they are acknowledged to the leader.
-const TELL_EVERY: u32 = 64;
+const ACKNOWLEDGE_EVERY: u32 = 64;
 
 /// Numbers of one session.
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ impl SessionNumbers {
     /// Periodically returns all answered numbers for acknowledgement, and otherwise nothing.
     /// Sending all of them makes a lost message harmless, and takes only a few ranges.
     pub(super) fn take_unreported(&mut self) -> Vec<NumberRange> {
-        if self.untold < TELL_EVERY {
+        if self.untold < ACKNOWLEDGE_EVERY {
             return Vec::new();
         }
         self.untold = 0;
@@ -54,18 +54,18 @@ mod tests {
     fn session_reports_all_answered_numbers_now_and_then() {
         let mut session = SessionNumbers::new(7);
         let numbers: Vec<u64> =
-            (0..2 * u64::from(TELL_EVERY)).map(|_| session.take_number()).collect();
-        let (first, second) = numbers.split_at(TELL_EVERY as usize);
+            (0..2 * u64::from(ACKNOWLEDGE_EVERY)).map(|_| session.take_number()).collect();
+        let (first, second) = numbers.split_at(ACKNOWLEDGE_EVERY as usize);
         first.iter().for_each(|&number| session.answered(number));
         assert_eq!(
             session.take_unreported(),
-            [NumberRange { first: 1, last: u64::from(TELL_EVERY) }]
+            [NumberRange { first: 1, last: u64::from(ACKNOWLEDGE_EVERY) }]
         );
         assert_eq!(session.take_unreported(), []);
         second.iter().for_each(|&number| session.answered(number));
         assert_eq!(
             session.take_unreported(),
-            [NumberRange { first: 1, last: 2 * u64::from(TELL_EVERY) }]
+            [NumberRange { first: 1, last: 2 * u64::from(ACKNOWLEDGE_EVERY) }]
         );
     }
 }

@@ -23,14 +23,14 @@ const PLACES_MIN: f64 = 16.0;
 /// The number of slots added per round trip of the whole window.
 const GROWTH: f64 = 16.0;
 /// Factor by which the window shrinks when the leader refuses a command.
-const SHRINK: f64 = 0.75;
+const SHRINK_FACTOR: f64 = 0.75;
 /// The window shrinks if more commands than this are queued.
 const WAITING_MAX: f64 = 512.0;
 /// The weight of the latest command in the average latency.
 const SMOOTHING: f64 = 1.0 / 64.0;
 /// How long the window does not shrink again, because results in that time belong to commands that
 /// were sent before.
-const PAUSE: Duration = Duration::from_millis(100);
+const SHRINK_COOLDOWN: Duration = Duration::from_millis(100);
 
 /// The window of a node. Cheap to clone.
 #[derive(Clone)]
@@ -96,7 +96,7 @@ impl SubmitWindow {
         let mut state = self.state.lock();
         state.took += (took - state.took) * SMOOTHING;
         let shortest = state.shortest.note(now, took);
-        if state.waiting(shortest) > WAITING_MAX {
+        if state.estimate_queued(shortest) > WAITING_MAX {
             state.shrink(now, WAITING_MAX);
         } else if (state.open as f64) >= state.places / 2.0 {
             // Grow only if the window is at least half full.
@@ -112,14 +112,14 @@ impl SubmitWindow {
 
 impl WindowState {
     /// The estimated number of commands that are queued.
-    fn waiting(&self, shortest: f64) -> f64 {
+    fn estimate_queued(&self, shortest: f64) -> f64 {
         self.open as f64 * (1.0 - shortest / self.took.max(shortest).max(f64::MIN_POSITIVE))
     }
 
     fn shrink(&mut self, now: Instant, floor: f64) {
-        if self.shrunk.is_none_or(|shrunk| now.duration_since(shrunk) >= PAUSE) {
+        if self.shrunk.is_none_or(|shrunk| now.duration_since(shrunk) >= SHRINK_COOLDOWN) {
             let full = self.places.min(self.open as f64);
-            self.places = (full * SHRINK).max(floor.min(self.places));
+            self.places = (full * SHRINK_FACTOR).max(floor.min(self.places));
             self.shrunk = Some(now);
         }
     }
@@ -160,7 +160,7 @@ mod tests {
         drop(places);
         assert_eq!(fill(&window).len(), 75);
         for _ in 0..50 {
-            advance(PAUSE).await;
+            advance(SHRINK_COOLDOWN).await;
             let places = fill(&window);
             window.turned_away();
             drop(places);

@@ -83,7 +83,7 @@ impl ClusterClock {
     /// Compares this node's clock with those of the other voters, and logs changes in agreement.
     pub(crate) fn compare(&self, others: &[VoterClock]) {
         let own = self.own.now_ms() as i64 - millis(self.own.monotonic());
-        let verdict = judge(own, others);
+        let verdict = compare_clocks(own, others);
         let mut state = self.state.lock();
         match verdict {
             ClockAgreement::Unknown => {}
@@ -133,7 +133,7 @@ fn millis(duration: Duration) -> i64 {
 
 /// Compares the clock offset `own` with those of the other voters, ignoring versions that do not
 /// report a clock.
-fn judge(own: i64, others: &[VoterClock]) -> ClockAgreement {
+fn compare_clocks(own: i64, others: &[VoterClock]) -> ClockAgreement {
     let reporting = 1 + others.iter().filter(|other| **other != VoterClock::Never).count();
     let majority = reporting / 2 + 1;
     let known: Vec<ClockOffset> = others
@@ -185,7 +185,7 @@ mod tests {
         use VoterClock::{Never, Silent};
         let at = |ms: i64| VoterClock::Offset((ms - 5, ms + 5));
         let check = |own: i64, others: &[VoterClock], expected: ClockAgreement| {
-            assert_eq!(judge(own, others), expected, "{own} {others:?}");
+            assert_eq!(compare_clocks(own, others), expected, "{own} {others:?}");
         };
         check(0, &[], ClockAgreement::Right(0));
         check(0, &[at(0), at(0)], ClockAgreement::Right(0));

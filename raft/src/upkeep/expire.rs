@@ -132,7 +132,7 @@ async fn expire_turn(
                     }
                     Some(outcome::Result::Done(done)) if !done.kept.is_empty() => {
                         let is_unfinished = cursor.resume_after(&seen, &done.kept);
-                        kept.note(&seen, done, outcome.revision);
+                        kept.record_kept(&seen, done, outcome.revision);
                         if is_unfinished {
                             continue;
                         }
@@ -176,7 +176,7 @@ impl RetainedDocuments {
         }
     }
 
-    fn note(&mut self, seen: &proto::ExpireDocuments, done: proto::Done, revision: u64) {
+    fn record_kept(&mut self, seen: &proto::ExpireDocuments, done: proto::Done, revision: u64) {
         if self.since.is_none() {
             let (documents, because) = (done.kept.len(), done.kept_because.as_str());
             tracing::warn!(
@@ -211,7 +211,7 @@ mod tests {
     fn document_that_its_trigger_updates_is_not_proposed_again() {
         let mut kept = RetainedDocuments::default();
         let done = proto::Done { kept: vec!["a".into(), "b".into()], ..proto::Done::default() };
-        kept.note(&build_page(&[("a", 3), ("b", 4)]), done, 7);
+        kept.record_kept(&build_page(&[("a", 3), ("b", 4)]), done, 7);
         // The trigger has updated `a`, and a later write has updated `b`.
         let mut page = build_page(&[("a", 7), ("b", 8), ("c", 5)]);
         kept.leave_out(&mut page);

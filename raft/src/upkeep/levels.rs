@@ -16,8 +16,8 @@ use crate::node::RaftNode;
 /// How often the leader checks whether the level can be raised.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long a new cluster waits for missing members, so that it can start at the newest level.
-const NEW_CLUSTER_PATIENCE: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_millis(20);
+const NEW_CLUSTER_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Raises the level when possible. Exits once it is the highest that this binary supports.
 pub(super) async fn raise_feature_level(node: Arc<RaftNode>) {
@@ -29,7 +29,7 @@ pub(super) async fn raise_feature_level(node: Arc<RaftNode>) {
         }
         if node.consensus.is_leader() && node.network.identity.is_founded() {
             match supported_by_all(&node).await {
-                Ok(level) if level > in_force => raise(&node, level).await,
+                Ok(level) if level > in_force => raise_level(&node, level).await,
                 Ok(_) => {}
                 Err(waits_for) => {
                     if said.as_ref() != Some(&waits_for) {
@@ -50,7 +50,7 @@ pub(super) async fn raise_feature_level(node: Arc<RaftNode>) {
     }
 }
 
-async fn raise(node: &Arc<RaftNode>, feature_level: u32) {
+async fn raise_level(node: &Arc<RaftNode>, feature_level: u32) {
     let op = Op::RaiseFeatureLevel(proto::RaiseFeatureLevel { feature_level });
     let command = Command { op: Some(op), ..Command::default() };
     let decided =
@@ -66,12 +66,12 @@ async fn raise(node: &Arc<RaftNode>, feature_level: u32) {
 
 /// The initial level of a new cluster. An unresponsive member may run an older version.
 pub(super) async fn of_new_cluster(node: &Arc<RaftNode>) -> u32 {
-    let deadline = Instant::now() + NEW_CLUSTER_PATIENCE;
+    let deadline = Instant::now() + NEW_CLUSTER_TIMEOUT;
     loop {
         match supported_by_all(node).await {
             Ok(level) => return level,
             Err(_) if Instant::now() >= deadline => return 0,
-            Err(_) => sleep(PAUSE).await,
+            Err(_) => sleep(POLL_INTERVAL).await,
         }
     }
 }

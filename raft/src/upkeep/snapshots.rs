@@ -31,7 +31,7 @@ pub(super) async fn restore_collections(node: Arc<RaftNode>) {
     let (mut catalog, mut leadership) =
         (node.storage.catalog.clone(), node.consensus.leadership.clone());
     loop {
-        if node.consensus.is_leader() && !restore(&node).await {
+        if node.consensus.is_leader() && !run_restore_steps(&node).await {
             // A step may be decided but not applied yet, or the leader may be changing.
             tokio::select! {
                 () = node.upkeep.stop.cancelled() => return,
@@ -51,7 +51,7 @@ pub(super) async fn restore_collections(node: Arc<RaftNode>) {
 }
 
 /// Runs all pending steps. Returns true if none is left or another node leads.
-async fn restore(node: &Arc<RaftNode>) -> bool {
+async fn run_restore_steps(node: &Arc<RaftNode>) -> bool {
     let mut documents_max = STEP_DOCUMENTS_MAX;
     while node.consensus.is_leader() {
         let engine = node.storage.engine.clone();

@@ -221,7 +221,7 @@ impl TransferFolder {
     fn open(root: PathBuf) -> io::Result<Self> {
         fs::create_dir_all(&root)?;
         // Names start with the log index, so the last resumable directory is the newest.
-        let mut folders = entries(&root)?;
+        let mut folders = list_entries(&root)?;
         folders.sort();
         let resumable = |path: &PathBuf| {
             manifest::read(path)
@@ -259,7 +259,7 @@ impl TransferFolder {
         let name = manifest::name(offered);
         fs::create_dir_all(&self.root)?;
         let dir = self.root.join(&name);
-        for other in entries(&self.root)?.iter().filter(|path| **path != dir) {
+        for other in list_entries(&self.root)?.iter().filter(|path| **path != dir) {
             remove(other)?;
         }
         let files = match manifest::read(&dir) {
@@ -290,7 +290,7 @@ impl TransferFolder {
     }
 
     fn write(&mut self, chunk: &proto::SnapshotChunk) -> Result<(), SnapshotReceiveError> {
-        let transfer = self.running(&chunk.transfer)?;
+        let transfer = self.find_active_transfer(&chunk.transfer)?;
         // An empty chunk only identifies the transfer.
         if chunk.data.is_empty() {
             return Ok(());
@@ -305,7 +305,7 @@ impl TransferFolder {
     }
 
     fn finish(&mut self, name: &str) -> Result<ReceivedSnapshot, SnapshotReceiveError> {
-        let transfer = self.running(name)?;
+        let transfer = self.find_active_transfer(name)?;
         let finished = transfer.finish();
         match finished {
             Ok(()) => {
@@ -331,7 +331,10 @@ impl TransferFolder {
         Ok(())
     }
 
-    fn running(&mut self, name: &str) -> Result<&mut IncomingTransfer, SnapshotReceiveError> {
+    fn find_active_transfer(
+        &mut self,
+        name: &str,
+    ) -> Result<&mut IncomingTransfer, SnapshotReceiveError> {
         match &mut self.current {
             Some(transfer) if transfer.name == name && !transfer.installing => Ok(transfer),
             _ => Err(SnapshotReceiveError::Superseded(name.to_owned())),
@@ -436,7 +439,7 @@ impl IncomingTransfer {
 fn resume(dir: &Path, offered: &proto::SnapshotManifest) -> io::Result<Vec<PartialFile>> {
     let known: std::collections::BTreeSet<&str> =
         offered.files.iter().map(|file| file.name.as_str()).collect();
-    for path in entries(dir)? {
+    for path in list_entries(dir)? {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         if name != manifest::FILE_NAME && !known.contains(name) {
             remove(&path)?;
@@ -460,7 +463,7 @@ fn resume(dir: &Path, offered: &proto::SnapshotManifest) -> io::Result<Vec<Parti
 }
 
 /// The paths of a directory's entries.
-fn entries(dir: &Path) -> io::Result<Vec<PathBuf>> {
+fn list_entries(dir: &Path) -> io::Result<Vec<PathBuf>> {
     fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect()
 }
 

@@ -126,7 +126,7 @@ impl<'a> EffectWriter<'a> {
         self.indexes.repairs = batch.feature_level >= proto::FEATURE_LEVEL_7;
         self.absent = self.look_for_new(&batch)?.into_iter();
         for effects in batch.effects {
-            self.effects(effects)?;
+            self.apply_effects(effects)?;
         }
         self.remember_outcomes();
         // Acknowledgements follow the effects: a command can be abandoned while it is being
@@ -167,7 +167,7 @@ impl<'a> EffectWriter<'a> {
         Ok(found.iter().map(Option::is_none).collect())
     }
 
-    fn effects(&mut self, mut effects: Effects) -> Result<(), Error> {
+    fn apply_effects(&mut self, mut effects: Effects) -> Result<(), Error> {
         if effects.revision != 0 {
             if effects.revision != self.meta.revision + 1 {
                 return Err(Error::Inconsistent(format!(
@@ -188,7 +188,7 @@ impl<'a> EffectWriter<'a> {
                         .into(),
                 ));
             }
-            self.effect(kind, position as u32)?;
+            self.apply_effect(kind, position as u32)?;
         }
         if effects.session != 0 {
             self.outcomes.note(effects.session, effects.number, outcome);
@@ -202,7 +202,7 @@ impl<'a> EffectWriter<'a> {
         Ok(())
     }
 
-    fn effect(&mut self, kind: Kind, position: u32) -> Result<(), Error> {
+    fn apply_effect(&mut self, kind: Kind, position: u32) -> Result<(), Error> {
         match kind {
             Kind::PutDoc(put) => self.put_doc(put, position)?,
             Kind::DeleteDoc(delete) => self.delete_doc(&delete, position)?,
@@ -229,7 +229,7 @@ impl<'a> EffectWriter<'a> {
             Kind::Identity(identity) => {
                 self.batch.put(META, keys::IDENTITY, identity.encode_to_vec())
             }
-            Kind::Watermark(mark) => self.watermark(mark)?,
+            Kind::Watermark(mark) => self.advance_watermark(mark)?,
             Kind::Release(_) => self.meta.outside_effects_held = false,
             Kind::Backup(backup) => self.batch.put(META, keys::BACKUP, backup.encode_to_vec()),
             Kind::ForgetIdempotency(forget) => {
@@ -249,7 +249,7 @@ impl<'a> EffectWriter<'a> {
     fn put_doc(&mut self, put: proto::PutDoc, position: u32) -> Result<(), Error> {
         let (collection, revision) = (put.collection_id, self.meta.revision);
         let key = keys::doc(collection, &put.id);
-        let retired = self.retire(collection, &put.id, &key, put.previous_revision)?;
+        let retired = self.copy_to_history(collection, &put.id, &key, put.previous_revision)?;
         let document = DocumentRecord { revision, created_ms: put.created_ms, body: put.body };
         let came = document.body.len();
         self.documents.insert(key, Some(document.encode().into()));
@@ -266,7 +266,7 @@ impl<'a> EffectWriter<'a> {
         self.note_lacking(collection)?;
         let (previous, id) = (put.previous_revision, put.id);
         let event = ChangeRecord { kind, previous, written: 0, id, former_entries };
-        self.event(collection, position, event, Some(came), retired)
+        self.record_event(collection, position, event, Some(came), retired)
     }
 
     fn delete_doc(&mut self, delete: &proto::DeleteDoc, position: u32) -> Result<(), Error> {
@@ -278,7 +278,7 @@ impl<'a> EffectWriter<'a> {
             ));
         }
         let key = keys::doc(collection, &delete.id);
-        let retired = self.retire(collection, &delete.id, &key, previous)?;
+        let retired = self.copy_to_history(collection, &delete.id, &key, previous)?;
         self.documents.insert(key, None);
         let former_entries = self.indexes.change(
             self.store,
@@ -290,12 +290,12 @@ impl<'a> EffectWriter<'a> {
         self.note_lacking(collection)?;
         let (kind, id) = (ChangeKind::Delete, delete.id.clone());
         let event = ChangeRecord { kind, previous, written: 0, id, former_entries };
-        self.event(collection, position, event, None, retired)
+        self.record_event(collection, position, event, None, retired)
     }
 
     /// Records a change event and updates the collection's counts. `came` is the size of the new
     /// body, and `went` the size of the version that moved to history.
-    fn event(
+    fn record_event(
         &mut self,
         collection: u32,
         position: u32,
@@ -332,7 +332,7 @@ impl<'a> EffectWriter<'a> {
     /// Copies the version that is about to be replaced to history. Its revision must be `previous`
     /// (0: no version), and it must come from an earlier command, because a command has one net
     /// effect per document.
-    fn retire(
+    fn copy_to_history(
         &mut self,
         collection: u32,
         id: &[u8],
@@ -344,7 +344,7 @@ impl<'a> EffectWriter<'a> {
         let old = if is_absent {
             None
         } else {
-            self.document(key)?.map(DocumentRecord::decode).transpose()?
+            self.read_document(key)?.map(DocumentRecord::decode).transpose()?
         };
         let found = old.as_ref().map_or(0, |document| document.revision);
         if found != previous || found == self.meta.revision {
@@ -453,7 +453,7 @@ impl<'a> EffectWriter<'a> {
 
     /// Advances a watermark. Versions below it can be garbage-collected immediately, so it never
     /// decreases and never exceeds the current revision.
-    fn watermark(&mut self, mark: proto::Watermark) -> Result<(), Error> {
+    fn advance_watermark(&mut self, mark: proto::Watermark) -> Result<(), Error> {
         let key = keys::watermark(mark.collection_id);
         let former =
             self.get_meta(&key)?.map(|bytes| record::number(&bytes)).transpose()?.unwrap_or(0);
@@ -497,7 +497,7 @@ impl<'a> EffectWriter<'a> {
     }
 
     /// The document at `key`, including this run's writes.
-    fn document(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+    fn read_document(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         if let Some(document) = self.documents.get(key) {
             return Ok(document.clone());
         }

@@ -61,7 +61,7 @@ struct RoleDelta {
 }
 
 impl IndexDelta {
-    fn of(&mut self, role: EntryRole) -> Option<&mut RoleDelta> {
+    fn select_delta(&mut self, role: EntryRole) -> Option<&mut RoleDelta> {
         match role {
             EntryRole::Member => Some(&mut self.members),
             EntryRole::Unsortable => Some(&mut self.unsortable),
@@ -76,14 +76,14 @@ impl IndexDelta {
         if !counts_roles {
             self.has_members |= role == EntryRole::Member;
             self.has_unsortable |= role == EntryRole::Unsortable;
-        } else if let Some(of_role) = self.of(role) {
+        } else if let Some(of_role) = self.select_delta(role) {
             of_role.entries += 1;
         }
     }
 
     fn remove(&mut self, role: EntryRole, revision: u64, counts_roles: bool) {
         self.entries -= 1;
-        if let Some(of_role) = self.of(role).filter(|_| counts_roles) {
+        if let Some(of_role) = self.select_delta(role).filter(|_| counts_roles) {
             of_role.entries -= 1;
             of_role.gone_revision = revision;
         }
@@ -134,7 +134,7 @@ impl IndexWrites {
                     removed.push(keys::index_entry(
                         collection,
                         change.index_id,
-                        split(entry)?.1,
+                        split_entry(entry)?.1,
                         id,
                     ));
                 }
@@ -167,14 +167,14 @@ impl IndexWrites {
     ) -> Result<Vec<Vec<u8>>, Error> {
         let mut former = Vec::new();
         if !fresh {
-            self.settle()?;
+            self.merge_fresh()?;
         }
         for change in changes {
             let index = change.index_id;
             for entry in &change.removed {
-                let (_, values) = split(entry)?;
+                let (_, values) = split_entry(entry)?;
                 let key = keys::index_entry(collection, index, values, id);
-                let Some(entry) = self.entry(store, &key)? else {
+                let Some(entry) = self.read_entry(store, &key)? else {
                     if change.building {
                         continue;
                     }
@@ -197,13 +197,13 @@ impl IndexWrites {
                 );
             }
             for entry in &change.added {
-                let (role, values) = split(entry)?;
+                let (role, values) = split_entry(entry)?;
                 let key = keys::index_entry(collection, index, values, id);
                 let entry = IndexEntry { revision, role };
                 match fresh {
                     true => self.fresh.push((key, entry)),
                     false => {
-                        let stored = self.entry(store, &key)?;
+                        let stored = self.read_entry(store, &key)?;
                         if stored.is_some() && self.repairs {
                             self.lacking.push(index);
                             self.entries.insert(key, Some(entry));
@@ -238,14 +238,14 @@ impl IndexWrites {
             btree_map::Entry::Occupied(mut known) if known.get().is_none() => {
                 known.insert(Some(entry));
             }
-            btree_map::Entry::Vacant(vacant) => return Err(twice(vacant.key())),
-            btree_map::Entry::Occupied(known) => return Err(twice(known.key())),
+            btree_map::Entry::Vacant(vacant) => return Err(duplicate_entry_error(vacant.key())),
+            btree_map::Entry::Occupied(known) => return Err(duplicate_entry_error(known.key())),
         }
         Ok(())
     }
 
     /// Merges `fresh` into `entries`, so that later lookups find them.
-    fn settle(&mut self) -> Result<(), Error> {
+    fn merge_fresh(&mut self) -> Result<(), Error> {
         std::mem::take(&mut self.fresh)
             .into_iter()
             .try_for_each(|(key, entry)| self.add(key, entry, None))
@@ -274,13 +274,13 @@ impl IndexWrites {
         if self.entries.is_empty() {
             self.fresh.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
             if let Some(pair) = self.fresh.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-                return Err(twice(&pair[0].0));
+                return Err(duplicate_entry_error(&pair[0].0));
             }
             for (key, entry) in std::mem::take(&mut self.fresh) {
                 batch.put(INDEX, key, entry.encode());
             }
         }
-        self.settle()?;
+        self.merge_fresh()?;
         for (key, entry) in std::mem::take(&mut self.entries) {
             match entry {
                 Some(entry) => batch.put(INDEX, key, entry.encode()),
@@ -301,7 +301,7 @@ impl IndexWrites {
         Ok(())
     }
 
-    fn entry(&self, store: &dyn KvStore, key: &[u8]) -> Result<Option<IndexEntry>, Error> {
+    fn read_entry(&self, store: &dyn KvStore, key: &[u8]) -> Result<Option<IndexEntry>, Error> {
         if let Some(entry) = self.entries.get(key) {
             return Ok(*entry);
         }
@@ -312,7 +312,7 @@ impl IndexWrites {
     }
 }
 
-fn twice(key: &[u8]) -> Error {
+fn duplicate_entry_error(key: &[u8]) -> Error {
     let number = |at: usize| {
         key.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u32::from_be_bytes(*bytes))
     };
@@ -324,7 +324,7 @@ fn twice(key: &[u8]) -> Error {
 }
 
 /// Splits an entry in its log format into role and values.
-fn split(entry: &[u8]) -> Result<(EntryRole, &[u8]), Error> {
+fn split_entry(entry: &[u8]) -> Result<(EntryRole, &[u8]), Error> {
     let parts =
         entry.split_first().and_then(|(role, values)| Some((EntryRole::from_byte(*role)?, values)));
     parts.ok_or_else(|| Error::UnknownOperation("an index entry with an unknown role".into()))

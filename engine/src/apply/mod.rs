@@ -88,7 +88,9 @@ pub(crate) fn plan(
                 writer.membership(entry.log_id, membership.clone());
                 ApplyResult::Internal
             }
-            ApplyPayload::Batch(bytes) => batch(&mut writer, entry.log_id.term, bytes.clone())?,
+            ApplyPayload::Batch(bytes) => {
+                apply_batch(&mut writer, entry.log_id.term, bytes.clone())?
+            }
         });
         writer.meta.applied = Some(entry.log_id);
     }
@@ -98,7 +100,11 @@ pub(crate) fn plan(
     Ok(ApplyBatch { batch, meta, applied, changed })
 }
 
-fn batch(writer: &mut EffectWriter<'_>, term: u64, bytes: Bytes) -> Result<ApplyResult, Error> {
+fn apply_batch(
+    writer: &mut EffectWriter<'_>,
+    term: u64,
+    bytes: Bytes,
+) -> Result<ApplyResult, Error> {
     let batch = proto::Batch::decode(bytes).map_err(|e| Error::malformed("a log entry", e))?;
     if batch.feature_level > proto::FEATURE_LEVEL {
         let problem = format!(

@@ -7,7 +7,7 @@ use xsum::{Xsum, XsumSmall};
 /// Approximate size in memory, in bytes.
 pub(crate) const EXACT_SUM_BYTES: usize = 640;
 /// The largest power of two that is a finite float.
-const LARGE: f64 = f64::from_bits(2_046 << 52);
+const POWER_OF_TWO_MAX: f64 = f64::from_bits(2_046 << 52);
 
 /// An exact sum of finite floats.
 pub(crate) struct ExactSum(Box<XsumSmall>);
@@ -41,7 +41,7 @@ impl ExactSum {
             }
             if part.is_infinite() {
                 // The sum overflows a float, so transfer it in pieces.
-                part = LARGE.copysign(part);
+                part = POWER_OF_TWO_MAX.copysign(part);
             }
             self.0.add(part);
             other.0.add(-part);

@@ -73,21 +73,21 @@ impl ParsedTime {
     /// their meanings must never change.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut rest = TimeParser(text.as_bytes());
-        let year = rest.number(4)?;
+        let year = rest.parse_digits(4)?;
         rest.one_of(b"-")?;
-        let month = rest.number(2)?;
+        let month = rest.parse_digits(2)?;
         rest.one_of(b"-")?;
-        let date = Date::new(year, month as i8, rest.number(2)? as i8).ok()?;
+        let date = Date::new(year, month as i8, rest.parse_digits(2)? as i8).ok()?;
         if rest.0.is_empty() {
             return Some(Self(date.to_datetime(Time::midnight())));
         }
         rest.one_of(b"Tt ")?;
-        let (hour, mut minute, mut second, mut nanosecond) = (rest.number(2)?, 0, 0, 0);
+        let (hour, mut minute, mut second, mut nanosecond) = (rest.parse_digits(2)?, 0, 0, 0);
         if rest.one_of(b":").is_some() {
-            minute = rest.number(2)?;
+            minute = rest.parse_digits(2)?;
             if rest.one_of(b":").is_some() {
-                second = rest.number(2)?;
-                nanosecond = rest.fraction()?;
+                second = rest.parse_digits(2)?;
+                nanosecond = rest.parse_fraction()?;
             }
         }
         let offset_minutes = rest.offset_minutes()?;
@@ -144,7 +144,7 @@ struct TimeParser<'t>(&'t [u8]);
 
 impl TimeParser<'_> {
     /// Parses a number of exactly `digits` digits, at most four.
-    fn number(&mut self, digits: usize) -> Option<i16> {
+    fn parse_digits(&mut self, digits: usize) -> Option<i16> {
         let (number, rest) = self.0.split_at_checked(digits)?;
         let add =
             |sum: i16, byte: &u8| byte.is_ascii_digit().then(|| sum * 10 + i16::from(byte - b'0'));
@@ -161,7 +161,7 @@ impl TimeParser<'_> {
     }
 
     /// The fraction of a second in nanoseconds, 0 without one; `None` for a point without digits.
-    fn fraction(&mut self) -> Option<i32> {
+    fn parse_fraction(&mut self) -> Option<i32> {
         if self.one_of(b".,").is_none() {
             return Some(0);
         }
@@ -182,10 +182,10 @@ impl TimeParser<'_> {
             None if !is_behind_space => return Some(0),
             _ => 1,
         };
-        let hours = self.number(2)?;
+        let hours = self.parse_digits(2)?;
         let minutes = match self.one_of(b":") {
             None if self.0.is_empty() => 0,
-            _ => self.number(2)?,
+            _ => self.parse_digits(2)?,
         };
         (hours < 24 && minutes < 60).then(|| sign * i32::from(hours * 60 + minutes))
     }

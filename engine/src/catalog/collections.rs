@@ -239,7 +239,7 @@ impl Catalog {
 
     /// Updates `referrers` with a collection's current references. Those of a dropped collection
     /// restrict nothing.
-    fn relate(&mut self, collection: u32, is_dropped: bool) {
+    fn update_referrers(&mut self, collection: u32, is_dropped: bool) {
         for referrers in self.referrers.values_mut() {
             referrers.retain(|(referrer, _)| *referrer != collection);
         }
@@ -358,7 +358,7 @@ impl Catalog {
             // While a dropped collection is being restored, the targets of its references must
             // remain.
             let is_dropped = collection.dropped().is_some() && collection.restore().is_none();
-            self.relate(collection.id, is_dropped);
+            self.update_referrers(collection.id, is_dropped);
         }
         let collection = Arc::new(collection);
         if let Some(former) = self.collections.insert(collection.name.clone(), collection.clone())
@@ -380,7 +380,7 @@ impl Catalog {
             self.defaults.remove(&collection.id);
             self.unsettled.remove(&collection.id);
             self.column_changes.remove(&collection.id);
-            self.relate(collection.id, true);
+            self.update_referrers(collection.id, true);
             self.sql = self.sql.succeed();
         }
     }

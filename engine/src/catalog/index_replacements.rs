@@ -27,7 +27,7 @@ pub(crate) fn settle(
     if feature_level < proto::FEATURE_LEVEL_7 {
         return Ok(Vec::new());
     }
-    let wanted = wanted(collection);
+    let wanted = list_date_time_fields(collection);
     let changes =
         collection.indexes.iter().any(|index| index.replaces != 0 || is_made_again(index));
     if wanted == collection.date_time_fields() && !changes {
@@ -80,7 +80,7 @@ pub(crate) fn settle(
 
 /// The fields that the active schema declares as `date-time`, except references, which always hold
 /// IDs.
-fn wanted(collection: &Collection) -> Vec<String> {
+fn list_date_time_fields(collection: &Collection) -> Vec<String> {
     let Some(schema) = &collection.schema else { return Vec::new() };
     let mut fields = fields_of_schema(&schema.json);
     let references = collection.indexes.iter().filter(|index| index.reference.is_some());

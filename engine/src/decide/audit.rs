@@ -227,7 +227,7 @@ pub(super) fn record_document_writes(
     }
     writes.retain(|_, found| !found.ids.is_empty());
     let reads = std::mem::take(&mut writer.overlay.sql.audited_reads);
-    let (actor, stamp) = (actor(writer), writer.stamp);
+    let (actor, stamp) = (describe_actor(writer), writer.stamp);
     let (target, created) = open(writer, AUDIT)?;
     let mut effects: Vec<Effect> = created.into_iter().collect();
     let mut entries = Vec::new();
@@ -266,7 +266,7 @@ fn entry_id(stamp: CommitStamp, index: usize) -> String {
 }
 
 /// The caller, as the audit log names it.
-fn actor(writer: &OverlayWriter<'_>) -> String {
+fn describe_actor(writer: &OverlayWriter<'_>) -> String {
     match (writer.who, writer.caller) {
         (Some(Principal::User(user)), _) => format!("user {}", user.id),
         (Some(Principal::Service), Some(caller)) => caller.key_id.clone(),

@@ -51,7 +51,11 @@ pub(super) fn change(
         sql_definitions::check_empty_tables(writer.overlay, change)?;
     }
     let is_careful = writer.snapshot_first;
-    let named = if is_careful { endangered(writer.overlay, command) } else { BTreeSet::new() };
+    let named = if is_careful {
+        find_collections_at_risk(writer.overlay, command)
+    } else {
+        BTreeSet::new()
+    };
     let (decision, changed) = change_after_snapshot(writer, command, &named)?;
     if !is_careful || changed == named {
         return Ok(decision);
@@ -88,7 +92,7 @@ pub(super) fn with_document_index(stop: DecideError, command: &Command) -> Decid
 }
 
 /// The collections that may lose data or get a new schema from `command`.
-fn endangered(overlay: &Overlay, command: &ChangeCatalog) -> BTreeSet<u32> {
+fn find_collections_at_risk(overlay: &Overlay, command: &ChangeCatalog) -> BTreeSet<u32> {
     let name = |change: &CatalogChange| match &change.change {
         Some(Change::DropCollection(drop)) => Some(drop.name.clone()),
         Some(Change::ChangeSettings(change)) if snapshots::is_dangerous(change) => {

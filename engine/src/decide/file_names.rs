@@ -106,7 +106,8 @@ impl PolicyGuard<'_> {
         let Some(objects) = overlay.catalog().get(OBJECTS) else { return Ok(false) };
         let objects = TargetCollection::from(&**objects);
         let members = [(BUCKET, bucket), (NAME, name)];
-        let conditions = members.into_iter().filter_map(|(member, value)| equal(member, value));
+        let conditions =
+            members.into_iter().filter_map(|(member, value)| build_equality(member, value));
         let filter = Filter { conditions: conditions.collect() };
         let mut matcher = FilterMatcher::new(&filter);
         for id in candidate_ids(overlay, &objects, &filter, self.meter)?.unwrap_or_default() {
@@ -114,7 +115,7 @@ impl PolicyGuard<'_> {
             if !matcher.matches(&file.body)? {
                 continue;
             }
-            let owner = member(&file.body, OWNER)?;
+            let owner = read_member(&file.body, OWNER)?;
             let is_owner =
                 matches!(self.who(), Principal::User(user) if owner.as_str() == Some(&*user.id));
             return Ok(is_owner || self.admits(overlay, &objects, AccessOperation::Delete, &file)?);
@@ -135,7 +136,7 @@ impl PolicyGuard<'_> {
         if self.file_names.readable.borrow().contains(&place) {
             return Ok(true);
         }
-        let Some(condition) = equal(&field.name, name) else { return Ok(false) };
+        let Some(condition) = build_equality(&field.name, name) else { return Ok(false) };
         let filter = Filter { conditions: vec![condition] };
         let mut matcher = FilterMatcher::new(&filter);
         let ids: Vec<String> =
@@ -178,7 +179,7 @@ impl PolicyGuard<'_> {
 }
 
 /// The condition that `member` equals `value`, or `None` if `member` is not a valid path.
-fn equal(member: &str, value: &str) -> Option<FilterCondition> {
+fn build_equality(member: &str, value: &str) -> Option<FilterCondition> {
     let path = FieldPath::parse(member).ok()?;
     Some(FilterCondition::Field { path, tests: vec![FieldTest::Eq(Value::from(value))] })
 }
@@ -186,7 +187,7 @@ fn equal(member: &str, value: &str) -> Option<FilterCondition> {
 /// The file names in a field that are within the folder whose files are deleted with their
 /// documents.
 fn names_in(body: &[u8], field: &FileField) -> Result<BTreeSet<String>, DecideError> {
-    let value = member(body, &field.name)?;
+    let value = read_member(body, &field.name)?;
     let names: Vec<&str> = match &value {
         Value::Array(items) => items.iter().filter_map(Value::as_str).collect(),
         value => value.as_str().into_iter().collect(),
@@ -197,7 +198,7 @@ fn names_in(body: &[u8], field: &FileField) -> Result<BTreeSet<String>, DecideEr
     Ok(names.map(str::to_owned).collect())
 }
 
-fn member(body: &[u8], name: &str) -> Result<Value, DecideError> {
+fn read_member(body: &[u8], name: &str) -> Result<Value, DecideError> {
     let mut members = MemberNames::default();
     members.add_name(name);
     let found = body::read(body, &members).map_err(|e| Error::malformed("a document", e))?;

@@ -19,7 +19,7 @@ pub(super) fn change(
     comes: impl Fn(&str) -> bool,
 ) -> Result<OperationDecision, DecideError> {
     overlay.require_level(proto::FEATURE_LEVEL_6, "Policies")?;
-    let (before, created) = collection(overlay, change, place)?;
+    let (before, created) = resolve_collection(overlay, change, place)?;
     let mut after = before.clone();
     let known = |name: &str| before.policies.iter().position(|policy| policy.name == name);
     let unknown = |name: &str| {
@@ -103,7 +103,7 @@ pub(super) fn change(
 
 /// The collection to change. A system collection that supports policies is created if it is
 /// missing.
-fn collection(
+fn resolve_collection(
     overlay: &mut Overlay,
     change: &proto::ChangePolicies,
     place: CommitStamp,

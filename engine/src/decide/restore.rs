@@ -67,7 +67,9 @@ pub(super) fn begin(
     })?;
     let mut wanted = Vec::new();
     for name in &begin.collections {
-        wanted.push(snapshot.collection(name).ok_or_else(|| lacks(&snapshot, name))?);
+        wanted.push(
+            snapshot.collection(name).ok_or_else(|| refuse_missing_collection(&snapshot, name))?,
+        );
     }
     if begin.collections.is_empty() {
         wanted.extend(&snapshot.collections);
@@ -89,7 +91,7 @@ pub(super) fn begin(
     let mut plans = Vec::new();
     for collection in wanted {
         let definitions = begin.definitions.as_deref().filter(|_| plans.is_empty());
-        plans.extend(plan(writer, begin, &snapshot, collection, definitions)?);
+        plans.extend(plan_restore(writer, begin, &snapshot, collection, definitions)?);
     }
     if plans.is_empty() {
         let detail =
@@ -115,11 +117,11 @@ pub(super) fn begin(
     }
     // Store the job first, so that its snapshot counts as in use and is not evicted by the undo
     // snapshot.
-    note(writer, &to, &begin.job, &job)?;
+    write_job(writer, &to, &begin.job, &job)?;
     let (undo, created) = stage_automatic(writer, BEFORE_RESTORE, begin.made_by.clone(), before)?;
     effects.extend(created);
     job.undo = undo;
-    note(writer, &to, &begin.job, &job)?;
+    write_job(writer, &to, &begin.job, &job)?;
     Ok(OperationDecision::Change { effects, result: DONE })
 }
 
@@ -134,7 +136,7 @@ fn younger_file_collections(
     younger.map(|found| SnapshotCollection::of(found)).collect()
 }
 
-fn lacks(snapshot: &NamedSnapshot, name: &str) -> proto::Refusal {
+fn refuse_missing_collection(snapshot: &NamedSnapshot, name: &str) -> proto::Refusal {
     let names: Vec<&str> = snapshot.collections.iter().map(|found| &*found.name).collect();
     let detail = format!(
         "snapshot {:?} has no collection named {name:?}; it contains {}",
@@ -146,7 +148,7 @@ fn lacks(snapshot: &NamedSnapshot, name: &str) -> proto::Refusal {
 
 /// Plans the restore of `wanted` and marks it. Returns `None` if it exists neither now nor in the
 /// snapshot.
-fn plan(
+fn plan_restore(
     writer: &mut OverlayWriter<'_>,
     begin: &proto::BeginRestore,
     snapshot: &NamedSnapshot,
@@ -291,7 +293,7 @@ fn new_collection(
 }
 
 /// Writes the document of a job.
-fn note(
+fn write_job(
     writer: &mut OverlayWriter<'_>,
     to: &TargetCollection,
     id: &str,
@@ -304,7 +306,7 @@ fn note(
 }
 
 /// The collection of jobs and the job `id`, unless that has ended.
-fn running(
+fn find_running_job(
     overlay: &Overlay,
     id: &str,
 ) -> Result<Option<(TargetCollection, RestoreJob)>, DecideError> {
@@ -321,7 +323,7 @@ pub(super) fn step(
     step: &proto::RestoreStep,
 ) -> Result<OperationDecision, DecideError> {
     let noop = OperationDecision::Noop { revision: writer.stamp.revision - 1, result: DONE };
-    let Some((to, mut job)) = running(writer.overlay, &step.job)? else { return Ok(noop) };
+    let Some((to, mut job)) = find_running_job(writer.overlay, &step.job)? else { return Ok(noop) };
     // The step is out of date: its leader did not know how far the restore had progressed.
     if (job.at, &job.after) != (step.collection as usize, &step.after) {
         return Ok(noop);
@@ -358,7 +360,7 @@ pub(super) fn step(
     if job.state == RestoreState::Checking {
         job.state = RestoreState::Writing;
     }
-    note(writer, &to, &step.job, &job)?;
+    write_job(writer, &to, &step.job, &job)?;
     let effects = writer.overlay.restored_effects()?;
     Ok(OperationDecision::Change { effects, result: DONE })
 }
@@ -369,7 +371,7 @@ pub(super) fn end(
     end: &proto::EndRestore,
 ) -> Result<OperationDecision, DecideError> {
     let noop = OperationDecision::Noop { revision: writer.stamp.revision - 1, result: DONE };
-    let Some((to, mut job)) = running(writer.overlay, &end.job)? else { return Ok(noop) };
+    let Some((to, mut job)) = find_running_job(writer.overlay, &end.job)? else { return Ok(noop) };
     let is_pending =
         |target: &RestoreTarget| writer.overlay.pending_since(target.id, 0).next().is_some();
     if job.collections.iter().any(is_pending) {
@@ -408,11 +410,11 @@ pub(super) fn end(
         } else if !is_refused && found.dropped().is_some() {
             job.written += document_count(writer.overlay, &found)?;
         }
-        effects.extend(settle(writer, target, &found, is_refused)?);
+        effects.extend(clear_restore_mark(writer, target, &found, is_refused)?);
     }
     job.state = if is_refused { RestoreState::Refused } else { RestoreState::Done };
     job.until = Some(rfc3339(writer.stamp.time_ms.saturating_add(JOB_KEPT_MS)));
-    note(writer, &to, &end.job, &job)?;
+    write_job(writer, &to, &end.job, &job)?;
     if !is_refused {
         match restore_sql::finish(writer, &job, definitions.as_deref()) {
             Ok(defined) => effects.extend(defined),
@@ -459,7 +461,7 @@ fn revert(
         }
     }
     (job.state, job.at, job.after) = (RestoreState::Reverting, 0, String::new());
-    note(writer, to, id, &job)?;
+    write_job(writer, to, id, &job)?;
     effects.extend(writer.overlay.staged_effects()?);
     Ok(OperationDecision::Change { effects, result: DONE })
 }
@@ -473,7 +475,7 @@ fn push_range(ranges: &mut Vec<RevisionRange>, last: RevisionRange) {
 
 /// Removes the mark. Readers then see the restored documents, or the earlier ones if the job
 /// `is_refused`.
-fn settle(
+fn clear_restore_mark(
     writer: &mut OverlayWriter<'_>,
     target: &RestoreTarget,
     found: &Arc<Collection>,

@@ -48,7 +48,7 @@ struct SessionView {
 impl Overlay {
     /// Looks up the state of `number`.
     pub(super) fn look_up(&mut self, number: CommandNumber) -> Result<CommandNumberState, Error> {
-        let Some(session) = self.session(number.session)? else {
+        let Some(session) = self.load_session(number.session)? else {
             return Ok(if planted!("session-lives-twice") {
                 CommandNumberState::New
             } else {
@@ -86,7 +86,7 @@ impl Overlay {
         Ok(None)
     }
 
-    fn session(&mut self, id: u64) -> Result<Option<&mut SessionView>, Error> {
+    fn load_session(&mut self, id: u64) -> Result<Option<&mut SessionView>, Error> {
         if !self.sessions.sessions.contains_key(&id) {
             let found = match self.get_meta(&keys::session(id))? {
                 None => None,
@@ -109,7 +109,7 @@ impl Overlay {
         session: u64,
         ranges: &[NumberRange],
     ) -> Result<Vec<NumberRange>, Error> {
-        let Some(view) = self.session(session)? else { return Ok(Vec::new()) };
+        let Some(view) = self.load_session(session)? else { return Ok(Vec::new()) };
         let new =
             ranges.iter().flat_map(|range| view.acknowledged.insert_new(range.first, range.last));
         Ok(new.map(|(first, last)| NumberRange { first, last }).collect())

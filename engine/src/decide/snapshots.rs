@@ -50,7 +50,8 @@ pub(super) fn create(
             format!("snapshot {:?} already exists: delete it, or choose another name", create.name);
         return Err(refusal("snapshot_exists", detail).into());
     }
-    let named = stored(writer.overlay)?.iter().filter(|found| found.before.is_none()).count();
+    let named =
+        list_snapshots(writer.overlay)?.iter().filter(|found| found.before.is_none()).count();
     let max = writer.limits.snapshots_max;
     if named >= max {
         let detail =
@@ -77,7 +78,7 @@ pub(super) fn create(
         collections: covered.into_iter().map(SnapshotCollection::of).collect(),
         ..NamedSnapshot::default()
     };
-    store(writer, &to, &create.name, snapshot)?;
+    stage_snapshot(writer, &to, &create.name, snapshot)?;
     Ok(OperationDecision::Change { effects: created.into_iter().collect(), result: DONE })
 }
 
@@ -116,7 +117,7 @@ pub(super) fn declared(
 }
 
 /// Stages the document of a snapshot, which is new.
-fn store(
+fn stage_snapshot(
     writer: &mut OverlayWriter<'_>,
     to: &TargetCollection,
     name: &str,
@@ -140,7 +141,7 @@ fn store(
 }
 
 /// All snapshots, as the command sees them.
-fn stored(overlay: &Overlay) -> Result<Vec<SnapshotSummary>, DecideError> {
+fn list_snapshots(overlay: &Overlay) -> Result<Vec<SnapshotSummary>, DecideError> {
     let Some(collection) = overlay.catalog().get(SNAPSHOTS.name).map(|found| found.id) else {
         return Ok(Vec::new());
     };
@@ -195,7 +196,7 @@ pub(super) fn stage_automatic(
     collections: Vec<SnapshotCollection>,
 ) -> Result<(String, Vec<Effect>), DecideError> {
     let (to, created) = declared(writer, &SNAPSHOTS)?;
-    let snapshots = stored(writer.overlay)?;
+    let snapshots = list_snapshots(writer.overlay)?;
     let restores = all_documents(writer.overlay, RESTORES.name)?;
     let restores: Vec<RestoreJob> =
         restores.iter().map(|found| RestoreJob::decode(&found.body)).collect::<Result<_, _>>()?;
@@ -221,12 +222,12 @@ pub(super) fn stage_automatic(
         number += 1;
         name = format!("{first}-{number}");
     }
-    store(writer, &to, &name, snapshot)?;
+    stage_snapshot(writer, &to, &name, snapshot)?;
     Ok((name, created.into_iter().collect()))
 }
 
 /// Stages a snapshot of `collections`, if the command requests one before destructive changes.
-fn before(
+fn stage_safety_snapshot(
     writer: &mut OverlayWriter<'_>,
     reason: &str,
     collections: &[u32],
@@ -288,7 +289,7 @@ pub(super) fn before_catalog_change(
     let reason = if has_drops { BEFORE_DROP } else { BEFORE_SCHEMA };
     let mut effects = Vec::new();
     for part in parts {
-        effects.extend(before(writer, reason, &part)?);
+        effects.extend(stage_safety_snapshot(writer, reason, &part)?);
     }
     Ok(effects)
 }
@@ -301,7 +302,7 @@ pub(super) fn before_settings(
 ) -> Result<Vec<Effect>, DecideError> {
     let found = writer.overlay.catalog().get(&change.collection).map(|found| found.id);
     match found.filter(|_| is_dangerous(change)) {
-        Some(id) => before(writer, BEFORE_SCHEMA, &[id]),
+        Some(id) => stage_safety_snapshot(writer, BEFORE_SCHEMA, &[id]),
         None => Ok(Vec::new()),
     }
 }
@@ -344,13 +345,13 @@ pub(super) fn before_large_change(
     }
     let pause_ms = writer.limits.snapshot_pause_seconds.saturating_mul(1_000);
     let since = rfc3339(writer.stamp.time_ms.saturating_sub(pause_ms));
-    for recent in stored(writer.overlay)? {
+    for recent in list_snapshots(writer.overlay)? {
         // Timestamps in the same format compare correctly as strings.
         if recent.before.as_deref() == Some(BEFORE_CHANGE) && recent.created_at > since {
             changed.retain(|id| recent.collections.iter().all(|of| of.id != *id));
         }
     }
-    before(writer, BEFORE_CHANGE, &changed)
+    stage_safety_snapshot(writer, BEFORE_CHANGE, &changed)
 }
 
 /// Drops a collection. If a snapshot needs its data, it is only hidden.
@@ -358,7 +359,7 @@ pub(super) fn drop_collection(
     writer: &mut OverlayWriter<'_>,
     collection: &Collection,
 ) -> Result<Vec<Effect>, DecideError> {
-    let mut effects = before(writer, BEFORE_DROP, &[collection.id])?;
+    let mut effects = stage_safety_snapshot(writer, BEFORE_DROP, &[collection.id])?;
     let needed = needed_collections(writer.overlay)?;
     effects.extend(drop_unless_needed(writer, collection, &needed)?);
     Ok(effects)
@@ -390,7 +391,7 @@ pub(super) fn drop_unless_needed(
 pub(super) fn needed_collections(overlay: &Overlay) -> Result<BTreeSet<u32>, DecideError> {
     let restores = overlay.catalog().iter().filter_map(|found| found.restore());
     let mut needed: BTreeSet<u32> = restores.map(|restore| restore.source_id).collect();
-    for snapshot in stored(overlay)? {
+    for snapshot in list_snapshots(overlay)? {
         needed.extend(snapshot.collections.iter().map(|of| of.id));
     }
     Ok(needed)

@@ -101,8 +101,10 @@ pub(super) fn stage(
             on_conflict: transaction.on_conflict.as_ref(),
             ..InsertOptions::default()
         };
-        let operated = to.and_then(|to| operate(writer, &to, operation, read_revision, options));
-        let operated = operated.map_err(|stop| named(stop, operation).with_index(index))?;
+        let operated =
+            to.and_then(|to| run_operation(writer, &to, operation, read_revision, options));
+        let operated =
+            operated.map_err(|stop| add_document_id(stop, operation).with_index(index))?;
         bytes += operated.document.as_ref().map_or(0, |document| document.body.len());
         if bytes > max || writer.overlay.staged_bytes() > 2 * max {
             let detail = format!(
@@ -129,7 +131,7 @@ fn as_it_ends(writer: &OverlayWriter<'_>, operated: &mut Operated) -> Result<(),
     Ok(())
 }
 
-fn operate(
+fn run_operation(
     writer: &mut OverlayWriter<'_>,
     to: &TargetCollection,
     operation: &Operation,
@@ -153,7 +155,7 @@ fn operate(
             let found = find(writer)?;
             // A hidden document blocks the insert, but its preconditions are skipped so that they
             // reveal nothing more.
-            if !hides(writer, to, found.as_ref())? {
+            if !is_hidden_from_caller(writer, to, found.as_ref())? {
                 writer.check(to, id, preconditions, found.as_ref())?;
             }
             let document = NewDocument { id: id.clone(), fields: fields.clone() };
@@ -180,7 +182,8 @@ fn operate(
         Some(Action::Get(_)) => {
             writer.check_open(to, Right::Select)?;
             let found = find(writer)?;
-            let found = if hides(writer, to, found.as_ref())? { None } else { found };
+            let found =
+                if is_hidden_from_caller(writer, to, found.as_ref())? { None } else { found };
             writer.check(to, id, preconditions, found.as_ref())?;
             let document = found.map(|found| DocumentRef {
                 id: id.clone(),
@@ -206,7 +209,7 @@ fn operate(
 }
 
 /// Whether the document exists but is hidden from the caller.
-fn hides(
+fn is_hidden_from_caller(
     writer: &OverlayWriter<'_>,
     to: &TargetCollection,
     found: Option<&DocumentRecord>,
@@ -216,7 +219,7 @@ fn hides(
 
 /// Adds the operation's document ID to a refusal. In a transaction, a failed precondition is
 /// reported as a conflict.
-fn named(stop: DecideError, operation: &Operation) -> DecideError {
+fn add_document_id(stop: DecideError, operation: &Operation) -> DecideError {
     match stop {
         DecideError::Refused(refusal) => DecideError::Refused(Refusal {
             // A default or a trigger may have given the document another ID.

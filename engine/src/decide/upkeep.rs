@@ -39,7 +39,7 @@ pub(super) fn collect_garbage(
 ) -> Result<OperationDecision, Error> {
     let mut keys = Vec::new();
     for digest in &garbage.idempotency_keys {
-        let Some((record, bytes)) = remembered(overlay, digest)? else { continue };
+        let Some((record, bytes)) = read_idempotency_record(overlay, digest)? else { continue };
         if record.time_ms < garbage.idempotency_before_ms {
             overlay.forget_idempotency(bytes);
             keys.push(digest.clone());
@@ -50,7 +50,7 @@ pub(super) fn collect_garbage(
     if overlay.feature_level() >= proto::FEATURE_LEVEL_6 {
         let mut keys = Vec::new();
         for digest in &garbage.ahead_keys {
-            if remembered(overlay, digest)?
+            if read_idempotency_record(overlay, digest)?
                 .is_some_and(|(record, _)| times::lies_ahead(record.time_ms, place.time_ms))
             {
                 keys.push(digest.clone());
@@ -65,7 +65,10 @@ pub(super) fn collect_garbage(
 }
 
 /// The record of a key and its size.
-fn remembered(overlay: &Overlay, digest: &[u8]) -> Result<Option<(IdempotencyRecord, u64)>, Error> {
+fn read_idempotency_record(
+    overlay: &Overlay,
+    digest: &[u8],
+) -> Result<Option<(IdempotencyRecord, u64)>, Error> {
     let Some(bytes) = overlay.get_meta(&keys::idempotency(digest))? else { return Ok(None) };
     let record = IdempotencyRecord::decode(&*bytes)
         .map_err(|e| Error::malformed("an idempotency record", e))?;

@@ -150,7 +150,7 @@ impl BodyReader {
     /// # Errors
     /// When it is damaged.
     pub(crate) fn read(&mut self, body: &[u8]) -> Result<&Value, json::Error> {
-        self.members.read(body, begin(body, self.passes_head))
+        self.members.read(body, find_start(body, self.passes_head))
     }
 }
 
@@ -159,14 +159,14 @@ impl BodyReader {
 /// # Errors
 /// When it is damaged.
 pub(crate) fn read(body: &[u8], wanted: &MemberNames) -> Result<Value, json::Error> {
-    json::parse_members(body, begin(body, passes_head(wanted)), wanted)
+    json::parse_members(body, find_start(body, passes_head(wanted)), wanted)
 }
 
 fn passes_head(wanted: &MemberNames) -> bool {
     !wanted.names().any(|name| name == "id" || SYSTEM_FIELDS.contains(&name))
 }
 
-fn begin(body: &[u8], passes_head: bool) -> usize {
+fn find_start(body: &[u8], passes_head: bool) -> usize {
     if passes_head { head_end(body).unwrap_or(0) } else { 0 }
 }
 

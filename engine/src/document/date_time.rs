@@ -27,7 +27,7 @@ const SCHEMA_PARTS_MAX: usize = 10_000;
 /// Index entries depend on this (`proto::Index::date_time_fields`), so it must never change.
 pub(crate) fn comparable(value: &Value) -> Cow<'_, Value> {
     match value {
-        Value::String(text) => sortable(text).map_or(Cow::Borrowed(value), Cow::Owned),
+        Value::String(text) => normalize_timestamp(text).map_or(Cow::Borrowed(value), Cow::Owned),
         Value::Array(items) if items.iter().any(|item| sortable_item(item).is_some()) => {
             let items = items.iter().map(|item| sortable_item(item).unwrap_or(item.clone()));
             Cow::Owned(Value::Array(items.collect()))
@@ -37,12 +37,12 @@ pub(crate) fn comparable(value: &Value) -> Cow<'_, Value> {
 }
 
 fn sortable_item(item: &Value) -> Option<Value> {
-    item.as_str().and_then(sortable)
+    item.as_str().and_then(normalize_timestamp)
 }
 
 /// The normalized form of a timestamp, or `None` if `text` is not a timestamp or is already
 /// normalized.
-fn sortable(text: &str) -> Option<Value> {
+fn normalize_timestamp(text: &str) -> Option<Value> {
     if has_form(text) { None } else { Some(Value::String(ParsedTime::parse(text)?.sortable())) }
 }
 

@@ -235,10 +235,10 @@ impl UpdateOperator {
             },
             "$min" => UpdateOperator::Min(operand.clone()),
             "$max" => UpdateOperator::Max(operand.clone()),
-            "$push" => UpdateOperator::Push(each(operand).ok_or_else(|| {
+            "$push" => UpdateOperator::Push(expand_each(operand).ok_or_else(|| {
                 wrong("expects `$each` to be the only key and to contain an array")
             })?),
-            "$addToSet" => UpdateOperator::AddToSet(each(operand).ok_or_else(|| {
+            "$addToSet" => UpdateOperator::AddToSet(expand_each(operand).ok_or_else(|| {
                 wrong("expects `$each` to be the only key and to contain an array")
             })?),
             _ => UpdateOperator::Pull(match operand {
@@ -262,7 +262,7 @@ impl UpdateOperator {
 }
 
 /// A single value, or the values of `$each`.
-fn each(operand: &Value) -> Option<Vec<Value>> {
+fn expand_each(operand: &Value) -> Option<Vec<Value>> {
     match operand {
         Value::Object(entries) if entries.iter().any(|(name, _)| name.starts_with('$')) => {
             match &entries[..] {
@@ -293,45 +293,48 @@ impl FieldEdit {
                     items.retain(|item| !unwanted.matches(item));
                     Ok(())
                 }
-                Some(other) => {
-                    Err(format!("$pull requires an array, but the field is {}", a(other)))
-                }
+                Some(other) => Err(format!(
+                    "$pull requires an array, but the field is {}",
+                    describe_type(other)
+                )),
             },
-            UpdateOperator::Set(value) => place(segments, document, &mut |found| {
+            UpdateOperator::Set(value) => update_at_path(segments, document, &mut |found| {
                 *found = Some(value.clone());
                 Ok(())
             }),
-            UpdateOperator::Inc(by) => place(segments, document, &mut |found| {
+            UpdateOperator::Inc(by) => update_at_path(segments, document, &mut |found| {
                 *found = Some(match found {
                     None => by.clone(),
                     Some(number) => add(number, by)?,
                 });
                 Ok(())
             }),
-            UpdateOperator::Min(value) => place(segments, document, &mut |found| {
+            UpdateOperator::Min(value) => update_at_path(segments, document, &mut |found| {
                 replace_if(found, value, Ordering::Less);
                 Ok(())
             }),
-            UpdateOperator::Max(value) => place(segments, document, &mut |found| {
+            UpdateOperator::Max(value) => update_at_path(segments, document, &mut |found| {
                 replace_if(found, value, Ordering::Greater);
                 Ok(())
             }),
-            UpdateOperator::Push(values) => place(segments, document, &mut |found| {
-                array(found, "$push")?.extend(values.iter().cloned());
+            UpdateOperator::Push(values) => update_at_path(segments, document, &mut |found| {
+                ensure_array(found, "$push")?.extend(values.iter().cloned());
                 Ok(())
             }),
-            UpdateOperator::AddToSet(values) => place(segments, document, &mut |found| {
-                let items = array(found, "$addToSet")?;
+            UpdateOperator::AddToSet(values) => update_at_path(segments, document, &mut |found| {
+                let items = ensure_array(found, "$addToSet")?;
                 // Equal values have equal encodings. A set of those avoids quadratic time.
-                let mut known: HashSet<Vec<u8>> = items.iter().map(encoded).collect();
-                items.extend(values.iter().filter(|value| known.insert(encoded(value))).cloned());
+                let mut known: HashSet<Vec<u8>> = items.iter().map(encode_value).collect();
+                items.extend(
+                    values.iter().filter(|value| known.insert(encode_value(value))).cloned(),
+                );
                 Ok(())
             }),
         }
     }
 }
 
-fn encoded(value: &Value) -> Vec<u8> {
+fn encode_value(value: &Value) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode::encode(value, &mut bytes);
     bytes
@@ -353,17 +356,22 @@ fn replace_if(found: &mut Option<Value>, value: &Value, wanted: Ordering) {
 }
 
 /// The existing array, or a new empty one if the field is missing.
-fn array<'v>(found: &'v mut Option<Value>, operator: &str) -> Result<&'v mut Vec<Value>, String> {
+fn ensure_array<'v>(
+    found: &'v mut Option<Value>,
+    operator: &str,
+) -> Result<&'v mut Vec<Value>, String> {
     match found.get_or_insert_with(|| Value::Array(Vec::new())) {
         Value::Array(items) => Ok(items),
-        other => Err(format!("{operator} requires an array, but the field is {}", a(other))),
+        other => {
+            Err(format!("{operator} requires an array, but the field is {}", describe_type(other)))
+        }
     }
 }
 
 /// Adds two numbers. Integers stay integers, and nothing is silently rounded except by
 /// floating-point arithmetic.
 fn add(number: &Value, by: &Value) -> Result<Value, String> {
-    if let (Some(a), Some(b)) = (whole(number), whole(by)) {
+    if let (Some(a), Some(b)) = (to_integer(number), to_integer(by)) {
         let sum = a + b;
         return match (i64::try_from(sum), u64::try_from(sum)) {
             (Ok(int), _) => Ok(Value::Int(int)),
@@ -377,7 +385,7 @@ fn add(number: &Value, by: &Value) -> Result<Value, String> {
         let sum = a.add(&b).ok().and_then(|sum| Value::from_decimal(&sum));
         return sum.ok_or_else(|| "the sum is out of range for a stored number".to_owned());
     }
-    let sum = float(number)? + float(by)?;
+    let sum = to_float(number)? + to_float(by)?;
     if sum.is_finite() {
         Ok(Value::Float(sum))
     } else {
@@ -385,7 +393,7 @@ fn add(number: &Value, by: &Value) -> Result<Value, String> {
     }
 }
 
-fn whole(value: &Value) -> Option<i128> {
+fn to_integer(value: &Value) -> Option<i128> {
     match value {
         Value::Int(int) => Some(i128::from(*int)),
         Value::UInt(int) => Some(i128::from(*int)),
@@ -393,17 +401,19 @@ fn whole(value: &Value) -> Option<i128> {
     }
 }
 
-fn float(value: &Value) -> Result<f64, String> {
-    match (value, whole(value)) {
+fn to_float(value: &Value) -> Result<f64, String> {
+    match (value, to_integer(value)) {
         (Value::Float(float), _) => Ok(*float),
         (_, Some(int)) if int.abs() <= EXACT_FLOAT_MAX => Ok(int as f64),
         (_, Some(int)) => Err(format!("{int} cannot be added to a float without losing precision")),
-        (other, None) => Err(format!("$inc requires a number, but the field is {}", a(other))),
+        (other, None) => {
+            Err(format!("$inc requires a number, but the field is {}", describe_type(other)))
+        }
     }
 }
 
 /// A kind of value with its article.
-fn a(value: &Value) -> String {
+fn describe_type(value: &Value) -> String {
     let name = value.kind().name();
     match name.starts_with(['a', 'o']) {
         true => format!("an {name}"),
@@ -413,7 +423,7 @@ fn a(value: &Value) -> String {
 
 /// Calls `change` on the value at the end of the path (`None` if it is missing), and stores the
 /// result. Creates missing objects along the path.
-fn place(
+fn update_at_path(
     segments: &[PathSegment],
     value: &mut Value,
     change: &mut dyn FnMut(&mut Option<Value>) -> Result<(), String>,
@@ -427,16 +437,16 @@ fn place(
     };
     match value {
         Value::Object(entries) => match entries.iter().position(|(name, _)| name == first.name()) {
-            Some(at) => place(rest, &mut entries[at].1, change),
+            Some(at) => update_at_path(rest, &mut entries[at].1, change),
             None => {
-                entries.push((first.name().to_owned(), make(rest, change)?));
+                entries.push((first.name().to_owned(), create_at_path(rest, change)?));
                 Ok(())
             }
         },
         Value::Array(items) => match first.index() {
-            Some(index) if index < items.len() => place(rest, &mut items[index], change),
+            Some(index) if index < items.len() => update_at_path(rest, &mut items[index], change),
             Some(index) if index == items.len() => {
-                items.push(make(rest, change)?);
+                items.push(create_at_path(rest, change)?);
                 Ok(())
             }
             Some(index) => Err(format!(
@@ -445,12 +455,14 @@ fn place(
             )),
             None => Err(format!("`{}` is not an array index: expected a number", first.name())),
         },
-        other => Err(format!("cannot create field `{}` inside {}", first.name(), a(other))),
+        other => {
+            Err(format!("cannot create field `{}` inside {}", first.name(), describe_type(other)))
+        }
     }
 }
 
 /// Applies `change` to a missing field and creates the objects that lead there.
-fn make(
+fn create_at_path(
     segments: &[PathSegment],
     change: &mut dyn FnMut(&mut Option<Value>) -> Result<(), String>,
 ) -> Result<Value, String> {

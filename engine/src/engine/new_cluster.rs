@@ -27,7 +27,7 @@ const REVISIONS_SKIPPED: u64 = 1 << 32;
 const REVISION_MAX: u64 = 1 << 53;
 /// Collections that do not apply to a new cluster: the former members and their settings, user
 /// sessions, and backup records.
-const FORMER: &[&str] = &["_nodes", "_node_settings", "_sessions", "_backups"];
+const DISCARDED_COLLECTIONS: &[&str] = &["_nodes", "_node_settings", "_sessions", "_backups"];
 /// Cache for reading a checkpoint, which reads each document once.
 const COPY_CACHE_BYTES: usize = 1 << 20;
 
@@ -114,11 +114,12 @@ impl Engine {
     /// Drops these collections by applying a synthetic log entry.
     fn drop_collections_of_the_former_cluster(&self) -> Result<(), Error> {
         let (meta, catalog) = (self.meta(), self.catalog());
-        let dropped = FORMER.iter().filter_map(|name| catalog.get(name)).map(|collection| {
-            let (collection_id, name) = (collection.id, collection.name.clone());
-            let kind = Some(Kind::DropCollection(DropCollectionEffect { collection_id, name }));
-            Effect { kind }
-        });
+        let dropped =
+            DISCARDED_COLLECTIONS.iter().filter_map(|name| catalog.get(name)).map(|collection| {
+                let (collection_id, name) = (collection.id, collection.name.clone());
+                let kind = Some(Kind::DropCollection(DropCollectionEffect { collection_id, name }));
+                Effect { kind }
+            });
         let effects: Vec<Effect> = dropped.collect();
         let Some(applied) = meta.applied.filter(|_| !effects.is_empty()) else { return Ok(()) };
         let revision = meta.revision + 1;

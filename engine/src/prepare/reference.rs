@@ -33,7 +33,7 @@ pub fn references(bytes: &[u8], limits: &Limits) -> Result<Vec<proto::NewReferen
     for (at, item) in items.iter().enumerate() {
         let place =
             |error: Error| Error { path: format!("/references/{at}{}", error.path), ..error };
-        let reference = reference(item).map_err(place)?;
+        let reference = parse_reference(item).map_err(place)?;
         let is_same = |other: &proto::NewReference| {
             other.field == reference.field && other.collection == reference.collection
         };
@@ -60,7 +60,7 @@ fn overlap(a: &str, b: &str) -> bool {
     within(a, b) || within(b, a)
 }
 
-fn reference(value: &Value) -> Result<proto::NewReference, Error> {
+fn parse_reference(value: &Value) -> Result<proto::NewReference, Error> {
     let shape = r#"a reference must have the form `{"field":"author_id","collection":"users","on_delete":"restrict"}`"#;
     let mut reference = proto::NewReference::default();
     for (name, value) in value.as_object().ok_or_else(|| invalid("", shape))? {

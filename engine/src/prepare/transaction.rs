@@ -36,11 +36,11 @@ pub fn transaction(
                 transaction.generated_ids = super::list_positions(items, |item| {
                     item.get("id").or_else(|| item.get("document")?.get("id")).is_none()
                 });
-                transaction.operations = operations(value, new_id, limits)?;
+                transaction.operations = parse_operations(value, new_id, limits)?;
             }
             "read_revision" => {
                 transaction.read_revision =
-                    whole(&value).filter(|revision| *revision > 0).ok_or_else(|| {
+                    to_unsigned(&value).filter(|revision| *revision > 0).ok_or_else(|| {
                         malformed(
                             path,
                             "`read_revision` must be a positive integer: the revision that a read \
@@ -49,7 +49,7 @@ pub fn transaction(
                     })?;
             }
             _ => {
-                return Err(unknown(
+                return Err(unknown_parameter_error(
                     path,
                     "unknown field: a transaction requires `operations` and accepts \
                      `read_revision`",
@@ -76,7 +76,7 @@ pub fn check_operation_count(bytes: &[u8], limits: &Limits) -> Result<(), Error>
     Err(Error::new(InputErrorKind::TooLarge, "too_many_documents", "/operations", message))
 }
 
-fn operations(
+fn parse_operations(
     value: Value,
     new_id: &mut dyn FnMut() -> String,
     limits: &Limits,
@@ -85,7 +85,7 @@ fn operations(
         return Err(malformed("/operations", "`operations` must be an array"));
     };
     let read = |(index, item)| {
-        operation(item, new_id, limits).map_err(|error: Error| Error {
+        parse_operation(item, new_id, limits).map_err(|error: Error| Error {
             path: format!("/operations/{index}{}", error.path),
             index: Some(index),
             ..error
@@ -130,17 +130,17 @@ impl OperationMembers {
                     Value::Bool(upsert) => members.upsert = upsert,
                     _ => return Err(malformed(path.as_str(), "`upsert` must be true or false")),
                 },
-                _ => members.conditions.push(condition(&name, &path, &value)?),
+                _ => members.conditions.push(parse_condition(&name, &path, &value)?),
             }
         }
         Ok(members)
     }
 }
 
-fn condition(name: &str, path: &str, value: &Value) -> Result<Condition, Error> {
+fn parse_condition(name: &str, path: &str, value: &Value) -> Result<Condition, Error> {
     Ok(match name {
         "if_revision" => Condition::IfRevision(
-            whole(value)
+            to_unsigned(value)
                 .ok_or_else(|| malformed(path, "`if_revision` must be an integer revision"))?,
         ),
         "if_exists" | "if_absent" if *value != Value::Bool(true) => {
@@ -164,7 +164,7 @@ fn condition(name: &str, path: &str, value: &Value) -> Result<Condition, Error> 
         }
         _ => {
             let known = "op collection id document patch upsert if_revision if_exists if_absent if";
-            return Err(unknown(
+            return Err(unknown_parameter_error(
                 path,
                 format!("unknown field in an operation; expected one of: {known}"),
             ));
@@ -172,7 +172,7 @@ fn condition(name: &str, path: &str, value: &Value) -> Result<Condition, Error> 
     })
 }
 
-fn operation(
+fn parse_operation(
     value: Value,
     new_id: &mut dyn FnMut() -> String,
     limits: &Limits,
@@ -233,7 +233,7 @@ fn operation(
     Ok(Operation { collection, id: id.unwrap_or_default(), preconditions, action: Some(action) })
 }
 
-fn whole(value: &Value) -> Option<u64> {
+fn to_unsigned(value: &Value) -> Option<u64> {
     match value {
         Value::Int(number) => u64::try_from(*number).ok(),
         Value::UInt(number) => Some(*number),
@@ -245,7 +245,7 @@ fn malformed(path: impl Into<String>, message: impl Into<String>) -> Error {
     Error::new(InputErrorKind::Malformed, "bad_request", path, message)
 }
 
-fn unknown(path: impl Into<String>, message: impl Into<String>) -> Error {
+fn unknown_parameter_error(path: impl Into<String>, message: impl Into<String>) -> Error {
     Error::new(InputErrorKind::Malformed, "unknown_parameter", path, message)
 }
 

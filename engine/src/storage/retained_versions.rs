@@ -26,10 +26,10 @@ impl RetainedVersions {
     /// Where to resume in a collection. The scan starts over if a snapshot has been deleted since.
     pub(crate) fn resume(&self, collection: u32, pins: &[u64]) -> RetainedScan {
         let known = self.0.lock().remove(&collection);
-        let goes_on = known.filter(|known| known.pins.iter().all(|pin| pins.contains(pin)));
+        let resumed = known.filter(|known| known.pins.iter().all(|pin| pins.contains(pin)));
         RetainedScan {
             pins: pins.to_vec(),
-            ..goes_on.unwrap_or_else(|| RetainedScan {
+            ..resumed.unwrap_or_else(|| RetainedScan {
                 next: keys::collection_prefix(collection),
                 ..RetainedScan::default()
             })

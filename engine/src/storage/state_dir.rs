@@ -21,7 +21,7 @@ const POINTER_NEW: &str = "CURRENT.new";
 const PREFIX: &str = "g-";
 /// Appended to the name from feature level 7 on. The first release does not check feature levels,
 /// and would corrupt newer data. It does reject an unknown name, and prints it.
-const ADVICE: &str = ": install the newer program, keep this folder";
+const UPGRADE_SUFFIX: &str = ": install the newer program, keep this folder";
 
 /// The directory that holds the generations of a state.
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ impl StateDir {
     /// open may call this, because then no other process uses the directory.
     pub(crate) fn clean(&self) -> Result<(), Error> {
         let current = self.current()?;
-        for generation in self.generations()? {
+        for generation in self.list_generations()? {
             if generation != current {
                 fs::remove_dir_all(generation)
                     .map_err(Error::files("removing a previous state directory"))?;
@@ -53,11 +53,11 @@ impl StateDir {
         Ok(())
     }
 
-    fn generations(&self) -> Result<Vec<PathBuf>, Error> {
+    fn list_generations(&self) -> Result<Vec<PathBuf>, Error> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.dir).map_err(Error::files("listing the state directory"))? {
             let entry = entry.map_err(Error::files("listing the state directory"))?;
-            if entry.file_name().to_str().is_some_and(|name| number(name).is_some()) {
+            if entry.file_name().to_str().is_some_and(|name| parse_generation(name).is_some()) {
                 found.push(entry.path());
             }
         }
@@ -65,12 +65,12 @@ impl StateDir {
     }
 
     /// The number of the current generation, or `None` before the first.
-    fn pointer(&self) -> Result<Option<u64>, Error> {
+    fn read_pointer(&self) -> Result<Option<u64>, Error> {
         let bytes = fs::read(self.dir.join(POINTER));
         match bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()) {
-            Ok(name) => match number(name.trim()) {
+            Ok(name) => match parse_generation(name.trim()) {
                 Some(number) => Ok(Some(number)),
-                None => Err(unsure(format!(
+                None => Err(ambiguous_state_error(format!(
                     "the {POINTER} file contains {name:?}, which is not a valid state directory \
                      name"
                 ))),
@@ -84,42 +84,42 @@ impl StateDir {
     pub(crate) fn advise_older_programs(&self, feature_level: u32) -> Result<(), Error> {
         let text = fs::read_to_string(self.dir.join(POINTER))
             .map_err(Error::files("reading the current state pointer"))?;
-        match feature_level < FEATURE_LEVEL_7 || text.ends_with(ADVICE) {
+        match feature_level < FEATURE_LEVEL_7 || text.ends_with(UPGRADE_SUFFIX) {
             true => Ok(()),
             false => self.activate(&self.current()?, feature_level),
         }
     }
 
-    fn generation(&self, number: u64) -> PathBuf {
+    fn generation_path(&self, number: u64) -> PathBuf {
         self.dir.join(format!("{PREFIX}{number}"))
     }
 
     /// The current generation, or the first if there is none yet. A missing state is an error, and
     /// is never replaced with an empty one (A7).
     pub(crate) fn current(&self) -> Result<PathBuf, Error> {
-        let generation = match self.pointer()? {
-            Some(number) => self.generation(number),
-            None => return self.first(),
+        let generation = match self.read_pointer()? {
+            Some(number) => self.generation_path(number),
+            None => return self.prepare_first_generation(),
         };
         match generation.is_dir() {
             true => Ok(generation),
-            false => Err(unsure(format!(
+            false => Err(ambiguous_state_error(format!(
                 "the current state directory {} does not exist",
                 generation.display()
             ))),
         }
     }
 
-    fn first(&self) -> Result<PathBuf, Error> {
-        let first = self.generation(1);
-        for other in self.generations()? {
+    fn prepare_first_generation(&self) -> Result<PathBuf, Error> {
+        let first = self.generation_path(1);
+        for other in self.list_generations()? {
             // An interrupted first start can leave it empty.
             let empty = fs::read_dir(&other)
                 .map_err(Error::files("listing the files in a state directory"))?
                 .next()
                 .is_none();
             if other != first || !empty {
-                return Err(unsure(format!(
+                return Err(ambiguous_state_error(format!(
                     "{} exists, but the {POINTER} file that names the current state directory is \
                      missing",
                     other.display()
@@ -133,7 +133,7 @@ impl StateDir {
 
     /// The directory of the next generation. Removes whatever an earlier attempt left there.
     pub(crate) fn next(&self) -> Result<PathBuf, Error> {
-        let next = self.generation(self.pointer()?.unwrap_or(0) + 1);
+        let next = self.generation_path(self.read_pointer()?.unwrap_or(0) + 1);
         if next.exists() {
             fs::remove_dir_all(&next)
                 .map_err(Error::files("removing an incomplete state directory"))?;
@@ -144,7 +144,7 @@ impl StateDir {
     /// Makes `generation`, whose state has this feature level, the current one. Durable on return.
     pub(crate) fn activate(&self, generation: &Path, feature_level: u32) -> Result<(), Error> {
         let name = generation.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        let advice = if feature_level >= FEATURE_LEVEL_7 { ADVICE } else { "" };
+        let advice = if feature_level >= FEATURE_LEVEL_7 { UPGRADE_SUFFIX } else { "" };
         sync_dir(generation)?;
         let new = self.dir.join(POINTER_NEW);
         fs::write(&new, format!("{name}{advice}"))
@@ -172,11 +172,11 @@ pub(crate) fn copy_store(from: &Path, to: &Path) -> Result<(), Error> {
     sync_dir(to)
 }
 
-fn number(name: &str) -> Option<u64> {
-    name.strip_suffix(ADVICE).unwrap_or(name).strip_prefix(PREFIX)?.parse().ok()
+fn parse_generation(name: &str) -> Option<u64> {
+    name.strip_suffix(UPGRADE_SUFFIX).unwrap_or(name).strip_prefix(PREFIX)?.parse().ok()
 }
 
-fn unsure(detail: String) -> Error {
+fn ambiguous_state_error(detail: String) -> Error {
     crate::storage::kv::Error::corruption("locating the current state", detail).into()
 }
 

@@ -43,7 +43,7 @@ pub fn change_columns(
         record.revert(since)?;
     }
     for change in &wanted.changes {
-        record.follow(change)?;
+        record.adjust_indexes(change)?;
         let change = ColumnChange { revision, first_revision: 0, ..change.clone() };
         record.collection.column_changes.push(change);
     }
@@ -85,14 +85,14 @@ impl ChangedRecord<'_> {
                 first_revision: change.revision,
                 ..ColumnChange::default()
             };
-            self.follow(&inverse)?;
+            self.adjust_indexes(&inverse)?;
             self.collection.column_changes.push(inverse);
         }
         Ok(())
     }
 
     /// Brings the indexes in line with `change`.
-    fn follow(&mut self, change: &ColumnChange) -> Result<(), Error> {
+    fn adjust_indexes(&mut self, change: &ColumnChange) -> Result<(), Error> {
         let ColumnChange { from, to, .. } = change;
         if !alters_rows(change) {
             return Ok(());

@@ -45,7 +45,7 @@ impl<'c> LaterChanges<'c> {
 
     /// `None` if the version loses `field`. Otherwise its new name, if it gets one.
     #[inline]
-    fn follow(self, field: &[u8]) -> Option<Option<&'c str>> {
+    fn map_field_name(self, field: &[u8]) -> Option<Option<&'c str>> {
         let mut renamed: Option<&'c str> = None;
         for change in self.changes {
             let (from, to) = (change.from.as_bytes(), change.to.as_bytes());
@@ -66,7 +66,7 @@ impl<'c> LaterChanges<'c> {
             let rest = Self { changes: &self.changes[at + 1..], ..self };
             if change.from.is_empty()
                 && self.applies(change)
-                && let Some(renamed) = rest.follow(change.to.as_bytes())
+                && let Some(renamed) = rest.map_field_name(change.to.as_bytes())
             {
                 write_member(renamed.unwrap_or(change.to.as_str()), &change.value, &mut body);
             }
@@ -82,7 +82,8 @@ pub fn follow_field<'a>(
     field: &'a str,
     revision: u64,
 ) -> Option<&'a str> {
-    let renamed = LaterChanges::new(&collection.column_changes, revision).follow(field.as_bytes());
+    let renamed =
+        LaterChanges::new(&collection.column_changes, revision).map_field_name(field.as_bytes());
     Some(renamed?.unwrap_or(field))
 }
 
@@ -118,7 +119,7 @@ fn write_upgraded(later: LaterChanges<'_>, stored: &[u8]) -> Result<Vec<u8>, Err
     if let Some(head) = BodyHeader::of(stored) {
         body.extend_from_slice(&stored[..head.end]);
         let scanned = json::each_member(stored, head.end, |member| {
-            match later.follow(member.name) {
+            match later.map_field_name(member.name) {
                 Some(Some(name)) => write_member(name, member.value, &mut body),
                 Some(None) => {
                     body.push(b',');
@@ -138,7 +139,7 @@ fn write_upgraded(later: LaterChanges<'_>, stored: &[u8]) -> Result<Vec<u8>, Err
     body.clear();
     body.push(b'{');
     for (name, value) in document.as_object().unwrap_or_default() {
-        if let Some(renamed) = later.follow(name.as_bytes()) {
+        if let Some(renamed) = later.map_field_name(name.as_bytes()) {
             write_member(renamed.unwrap_or(name.as_str()), &value.to_bytes(), &mut body);
         }
     }

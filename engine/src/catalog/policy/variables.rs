@@ -1,4 +1,4 @@
-//! The variables of policies: the caller, and the time.
+//! Policy variables: the caller and the current time.
 
 use std::cell::{OnceCell, RefCell};
 
@@ -25,7 +25,7 @@ pub(super) const CLAIMS: [&str; 10] = [
     "user_metadata",
 ];
 
-/// The variables of one caller at one time. Documents of the caller are read when a policy asks.
+/// The variables of one caller at one time. The caller's documents are read on demand.
 pub(crate) struct PolicyVariables<'a> {
     who: &'a Principal,
     now_ms: u64,
@@ -38,8 +38,8 @@ impl<'a> PolicyVariables<'a> {
         Self { who, now_ms, user: OnceCell::new(), session: OnceCell::new() }
     }
 
-    /// The value of `$auth.uid` and its like; `None` if it has none. Null and the empty text are no
-    /// values: they would equal what a document lacks.
+    /// The value of a variable such as `$auth.uid`, or `None` if it is unset. Null and the empty
+    /// string count as unset, because they would match documents that lack a value.
     pub(crate) fn value(&self, name: &str) -> Result<Option<Value>, String> {
         check_variable_name(name)?;
         let value = match (name, self.who) {
@@ -67,8 +67,8 @@ impl<'a> PolicyVariables<'a> {
         self.session.get_or_init(|| read(&user.session)).get(CUSTOM_CLAIMS)
     }
 
-    /// `value` with its variables replaced; `None` for one without a value. Within arrays and
-    /// objects such a one is null.
+    /// Substitutes the variables in `value`. An unset variable yields `None`, or null inside an
+    /// array or object.
     pub(crate) fn resolved(&self, value: &Value) -> Option<Value> {
         let within = |value: &Value| self.resolved(value).unwrap_or(Value::Null);
         match value {
@@ -97,7 +97,7 @@ impl<'a> PolicyVariables<'a> {
             ("role", None) => Some(Value::from(user.role.as_str())),
             ("session_id", None) => Some(Value::from(user.session_id.as_str())),
             ("aal" | "amr", None) => of(self.session.get_or_init(|| read(&user.session))),
-            // An address that nobody has proved to read may be another person's.
+            // An unverified email address may belong to someone else.
             ("email", None) => {
                 let user = self.user.get_or_init(|| read(&user.user));
                 let is_set = |name: &str| user.get(name).is_some_and(|value| !value.is_null());
@@ -119,7 +119,7 @@ impl<'a> PolicyVariables<'a> {
     }
 }
 
-/// A document that cannot be read gives no variable a value.
+/// If the document cannot be parsed, its variables are unset.
 fn read(document: &[u8]) -> Value {
     json::parse(document, &json::STORED).unwrap_or(Value::Null)
 }
@@ -140,7 +140,7 @@ pub(crate) fn has_custom_claim(template: &Value) -> bool {
     }
 }
 
-/// Refuses the name of a variable that there is not.
+/// Rejects an unknown variable name.
 pub(crate) fn check_variable_name(name: &str) -> Result<(), String> {
     let is_known = match name.strip_prefix("$auth.") {
         Some("uid" | "role" | "email" | "aal") => true,
@@ -169,8 +169,8 @@ pub(crate) fn check_variable_name(name: &str) -> Result<(), String> {
     })
 }
 
-/// Takes every variable that there is, for a policy that is checked before it is stored. Notes the
-/// memberships that it meets.
+/// A scope for validating a policy before it is stored. It accepts every known variable and records
+/// the membership lookups.
 #[derive(Default)]
 pub(crate) struct PolicyValidation {
     pub(crate) memberships: RefCell<Vec<MembershipQuery>>,

@@ -67,7 +67,8 @@ impl<'c> CatalogChanges<'c> {
         let decision = match &change.change {
             Some(Change::CreateCollection(create)) => {
                 let wanted = &create.references;
-                let references = self.possible(writer.overlay, at, &create.name, wanted);
+                let references =
+                    self.select_declarable_references(writer.overlay, at, &create.name, wanted);
                 let create = proto::CreateCollection { references, ..create.clone() };
                 catalog::create(writer.overlay, &create, stamp, limits)?
             }
@@ -128,7 +129,12 @@ impl<'c> CatalogChanges<'c> {
         change: &proto::ChangeSettings,
     ) -> Result<(), DecideError> {
         let references = change.references.as_ref().map(|wanted| proto::NewReferences {
-            references: self.possible(writer.overlay, at, &change.collection, &wanted.references),
+            references: self.select_declarable_references(
+                writer.overlay,
+                at,
+                &change.collection,
+                &wanted.references,
+            ),
         });
         let possible = proto::ChangeSettings { references, ..change.clone() };
         let decision = schema::change(writer.overlay, &possible, writer.stamp, writer.limits)?;
@@ -143,7 +149,7 @@ impl<'c> CatalogChanges<'c> {
 
     /// The references in `wanted` that can be declared now. If any refer to a collection that a
     /// later change creates, all are declared again after the last change.
-    fn possible(
+    fn select_declarable_references(
         &mut self,
         overlay: &Overlay,
         at: usize,
@@ -189,7 +195,7 @@ impl<'c> CatalogChanges<'c> {
     ) -> Result<(), DecideError> {
         let (level, stamp) = (writer.overlay.feature_level(), writer.stamp);
         for created in self.effects.created() {
-            let completed = completed(created.clone(), level, stamp)?;
+            let completed = mark_built(created.clone(), level, stamp)?;
             if completed != *created {
                 writer.overlay.catalog_mut().insert(completed.clone())?;
                 *created = completed;
@@ -205,7 +211,7 @@ fn is_later(changes: &HashMap<&str, usize>, name: &str, at: usize) -> bool {
 }
 
 /// An empty collection with its indexes marked as built and its schema as checked.
-fn completed(
+fn mark_built(
     mut collection: Collection,
     feature_level: u32,
     stamp: CommitStamp,

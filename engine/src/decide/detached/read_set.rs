@@ -51,7 +51,7 @@ struct ReadRanges {
 }
 
 impl ReadRanges {
-    fn measure(&self) -> usize {
+    fn size_bytes(&self) -> usize {
         self.bytes.len() + size_of_val(&self.lengths[..])
     }
 
@@ -100,11 +100,11 @@ impl ReadSet {
         if ranges.is_whole {
             return;
         }
-        let before = ranges.measure();
+        let before = ranges.size_bytes();
         ranges.push(from, to);
-        self.bytes += ranges.measure() - before;
+        self.bytes += ranges.size_bytes() - before;
         if self.bytes > READ_SET_BYTES_MAX {
-            let largest = self.spaces.iter().max_by_key(|(space, it)| (it.measure(), **space));
+            let largest = self.spaces.iter().max_by_key(|(space, it)| (it.size_bytes(), **space));
             if let Some((&largest, _)) = largest {
                 self.add_whole(largest);
             }
@@ -113,7 +113,7 @@ impl ReadSet {
 
     fn add_whole(&mut self, space: KeySpace) {
         let whole = ReadRanges { is_whole: true, ..ReadRanges::default() };
-        self.bytes -= self.spaces.insert(space, whole).map_or(0, |former| former.measure());
+        self.bytes -= self.spaces.insert(space, whole).map_or(0, |former| former.size_bytes());
     }
 
     /// Adds a read of the store's keys `from..to`.

@@ -45,8 +45,8 @@ pub(in crate::decide) struct OverlaySavepoint {
 type WriteVersions<'a> = (u32, Option<&'a DocumentRecord>, Option<&'a DocumentRecord>);
 
 impl Overlay {
-    /// What is staged already counts as one write for each document, so position 0 is always the
-    /// state before the command.
+    /// Each document that is already staged counts as one write, so position 0 is always the state
+    /// before the command.
     fn start_log(&mut self) {
         if std::mem::replace(&mut self.log.is_started, true) {
             return;

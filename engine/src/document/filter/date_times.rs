@@ -1,8 +1,7 @@
-//! Conditions on fields that are compared as moments.
+//! Conditions on fields that are compared as timestamps.
 //!
-//! A filter is read without knowing of what documents it is asked. Once that is known, the paths to
-//! such fields are marked, and the values that they are compared with take the form in which
-//! documents are compared, once for all of them.
+//! A filter is parsed without knowing its collection. Once that is known, the paths to `date-time`
+//! fields are marked and their operands are normalized, once for all documents.
 
 use aerodb_proto::Collection;
 
@@ -20,22 +19,22 @@ impl InCollection for Filter {
 
     fn comparing_date_times(mut self, fields: &[String]) -> Self {
         if !fields.is_empty() {
-            mark(&mut self, fields, "");
+            mark_date_time_fields(&mut self, fields, "");
         }
         self
     }
 }
 
-/// `parent`: where the objects lie that the filter is asked of; empty for documents.
-fn mark(filter: &mut Filter, fields: &[String], parent: &str) {
+/// `parent` is the path of the objects that the filter applies to; empty for whole documents.
+fn mark_date_time_fields(filter: &mut Filter, fields: &[String], parent: &str) {
     for condition in &mut filter.conditions {
         match condition {
             FilterCondition::And(filters)
             | FilterCondition::Or(filters)
             | FilterCondition::Nor(filters) => {
-                filters.iter_mut().for_each(|filter| mark(filter, fields, parent));
+                filters.iter_mut().for_each(|filter| mark_date_time_fields(filter, fields, parent));
             }
-            FilterCondition::Not(filter) => mark(filter, fields, parent),
+            FilterCondition::Not(filter) => mark_date_time_fields(filter, fields, parent),
             FilterCondition::Field { path, tests } => {
                 if is_among(fields, parent, path) {
                     *path = path.clone().into_date_time();
@@ -51,10 +50,12 @@ fn mark(filter: &mut Filter, fields: &[String], parent: &str) {
     }
 }
 
-/// Marks the paths within the elements that a test is about.
+/// Marks the paths inside the array elements that a test applies to.
 fn mark_elements(test: &mut FieldTest, fields: &[String], parent: &str) {
     match test {
-        FieldTest::ElemMatch(ElemMatch::Object(filter)) => mark(filter, fields, parent),
+        FieldTest::ElemMatch(ElemMatch::Object(filter)) => {
+            mark_date_time_fields(filter, fields, parent)
+        }
         FieldTest::Not(tests) => {
             tests.iter_mut().for_each(|test| mark_elements(test, fields, parent));
         }
@@ -62,7 +63,7 @@ fn mark_elements(test: &mut FieldTest, fields: &[String], parent: &str) {
     }
 }
 
-/// Brings the values of a test into the form that is compared.
+/// Normalizes the operands of a test for comparison.
 fn compare(test: &mut FieldTest) {
     let form = |value: &Value| comparable(value).into_owned();
     match test {
@@ -78,7 +79,7 @@ fn compare(test: &mut FieldTest) {
         FieldTest::Not(tests) | FieldTest::ElemMatch(ElemMatch::Value(tests)) => {
             tests.iter_mut().for_each(compare);
         }
-        // These are about texts as they are written, or about no texts.
+        // These tests use the original string, or do not compare strings.
         FieldTest::Exists(_)
         | FieldTest::Type(_)
         | FieldTest::ElemMatch(ElemMatch::Object(_))
@@ -121,7 +122,7 @@ mod tests {
             (r#"{"at":{"$not":{"$gte":"2026-03-01T11:00:00Z"}}}"#, false),
             (r#"{"$or":[{"at":"2026-03-01T11:00Z"},{"at":1}]}"#, true),
             (r#"{"$not":{"at":"2026-03-01T11:00Z"}}"#, false),
-            // Their text stays as it is.
+            // String operators see the original string.
             (r#"{"at":{"$startsWith":"2026-03-01T13"}}"#, true),
             (r#"{"at":{"$contains":"+02:00"}}"#, true),
             (r#"{"at":{"$regex":"^2026-03-01T11"}}"#, false),

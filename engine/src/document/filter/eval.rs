@@ -1,7 +1,7 @@
 //! Evaluation of filters.
 //!
-//! Every test is asked of a [`FilterOperand`], which knows how a field with an array differs from a
-//! single element; the tests themselves do not.
+//! Every test runs against a [`FilterOperand`], which hides the difference between an array field
+//! and a single element.
 
 use std::cell::Cell;
 use std::cmp::Ordering;
@@ -41,7 +41,7 @@ impl Filter {
         self.conditions.iter().all(|condition| condition.evaluate(document, meter))
     }
 
-    /// Whether it makes no difference to any condition if a field is missing or null.
+    /// Whether every condition treats a missing field like null.
     pub(crate) fn takes_missing_for_null(&self) -> bool {
         self.conditions.iter().all(FilterCondition::takes_missing_for_null)
     }
@@ -60,7 +60,7 @@ impl FilterCondition {
                 let null = FilterOperand::Element { value: document, is_date_time: false, meter };
                 all_hold(tests, missing) == all_hold(tests, null)
             }
-            // Neither has a text.
+            // Neither null nor a missing field contains a string.
             FilterCondition::Text(_) => true,
             // It needs stored values, so this keeps it out of index-only scans.
             FilterCondition::Predicate(_) => false,
@@ -99,9 +99,9 @@ fn has_words(test: &TextTest, texts: Vec<&str>, meter: impl Metering) -> bool {
 /// The value that a test compares.
 #[derive(Clone, Copy)]
 enum FilterOperand<'v, M> {
-    /// All that a path reaches, and the elements of arrays among it.
+    /// All values at a path, including the elements of arrays.
     Field { path: &'v FieldPath, document: &'v Value, meter: M },
-    /// One element of an array, as it is.
+    /// One array element. A nested array is not expanded.
     Element { value: &'v Value, is_date_time: bool, meter: M },
 }
 
@@ -122,15 +122,15 @@ impl<'v, M: Metering> FilterOperand<'v, M> {
         }
     }
 
-    /// All strings in question.
-    fn texts(self) -> Vec<&'v str> {
+    /// All strings among the operand's values.
+    fn collect_strings(self) -> Vec<&'v str> {
         match self {
             FilterOperand::Field { path, document, .. } => texts_at(path, document),
             FilterOperand::Element { value, .. } => value.as_str().into_iter().collect(),
         }
     }
 
-    /// Whether `test` holds for any value in question, as it is written.
+    /// Whether any value passes `test` in its original form.
     fn any(self, test: impl Fn(&Value) -> bool) -> bool {
         let test = |value: &Value| self.meter().allows(VALUE_STEPS) && test(value);
         match self {
@@ -143,7 +143,7 @@ impl<'v, M: Metering> FilterOperand<'v, M> {
         }
     }
 
-    /// Whether `test` holds for any value in question, as it is compared.
+    /// Whether any value passes `test` after normalization for comparison.
     fn any_compared(self, test: impl Fn(&Value) -> bool) -> bool {
         match self.is_date_time() {
             true => self.any(|value| test(&comparable(value))),
@@ -176,9 +176,9 @@ impl<'v, M: Metering> FilterOperand<'v, M> {
             || (operands.contains_null() && self.is_missing())
     }
 
-    /// Whether each operand is equalled by some value. One pass, so that a long list and a long
-    /// array do not multiply.
-    fn covers(self, operands: &ValueSet) -> bool {
+    /// Whether every operand equals some value. A single pass avoids quadratic time for a long list
+    /// and a long array.
+    fn contains_all(self, operands: &ValueSet) -> bool {
         let found = vec![Cell::new(false); operands.as_slice().len()];
         let missing = Cell::new(found.len());
         let find = |position: usize| {
@@ -195,7 +195,8 @@ impl<'v, M: Metering> FilterOperand<'v, M> {
         }) || missing.get() == 0
     }
 
-    /// Whether a value of the operand's type stands to it as `wanted` says.
+    /// Whether any value of the operand's type compares to it with an ordering that `wanted`
+    /// accepts.
     fn compares(self, operand: &Value, wanted: fn(Ordering) -> bool) -> bool {
         let compare = |value: &Value| match self {
             FilterOperand::Field { path, .. } => path.compare_values(value, operand),
@@ -210,10 +211,10 @@ impl<'v, M: Metering> FilterOperand<'v, M> {
 }
 
 fn all_hold(tests: &[FieldTest], subject: FilterOperand<'_, impl Metering>) -> bool {
-    tests.iter().all(|test| holds(test, subject))
+    tests.iter().all(|test| passes_test(test, subject))
 }
 
-fn holds(test: &FieldTest, subject: FilterOperand<'_, impl Metering>) -> bool {
+fn passes_test(test: &FieldTest, subject: FilterOperand<'_, impl Metering>) -> bool {
     let meter = subject.meter();
     match test {
         FieldTest::Eq(operand) => subject.equals(operand),
@@ -227,7 +228,7 @@ fn holds(test: &FieldTest, subject: FilterOperand<'_, impl Metering>) -> bool {
         FieldTest::Exists(wanted) => subject.is_missing() != *wanted,
         FieldTest::Type(kinds) => subject.any(|value| kinds.contains(&value.kind())),
         FieldTest::Not(tests) => !all_hold(tests, subject),
-        FieldTest::All(operands) => subject.covers(operands),
+        FieldTest::All(operands) => subject.contains_all(operands),
         FieldTest::ElemMatch(wanted) => subject.any(|value| {
             let matches = |item| wanted.matches_as(item, subject.is_date_time(), meter);
             value.as_array().is_some_and(|items| items.iter().any(matches))
@@ -240,7 +241,7 @@ fn holds(test: &FieldTest, subject: FilterOperand<'_, impl Metering>) -> bool {
         }
         FieldTest::StartsWith(start) => subject.any_string(|text| text.starts_with(start.as_str())),
         FieldTest::Regex(pattern) => subject.any_string(|text| pattern.search(text, meter)),
-        FieldTest::Text(test) => has_words(test, subject.texts(), meter),
+        FieldTest::Text(test) => has_words(test, subject.collect_strings(), meter),
         FieldTest::Typed(test) => test.holds(subject.read_whole(), meter),
         FieldTest::Hint(hint) => hint.admits(subject.read_whole(), meter),
         FieldTest::Near(test) => subject.any(|value| test.holds(value)),
@@ -253,12 +254,12 @@ fn holds(test: &FieldTest, subject: FilterOperand<'_, impl Metering>) -> bool {
 }
 
 impl ElemMatch {
-    /// Whether `element`, which stands in an array, is such a one.
+    /// Whether the array element `element` matches.
     pub fn matches(&self, element: &Value) -> bool {
         self.matches_as(element, false, Unmetered)
     }
 
-    /// As [`ElemMatch::matches`]. `is_date_time`: texts are compared as moments.
+    /// As [`ElemMatch::matches`]. With `is_date_time`, strings are compared as timestamps.
     fn matches_as(&self, element: &Value, is_date_time: bool, meter: impl Metering) -> bool {
         match self {
             ElemMatch::Value(tests) => {

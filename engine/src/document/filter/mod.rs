@@ -1,10 +1,9 @@
-//! The one filter language (A5): queries, row-level security, subscriptions, triggers and partial
-//! indexes all read the same filter and evaluate it here.
+//! The filter language (A5), shared by queries, row-level security, subscriptions, triggers and
+//! partial indexes.
 //!
-//! A [`Filter`] is a list of conditions that must all hold. It mirrors what was written, operator
-//! by operator, so that it prints as the text that it came from and a plan can point at the clause
-//! that it uses. To add an operator: a variant of [`FieldTest`], a line in the parser's table, one
-//! in the printer's, and what it means in the evaluator.
+//! A [`Filter`] is a conjunction of conditions. It mirrors its source operator by operator, so that
+//! it can be printed back and a plan can identify the clause that it uses. A new operator needs a
+//! [`FieldTest`] variant and a case in the parser, the printer and the evaluator.
 
 mod column_types;
 pub(crate) mod comparison;
@@ -47,19 +46,19 @@ use crate::document::index::SubstringSet;
 use crate::document::json::{FieldPath, JsonType, Value};
 use aerodb_search::places::PlaceArea;
 
-/// Conditions that must all hold; none hold for every document.
+/// A conjunction of conditions. An empty filter matches every document.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Filter {
     /// The conditions, as they were written.
     pub conditions: Vec<FilterCondition>,
 }
 
-/// Tests, with the values that they list, of what is asked of a document while all other writes
-/// wait: as many times it may be gone through.
+/// Maximum tests and listed values in a filter that is evaluated while other writes wait. Each of
+/// them can traverse the document once.
 pub const DECIDED_TESTS_MAX: usize = 64;
 
 impl Filter {
-    /// Whether it has a pattern or a search, which take time by the length of a value.
+    /// Whether it has a pattern or a search, whose cost grows with the length of a value.
     pub fn has_pattern(&self) -> bool {
         self.conditions.iter().any(|condition| match condition {
             FilterCondition::And(filters)
@@ -83,8 +82,7 @@ impl Filter {
         })
     }
 
-    /// Its tests, at any depth, and the values that they list: how many times a document may be
-    /// gone through for it.
+    /// Counts tests and listed values at any depth, which bounds the traversals of a document.
     pub(crate) fn tests(&self) -> usize {
         let tests = |condition: &FilterCondition| match condition {
             FilterCondition::And(filters)
@@ -99,12 +97,12 @@ impl Filter {
         self.conditions.iter().map(tests).sum()
     }
 
-    /// Why this cannot be asked of a document while all other writes wait, if it cannot.
+    /// The reason, if any, that this filter is too slow to evaluate while other writes wait.
     pub(crate) fn too_slow_reason(&self) -> Option<String> {
         too_slow_reason(self.has_pattern(), self.tests())
     }
 
-    /// The id that it asks for, if it asks for one and for nothing else.
+    /// Returns the ID if the filter is only a lookup of one ID.
     pub fn only_id(&self) -> Option<&str> {
         let [FilterCondition::Field { path, tests }] = &self.conditions[..] else { return None };
         let values = match &tests[..] {
@@ -112,12 +110,12 @@ impl Filter {
             [FieldTest::In(values)] => values.as_slice(),
             _ => return None,
         };
-        // Ids are texts: no document has another value.
+        // IDs are strings, so other values match no document.
         let mut ids = values.iter().filter_map(Value::as_str);
         ids.next().filter(|_| ids.next().is_none() && *path == FieldPath::id())
     }
 
-    /// Calls `visit` with every path into the document that it asks for.
+    /// Calls `visit` with every document path that the filter reads.
     pub fn each_path(&self, visit: &mut dyn FnMut(&FieldPath)) {
         for condition in &self.conditions {
             match condition {
@@ -144,17 +142,17 @@ pub enum FilterCondition {
     Or(Vec<Filter>),
     /// `$nor`: none of these.
     Nor(Vec<Filter>),
-    /// `$not` at the top of a filter: not this.
+    /// Top-level `$not`: the negation of this filter.
     Not(Filter),
     /// Conditions on a field.
     Field {
-        /// Which field.
+        /// The field's path.
         path: FieldPath,
-        /// The tests that must all hold, each for itself: different elements of an array may
-        /// satisfy different ones.
+        /// Tests that must all pass. They are independent: different array elements may satisfy
+        /// different tests.
         tests: Vec<FieldTest>,
     },
-    /// `$text` at the top of a filter: these words, in the fields of the text index.
+    /// Top-level `$text`: a full-text search of the text index's fields.
     Text(TextCondition),
     /// `$sql` in a policy: this SQL expression is true.
     Predicate(RowPredicate),
@@ -162,13 +160,13 @@ pub enum FilterCondition {
 
 /// One test of a field.
 ///
-/// Unless it says otherwise, a test holds if it does for a value that the path reaches or, where
-/// that is an array, for one of its elements, and never for a missing field.
+/// Unless noted otherwise, a test passes if any value at the path does, including the elements of
+/// an array. It fails for a missing field.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FieldTest {
     /// `$eq`: equal to this; `null` is also equal to missing.
     Eq(Value),
-    /// `$ne`: exactly not `$eq`.
+    /// `$ne`: the negation of `$eq`.
     Ne(Value),
     /// `$gt`: of the same type and greater.
     Gt(Value),
@@ -180,31 +178,31 @@ pub enum FieldTest {
     Lte(Value),
     /// `$in`: `$eq` to one of these.
     In(ValueSet),
-    /// `$nin`: exactly not `$in`.
+    /// `$nin`: the negation of `$in`.
     Nin(ValueSet),
-    /// `$exists`: whether the path reaches anything, be it null.
+    /// `$exists`: whether the field is present, even if it is null.
     Exists(bool),
     /// `$type`: of one of these types.
     Type(Vec<JsonType>),
-    /// `$not` on a field: exactly not all of these.
+    /// `$not` on a field: at least one of these tests fails.
     Not(Vec<FieldTest>),
     /// `$all`: `$eq` to each of these.
     All(ValueSet),
-    /// `$elemMatch`: an array of which one element satisfies all of this by itself.
+    /// `$elemMatch`: an array in which a single element satisfies the whole condition.
     ElemMatch(ElemMatch),
     /// `$size`: an array of this length.
     Size(u64),
-    /// `$contains`: a string in which this one occurs.
+    /// `$contains`: a string with this substring.
     Contains(String),
-    /// `$startsWith`: a string that begins so.
+    /// `$startsWith`: a string with this prefix.
     StartsWith(String),
     /// `$regex`: a string in which this pattern is found.
     Regex(FilterRegex),
-    /// `$text`: strings that have these words together.
+    /// `$text`: a full-text search of the field's strings, taken together.
     Text(TextTest),
-    /// `$near`: a place or a vector around another one.
+    /// `$near`: a geo point or vector near the given one.
     Near(NearTest),
-    /// `$within`: a place in this area.
+    /// `$within`: a geo point in this area.
     Within(PlaceArea),
     /// `$typed`: the whole field, read as a SQL type, passes this comparison.
     Typed(TypedTest),
@@ -231,7 +229,7 @@ impl FieldTest {
         }
     }
 
-    /// What every string that passes contains.
+    /// The substrings that every matching string contains.
     pub(crate) fn find_substrings(&self) -> Option<SubstringSet> {
         match self {
             FieldTest::Hint(KeyHint(HintKind::Substrings(all))) => Some(all.clone()),
@@ -280,7 +278,7 @@ impl FieldTest {
 /// Condition of `$elemMatch` on an element.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ElemMatch {
-    /// Tests of the element itself, which is not looked into if it is an array.
+    /// Tests of the element itself. A nested array is not expanded.
     Value(Vec<FieldTest>),
     /// A filter on an element that is an object.
     Object(Filter),
@@ -294,7 +292,7 @@ impl ElemMatch {
         }
     }
 
-    /// Why this cannot be asked of elements while all other writes wait, if it cannot.
+    /// The reason, if any, that this condition is too slow to evaluate while other writes wait.
     pub(crate) fn too_slow_reason(&self) -> Option<String> {
         too_slow_reason(self.has_pattern(), self.tests())
     }
@@ -314,12 +312,12 @@ impl ElemMatch {
     }
 }
 
-/// Values, each once, in the total order; so that a long list costs a binary search.
+/// Sorted, distinct values, so that a lookup is a binary search.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ValueSet(Vec<Value>);
 
 impl ValueSet {
-    /// The set of `values`; of equal ones the first is kept.
+    /// Builds the set, keeping the first of any equal values.
     pub fn new(mut values: Vec<Value>) -> Self {
         values.sort_by(Value::compare);
         values.dedup_by(|later, earlier| later.equals(earlier));
@@ -336,7 +334,7 @@ impl ValueSet {
         self.position(value).is_some()
     }
 
-    /// Where in [`ValueSet::as_slice`] the value that equals `value` is.
+    /// The index of `value` in [`ValueSet::as_slice`].
     pub fn position(&self, value: &Value) -> Option<usize> {
         self.0.binary_search_by(|member| member.compare(value)).ok()
     }

@@ -1,4 +1,4 @@
-//! `$near` and `$within`: places in an area, and vectors up to a distance.
+//! `$near` and `$within`: geospatial and vector distance conditions.
 
 use aerodb_search::places::{AREA_POINTS_MAX, DISTANCE_MAX, Place, PlaceArea};
 use aerodb_search::vectors::{DIMENSIONS_MAX, VectorDistance, is_measurable};
@@ -9,23 +9,23 @@ use crate::document::index::{
 };
 use crate::document::json::{FieldPath, Value, read_floats};
 
-/// `$near`: what lies around a place or a vector. Without a greatest distance everything does, and
-/// only the order by distance needs it.
+/// `$near`: proximity to a geo point or vector. Without a maximum distance, it only provides the
+/// target for sorting by distance.
 #[derive(Clone, Debug, PartialEq)]
 pub enum NearTest {
-    /// Around a place, up to so many metres.
+    /// A geo point and the maximum distance in meters.
     Place(Place, f64),
-    /// Around a vector.
+    /// Proximity to a vector.
     Vector(NearVector),
 }
 
-/// A vector that others are compared with.
+/// The query vector of a similarity search.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NearVector {
     pub(crate) numbers: Vec<f32>,
-    /// How they are compared; by default as the index does.
+    /// The distance metric. Defaults to that of the index.
     pub(crate) distance: Option<VectorDistance>,
-    /// The greatest distance.
+    /// The maximum distance.
     pub(crate) distance_max: Option<f64>,
     /// Whether the search must return the true nearest neighbors.
     pub(crate) is_exact: bool,
@@ -41,7 +41,7 @@ const WITHIN_SHAPE: &str = "$within expects {\"box\":[west,south,east,north]} in
      MultiPolygon";
 
 impl NearTest {
-    /// Reads what stands behind `$near`.
+    /// Parses the operand of `$near`.
     pub(super) fn parse(value: &Value) -> Result<Self, String> {
         let members = value.as_object().ok_or(NEAR_SHAPE)?;
         let (mut place, mut vector, mut distance_max) = (None, None, None);
@@ -65,7 +65,7 @@ impl NearTest {
         }
         match (place, vector) {
             (Some(place), None) if distance.is_none() && !is_exact && probes.is_none() => {
-                // A search in growing circles ends there.
+                // An expanding-radius search stops at this distance.
                 let metres = distance_max.unwrap_or(DISTANCE_MAX).min(DISTANCE_MAX);
                 match metres >= 0.0 {
                     true => Ok(Self::Place(place, metres)),
@@ -86,7 +86,7 @@ impl NearTest {
         }
     }
 
-    /// The test as [`NearTest::parse`] reads it.
+    /// The inverse of [`NearTest::parse`].
     pub(super) fn to_value(&self) -> Value {
         let mut members = Vec::new();
         match self {
@@ -106,7 +106,7 @@ impl NearTest {
         Value::Object(members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
     }
 
-    /// Whether a value lies near enough.
+    /// Whether a value is within the maximum distance.
     pub(super) fn holds(&self, value: &Value) -> bool {
         match self {
             NearTest::Place(center, distance_max) => {
@@ -120,7 +120,7 @@ impl NearTest {
 }
 
 impl NearVector {
-    /// The distance to the vector that a value stands for; `None` if it is none of this length.
+    /// The distance to `value`, or `None` if it is not a vector of the same dimension.
     pub(crate) fn distance_to(&self, value: &Value) -> Option<f64> {
         self.measure_distance(&read_vector(value)?)
     }
@@ -139,7 +139,7 @@ impl NearVector {
     }
 }
 
-/// Adds each vector that some conditions ask for, with its field.
+/// Collects the query vectors of the conditions, each with its field.
 pub(crate) fn add_vectors<'f>(
     conditions: &'f [FilterCondition],
     found: &mut Vec<(&'f FieldPath, &'f NearVector)>,
@@ -235,7 +235,7 @@ fn read_rings(value: &Value, points_left: &mut usize) -> Result<Vec<Vec<Place>>,
     Ok(rings)
 }
 
-/// An area as [`read_area`] reads it.
+/// The inverse of [`read_area`].
 pub(super) fn area_to_value(area: &PlaceArea) -> Value {
     let object = |members: Vec<(&str, Value)>| {
         Value::Object(members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())

@@ -25,13 +25,13 @@ use crate::base::work::{Metering, Unmetered};
 use crate::document::index::SubstringSet;
 pub(crate) use simulation::is_match as simulate_nfa;
 
-/// The longest pattern, in bytes.
+/// Maximum length of a pattern, in bytes.
 pub const REGEX_PATTERN_BYTES_MAX: usize = 1000;
 
-/// The most patterns of a filter.
+/// Maximum patterns in a filter.
 pub const REGEXES_PER_FILTER_MAX: usize = 16;
 
-/// The most estimated steps for compiling the patterns of a request's filter: about 50 ms.
+/// Maximum estimated steps for compiling the patterns of a request's filter: about 50 ms.
 pub(super) const REGEX_COMPILE_STEPS_MAX: usize = 25_000_000;
 
 /// Steps that building the NFA costs for each of its bytes.
@@ -44,7 +44,7 @@ const COMPILED_BYTES_MAX: usize = 256 << 10;
 /// Limit of a search's state cache, in bytes.
 const SEARCH_BYTES_MAX: usize = 1 << 20;
 
-/// How deep groups and repetitions of a pattern may lie within each other.
+/// Maximum nesting depth of groups and repetitions.
 const NESTING_MAX: u32 = 32;
 
 /// Steps that the DFA costs for each byte of the string.
@@ -184,7 +184,7 @@ impl FilterRegex {
         self.0.substrings.as_ref()
     }
 
-    /// Literal prefix of all matching texts, if the pattern has one: `^Os[lt]` has `Os`.
+    /// The literal prefix of all matching strings, if there is one: `Os` for `^Os[lt]`.
     pub fn start(&self) -> Option<String> {
         self.0.prefix.clone()
     }

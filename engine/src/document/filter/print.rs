@@ -1,4 +1,4 @@
-//! A filter as JSON again: every operator spelled out, in the order in which they were written.
+//! Serializes a filter to JSON, with explicit operators in their original order.
 
 use std::fmt;
 

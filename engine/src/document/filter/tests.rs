@@ -12,8 +12,8 @@ fn filter(text: &str) -> Filter {
     Filter::parse(&value(text)).unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
-/// Checks a filter against documents that it matches and documents that it does not; and, on the
-/// way, that it prints as itself and that `$not` and `$nor` turn it around.
+/// Checks a filter against matching and non-matching documents. Also checks that printing
+/// round-trips, and that `$not` and `$nor` negate it.
 #[track_caller]
 fn check(text: &str, matching: &[&str], others: &[&str]) {
     let filter = filter(text);
@@ -448,8 +448,7 @@ fn regex_operator_matches_patterns() {
     refused(&long(REGEX_PATTERN_BYTES_MAX + 1), "filter_too_large", "/a/$regex");
 }
 
-/// A pattern that takes exponential time where it is tried way after way would not come to an end
-/// here.
+/// A backtracking engine would take exponential time on this pattern.
 #[test]
 fn regex_time_is_linear() {
     let filter = filter(r#"{"a":{"$regex":"^(a|a)*(a|aa)+$"}}"#);
@@ -650,7 +649,7 @@ fn path() -> impl Strategy<Value = FieldPath> {
         .prop_map(|text| FieldPath::parse(text).unwrap())
 }
 
-/// Any filter. Depth is kept low: the printer must not have to care about the bounds of the parser.
+/// An arbitrary filter, shallow enough that its printed form stays within the parser's limits.
 fn any_filter() -> impl Strategy<Value = Filter> {
     let field =
         (path(), tests(test())).prop_map(|(path, tests)| FilterCondition::Field { path, tests });
@@ -672,7 +671,7 @@ fn any_filter() -> impl Strategy<Value = Filter> {
     })
 }
 
-/// A filter with each field and each logical operator at most once, as an object has its keys.
+/// A filter without duplicate fields or logical operators, since object keys are unique.
 fn distinct(conditions: Vec<FilterCondition>) -> Filter {
     let mut kept: Vec<FilterCondition> = Vec::new();
     for condition in conditions {
@@ -739,7 +738,7 @@ proptest! {
     }
 }
 
-/// Kept by `times.rs`: documents show the system's times in one form, filters come with any.
+/// Documents store system timestamps in one format, but filters can use any. See `times.rs`.
 #[test]
 fn system_times_are_compared_as_instants() {
     let document = value(
@@ -775,7 +774,7 @@ fn system_times_are_compared_as_instants() {
         assert_eq!(filter(&nested).matches(&document), expected, "{nested}");
         assert_eq!(filter(&filter(&text).to_string()), filter(&text), "{text}");
     }
-    // Text that a caller wrote is text.
+    // User fields are compared as strings.
     assert!(!filter(r#"{"t":{"$gte":"2026-12-20T12:00:04+02:00"}}"#).matches(&document));
     assert!(filter(r#"{"n":{"$elemMatch":{"_updated_at":"x"}}}"#).matches(&document));
     for text in [
@@ -786,7 +785,7 @@ fn system_times_are_compared_as_instants() {
         assert_eq!(error.code(), "invalid_filter", "{text}");
         assert!(error.to_string().contains("2026-01-02T03:04:05Z"), "{error}");
     }
-    // An index keeps to what it was made with.
+    // An index keeps the semantics that it was created with.
     let kept = |text: &str, reads_times| {
         Filter::parse_of_index(&value(text), reads_times).unwrap().matches(&document)
     };

@@ -1,8 +1,8 @@
-//! `$text`: words in the texts of a document.
+//! `$text`: full-text search conditions.
 //!
-//! On a field it asks for the texts of that field. At the top of a filter it asks for all fields of
-//! the collection's text index. Both read texts by the rules of that index; where no index has the
-//! field, by those of English, or of the language that the search names.
+//! On a field, it searches that field's strings. At the top level, it searches all fields of the
+//! collection's text index. Both use the index's analyzer. A field without an index is analyzed in
+//! the language that the search specifies, by default English.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -16,19 +16,19 @@ use crate::document::index::{analysis, name_analysis};
 use crate::document::json::{FieldPath, Value};
 use crate::document::order::list_sql_columns;
 
-/// Where nothing names another language.
+/// The default analyzer.
 fn load_english() -> Arc<TextAnalysis> {
     TextAnalysis::load(TextLanguage::English, false)
 }
 
-/// A search, as a test of a field.
+/// A full-text search of one field.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TextTest {
-    /// What is searched.
+    /// The search query.
     pub(crate) search: TextSearch,
-    /// The name of the analysis that was asked for.
+    /// The requested language.
     language: Option<String>,
-    /// Whether a word that no text has may stand for one that differs by a letter.
+    /// Enables fuzzy matching: a word without an exact match can match with one typo.
     pub(crate) is_forgiving: bool,
 }
 
@@ -36,12 +36,12 @@ pub struct TextTest {
 #[derive(Clone, Debug, PartialEq)]
 pub struct TextCondition {
     pub(crate) test: TextTest,
-    /// The fields of the index; none before the filter is one for a collection that has one.
+    /// The indexed fields. Empty until the filter is bound to a collection with a text index.
     pub(crate) fields: Vec<FieldPath>,
 }
 
 impl TextTest {
-    /// Reads what stands behind `$text`: a search, or an object with it.
+    /// Parses the operand of `$text`: a query string, or an object that contains one.
     pub(super) fn parse(value: &Value) -> Result<Self, String> {
         const SHAPE: &str = "$text expects a search query such as \"raft -paxos\", or \
              {\"search\":\"raft\",\"syntax\":\"web\",\"language\":\"english\",\"fuzzy\":true}; \
@@ -74,7 +74,7 @@ impl TextTest {
         Ok(Self { search, language, is_forgiving })
     }
 
-    /// The test as [`TextTest::parse`] reads it.
+    /// The inverse of [`TextTest::parse`].
     pub(super) fn to_value(&self) -> Value {
         let text = Value::from(self.search.text());
         if self.search.syntax() == SearchSyntax::Web
@@ -94,17 +94,17 @@ impl TextTest {
         Value::Object(members)
     }
 
-    /// Whether `texts` have what is searched.
+    /// Whether `texts` match the query.
     pub(super) fn holds(&self, texts: Vec<&str>) -> bool {
         !texts.is_empty() && self.search.matches(texts)
     }
 
-    /// Whether it may be asked of an index with this language.
-    fn takes(&self, index: &TextIndex) -> bool {
+    /// Whether the language of `index` is compatible with this search.
+    fn can_use_index(&self, index: &TextIndex) -> bool {
         self.language.as_ref().is_none_or(|language| *language == name_analysis(index))
     }
 
-    /// Reads texts as `index` does.
+    /// Adopts the analyzer of `index`.
     fn follow(&mut self, index: &TextIndex) {
         // The catalog was checked when it was read.
         if let Ok(analysis) = analysis(index) {
@@ -131,11 +131,11 @@ impl TextCondition {
     }
 }
 
-/// Looks at the fields of a search, and may change it.
+/// Visits a search with its fields, and can modify it.
 type SearchVisitor<'v, E> = dyn FnMut(&[FieldPath], &mut TextTest) -> Result<(), E> + 'v;
 
 impl Filter {
-    /// A filter that asks for `words`, to show what an index is asked.
+    /// A filter that searches for `words`, used to describe an index lookup.
     pub(crate) fn of_words(words: &str) -> Self {
         let search = TextSearch::new(words, SearchSyntax::Web, load_english());
         let condition = |search| {
@@ -145,8 +145,8 @@ impl Filter {
         Self { conditions: search.ok().map(condition).into_iter().collect() }
     }
 
-    /// Whether it has a search, at any depth. What words and vectors mean depends on the indexes,
-    /// and the last bits of a distance on earth depend on the machine.
+    /// Whether it has a search, at any depth. Text and vector searches depend on the indexes, and
+    /// the last bits of a great-circle distance depend on the machine.
     pub fn has_search(&self) -> bool {
         self.conditions.iter().any(|condition| match condition {
             FilterCondition::And(filters)
@@ -159,7 +159,7 @@ impl Filter {
         })
     }
 
-    /// Whether a search in it forgives a wrong letter.
+    /// Whether it has a fuzzy search.
     pub(crate) fn forgives(&self) -> bool {
         self.conditions.iter().any(|condition| match condition {
             FilterCondition::And(filters)
@@ -194,7 +194,7 @@ impl Filter {
         })
     }
 
-    /// The fields of `collection` whose texts it searches, each once.
+    /// The distinct fields of `collection` that its text searches read.
     pub fn searched_fields(&self, collection: &Collection) -> Vec<FieldPath> {
         let mut found: Vec<FieldPath> = Vec::new();
         let mut add = |paths: &[FieldPath], _: &mut TextTest| -> Result<(), Infallible> {
@@ -209,7 +209,7 @@ impl Filter {
         found
     }
 
-    /// Whether it searches the fields of a text index, and there is none.
+    /// Whether it needs a text index that does not exist.
     pub fn lacks_text_index(&self) -> bool {
         self.conditions.iter().any(|condition| match condition {
             FilterCondition::And(filters)
@@ -221,11 +221,11 @@ impl Filter {
         })
     }
 
-    /// This filter with searches that do as the indexes of `collection`.
+    /// Binds this filter's searches to the settings of `collection`'s indexes.
     #[must_use]
     pub(crate) fn searching_as(mut self, collection: &Collection) -> Self {
         if self.has_search() {
-            let kept = || followed(collection);
+            let kept = || list_search_indexes(collection);
             // A SQL column hides the name of an index.
             let texts = kept().filter_map(|index| {
                 let is_hidden = list_sql_columns(collection).iter().any(|it| it.name == index.name);
@@ -239,18 +239,18 @@ impl Filter {
         self
     }
 
-    /// The ids of the indexes of `collection` that say how its searches compare texts and vectors.
-    /// As long as these are the same, a search finds the same. None without a search.
+    /// The IDs of the indexes that determine how its searches compare strings and vectors. A search
+    /// keeps its meaning while they are unchanged. Empty if there is no search.
     pub fn search_indexes(&self, collection: &Collection) -> Vec<u32> {
         match self.has_search() {
-            true => followed(collection).map(|index| index.id).collect(),
+            true => list_search_indexes(collection).map(|index| index.id).collect(),
             false => Vec::new(),
         }
     }
 }
 
-/// The indexes that searches follow.
-fn followed(collection: &Collection) -> impl Iterator<Item = &Index> {
+/// The indexes whose settings searches use.
+fn list_search_indexes(collection: &Collection) -> impl Iterator<Item = &Index> {
     let indexes = collection.indexes.iter();
     indexes.filter(|index| {
         (index.text.is_some() || index.vector.is_some()) && index.state() != IndexState::Failed
@@ -260,11 +260,11 @@ fn followed(collection: &Collection) -> impl Iterator<Item = &Index> {
 /// `indexes`: the text indexes of the collection, with their names.
 fn follow(filter: &mut Filter, indexes: &[(&str, &TextIndex)]) {
     for condition in &mut filter.conditions {
-        // A field with the name of an index stands for its texts, as a column of PostgreSQL does
-        // that is made for searching.
+        // An index name used as a field refers to the indexed fields, like a `tsvector` column in
+        // PostgreSQL.
         if let FilterCondition::Field { path, tests } = condition
             && let [FieldTest::Text(test)] = &tests[..]
-            && let Some(index) = named(indexes, path)
+            && let Some(index) = find_named_index(indexes, path)
         {
             let mut condition_of_index = TextCondition { test: test.clone(), fields: Vec::new() };
             condition_of_index.follow(index);
@@ -286,7 +286,7 @@ fn follow(filter: &mut Filter, indexes: &[(&str, &TextIndex)]) {
                 tests.iter_mut().for_each(|test| follow_test(test, &indexes));
             }
             FilterCondition::Text(condition) if condition.fields.is_empty() => {
-                let fitting = indexes.iter().find(|(_, index)| condition.test.takes(index));
+                let fitting = indexes.iter().find(|(_, index)| condition.test.can_use_index(index));
                 fitting.into_iter().for_each(|(_, index)| condition.follow(index));
             }
             FilterCondition::Text(_) | FilterCondition::Predicate(_) => {}
@@ -294,7 +294,7 @@ fn follow(filter: &mut Filter, indexes: &[(&str, &TextIndex)]) {
     }
 }
 
-/// Compares vectors as the indexes of their fields do, where the filter does not say how.
+/// Defaults the distance metric of each vector search to that of its field's index.
 fn compare_as(filter: &mut Filter, indexes: &[&VectorIndex]) {
     for condition in &mut filter.conditions {
         match condition {
@@ -320,7 +320,10 @@ fn compare_as(filter: &mut Filter, indexes: &[&VectorIndex]) {
 }
 
 /// The index called `path`, unless an index reads a field of that name.
-fn named<'i>(indexes: &[(&str, &'i TextIndex)], path: &FieldPath) -> Option<&'i TextIndex> {
+fn find_named_index<'i>(
+    indexes: &[(&str, &'i TextIndex)],
+    path: &FieldPath,
+) -> Option<&'i TextIndex> {
     let path = path.to_string();
     let is_read = |(_, index): &(&str, &TextIndex)| index.fields.iter().any(|own| own.path == path);
     let found = indexes.iter().find(|(name, _)| *name == path)?;
@@ -330,7 +333,7 @@ fn named<'i>(indexes: &[(&str, &'i TextIndex)], path: &FieldPath) -> Option<&'i 
 fn follow_test(test: &mut FieldTest, indexes: &[&TextIndex]) {
     match test {
         FieldTest::Text(test) => {
-            if let Some(index) = indexes.iter().find(|index| test.takes(index)) {
+            if let Some(index) = indexes.iter().find(|index| test.can_use_index(index)) {
                 test.follow(index);
             }
         }

@@ -1,32 +1,31 @@
-//! Comparisons with the times that the system gives documents.
+//! Comparisons with the system timestamps of documents.
 //!
-//! Documents show them as text in one form, in which the order of texts is that of times. A
-//! filter's values are brought into that form once, when the filter is read: evaluation and the
-//! bounds of indexes go on comparing texts.
+//! Documents store them in one string format that sorts chronologically. Operands are normalized to
+//! it when the filter is parsed, so evaluation and index bounds only compare strings.
 
 use super::{FieldTest, ValueSet};
 use crate::base::time::ParsedTime;
 use crate::document::json::{FieldPath, Value};
 
-/// The fields of every document that hold a time of the system.
-const TIMES: [&str; 2] = ["_created_at", "_updated_at"];
+/// The system timestamp fields of every document.
+const TIMESTAMP_FIELDS: [&str; 2] = ["_created_at", "_updated_at"];
 
-/// Whether a path from the top of a document leads to a time of the system.
+/// Whether a path from the document root refers to a system timestamp.
 pub(super) fn is_system_time(path: &FieldPath) -> bool {
-    matches!(path.segments(), [only] if TIMES.contains(&only.name()))
+    matches!(path.segments(), [only] if TIMESTAMP_FIELDS.contains(&only.name()))
 }
 
-/// Brings the values of these tests into the form of the system's times. Those that are no times
-/// stay as they are; the first of them is the error.
+/// Normalizes the operands of `tests` to the system timestamp format. Invalid ones are left
+/// unchanged, and the first is reported as the error.
 pub(super) fn read(tests: &mut [FieldTest]) -> Result<(), String> {
     let mut problem = Ok(());
     for test in tests {
         let read = match test {
             FieldTest::Gte(value) | FieldTest::Lt(value) => at_or_after(value),
             FieldTest::Gt(value) | FieldTest::Lte(value) => at_or_before(value),
-            FieldTest::Eq(value) | FieldTest::Ne(value) => exactly(value),
+            FieldTest::Eq(value) | FieldTest::Ne(value) => normalize_exact(value),
             FieldTest::In(values) | FieldTest::Nin(values) | FieldTest::All(values) => {
-                several(values)
+                normalize_set(values)
             }
             FieldTest::Not(tests) => read(tests),
             _ => Ok(()),
@@ -36,25 +35,25 @@ pub(super) fn read(tests: &mut [FieldTest]) -> Result<(), String> {
     problem
 }
 
-/// The first time of the system that is not before `value`.
+/// Rounds `value` up to a system timestamp.
 fn at_or_after(value: &mut Value) -> Result<(), String> {
     replace(value, |time| Some(if time.is_whole_ms() { time } else { time.next_ms() }))
 }
 
-/// The last time of the system that is not after `value`.
+/// Rounds `value` down to a system timestamp.
 fn at_or_before(value: &mut Value) -> Result<(), String> {
     replace(value, Some)
 }
 
-/// The very time. The system has none that is finer than a millisecond: such a value stays, and
-/// equals none.
-fn exactly(value: &mut Value) -> Result<(), String> {
+/// Normalizes `value` without rounding. System timestamps have millisecond precision, so a finer
+/// value is left unchanged and matches nothing.
+fn normalize_exact(value: &mut Value) -> Result<(), String> {
     replace(value, |time| Some(time).filter(|time| time.is_whole_ms()))
 }
 
-fn several(values: &mut ValueSet) -> Result<(), String> {
+fn normalize_set(values: &mut ValueSet) -> Result<(), String> {
     let mut items = values.as_slice().to_vec();
-    let read = items.iter_mut().map(exactly).fold(Ok(()), Result::and);
+    let read = items.iter_mut().map(normalize_exact).fold(Ok(()), Result::and);
     *values = ValueSet::new(items);
     read
 }
@@ -65,7 +64,7 @@ fn replace(
 ) -> Result<(), String> {
     let text = match value {
         Value::Null => return Ok(()),
-        // Before all times: a client that has seen no time yet begins here.
+        // The empty string sorts first. A client that has seen no timestamp yet starts from it.
         Value::String(text) if text.is_empty() => return Ok(()),
         Value::String(text) => text,
         _ => return Err(value.to_string()),

@@ -63,7 +63,7 @@ pub(crate) struct KeyInterval {
 impl KeyInterval {
     /// All values that are equal to this one.
     pub(super) fn point(value: &Value) -> Self {
-        Self::with_prefix(encoded(value))
+        Self::with_prefix(encode_value(value))
     }
 
     /// All values whose encoding starts with `bytes`.
@@ -148,7 +148,7 @@ pub(super) fn combine(
     match single {
         true => known.reduce(|a, b| intersection(&a, &b)),
         // Different values can pass different tests, so only the narrowest test is used.
-        false => known.min_by_key(width),
+        false => known.min_by_key(estimate_width),
     }
 }
 
@@ -165,7 +165,7 @@ pub(super) fn select<'f>(
     match single {
         true => known.map(|(test, _)| test).collect(),
         false => known
-            .min_by_key(|(_, intervals)| width(intervals))
+            .min_by_key(|(_, intervals)| estimate_width(intervals))
             .map(|(test, _)| test)
             .into_iter()
             .collect(),
@@ -173,7 +173,7 @@ pub(super) fn select<'f>(
 }
 
 /// Estimates how much the intervals include, without statistics. Lower is more selective.
-fn width(intervals: &IntervalSet) -> (bool, usize) {
+fn estimate_width(intervals: &IntervalSet) -> (bool, usize) {
     (!intervals.iter().all(|one| one.as_point(false).is_some()), intervals.len())
 }
 
@@ -201,10 +201,10 @@ pub(super) fn of_test(test: &FieldTest) -> Option<IntervalSet> {
         FieldTest::Lt(value) | FieldTest::Lte(value) if encode::shares_float(value) => {
             of_kind(value, None, Some(KeyBound::behind(encode_float(value))))
         }
-        FieldTest::Gt(value) => of_kind(value, Some(KeyBound::behind(encoded(value))), None),
-        FieldTest::Gte(value) => of_kind(value, Some(KeyBound::before(encoded(value))), None),
-        FieldTest::Lt(value) => of_kind(value, None, Some(KeyBound::before(encoded(value)))),
-        FieldTest::Lte(value) => of_kind(value, None, Some(KeyBound::behind(encoded(value)))),
+        FieldTest::Gt(value) => of_kind(value, Some(KeyBound::behind(encode_value(value))), None),
+        FieldTest::Gte(value) => of_kind(value, Some(KeyBound::before(encode_value(value))), None),
+        FieldTest::Lt(value) => of_kind(value, None, Some(KeyBound::before(encode_value(value)))),
+        FieldTest::Lte(value) => of_kind(value, None, Some(KeyBound::behind(encode_value(value)))),
         FieldTest::StartsWith(start) => vec![beginning_with(start)],
         FieldTest::Regex(pattern) => vec![beginning_with(&pattern.start()?)],
         // A missing field is indexed as null.
@@ -255,7 +255,7 @@ pub(super) fn between(value: &Value, first: Option<Vec<u8>>, last: Option<Vec<u8
 pub(super) fn strings_until(last: &str) -> KeyInterval {
     let last = Value::from(last);
     let (first, _) = encode::tags(&last);
-    KeyInterval { from: KeyBound::before(vec![first]), to: KeyBound::behind(encoded(&last)) }
+    KeyInterval { from: KeyBound::before(vec![first]), to: KeyBound::behind(encode_value(&last)) }
 }
 
 /// The values of the same type as `value` between two bounds.
@@ -282,10 +282,10 @@ fn intersection(a: &[KeyInterval], b: &[KeyInterval]) -> IntervalSet {
 
 /// The prefix of all numbers that have the same float as `number`.
 fn encode_float(number: &Value) -> Vec<u8> {
-    encoded(number)[..encode::FLOAT_END].to_vec()
+    encode_value(number)[..encode::FLOAT_END].to_vec()
 }
 
-fn encoded(value: &Value) -> Vec<u8> {
+fn encode_value(value: &Value) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode::encode(value, &mut bytes);
     bytes
@@ -304,7 +304,7 @@ mod tests {
     }
 
     fn holds(intervals: &IntervalSet, value: &Value, inverted: bool) -> bool {
-        let mut key = encoded(value);
+        let mut key = encode_value(value);
         let mut intervals = intervals.clone();
         if inverted {
             key.iter_mut().for_each(|byte| *byte = !*byte);

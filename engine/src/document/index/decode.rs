@@ -14,7 +14,11 @@ pub(crate) struct EntryDecoder<'a> {
 impl<'a> EntryDecoder<'a> {
     pub(crate) fn new(index: &'a CompiledIndex) -> Self {
         let mut document = Value::empty_object();
-        let places = index.fields.iter().map(|field| place(&mut document, &field.path)).collect();
+        let places = index
+            .fields
+            .iter()
+            .map(|field| resolve_positions(&mut document, &field.path))
+            .collect();
         Self { index, document, places }
     }
 
@@ -41,7 +45,7 @@ impl<'a> EntryDecoder<'a> {
 }
 
 /// The member positions that lead to `path` in `value`. Creates missing objects.
-fn place(mut value: &mut Value, path: &FieldPath) -> Vec<usize> {
+fn resolve_positions(mut value: &mut Value, path: &FieldPath) -> Vec<usize> {
     let mut place = Vec::new();
     for segment in path.segments() {
         if !matches!(value, Value::Object(_)) {

@@ -43,17 +43,17 @@ pub(crate) fn encode(value: &Value, out: &mut Vec<u8>) {
         Value::Null => out.push(NULL),
         Value::Bool(false) => out.push(FALSE),
         Value::Bool(true) => out.push(TRUE),
-        Value::Int(int) => integer(i128::from(*int), out),
-        Value::UInt(int) => integer(i128::from(*int), out),
-        Value::Float(float) => number(*float, 0, out),
+        Value::Int(int) => encode_integer(i128::from(*int), out),
+        Value::UInt(int) => encode_integer(i128::from(*int), out),
+        Value::Float(float) => encode_number(*float, 0, out),
         Value::Decimal(decimal) => match decimal.to_primitive() {
             Some(equal) => encode(&equal, out),
             None => {
-                number(decimal.round_down(), DECIMAL_REST, out);
+                encode_number(decimal.round_down(), DECIMAL_REST, out);
                 out.extend(decimal.sort_key());
             }
         },
-        Value::String(text) => string(text, out),
+        Value::String(text) => encode_string(text, out),
         Value::Array(items) => {
             out.push(ARRAY);
             items.iter().for_each(|item| encode(item, out));
@@ -64,7 +64,7 @@ pub(crate) fn encode(value: &Value, out: &mut Vec<u8>) {
             let mut pairs: Vec<_> = entries.iter().collect();
             pairs.sort_unstable_by(|a, b| a.0.cmp(&b.0));
             for (key, value) in pairs {
-                string(key, out);
+                encode_string(key, out);
                 encode(value, out);
             }
             out.push(END);
@@ -84,15 +84,15 @@ pub(crate) fn is_misplaced(value: &Value) -> bool {
     matches!(value, Value::Decimal(it) if shares_float(value) && it.to_primitive().is_none())
 }
 
-fn integer(int: i128, out: &mut Vec<u8>) {
+fn encode_integer(int: i128, out: &mut Vec<u8>) {
     // Every integer value is below 2^64, so its float converts back to `i128` exactly.
     let nearest = int as f64;
     let below = if nearest as i128 > int { nearest.next_down() } else { nearest };
     // There are at most 2^11 integers between two adjacent floats below 2^64.
-    number(below, (int - below as i128) as u16, out);
+    encode_number(below, (int - below as i128) as u16, out);
 }
 
-fn number(float: f64, rest: u16, out: &mut Vec<u8>) {
+fn encode_number(float: f64, rest: u16, out: &mut Vec<u8>) {
     debug_assert!(float.is_finite(), "a float value is finite");
     // 0.0 and -0.0 are the same number.
     let bits = if float == 0.0 { 0 } else { float.to_bits() };
@@ -104,7 +104,7 @@ fn number(float: f64, rest: u16, out: &mut Vec<u8>) {
     out.extend_from_slice(&rest.to_be_bytes());
 }
 
-fn string(text: &str, out: &mut Vec<u8>) {
+fn encode_string(text: &str, out: &mut Vec<u8>) {
     string_start(text, out);
     out.extend_from_slice(STRING_END);
 }
@@ -153,7 +153,7 @@ pub(crate) fn decode(
     Some(length)
 }
 
-/// The inverse of [`number`].
+/// The inverse of [`encode_number`].
 fn number_of(ordered: u64, rest: u16, whole_float: bool) -> Value {
     let float = f64::from_bits(if ordered >> 63 == 1 { ordered ^ (1 << 63) } else { !ordered });
     // The fast path for nearly all integers avoids 128-bit arithmetic. The cast saturates, so

@@ -35,7 +35,7 @@ impl CompiledIndex {
             true => ParsedTime::parse(text)?.unix_ms(),
             false => unix_ms(text),
         };
-        Some(self.earliest(document, read)?.saturating_add(ttl_seconds.saturating_mul(1_000)))
+        Some(self.find_earliest(document, read)?.saturating_add(ttl_seconds.saturating_mul(1_000)))
     }
 
     /// The values of the extra entry of a `document` whose timestamp is not in the canonical form.
@@ -48,8 +48,8 @@ impl CompiledIndex {
     }
 
     fn entry_of_other_form(&self, document: &Value) -> Option<Vec<u8>> {
-        let earliest = self.earliest(document, |text| ParsedTime::parse(text)?.unix_ms())?;
-        if self.earliest(document, unix_ms) == Some(earliest) {
+        let earliest = self.find_earliest(document, |text| ParsedTime::parse(text)?.unix_ms())?;
+        if self.find_earliest(document, unix_ms) == Some(earliest) {
             return None;
         }
         let mut values = Vec::new();
@@ -83,7 +83,7 @@ impl CompiledIndex {
     }
 
     /// The earliest timestamp that `read` finds in the field's strings.
-    fn earliest(&self, document: &Value, read: impl Fn(&str) -> Option<u64>) -> Option<u64> {
+    fn find_earliest(&self, document: &Value, read: impl Fn(&str) -> Option<u64>) -> Option<u64> {
         let mut earliest: Option<u64> = None;
         self.fields.first()?.path.any(document, &mut |value| {
             for value in std::iter::once(value).chain(value.as_array().into_iter().flatten()) {

@@ -257,7 +257,7 @@ impl CompiledIndex {
         let (mut whole, mut sortable) = (Vec::new(), true);
         let mut combinations: Vec<Vec<u8>> = vec![Vec::new()];
         for field in &self.fields {
-            let Some((values, own)) = field.values(document) else {
+            let Some((values, own)) = field.encode_values(document) else {
                 return Err(IndexingError::TooLarge(self.definition.name.clone()));
             };
             sortable &= own.is_some();
@@ -274,16 +274,19 @@ impl CompiledIndex {
             }
         }
         entries.extend(combinations.into_iter().map(|values| (values, EntryRole::Member)));
-        entries.insert(whole, if sortable { self.whole(document) } else { EntryRole::Unsortable });
+        entries.insert(
+            whole,
+            if sortable { self.find_sort_role(document) } else { EntryRole::Unsortable },
+        );
         Ok(entries)
     }
 
     /// The role of the entry by which `document` is sorted.
-    fn whole(&self, document: &Value) -> EntryRole {
+    fn find_sort_role(&self, document: &Value) -> EntryRole {
         self.fields.iter().enumerate().fold(EntryRole::WHOLE, |role, (at, field)| {
             match field.path.single(document) {
                 PathMatch::One(value) if self.holds_values || encode::is_misplaced(value) => {
-                    field.role(role, at, value)
+                    field.extend_role(role, at, value)
                 }
                 _ => role,
             }
@@ -306,7 +309,7 @@ impl CompiledIndex {
             };
             field.encode(value, values);
             if self.holds_values || encode::is_misplaced(value) {
-                role = field.role(role, at, value);
+                role = field.extend_role(role, at, value);
             }
         }
         let has_functions = self.fields.iter().any(|field| !field.functions.is_empty());
@@ -403,7 +406,7 @@ impl IndexedField {
     }
 
     /// The role of an entry after adding `value` at the position `at`.
-    fn role(&self, role: EntryRole, at: usize, value: &Value) -> EntryRole {
+    fn extend_role(&self, role: EntryRole, at: usize, value: &Value) -> EntryRole {
         match self.path.is_date_time() && matches!(comparable(value), Cow::Owned(_)) {
             // The entry holds a normalized string that differs from the document's.
             true => role.inexact(),
@@ -420,7 +423,7 @@ impl IndexedField {
 
     /// The encoded values of the document in this field, and the one that it is sorted by, if there
     /// is one. `None` if a value is too long.
-    fn values(&self, document: &Value) -> Option<FieldValues> {
+    fn encode_values(&self, document: &Value) -> Option<FieldValues> {
         let encoded = |value: &Value| {
             let mut out = Vec::new();
             self.encode(value, &mut out);

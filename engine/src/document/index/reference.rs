@@ -38,8 +38,8 @@ impl CompiledIndex {
         field.path.any(document, &mut |value| {
             match value {
                 Value::Null => {}
-                Value::Array(items) => items.iter().for_each(|item| found.take(item)),
-                value => found.take(value),
+                Value::Array(items) => items.iter().for_each(|item| found.collect_ids(item)),
+                value => found.collect_ids(value),
             }
             false
         });
@@ -63,7 +63,7 @@ impl CompiledIndex {
 }
 
 impl ReferencedIds {
-    fn take(&mut self, value: &Value) {
+    fn collect_ids(&mut self, value: &Value) {
         match value {
             Value::String(id) => drop(self.ids.insert(id.clone())),
             other => self.invalid_type = Some(other.kind()),

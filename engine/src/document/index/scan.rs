@@ -78,7 +78,7 @@ impl IndexScan {
             return Err("the index supports only searches");
         }
         Self::check_served(index, filter, revision)?;
-        let mut scan = Self::bounded(index, filter, roles);
+        let mut scan = Self::for_filter(index, filter, roles);
         scan.covers_filter &= !roles.members && !roles.unsortable;
         Ok(scan)
     }
@@ -142,7 +142,7 @@ impl IndexScan {
             let conditions = vec![FilterCondition::Field { path: path.clone(), tests }];
             let text = format!("documents whose `{path}` contains a part of the pattern");
             let bound = SearchBound { text, filter: Filter { conditions } };
-            scans.push(Self::searching(index, ranges, bound));
+            scans.push(Self::for_search(index, ranges, bound));
         }
         if scans.is_empty() {
             return Err("the filter has no pattern with three consecutive literal characters");
@@ -172,7 +172,7 @@ impl IndexScan {
                 text: format!("points in or near the requested area of `{}`", place.path),
                 filter: Filter { conditions: vec![condition] },
             };
-            Self::searching(index, entries_of_area(&area), bound)
+            Self::for_search(index, entries_of_area(&area), bound)
         };
         let scans: Vec<Self> =
             tests.into_iter().filter_map(|test| Some((test, area(&test)?))).map(scan).collect();
@@ -184,7 +184,7 @@ impl IndexScan {
     }
 
     /// A scan of `ranges` in a search index.
-    fn searching(index: &Arc<CompiledIndex>, ranges: Vec<EntryRange>, bound: SearchBound) -> Self {
+    fn for_search(index: &Arc<CompiledIndex>, ranges: Vec<EntryRange>, bound: SearchBound) -> Self {
         Self {
             index: index.clone(),
             ranges,
@@ -228,7 +228,7 @@ impl IndexScan {
                     repeats: !group.is_exact,
                     prefix,
                     covers_filter: group.is_exact && is_whole && filter.conditions.len() == 1,
-                    ..Self::searching(index, ranges, bound)
+                    ..Self::for_search(index, ranges, bound)
                 });
             }
         }
@@ -239,7 +239,7 @@ impl IndexScan {
     }
 
     /// The scan of the key ranges that `filter` allows.
-    fn bounded(index: &Arc<CompiledIndex>, filter: Option<&Filter>, roles: EntryRoles) -> Self {
+    fn for_filter(index: &Arc<CompiledIndex>, filter: Option<&Filter>, roles: EntryRoles) -> Self {
         let mut prefixes: Vec<Vec<u8>> = vec![Vec::new()];
         let mut ranges: Option<Vec<EntryRange>> = None;
         let (mut bounded, mut equal, mut prefix) = (0, 0, Vec::new());
@@ -361,7 +361,8 @@ impl IndexScan {
         if self.ordered || self.bounded == 0 || !self.roles.members || self.search.is_some() {
             return None;
         }
-        let mut all = Self { covers_filter: false, ..Self::bounded(&self.index, None, self.roles) };
+        let mut all =
+            Self { covers_filter: false, ..Self::for_filter(&self.index, None, self.roles) };
         all.order(order);
         all.ordered.then_some(all)
     }

@@ -97,7 +97,7 @@ impl TextFields {
         }
         let words = found.len() as u32;
         let entry = |(term, count): (String, u32)| {
-            (encoded(term), EntryRole::Word(WordWeight::new(count, words)))
+            (encode_term(term), EntryRole::Word(WordWeight::new(count, words)))
         };
         Some(found.into_iter().map(entry).collect())
     }
@@ -136,7 +136,7 @@ pub(crate) fn texts_at<'v>(path: &FieldPath, document: &'v Value) -> Vec<&'v str
 pub(crate) fn entries_of_terms(terms: &[TermRange]) -> Vec<EntryRange> {
     let range = |term: &TermRange| {
         let from = match term {
-            TermRange::Exact(term) => encoded(term.clone()),
+            TermRange::Exact(term) => encode_term(term.clone()),
             TermRange::Beginning(start) => {
                 let mut from = Vec::new();
                 encode::string_start(start, &mut from);
@@ -158,7 +158,7 @@ pub(crate) fn entries_of_terms(terms: &[TermRange]) -> Vec<EntryRange> {
     apart
 }
 
-fn encoded(term: String) -> Vec<u8> {
+fn encode_term(term: String) -> Vec<u8> {
     let mut values = Vec::with_capacity(term.len() + 3);
     encode::encode(&Value::String(term), &mut values);
     values
@@ -182,7 +182,7 @@ mod tests {
         let document = value(r#"{"title":"The Rafts","tags":["raft","log",7],"body":"unread"}"#);
         let entries = text.entries(&document).unwrap();
         let expected = [("raft", 4), ("log", 1)].map(|(term, count)| {
-            (encoded(term.into()), EntryRole::Word(WordWeight::new(count, 2)))
+            (encode_term(term.into()), EntryRole::Word(WordWeight::new(count, 2)))
         });
         assert_eq!(entries, IndexEntries::from(expected));
         let ranges = entries_of_terms(&[
@@ -191,7 +191,7 @@ mod tests {
             TermRange::Exact("log".into()),
         ]);
         let is_in = |term: &str| {
-            let key = [encoded(term.into()), b"id".to_vec()].concat();
+            let key = [encode_term(term.into()), b"id".to_vec()].concat();
             ranges.iter().filter(|(from, to)| (from..to).contains(&&key)).count()
         };
         assert_eq!(

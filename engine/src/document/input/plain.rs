@@ -47,7 +47,7 @@ pub(super) fn documents(body: &[u8], limits: &Limits) -> Option<(Vec<PlainDocume
     let mut add = |text: &mut PlainParser<'_>, peek| {
         let begin = out.len();
         text.end_max = begin + limits.document_bytes_max;
-        let id = text.document(peek, &mut out)?;
+        let id = text.copy_document(peek, &mut out)?;
         found.push((id, begin..out.len()));
         (out.len() <= text.end_max && found.len() <= limits.insert_documents_max).then_some(())
     };
@@ -87,7 +87,7 @@ struct PlainParser<'j> {
 
 impl PlainParser<'_> {
     /// Writes a document's fields to `out` and returns its ID. System fields are skipped.
-    fn document(&mut self, peek: Peek, out: &mut Vec<u8>) -> Option<Option<String>> {
+    fn copy_document(&mut self, peek: Peek, out: &mut Vec<u8>) -> Option<Option<String>> {
         if peek != Peek::Object {
             return None;
         }
@@ -109,14 +109,14 @@ impl PlainParser<'_> {
                     return None;
                 }
                 let (begin, peek) = (out.len(), self.jiter.peek().ok()?);
-                self.value(peek, out)?;
+                self.copy_value(peek, out)?;
                 out.truncate(begin);
             } else if known.starts_with('_') {
                 return None;
             } else {
                 write_name(&mut self.names, 0, known, out)?;
                 let peek = self.jiter.peek().ok()?;
-                self.value(peek, out)?;
+                self.copy_value(peek, out)?;
             }
             name = self.jiter.next_key().ok()?;
         }
@@ -127,14 +127,14 @@ impl PlainParser<'_> {
     }
 
     /// Copies the value that starts with `peek`.
-    fn value(&mut self, peek: Peek, out: &mut Vec<u8>) -> Option<()> {
+    fn copy_value(&mut self, peek: Peek, out: &mut Vec<u8>) -> Option<()> {
         if out.len() > self.end_max {
             return None;
         }
         match peek {
             Peek::String => write_string(self.jiter.known_str().ok()?, out),
-            Peek::Object => return self.object(out),
-            Peek::Array => return self.array(out),
+            Peek::Object => return self.copy_object(out),
+            Peek::Array => return self.copy_array(out),
             Peek::Null => {
                 self.jiter.known_null().ok()?;
                 out.extend_from_slice(b"null");
@@ -157,7 +157,7 @@ impl PlainParser<'_> {
         Some(())
     }
 
-    fn object(&mut self, out: &mut Vec<u8>) -> Option<()> {
+    fn copy_object(&mut self, out: &mut Vec<u8>) -> Option<()> {
         self.levels_left = self.levels_left.checked_sub(1)?;
         let outer = self.names.len();
         out.push(b'{');
@@ -165,7 +165,7 @@ impl PlainParser<'_> {
         while let Some(known) = name {
             write_name(&mut self.names, outer, known, out)?;
             let peek = self.jiter.peek().ok()?;
-            self.value(peek, out)?;
+            self.copy_value(peek, out)?;
             name = self.jiter.next_key().ok()?;
         }
         out.push(b'}');
@@ -174,12 +174,12 @@ impl PlainParser<'_> {
         Some(())
     }
 
-    fn array(&mut self, out: &mut Vec<u8>) -> Option<()> {
+    fn copy_array(&mut self, out: &mut Vec<u8>) -> Option<()> {
         self.levels_left = self.levels_left.checked_sub(1)?;
         out.push(b'[');
         let mut next = self.jiter.known_array().ok()?;
         while let Some(peek) = next {
-            self.value(peek, out)?;
+            self.copy_value(peek, out)?;
             next = self.jiter.array_step().ok()?;
             if next.is_some() {
                 out.push(b',');

@@ -84,8 +84,8 @@ impl SystemWrite {
         id: &str,
         document: &impl Serialize,
     ) -> Result<Self, Error> {
-        let fields = fields(document)?;
-        self.operation(to.into(), id, Action::Insert(fields.into()))
+        let fields = serialize_fields(document)?;
+        self.add_operation(to.into(), id, Action::Insert(fields.into()))
     }
 
     /// Creates or replaces a document.
@@ -98,8 +98,8 @@ impl SystemWrite {
         id: &str,
         document: &impl Serialize,
     ) -> Result<Self, Error> {
-        let fields = fields(document)?;
-        self.operation(to.into(), id, Action::Put(fields.into()))
+        let fields = serialize_fields(document)?;
+        self.add_operation(to.into(), id, Action::Put(fields.into()))
     }
 
     /// Changes a document by a merge patch or by update operators (`{"$inc":{"n":1}}`).
@@ -112,8 +112,8 @@ impl SystemWrite {
         id: &str,
         patch: &impl Serialize,
     ) -> Result<Self, Error> {
-        let patch = fields(patch)?;
-        self.operation(to.into(), id, Action::Patch(patch.into()))
+        let patch = serialize_fields(patch)?;
+        self.add_operation(to.into(), id, Action::Patch(patch.into()))
     }
 
     /// Deletes a document, which must exist.
@@ -121,7 +121,7 @@ impl SystemWrite {
     /// # Errors
     /// As [`SystemWrite::insert`].
     pub fn delete<'a>(self, to: impl Into<WriteTarget<'a>>, id: &str) -> Result<Self, Error> {
-        self.operation(to.into(), id, Action::Delete(true))
+        self.add_operation(to.into(), id, Action::Delete(true))
     }
 
     /// Reads a document. The outcome has its state at this point among the operations.
@@ -129,7 +129,7 @@ impl SystemWrite {
     /// # Errors
     /// As [`SystemWrite::insert`].
     pub fn get<'a>(self, to: impl Into<WriteTarget<'a>>, id: &str) -> Result<Self, Error> {
-        self.operation(to.into(), id, Action::Get(true))
+        self.add_operation(to.into(), id, Action::Get(true))
     }
 
     /// Adds a precondition to the last operation. If it fails, the write is rejected with
@@ -174,7 +174,12 @@ impl SystemWrite {
         proto::SystemWrite { transaction: Some(transaction), ..self.write }
     }
 
-    fn operation(mut self, to: WriteTarget<'_>, id: &str, action: Action) -> Result<Self, Error> {
+    fn add_operation(
+        mut self,
+        to: WriteTarget<'_>,
+        id: &str,
+        action: Action,
+    ) -> Result<Self, Error> {
         let collection = match to {
             WriteTarget::System(collection) => {
                 self.declare(collection)?;
@@ -206,7 +211,7 @@ impl SystemWrite {
     }
 }
 
-fn fields(document: &impl Serialize) -> Result<Vec<u8>, Error> {
+fn serialize_fields(document: &impl Serialize) -> Result<Vec<u8>, Error> {
     let bytes = serde_json::to_vec(document);
     let bytes = bytes.map_err(|error| {
         Error::new(InputErrorKind::Malformed, "invalid_json", "", error.to_string())

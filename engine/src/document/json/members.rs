@@ -49,7 +49,7 @@ impl MemberNames {
     }
 
     /// The position of `name`, if present. This runs for every member of every document.
-    fn place(&self, name: &[u8]) -> Option<usize> {
+    fn find_position(&self, name: &[u8]) -> Option<usize> {
         match self.names.len() <= SCANNED_NAMES_MAX {
             true => self.names.iter().position(|other| other.as_bytes() == name),
             false => self.names.binary_search_by(|other| other.as_bytes().cmp(name)).ok(),
@@ -97,7 +97,11 @@ struct ExpectedMember {
 impl MemberShape {
     /// Skips the next member's name if it is the one predicted at position `nth`, or the following
     /// one in case the document lacks a member. Returns its position among the wanted members.
-    fn pass(&self, walk: &mut MemberScanner<'_>, nth: &mut usize) -> Option<Option<usize>> {
+    fn skip_predicted(
+        &self,
+        walk: &mut MemberScanner<'_>,
+        nth: &mut usize,
+    ) -> Option<Option<usize>> {
         for (ahead, expected) in self.expected.iter().skip(*nth).take(2).enumerate() {
             if walk.passes_name(&expected.name) {
                 *nth += ahead + 1;
@@ -109,7 +113,7 @@ impl MemberShape {
 
     /// Appends a predicted member. Returns false if this position already has one or a limit is
     /// reached.
-    fn learn(&mut self, nth: &mut usize, name: &[u8], place: Option<usize>) -> bool {
+    fn add_prediction(&mut self, nth: &mut usize, name: &[u8], place: Option<usize>) -> bool {
         let learns =
             *nth == self.expected.len() && *nth < EXPECTED_MAX && name.len() <= EXPECTED_BYTES_MAX;
         if learns {
@@ -149,14 +153,14 @@ fn read(
     shape: Option<&mut MemberShape>,
     members: &mut Vec<(String, Value)>,
 ) -> Result<(), Error> {
-    match pick(bytes, begin, wanted, shape, members) {
+    match read_fast(bytes, begin, wanted, shape, members) {
         Ok(()) => Ok(()),
         Err(FastPathMiss) => parse(bytes, begin, wanted, members),
     }
 }
 
 /// The fast path of [`read`], for documents in the usual stored form.
-fn pick(
+fn read_fast(
     bytes: &[u8],
     begin: usize,
     wanted: &MemberNames,
@@ -166,19 +170,20 @@ fn pick(
     let mut walk = MemberScanner::new(bytes, begin)?;
     let (mut found, mut nth, mut others) = (0, 0, 0);
     while found < wanted.names.len() {
-        let place = match shape.as_deref().and_then(|shape| shape.pass(&mut walk, &mut nth)) {
-            Some(place) => place,
-            None => {
-                // Predicted names include the preceding comma, which the first member lacks.
-                let is_first = walk.is_at_begin();
-                let Some(name) = walk.name()? else { break };
-                let place = wanted.place(name);
-                if let Some(shape) = shape.as_deref_mut().filter(|_| !is_first) {
-                    others += usize::from(!shape.learn(&mut nth, name, place));
+        let place =
+            match shape.as_deref().and_then(|shape| shape.skip_predicted(&mut walk, &mut nth)) {
+                Some(place) => place,
+                None => {
+                    // Predicted names include the preceding comma, which the first member lacks.
+                    let is_first = walk.is_at_begin();
+                    let Some(name) = walk.name()? else { break };
+                    let place = wanted.find_position(name);
+                    if let Some(shape) = shape.as_deref_mut().filter(|_| !is_first) {
+                        others += usize::from(!shape.add_prediction(&mut nth, name, place));
+                    }
+                    place
                 }
-                place
-            }
-        };
+            };
         let value = walk.value()?;
         if let Some(place) = place {
             put(&wanted.names[place], value, found, members)?;
@@ -225,7 +230,7 @@ fn parse(
     let mut name = if begin == 0 { parser.jiter.next_object() } else { parser.jiter.next_key() };
     while found < wanted.names.len() {
         let place = match name {
-            Ok(Some(name)) => wanted.place(name.as_bytes()),
+            Ok(Some(name)) => wanted.find_position(name.as_bytes()),
             Ok(None) => break,
             Err(error) => return Err(parser.error(error)),
         };

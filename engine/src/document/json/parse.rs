@@ -151,7 +151,7 @@ impl<'j> JsonParser<'j> {
     /// Parses the whole value that starts with `peek`.
     pub(super) fn value(&mut self, mut peek: Peek) -> Result<Value, Error> {
         loop {
-            let mut value = match self.begin(peek)? {
+            let mut value = match self.begin_value(peek)? {
                 ParserState::Value(first) => {
                     peek = first;
                     continue;
@@ -172,7 +172,7 @@ impl<'j> JsonParser<'j> {
     }
 
     /// Parses the scalar that starts with `peek`, or opens the array or object.
-    fn begin(&mut self, peek: Peek) -> Result<ParserState, Error> {
+    fn begin_value(&mut self, peek: Peek) -> Result<ParserState, Error> {
         let scalar = match peek {
             Peek::Array => return self.begin_array(),
             Peek::Object => return self.begin_object(),
@@ -243,7 +243,7 @@ impl<'j> JsonParser<'j> {
                     Ok(None) => Ok(ParserState::Closed(Value::Object(entries))),
                     Ok(Some(key)) => {
                         if is_duplicate(&entries, &mut seen, &key) {
-                            return Err(self.duplicate(before, &key));
+                            return Err(self.duplicate_key_error(before, &key));
                         }
                         self.open.push(OpenContainer::Object { entries, key, seen });
                         self.peek_value()
@@ -285,7 +285,7 @@ impl<'j> JsonParser<'j> {
     }
 
     /// The error for a duplicate key. Only whitespace and a comma lie between `from` and the key.
-    fn duplicate(&self, from: usize, key: &str) -> Error {
+    fn duplicate_key_error(&self, from: usize, key: &str) -> Error {
         let blanks = self.bytes[from..].iter().take_while(|byte| **byte != b'"').count();
         let shown: String = key.chars().take(64).collect();
         Error::new(

@@ -32,10 +32,10 @@ pub(crate) fn splice(
     {
         return None;
     }
-    merged(bytes, begin, changes).ok()
+    merge_members(bytes, begin, changes).ok()
 }
 
-fn merged(
+fn merge_members(
     bytes: &[u8],
     begin: usize,
     changes: &[(String, Value)],

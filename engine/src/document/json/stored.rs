@@ -130,7 +130,7 @@ impl<'b> MemberScanner<'b> {
 
     /// Skips the next member's name if it equals `name`.
     pub(super) fn passes_name(&mut self, name: &RawMemberName) -> bool {
-        let is_it = name.begins(&self.bytes[self.at..]);
+        let is_it = name.is_prefix_of(&self.bytes[self.at..]);
         if is_it {
             self.at += name.text.len();
         }
@@ -167,7 +167,7 @@ impl RawMemberName {
     }
 
     /// Whether `bytes` starts with this name.
-    fn begins(&self, bytes: &[u8]) -> bool {
+    fn is_prefix_of(&self, bytes: &[u8]) -> bool {
         match bytes.first_chunk() {
             Some(first) if u128::from_le_bytes(*first) & self.bits != self.first => false,
             Some(_) if self.text.len() <= size_of::<u128>() => true,

@@ -205,14 +205,14 @@ impl Value {
             (Value::Object(a), Value::Object(b)) => compare_objects(a, b),
             (Value::Decimal(a), b) => a.compare(b),
             (a, Value::Decimal(b)) => b.compare(a).reverse(),
-            (a, b) => match (a.number(), b.number()) {
+            (a, b) => match (a.to_comparable_number(), b.to_comparable_number()) {
                 (Some(a), Some(b)) => a.compare(b),
                 _ => a.kind().cmp(&b.kind()),
             },
         }
     }
 
-    fn number(&self) -> Option<ComparableNumber> {
+    fn to_comparable_number(&self) -> Option<ComparableNumber> {
         match self {
             Value::Int(int) => Some(ComparableNumber::Int(i128::from(*int))),
             Value::UInt(int) => Some(ComparableNumber::Int(i128::from(*int))),

@@ -232,7 +232,7 @@ impl SortOrder {
     /// # Errors
     /// [`Error::ArrayOfObjects`]
     pub fn key(&self, document: &Value) -> Result<Vec<Value>, Error> {
-        self.keys.iter().map(|key| Ok(key.value(document)?.into_owned())).collect()
+        self.keys.iter().map(|key| Ok(key.extract_sort_value(document)?.into_owned())).collect()
     }
 
     /// Compares a document with another that is given by its [`SortOrder::key`] and its ID.
@@ -246,7 +246,7 @@ impl SortOrder {
         (other_key, other_id): (&[Value], &str),
     ) -> Result<Ordering, Error> {
         for (key, other) in self.keys.iter().zip(other_key) {
-            let value = key.value(document)?;
+            let value = key.extract_sort_value(document)?;
             let ordering = key.compare(&value, other);
             if ordering.is_ne() {
                 return Ok(ordering);
@@ -258,7 +258,7 @@ impl SortOrder {
     /// Whether `document` ties in the first `keys` keys with a [`SortOrder::key`].
     pub(crate) fn is_tied(&self, document: &Value, other: &[Value], keys: usize) -> bool {
         let mut pairs = self.keys.iter().zip(other).take(keys);
-        pairs.all(|(key, other)| key.value(document).is_ok_and(|it| it.equals(other)))
+        pairs.all(|(key, other)| key.extract_sort_value(document).is_ok_and(|it| it.equals(other)))
     }
 
     /// Which of two documents comes first, each given by its [`SortOrder::key`] and its id.
@@ -335,8 +335,8 @@ impl SortKey {
         }
     }
 
-    /// What `document` is sorted by.
-    fn value<'v>(&self, document: &'v Value) -> Result<Cow<'v, Value>, Error> {
+    /// The value that `document` is sorted by.
+    fn extract_sort_value<'v>(&self, document: &'v Value) -> Result<Cow<'v, Value>, Error> {
         match self.path.single(document) {
             PathMatch::One(value) if self.path.is_date_time() => Ok(comparable(value)),
             PathMatch::One(value) => Ok(Cow::Borrowed(value)),

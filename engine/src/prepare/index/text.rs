@@ -34,12 +34,14 @@ pub(super) fn text_index(value: &Value) -> Result<proto::TextIndex, Error> {
                         (language, version) = (analysis.language(), analysis.version());
                     }
                     ("stop_words", Value::Null) => {}
-                    ("stop_words", Value::Array(items)) => stop_words = Some(words(items)?),
-                    _ => return Err(shape()),
+                    ("stop_words", Value::Array(items)) => {
+                        stop_words = Some(parse_stop_words(items)?)
+                    }
+                    _ => return Err(shape_error()),
                 }
             }
         }
-        _ => return Err(shape()),
+        _ => return Err(shape_error()),
     }
     if fields.is_empty() {
         return Err(invalid("/text/fields", "a text index must have at least one field"));
@@ -87,7 +89,7 @@ fn text_fields(items: &[Value]) -> Result<Vec<proto::TextField>, Error> {
     Ok(fields)
 }
 
-fn words(items: &[Value]) -> Result<Vec<String>, Error> {
+fn parse_stop_words(items: &[Value]) -> Result<Vec<String>, Error> {
     let word = |item: &Value| {
         item.as_str().filter(|word| word.len() <= STOP_WORD_BYTES_MAX).map(str::to_owned)
     };
@@ -101,7 +103,7 @@ fn words(items: &[Value]) -> Result<Vec<String>, Error> {
     })
 }
 
-fn shape() -> Error {
+fn shape_error() -> Error {
     let problem = "`text` must be an array of fields, or an object with `fields` and optional `language` \
          and `stop_words`";
     invalid("/text", problem)

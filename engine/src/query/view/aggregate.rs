@@ -111,7 +111,7 @@ impl Aggregate {
     fn add(&self, tally: &mut AggregateState, document: &Value) -> Result<isize, QueryError> {
         let value = match self.path() {
             None => None,
-            Some(path) => match single(path, document)? {
+            Some(path) => match read_single_value(path, document)? {
                 Value::Null => return Ok(0),
                 value => Some(value),
             },
@@ -134,7 +134,7 @@ impl Aggregate {
                 return Ok(grown as isize);
             }
             (AggregateState::Extreme(extreme), Some(value)) => {
-                return Ok(self.replace(extreme, value));
+                return Ok(self.update_extreme(extreme, value));
             }
             (AggregateState::Sum { .. } | AggregateState::Extreme(_), None) => {}
         }
@@ -143,7 +143,7 @@ impl Aggregate {
 
     /// Replaces an extreme by `value` if that is more extreme; returns by how many bytes the state
     /// has grown.
-    fn replace(&self, extreme: &mut Option<Value>, value: &Value) -> isize {
+    fn update_extreme(&self, extreme: &mut Option<Value>, value: &Value) -> isize {
         let wanted =
             if matches!(self, Aggregate::Min(_)) { Ordering::Less } else { Ordering::Greater };
         let is_date_time = self.path().is_some_and(FieldPath::is_date_time);
@@ -181,14 +181,14 @@ impl Aggregate {
                 }
             }
             (AggregateState::Extreme(extreme), AggregateState::Extreme(Some(value))) => {
-                self.replace(extreme, &value);
+                self.update_extreme(extreme, &value);
             }
             // Each aggregate has one kind of state.
             _ => {}
         }
     }
 
-    fn end(&self, tally: AggregateState) -> Value {
+    fn finalize(&self, tally: AggregateState) -> Value {
         match (self, tally) {
             (_, AggregateState::Count(count)) => Value::from(count),
             (_, AggregateState::Extreme(extreme)) => extreme.unwrap_or(Value::Null),
@@ -197,17 +197,17 @@ impl Aggregate {
             (Aggregate::Avg(_), AggregateState::Sum { whole, float, numbers }) => {
                 let mut sum = float.unwrap_or_else(ExactSum::new);
                 sum.add_whole(whole);
-                number(sum.rounded() / numbers as f64)
+                float_to_json(sum.rounded() / numbers as f64)
             }
             (_, AggregateState::Sum { whole, float: Some(mut sum), .. }) => {
                 sum.add_whole(whole);
-                number(sum.rounded())
+                float_to_json(sum.rounded())
             }
             (_, AggregateState::Sum { whole, float: None, .. }) => {
                 match (i64::try_from(whole), u64::try_from(whole)) {
                     (Ok(int), _) => Value::Int(int),
                     (_, Ok(int)) => Value::UInt(int),
-                    _ => number(whole as f64),
+                    _ => float_to_json(whole as f64),
                 }
             }
         }
@@ -231,12 +231,12 @@ fn are_same(value: &Value, other: &Value) -> bool {
 }
 
 /// A float as JSON: null if it is not finite.
-fn number(float: f64) -> Value {
+fn float_to_json(float: f64) -> Value {
     if float.is_finite() { Value::Float(float) } else { Value::Null }
 }
 
 /// The single value at a path; null if there is none.
-fn single<'v>(path: &FieldPath, document: &'v Value) -> Result<&'v Value, QueryError> {
+fn read_single_value<'v>(path: &FieldPath, document: &'v Value) -> Result<&'v Value, QueryError> {
     match path.single(document) {
         PathMatch::One(value) => Ok(value),
         PathMatch::Missing => Ok(&Value::Null),
@@ -339,7 +339,7 @@ impl StateView {
         let mut first = FirstGroupRows::new(&query.order, wanted, self.limits.query_bytes_max);
         let mut passed = skipped;
         for (key, group) in groups.rows {
-            let row = GroupRow::of(key, group, grouping, &query.order)?;
+            let row = GroupRow::from_group(key, group, grouping, &query.order)?;
             if last.as_ref().is_some_and(|last| query.order.compare(&row.place, last).is_le()) {
                 passed += 1;
             } else {
@@ -441,7 +441,7 @@ impl<'a> GroupTable<'a> {
     /// Adds a document.
     fn add(&mut self, document: &Value) -> Result<(), QueryError> {
         if !self.is_of_last(document)? {
-            self.last = self.place(document)?;
+            self.last = self.find_or_add_group(document)?;
         }
         let tallies = &mut self.rows[self.last].tallies;
         for ((_, aggregate), tally) in self.grouping.aggregates.iter().zip(tallies) {
@@ -455,7 +455,7 @@ impl<'a> GroupTable<'a> {
     fn is_of_last(&self, document: &Value) -> Result<bool, QueryError> {
         let Some((_, group)) = self.rows.get_index(self.last) else { return Ok(false) };
         for (path, shown) in self.grouping.group_by.iter().zip(&group.values) {
-            if !are_same(single(path, document)?, shown) {
+            if !are_same(read_single_value(path, document)?, shown) {
                 return Ok(false);
             }
         }
@@ -463,13 +463,13 @@ impl<'a> GroupTable<'a> {
     }
 
     /// The position of a document's group, which is created if necessary.
-    fn place(&mut self, document: &Value) -> Result<usize, QueryError> {
+    fn find_or_add_group(&mut self, document: &Value) -> Result<usize, QueryError> {
         let group_by = &self.grouping.group_by;
         let mut key = std::mem::take(&mut self.key);
         key.clear();
         let mut differ = false;
         for path in group_by {
-            let value = single(path, document)?;
+            let value = read_single_value(path, document)?;
             differ |= may_differ(value) || path.is_date_time();
             match path.is_date_time() {
                 true => encode::encode(&comparable(value), &mut key),
@@ -479,13 +479,13 @@ impl<'a> GroupTable<'a> {
         let place = match self.rows.get_index_of(&key) {
             Some(place) => place,
             None => {
-                let values = group_by.iter().map(|path| single(path, document).cloned());
+                let values = group_by.iter().map(|path| read_single_value(path, document).cloned());
                 self.begin(key.clone(), values.collect::<Result<_, _>>()?)
             }
         };
         if differ {
             for (path, shown) in group_by.iter().zip(&mut self.rows[place].values) {
-                show(path, shown, single(path, document)?);
+                update_representation(path, shown, read_single_value(path, document)?);
             }
         }
         self.key = key;
@@ -506,11 +506,9 @@ impl<'a> GroupTable<'a> {
                     };
                     self.bytes -= twice + bytes(&known.tallies) + bytes(&group.tallies);
                     let values = known.values.iter_mut().zip(&group.values);
-                    self.grouping
-                        .group_by
-                        .iter()
-                        .zip(values)
-                        .for_each(|(path, (shown, value))| show(path, shown, value));
+                    self.grouping.group_by.iter().zip(values).for_each(|(path, (shown, value))| {
+                        update_representation(path, shown, value)
+                    });
                     let tallies =
                         self.grouping.aggregates.iter().zip(&mut known.tallies).zip(group.tallies);
                     tallies.for_each(|(((_, aggregate), tally), other)| {
@@ -529,7 +527,7 @@ fn may_differ(value: &Value) -> bool {
 }
 
 /// Replaces a group's value with the equal `value`, if that is the preferred representation.
-fn show(path: &FieldPath, shown: &mut Value, value: &Value) {
+fn update_representation(path: &FieldPath, shown: &mut Value, value: &Value) {
     let is_before = match path.is_date_time() {
         true => value.to_bytes() < shown.to_bytes(),
         false => is_shown_before(value, shown),
@@ -559,7 +557,7 @@ impl GroupRow {
         size_of::<Self>() + key_bytes + tie.len() + self.value.heap_bytes()
     }
 
-    fn of(
+    fn from_group(
         key: Vec<u8>,
         group: GroupState,
         grouping: &Grouping,
@@ -568,7 +566,7 @@ impl GroupRow {
         let values = grouping.group_by.iter().map(FieldPath::to_string).zip(group.values);
         let tallies = grouping.aggregates.iter().zip(group.tallies);
         let tallies =
-            tallies.map(|((name, aggregate), tally)| (name.clone(), aggregate.end(tally)));
+            tallies.map(|((name, aggregate), tally)| (name.clone(), aggregate.finalize(tally)));
         let members: Vec<(String, Value)> = values.chain(tallies).collect();
         // In the response, a path such as `a.b` is a single member name, which the order refers to.
         let shown = |path: &FieldPath| {

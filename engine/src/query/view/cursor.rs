@@ -59,7 +59,7 @@ impl StateView {
             }
         }
         let bytes = cursor.encode_to_vec();
-        let seal = self.sealer(&bytes, fingerprint)?.finalize().into_bytes();
+        let seal = self.build_mac(&bytes, fingerprint)?.finalize().into_bytes();
         Ok(URL_SAFE_NO_PAD.encode([&seal[..SEAL_BYTES], &bytes].concat()))
     }
 
@@ -72,7 +72,7 @@ impl StateView {
         let bytes = URL_SAFE_NO_PAD.decode(cursor).map_err(|_| invalid())?;
         let (seal, bytes) = bytes.split_at_checked(SEAL_BYTES).ok_or_else(invalid)?;
         // Compare in constant time, so that the MAC cannot be guessed byte by byte.
-        self.sealer(bytes, fingerprint)?.verify_truncated_left(seal).map_err(|_| invalid())?;
+        self.build_mac(bytes, fingerprint)?.verify_truncated_left(seal).map_err(|_| invalid())?;
         let cursor = proto::Cursor::decode(bytes).map_err(|_| invalid())?;
         if cursor.epoch != self.epoch() {
             return Err(invalid());
@@ -88,7 +88,7 @@ impl StateView {
         Ok((cursor.revision, place))
     }
 
-    fn sealer(&self, bytes: &[u8], fingerprint: &[u8]) -> Result<Hmac<Sha256>, QueryError> {
+    fn build_mac(&self, bytes: &[u8], fingerprint: &[u8]) -> Result<Hmac<Sha256>, QueryError> {
         let identity = self.statistic(keys::IDENTITY).map_err(Error::from)?.unwrap_or_default();
         let identity =
             proto::Identity::decode(&*identity).map_err(|e| Error::malformed("the identity", e))?;

@@ -66,7 +66,7 @@ impl CacheEntryHeader {
         [(self.document_bytes as u64) << 16 | self.key_bytes as u64, self.hash]
     }
 
-    fn of(words: &[AtomicU64]) -> Option<Self> {
+    fn from_words(words: &[AtomicU64]) -> Option<Self> {
         let [lengths, hash] =
             words.first_chunk()?.each_ref().map(|word| word.load(Ordering::Relaxed));
         let (key_bytes, document_bytes) = ((lengths & 0xffff) as usize, (lengths >> 16) as usize);
@@ -91,7 +91,7 @@ impl SegmentLog {
     }
 
     /// The element of `order` for the segment that contains `position`.
-    fn place(&self, position: u64) -> Option<&AtomicU32> {
+    fn find_order_slot(&self, position: u64) -> Option<&AtomicU32> {
         let number = position.checked_div(self.segment_words as u64)?;
         self.order.get(number.checked_rem(self.order.len() as u64)? as usize)
     }
@@ -99,7 +99,7 @@ impl SegmentLog {
     /// The words from a position to the end of its segment. The words are valid only if
     /// [`SegmentLog::still_holds`] returns true afterwards.
     fn words(&self, position: u64) -> &[AtomicU64] {
-        let Some(place) = self.place(position) else { return &[] };
+        let Some(place) = self.find_order_slot(position) else { return &[] };
         let segment = place.load(Ordering::Relaxed);
         let words = self.segments.get(segment as usize).and_then(OnceLock::get);
         words.map_or(&[], |words| &words[(position % self.segment_words as u64) as usize..])
@@ -124,7 +124,7 @@ impl SegmentLog {
     /// been overwritten or has another key.
     pub(super) fn read(&self, position: u64, key: &[u8], into: &mut Vec<u8>) -> bool {
         let words = self.words(position);
-        let Some(header) = CacheEntryHeader::of(words) else { return false };
+        let Some(header) = CacheEntryHeader::from_words(words) else { return false };
         let key_words = key.len().div_ceil(WORD_BYTES);
         if header.key_bytes != key.len() || header.words() > words.len() {
             return false;
@@ -146,7 +146,7 @@ impl SegmentLog {
     /// Whether the entry at `position` has this `key`. Only for the writer.
     pub(super) fn is_of(&self, position: u64, key: &[u8]) -> bool {
         let words = self.words(position);
-        let header = CacheEntryHeader::of(words);
+        let header = CacheEntryHeader::from_words(words);
         header.is_some_and(|header| {
             header.key_bytes == key.len() && holds_bytes(&words[HEADER_WORDS..], key)
         })
@@ -154,7 +154,7 @@ impl SegmentLog {
 
     /// The header of an existing entry. Only for the writer.
     pub(super) fn header(&self, position: u64) -> Option<CacheEntryHeader> {
-        CacheEntryHeader::of(self.words(position))
+        CacheEntryHeader::from_words(self.words(position))
     }
 
     /// Appends an entry and returns its position, or `None` if it does not fit in the last segment.
@@ -165,7 +165,7 @@ impl SegmentLog {
         key: &[u8],
         document: &[u8],
     ) -> Option<u64> {
-        let position = take(end, header.words())?;
+        let position = reserve_words(end, header.words())?;
         let mut places = self.words(position).iter();
         store_words(&mut places, &header.to_words());
         store_bytes(&mut places, key);
@@ -175,7 +175,7 @@ impl SegmentLog {
 
     /// Appends an entry that [`SegmentLog::oldest`] has returned.
     pub(super) fn append_again(&self, end: &mut LogTail, words: &[u64]) -> Option<u64> {
-        let position = take(end, words.len())?;
+        let position = reserve_words(end, words.len())?;
         store_words(&mut self.words(position).iter(), words);
         Some(position)
     }
@@ -195,23 +195,24 @@ impl SegmentLog {
         let Some(segment) = self.segments.get(end.segments) else { return false };
         segment.get_or_init(|| zeroed(self.segment_words));
         end.segments += 1;
-        self.go_on(end, end.segments as u32 - 1);
+        self.start_segment(end, end.segments as u32 - 1);
         true
     }
 
     /// Continues in the oldest segment, discarding its entries.
     pub(super) fn take_up_oldest(&self, end: &mut LogTail) {
         let begin = self.begin.load(Ordering::Relaxed);
-        let Some(segment) = self.place(begin).map(|place| place.load(Ordering::Relaxed)) else {
+        let Some(segment) = self.find_order_slot(begin).map(|place| place.load(Ordering::Relaxed))
+        else {
             return;
         };
         self.begin.store(begin + self.segment_words as u64, Ordering::Relaxed);
         // A reader that sees a word written after this also sees the new start.
         fence(Ordering::Release);
-        self.go_on(end, segment);
+        self.start_segment(end, segment);
     }
 
-    fn go_on(&self, end: &mut LogTail, segment: u32) {
+    fn start_segment(&self, end: &mut LogTail, segment: u32) {
         // Marks the end of the entries in the former last segment.
         if end.room > 0
             && let Some(word) = self.words(end.at).first()
@@ -220,7 +221,7 @@ impl SegmentLog {
         }
         end.at += end.room as u64;
         end.room = self.segment_words;
-        if let Some(place) = self.place(end.at) {
+        if let Some(place) = self.find_order_slot(end.at) {
             place.store(segment, Ordering::Relaxed);
         }
     }
@@ -231,7 +232,8 @@ impl SegmentLog {
         let mut rest = self.words(begin);
         let mut position = begin;
         std::iter::from_fn(move || {
-            let header = CacheEntryHeader::of(rest).filter(|header| header.key_bytes > 0)?;
+            let header =
+                CacheEntryHeader::from_words(rest).filter(|header| header.key_bytes > 0)?;
             let (entry, others) = rest.split_at_checked(header.words())?;
             let at = position;
             (rest, position) = (others, position + entry.len() as u64);
@@ -241,7 +243,7 @@ impl SegmentLog {
 }
 
 /// Reserves `words` words at the end of the last segment, if they fit.
-fn take(end: &mut LogTail, words: usize) -> Option<u64> {
+fn reserve_words(end: &mut LogTail, words: usize) -> Option<u64> {
     end.room = end.room.checked_sub(words)?;
     let position = end.at;
     end.at += words as u64;

@@ -107,7 +107,7 @@ impl DocumentCache {
         let hash = self.hash(key);
         // Relaxed is enough: the previous holder of the shard's lock stored its revision before
         // releasing it.
-        let is_latest = || at >= self.place(hash).load(Ordering::Relaxed);
+        let is_latest = || at >= self.find_write_slot(hash).load(Ordering::Relaxed);
         self.shard(hash).insert(hash, key, document, is_latest);
     }
 
@@ -120,7 +120,7 @@ impl DocumentCache {
     ) {
         for (key, document) in written {
             let hash = self.hash(key);
-            self.place(hash).store(revision, Ordering::Relaxed);
+            self.find_write_slot(hash).store(revision, Ordering::Relaxed);
             match document {
                 Some(document) => self.shard(hash).insert(hash, key, document, || true),
                 None => self.shard(hash).remove(hash, key),
@@ -163,7 +163,7 @@ impl DocumentCache {
         &self.shards[(hash >> 40) as usize & (self.shards.len() - 1)]
     }
 
-    fn place(&self, hash: u64) -> &AtomicU64 {
+    fn find_write_slot(&self, hash: u64) -> &AtomicU64 {
         &self.written[(hash >> 16) as usize & (self.written.len() - 1)]
     }
 }

@@ -19,9 +19,9 @@ const SLOTS_MIN: usize = 8;
 
 /// A slot holds a flag that its entry was read, a tag from the hash, and the entry's position.
 const ASKED_FOR: u64 = 1 << 63;
-const TAG: u64 = 0x7fff << POSITION_BITS;
+const TAG_MASK: u64 = 0x7fff << POSITION_BITS;
 const POSITION_BITS: u32 = 48;
-const POSITION: u64 = (1 << POSITION_BITS) - 1;
+const POSITION_MASK: u64 = (1 << POSITION_BITS) - 1;
 const FREE: u64 = 0;
 
 /// A part of the cache, selected by bits of the hash. Readers take no lock, and the worst that a
@@ -53,25 +53,25 @@ impl CacheShard {
 
     /// Prefetches the home slot of `hash`.
     pub(super) fn touch_slot(&self, hash: u64) -> u64 {
-        self.slots[self.home(hash)].load(Ordering::Relaxed)
+        self.slots[self.home_slot(hash)].load(Ordering::Relaxed)
     }
 
     /// Prefetches the entry that the home slot of `hash` points to.
     pub(super) fn touch_entry(&self, hash: u64) -> u64 {
         match self.touch_slot(hash) {
-            slot if is_of(slot, hash) => self.log.touch(slot & POSITION),
+            slot if is_of(slot, hash) => self.log.touch(slot & POSITION_MASK),
             _ => 0,
         }
     }
 
     /// Appends the document of `key` to `into`. Returns false on a miss.
     pub(super) fn get(&self, hash: u64, key: &[u8], into: &mut Vec<u8>) -> bool {
-        for place in self.places(hash) {
+        for place in self.probe_slots(hash) {
             let slot = self.slots[place].load(Ordering::Acquire);
             if slot == FREE {
                 return false;
             }
-            if is_of(slot, hash) && self.log.read(slot & POSITION, key, into) {
+            if is_of(slot, hash) && self.log.read(slot & POSITION_MASK, key, into) {
                 if slot & ASKED_FOR == 0 {
                     // The flag is lost if the slot has changed, which is harmless.
                     let asked_for = slot | ASKED_FOR;
@@ -106,7 +106,7 @@ impl CacheShard {
         let is_too_large = words > self.log.entry_words_max()
             || key.is_empty()
             || key.len() > usize::from(u16::MAX);
-        if is_too_large || self.log.is_at_its_end(&writer.end, POSITION) {
+        if is_too_large || self.log.is_at_its_end(&writer.end, POSITION_MASK) {
             return self.remove_of(&mut writer, hash, key);
         }
         while writer.entries >= self.entries_max() {
@@ -123,7 +123,7 @@ impl CacheShard {
         match former {
             Some(place) => {
                 let former = self.slots[place].swap(slot, Ordering::Release);
-                writer.words -= self.words_at(former & POSITION);
+                writer.words -= self.words_at(former & POSITION_MASK);
             }
             None => {
                 self.put(hash, slot);
@@ -140,7 +140,7 @@ impl CacheShard {
 
     fn remove_of(&self, writer: &mut ShardWriter, hash: u64, key: &[u8]) {
         if let Some(place) = self.find(hash, |position| self.log.is_of(position, key)) {
-            self.forget(writer, place);
+            self.free_slot(writer, place);
         }
     }
 
@@ -172,37 +172,39 @@ impl CacheShard {
         self.log.header(position).map_or(0, |header| header.words())
     }
 
-    fn home(&self, hash: u64) -> usize {
+    fn home_slot(&self, hash: u64) -> usize {
         hash as usize & (self.slots.len() - 1)
     }
 
     /// The probe sequence of `hash`.
-    fn places(&self, hash: u64) -> impl Iterator<Item = usize> {
-        let (home, mask) = (self.home(hash), self.slots.len() - 1);
+    fn probe_slots(&self, hash: u64) -> impl Iterator<Item = usize> {
+        let (home, mask) = (self.home_slot(hash), self.slots.len() - 1);
         (0..=mask).map(move |step| (home + step) & mask)
     }
 
     /// The slot index of the entry with this hash whose position satisfies `is_it`.
     fn find(&self, hash: u64, is_it: impl Fn(u64) -> bool) -> Option<usize> {
         let slots =
-            self.places(hash).map(|place| (place, self.slots[place].load(Ordering::Relaxed)));
+            self.probe_slots(hash).map(|place| (place, self.slots[place].load(Ordering::Relaxed)));
         let mut slots = slots.take_while(|(_, slot)| *slot != FREE);
-        slots.find(|(_, slot)| is_of(*slot, hash) && is_it(slot & POSITION)).map(|(place, _)| place)
+        slots
+            .find(|(_, slot)| is_of(*slot, hash) && is_it(slot & POSITION_MASK))
+            .map(|(place, _)| place)
     }
 
     /// Stores `slot` at the first free index in the probe sequence.
     fn put(&self, hash: u64, slot: u64) {
         let free =
-            self.places(hash).find(|place| self.slots[*place].load(Ordering::Relaxed) == FREE);
+            self.probe_slots(hash).find(|place| self.slots[*place].load(Ordering::Relaxed) == FREE);
         if let Some(place) = free {
             self.slots[place].store(slot, Ordering::Release);
         }
     }
 
     /// Frees a slot, and shifts back later ones that probing would no longer reach.
-    fn forget(&self, writer: &mut ShardWriter, place: usize) {
+    fn free_slot(&self, writer: &mut ShardWriter, place: usize) {
         writer.entries -= 1;
-        writer.words -= self.words_at(self.slots[place].load(Ordering::Relaxed) & POSITION);
+        writer.words -= self.words_at(self.slots[place].load(Ordering::Relaxed) & POSITION_MASK);
         let mask = self.slots.len() - 1;
         let (mut free, mut place) = (place, place);
         loop {
@@ -210,11 +212,11 @@ impl CacheShard {
             let slot = self.slots[place].load(Ordering::Relaxed);
             let Some(header) = Some(slot)
                 .filter(|slot| *slot != FREE)
-                .and_then(|slot| self.log.header(slot & POSITION))
+                .and_then(|slot| self.log.header(slot & POSITION_MASK))
             else {
                 break;
             };
-            let from_home = place.wrapping_sub(self.home(header.hash)) & mask;
+            let from_home = place.wrapping_sub(self.home_slot(header.hash)) & mask;
             if from_home >= place.wrapping_sub(free) & mask {
                 self.slots[free].store(slot, Ordering::Release);
                 free = place;
@@ -240,7 +242,7 @@ impl CacheShard {
                 words += entry.len();
                 kept.push((position, header.hash, entry));
             } else {
-                self.forget(writer, place);
+                self.free_slot(writer, place);
             }
         }
         self.log.take_up_oldest(&mut writer.end);
@@ -255,9 +257,9 @@ impl CacheShard {
 }
 
 fn tag(hash: u64) -> u64 {
-    hash & TAG
+    hash & TAG_MASK
 }
 
 fn is_of(slot: u64, hash: u64) -> bool {
-    slot & TAG == tag(hash) && slot & POSITION != 0
+    slot & TAG_MASK == tag(hash) && slot & POSITION_MASK != 0
 }

@@ -56,7 +56,7 @@ struct ErrorReporting<T> {
     on_error: OnError,
 }
 
-fn told<T>(result: Result<T>, on_error: &OnError) -> Result<T> {
+fn report_failure<T>(result: Result<T>, on_error: &OnError) -> Result<T> {
     let is_bad = |error: &&Error| error.kind != StoreErrorKind::NotInMemory;
     if let Some(error) = result.as_ref().err().filter(is_bad) {
         on_error(error);
@@ -66,19 +66,19 @@ fn told<T>(result: Result<T>, on_error: &OnError) -> Result<T> {
 
 impl KvStore for ErrorReporting<Arc<dyn KvStore>> {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        told(self.inner.get(cf, key), &self.on_error)
+        report_failure(self.inner.get(cf, key), &self.on_error)
     }
 
     fn get_durable(&self, cf: Cf, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        told(self.inner.get_durable(cf, key), &self.on_error)
+        report_failure(self.inner.get_durable(cf, key), &self.on_error)
     }
 
     fn write(&self, batch: WriteBatch, sync: bool) -> Result<()> {
-        told(self.inner.write(batch, sync), &self.on_error)
+        report_failure(self.inner.write(batch, sync), &self.on_error)
     }
 
     fn discard_through(&self, cf: Cf, last: &[u8]) -> Result<()> {
-        told(self.inner.discard_through(cf, last), &self.on_error)
+        report_failure(self.inner.discard_through(cf, last), &self.on_error)
     }
 
     fn snapshot(&self) -> Arc<dyn KvSnapshot> {
@@ -86,11 +86,11 @@ impl KvStore for ErrorReporting<Arc<dyn KvStore>> {
     }
 
     fn flush(&self) -> Result<()> {
-        told(self.inner.flush(), &self.on_error)
+        report_failure(self.inner.flush(), &self.on_error)
     }
 
     fn checkpoint(&self, dir: &Path) -> Result<()> {
-        told(self.inner.checkpoint(dir), &self.on_error)
+        report_failure(self.inner.checkpoint(dir), &self.on_error)
     }
 
     #[cfg(test)]
@@ -117,19 +117,19 @@ impl KvStore for ErrorReporting<Arc<dyn KvStore>> {
 
 impl KvSnapshot for ErrorReporting<Arc<dyn KvSnapshot>> {
     fn get(&self, cf: Cf, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        told(self.inner.get(cf, key), &self.on_error)
+        report_failure(self.inner.get(cf, key), &self.on_error)
     }
 
     fn get_many(&self, cf: Cf, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>> {
-        told(self.inner.get_many(cf, keys), &self.on_error)
+        report_failure(self.inner.get_many(cf, keys), &self.on_error)
     }
 
     fn bytes_between(&self, cf: Cf, from: &[u8], to: &[u8]) -> Result<u64> {
-        told(self.inner.bytes_between(cf, from, to), &self.on_error)
+        report_failure(self.inner.bytes_between(cf, from, to), &self.on_error)
     }
 
     fn unflushed_between(&self, cf: Cf, from: &[u8], to: &[u8]) -> Result<UnflushedData> {
-        told(self.inner.unflushed_between(cf, from, to), &self.on_error)
+        report_failure(self.inner.unflushed_between(cf, from, to), &self.on_error)
     }
 
     fn scan<'a>(&'a self, cf: Cf, from: &[u8], to: &[u8], reverse: bool) -> Box<dyn KvScan + 'a> {
@@ -153,7 +153,7 @@ impl KvSnapshot for ErrorReporting<Arc<dyn KvSnapshot>> {
 
 impl KvScan for ErrorReporting<Box<dyn KvScan + '_>> {
     fn next(&mut self) -> Result<Option<KeyValue<'_>>> {
-        told(self.inner.next(), &self.on_error)
+        report_failure(self.inner.next(), &self.on_error)
     }
 }
 

@@ -134,7 +134,7 @@ impl RocksEnv {
         options
     }
 
-    fn descriptors(spec: &StoreOptions, cache: &Cache) -> Vec<ColumnFamilyDescriptor> {
+    fn build_descriptors(spec: &StoreOptions, cache: &Cache) -> Vec<ColumnFamilyDescriptor> {
         let named = spec
             .families
             .iter()
@@ -151,7 +151,7 @@ impl RocksEnv {
         options.create_if_missing(false);
         // Each additional thread would get its own malloc arena, which retains freed memory.
         options.set_max_file_opening_threads(1);
-        let families = Self::descriptors(spec, &self.copies_cache);
+        let families = Self::build_descriptors(spec, &self.copies_cache);
         DB::open_cf_descriptors_read_only(&options, dir, families, false)
             .map_err(|e| open_error("opening the store for reading", &e))
     }
@@ -165,9 +165,12 @@ impl RocksEnv {
 impl StoreEnv for RocksEnv {
     fn open(&self, dir: &Path, spec: &StoreOptions) -> Result<Arc<dyn KvStore>> {
         framing::check(dir)?;
-        let db =
-            DB::open_cf_descriptors(&self.options(spec), dir, Self::descriptors(spec, &self.cache))
-                .map_err(|e| open_error("opening the store", &e))?;
+        let db = DB::open_cf_descriptors(
+            &self.options(spec),
+            dir,
+            Self::build_descriptors(spec, &self.cache),
+        )
+        .map_err(|e| open_error("opening the store", &e))?;
         let synced = (spec.logging == WalMode::WriteAhead).then(|| SyncedMarker::open(dir));
         Ok(Self::wrap(db, spec, synced.transpose()?))
     }
@@ -211,7 +214,7 @@ impl RocksStore {
     }
 
     /// A store-wide property, or 0 if RocksDB does not have it.
-    fn property(&self, name: &str) -> u64 {
+    fn read_property(&self, name: &str) -> u64 {
         self.db.property_int_value(name).ok().flatten().unwrap_or(0)
     }
 }
@@ -345,7 +348,7 @@ impl KvStore for RocksStore {
     fn is_stalled(&self) -> bool {
         ["rocksdb.is-write-stopped", "rocksdb.actual-delayed-write-rate"]
             .into_iter()
-            .any(|sign| self.property(sign) > 0)
+            .any(|sign| self.read_property(sign) > 0)
     }
 
     fn compaction_backlog(&self) -> u32 {
@@ -354,12 +357,12 @@ impl KvStore for RocksStore {
     }
 
     fn background_errors(&self) -> u64 {
-        self.property("rocksdb.background-errors")
+        self.read_property("rocksdb.background-errors")
     }
 
     fn figures(&self) -> Vec<(&'static str, f64)> {
         let sum = |property: &str| self.of_families(property).sum::<u64>() as f64;
-        let whole = |property: &str| self.property(property) as f64;
+        let whole = |property: &str| self.read_property(property) as f64;
         vec![
             ("sst_bytes", sum("rocksdb.total-sst-files-size")),
             ("live_data_bytes", sum("rocksdb.estimate-live-data-size")),
@@ -406,7 +409,7 @@ impl RocksSnapshot {
     }
 
     /// An unpositioned iterator over `from..to`.
-    fn iterator(
+    fn open_iterator(
         &self,
         cf: Cf,
         from: &[u8],
@@ -463,7 +466,7 @@ impl KvSnapshot for RocksSnapshot {
         if from >= to {
             return Box::new(EmptyScan);
         }
-        let mut iterator = match self.iterator(cf, from, to, self.options()) {
+        let mut iterator = match self.open_iterator(cf, from, to, self.options()) {
             Ok(iterator) => iterator,
             Err(error) => return Box::new(FailedScan(error)),
         };

@@ -45,7 +45,7 @@ impl DocumentRecord {
 
     pub(crate) fn decode(bytes: impl Into<Bytes>) -> Result<Self, Error> {
         let mut body: Bytes = bytes.into();
-        let (revision, created_ms) = Self::header(&body)?;
+        let (revision, created_ms) = Self::parse_header(&body)?;
         // Advance in place, because slicing would create a second owner of the buffer.
         body.advance(Self::HEADER);
         Ok(Self { revision, created_ms, body })
@@ -53,14 +53,15 @@ impl DocumentRecord {
 
     /// Returns the revision and the body without copying.
     pub(crate) fn split(bytes: &[u8]) -> Result<(u64, &[u8]), Error> {
-        let (revision, _) = Self::header(bytes)?;
+        let (revision, _) = Self::parse_header(bytes)?;
         Ok((revision, &bytes[Self::HEADER..]))
     }
 
     /// Returns the revision and creation time. Success implies that the header is complete.
-    fn header(bytes: &[u8]) -> Result<(u64, u64), Error> {
-        let header = (bytes.first() == Some(&VERSION)).then(|| word(bytes, 1).zip(word(bytes, 9)));
-        header.flatten().ok_or_else(|| damaged("document"))
+    fn parse_header(bytes: &[u8]) -> Result<(u64, u64), Error> {
+        let header =
+            (bytes.first() == Some(&VERSION)).then(|| read_u64(bytes, 1).zip(read_u64(bytes, 9)));
+        header.flatten().ok_or_else(|| corruption_error("document"))
     }
 }
 
@@ -82,7 +83,7 @@ impl HistoryRecord {
     }
 
     pub(crate) fn decode(mut bytes: Vec<u8>) -> Result<Self, Error> {
-        let to = word(&bytes, 0).ok_or_else(|| damaged("earlier version"))?;
+        let to = read_u64(&bytes, 0).ok_or_else(|| corruption_error("earlier version"))?;
         Ok(Self { to, document: DocumentRecord::decode(bytes.split_off(8))? })
     }
 
@@ -93,7 +94,7 @@ impl HistoryRecord {
 
     /// Decodes only the end of the interval, which is all that most readers need.
     pub(crate) fn decode_to(bytes: &[u8]) -> Result<u64, Error> {
-        word(bytes, 0).ok_or_else(|| damaged("earlier version"))
+        read_u64(bytes, 0).ok_or_else(|| corruption_error("earlier version"))
     }
 }
 
@@ -167,16 +168,20 @@ impl ChangeRecord {
             Some(&VERSION_WITH_ENTRIES) => (false, true),
             Some(&VERSION_WITH_BYTES) => (true, false),
             Some(&VERSION_WITH_BYTES_AND_ENTRIES) => (true, true),
-            _ => return Err(damaged("change")),
+            _ => return Err(corruption_error("change")),
         };
         let kind = match bytes.get(1) {
             Some(1) => ChangeKind::Insert,
             Some(2) => ChangeKind::Update,
             Some(3) => ChangeKind::Delete,
-            _ => return Err(damaged("change")),
+            _ => return Err(corruption_error("change")),
         };
-        let previous = word(bytes, 2).ok_or_else(|| damaged("change"))?;
-        let written = if counted { word(bytes, 10).ok_or_else(|| damaged("change"))? } else { 0 };
+        let previous = read_u64(bytes, 2).ok_or_else(|| corruption_error("change"))?;
+        let written = if counted {
+            read_u64(bytes, 10).ok_or_else(|| corruption_error("change"))?
+        } else {
+            0
+        };
         let mut rest = &bytes[if counted { 18 } else { 10 }..];
         if !with_entries {
             let id = Bytes::copy_from_slice(rest);
@@ -186,12 +191,12 @@ impl ChangeRecord {
         while let Some((length, after)) = rest.split_first_chunk::<4>() {
             let (part, after) = after
                 .split_at_checked(u32::from_le_bytes(*length) as usize)
-                .ok_or_else(|| damaged("change"))?;
+                .ok_or_else(|| corruption_error("change"))?;
             parts.push(part.to_vec());
             rest = after;
         }
         if parts.is_empty() || !rest.is_empty() {
-            return Err(damaged("change"));
+            return Err(corruption_error("change"));
         }
         Ok(Self { kind, previous, written, id: parts.remove(0).into(), former_entries: parts })
     }
@@ -214,24 +219,24 @@ impl IndexEntry {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Error> {
-        let found = word(bytes, 0)
+        let found = read_u64(bytes, 0)
             .zip(bytes.get(8).copied().and_then(EntryRole::from_byte))
             .filter(|_| bytes.len() == Self::BYTES);
-        let (revision, role) = found.ok_or_else(|| damaged("index entry"))?;
+        let (revision, role) = found.ok_or_else(|| corruption_error("index entry"))?;
         Ok(Self { revision, role })
     }
 }
 
 /// Decodes a value that is a single number: a watermark, a session ID or a second's last revision.
 pub(crate) fn number(bytes: &[u8]) -> Result<u64, Error> {
-    Ok(u64::from_be_bytes(bytes.try_into().map_err(|_| damaged("number"))?))
+    Ok(u64::from_be_bytes(bytes.try_into().map_err(|_| corruption_error("number"))?))
 }
 
-fn word(bytes: &[u8], at: usize) -> Option<u64> {
+fn read_u64(bytes: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?))
 }
 
-fn damaged(what: &'static str) -> Error {
+fn corruption_error(what: &'static str) -> Error {
     Error::corruption(
         "reading the state",
         format!("a stored {what} has a format that this version does not support"),

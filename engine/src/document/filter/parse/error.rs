@@ -1,13 +1,13 @@
-//! Why a value is not a filter.
+//! Filter parse errors.
 
-/// Kind of fault in a filter.
+/// The kind of a filter parse error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FilterErrorKind {
-    /// Not the shape that a filter or an operator needs.
+    /// A malformed filter or operand.
     InvalidFilter,
-    /// A name with `$` that is no operator.
+    /// A name that starts with `$` but is not an operator.
     UnknownOperator,
-    /// A field that no document can have.
+    /// An invalid field path.
     InvalidPath,
     /// Deeper than [`FILTER_DEPTH_MAX`](crate::document::filter::FILTER_DEPTH_MAX) or
     /// [`FILTER_OPERAND_DEPTH_MAX`](crate::document::filter::FILTER_OPERAND_DEPTH_MAX).
@@ -20,7 +20,7 @@ pub enum FilterErrorKind {
 }
 
 impl FilterErrorKind {
-    /// The stable word for this error.
+    /// The stable error code.
     pub const fn code(self) -> &'static str {
         match self {
             FilterErrorKind::InvalidFilter => "invalid_filter",
@@ -32,24 +32,24 @@ impl FilterErrorKind {
     }
 }
 
-/// Why a value is not a filter, and where.
+/// A filter parse error and its location.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{message}{}", place(path))]
+#[error("{message}{}", format_location(path))]
 pub struct Error {
     /// Kind of the error.
     pub kind: FilterErrorKind,
-    /// The place within the filter, as a JSON pointer (RFC 6901); empty for the filter as a whole.
+    /// The location in the filter, as a JSON Pointer (RFC 6901); empty for the whole filter.
     pub path: String,
-    /// Message for people.
+    /// A human-readable message.
     pub message: String,
 }
 
-fn place(path: &str) -> String {
+fn format_location(path: &str) -> String {
     if path.is_empty() { String::new() } else { format!(" (at `{path}`)") }
 }
 
 impl Error {
-    /// The stable word for this error.
+    /// The stable error code.
     pub const fn code(&self) -> &'static str {
         self.kind.code()
     }

@@ -1,4 +1,4 @@
-//! Reading a filter.
+//! The filter parser.
 
 mod error;
 mod operators;
@@ -13,29 +13,27 @@ use super::{ElemMatch, FieldTest, Filter, FilterCondition, TextCondition, times}
 use crate::base::work::{WorkExceeded, WorkMeter};
 use crate::document::json::{FieldPath, Value};
 
-/// How deep `$and`, `$or`, `$nor`, `$not` and `$elemMatch` may lie within each other.
+/// Maximum nesting depth of `$and`, `$or`, `$nor`, `$not` and `$elemMatch`.
 pub const FILTER_DEPTH_MAX: usize = 16;
 
-/// The most operators of a filter. Implicit `$eq` counts as one, and so does an empty filter within
-/// another.
+/// Maximum operators in a filter. An implicit `$eq` and a nested empty filter each count as one.
 pub const FILTER_NODES_MAX: usize = 256;
 
-/// The longest list behind `$in`, `$nin` and `$all`.
+/// Maximum list length for `$in`, `$nin` and `$all`.
 pub const FILTER_LIST_LEN_MAX: usize = 1000;
 
-/// How deep a value may be that documents are compared with. Chosen so that the deepest filter,
-/// printed, is still within the depth that JSON may have by default.
+/// Maximum nesting depth of an operand. It keeps the printed form of the deepest filter within the
+/// default JSON depth limit.
 pub const FILTER_OPERAND_DEPTH_MAX: usize = 24;
 
 impl Filter {
-    /// Reads a filter: an object of fields and logical operators, all of which must hold. The times
-    /// that the system gives documents are compared as instants, whatever form of ISO 8601 a value
-    /// has.
+    /// Parses a filter: an object of fields and logical operators, all of which must match. System
+    /// timestamps are compared as instants, whichever ISO 8601 form an operand has.
     ///
     /// # Errors
     /// See [`FilterErrorKind`].
     pub fn parse(value: &Value) -> FilterResult<Self, Error> {
-        FilterParser::default().filter(value)
+        FilterParser::default().parse_filter(value)
     }
 
     /// Like [`Filter::parse`], for a filter that was accepted and stored earlier. The limit on
@@ -44,7 +42,7 @@ impl Filter {
     /// # Errors
     /// See [`FilterErrorKind`].
     pub fn parse_stored(value: &Value) -> FilterResult<Self, Error> {
-        FilterParser { is_stored: true, ..FilterParser::default() }.filter(value)
+        FilterParser { is_stored: true, ..FilterParser::default() }.parse_filter(value)
     }
 
     /// Like [`Filter::parse`], and charges the compilation of patterns to `meter`.
@@ -55,12 +53,13 @@ impl Filter {
         value: &Value,
         meter: &WorkMeter<'_>,
     ) -> Result<FilterResult<Self>, WorkExceeded> {
-        let filter = FilterParser { meter: Some(meter), ..FilterParser::default() }.filter(value);
+        let filter =
+            FilterParser { meter: Some(meter), ..FilterParser::default() }.parse_filter(value);
         meter.unless_exceeded(filter)
     }
 
-    /// Reads the filter of a policy: its values may be variables, which `scope` gives their values,
-    /// and what is listed may come from another collection. A value is never read as an operator.
+    /// Parses a policy's filter. Operands can be variables, which `scope` resolves, and lists can
+    /// come from another collection. A value is never interpreted as an operator.
     ///
     /// # Errors
     /// See [`FilterErrorKind`].
@@ -69,28 +68,28 @@ impl Filter {
         scope: &dyn VariableScope,
     ) -> FilterResult<ResolvedFilter> {
         let mut parser = FilterParser { scope: Some(scope), ..FilterParser::default() };
-        let filter = parser.filter(value)?;
+        let filter = parser.parse_filter(value)?;
         Ok(match parser.unset.into_inner() {
             Some(variable) => ResolvedFilter::Unset { variable, filter },
             None => ResolvedFilter::Filter(filter),
         })
     }
 
-    /// Reads the filter of an index, whose entries follow from it for as long as there is the
-    /// index. `reads_times`: as [`Filter::parse`], but a value that is no time stays as it is;
-    /// otherwise all values do.
+    /// Parses the filter of a partial index, whose meaning must not change while the index exists.
+    /// With `reads_times`, timestamps are normalized as in [`Filter::parse`], but invalid ones are
+    /// kept. Otherwise no operand is normalized.
     ///
     /// # Errors
     /// See [`FilterErrorKind`].
     pub(crate) fn parse_of_index(value: &Value, reads_times: bool) -> FilterResult<Self, Error> {
         let times = if reads_times { TimeStrictness::Lenient } else { TimeStrictness::AsText };
-        FilterParser { times, is_stored: true, ..FilterParser::default() }.filter(value)
+        FilterParser { times, is_stored: true, ..FilterParser::default() }.parse_filter(value)
     }
 }
 
 impl ElemMatch {
-    /// Reads what stands behind `$elemMatch`: operators for an element, or a filter on an element
-    /// that is an object.
+    /// Parses the operand of `$elemMatch`: operators on the element, or a filter on an object
+    /// element.
     ///
     /// # Errors
     /// See [`FilterErrorKind`].
@@ -101,19 +100,19 @@ impl ElemMatch {
 
 type FilterResult<T, E = Error> = std::result::Result<T, E>;
 
-/// Treatment of values that are compared with system times.
+/// How to parse operands that are compared with system timestamps.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum TimeStrictness {
-    /// They are read as instants; one that is none is an error.
+    /// Normalize timestamps, and reject other values.
     #[default]
     Strict,
-    /// They are read as instants where they are such.
+    /// Normalize timestamps, and keep other values.
     Lenient,
-    /// They stay as they are.
+    /// Keep all values unchanged.
     AsText,
 }
 
-/// Reads from the outside in, keeping account of where it is and what it has met.
+/// A recursive descent parser that tracks its location and its usage of the limits.
 #[derive(Default)]
 struct FilterParser<'s> {
     times: TimeStrictness,
@@ -127,47 +126,47 @@ struct FilterParser<'s> {
     compiled_steps: usize,
     /// The filter was accepted earlier, so `compile_steps` is not limited.
     is_stored: bool,
-    /// Is charged for compiling patterns.
+    /// The meter that is charged for compiling patterns.
     meter: Option<&'s WorkMeter<'s>>,
     depth: usize,
     at: Vec<String>,
-    /// Of a policy: its variables.
+    /// The variables, when parsing a policy.
     scope: Option<&'s dyn VariableScope>,
     /// The first variable without a value.
     unset: RefCell<Option<String>>,
-    /// So many memberships this is the `where` of, within each other.
+    /// The number of enclosing membership lookups.
     memberships: usize,
-    /// This is about elements of an array.
+    /// Whether the current filter applies to array elements.
     is_of_element: bool,
 }
 
 impl FilterParser<'_> {
-    fn filter(&mut self, value: &Value) -> FilterResult<Filter> {
+    fn parse_filter(&mut self, value: &Value) -> FilterResult<Filter> {
         let Value::Object(entries) = value else {
             return Err(
                 self.invalid(format!("a filter must be an object, not {}", value.kind().name()))
             );
         };
         if entries.is_empty() {
-            self.count()?;
+            self.count_operator()?;
         }
         let mut conditions = Vec::with_capacity(entries.len());
         for (key, value) in entries {
-            conditions.push(self.within(key, |parser| parser.condition(key, value))?);
+            conditions.push(self.parse_at_key(key, |parser| parser.parse_condition(key, value))?);
         }
-        // Conditions on the caller that hold: an empty `$and` cannot be written.
+        // Drop satisfied conditions on the caller, because an empty `$and` is not valid syntax.
         conditions.retain(|condition| *condition != FilterCondition::And(Vec::new()));
         Ok(Filter { conditions })
     }
 
-    fn condition(&mut self, key: &str, value: &Value) -> FilterResult<FilterCondition> {
+    fn parse_condition(&mut self, key: &str, value: &Value) -> FilterResult<FilterCondition> {
         match key {
-            "$and" => self.filters(key, value).map(FilterCondition::And),
-            "$or" => self.filters(key, value).map(FilterCondition::Or),
-            "$nor" => self.filters(key, value).map(FilterCondition::Nor),
+            "$and" => self.parse_filter_list(key, value).map(FilterCondition::And),
+            "$or" => self.parse_filter_list(key, value).map(FilterCondition::Or),
+            "$nor" => self.parse_filter_list(key, value).map(FilterCondition::Nor),
             "$not" => {
-                self.count()?;
-                self.deeper(|parser| parser.filter(value)).map(FilterCondition::Not)
+                self.count_operator()?;
+                self.parse_nested(|parser| parser.parse_filter(value)).map(FilterCondition::Not)
             }
             "$text" if self.is_of_element => {
                 Err(self.invalid("inside $elemMatch, $text must be applied to a field"))
@@ -191,10 +190,10 @@ impl FilterParser<'_> {
                     && path.segments().len() == 1
                     && !self.is_of_element
                 {
-                    let test = self.within(operator, |parser| parser.parse_typed(operand))?;
+                    let test = self.parse_at_key(operator, |parser| parser.parse_typed(operand))?;
                     return Ok(FilterCondition::Field { path, tests: vec![test] });
                 }
-                let mut tests = self.tests(value)?;
+                let mut tests = self.parse_tests(value)?;
                 if self.times != TimeStrictness::AsText && times::is_system_time(&path) {
                     self.read_times(&path, &mut tests)?;
                 }
@@ -208,15 +207,15 @@ impl FilterParser<'_> {
             Err(value) if self.times == TimeStrictness::Strict => Err(self.invalid(format!(
                 "`{path}` must be compared with a timestamp such as \"2026-01-02T03:04:05Z\", not \
                  {}",
-                shown(&value)
+                truncate_for_error(&value)
             ))),
             _ => Ok(()),
         }
     }
 
-    /// The list behind `$and`, `$or` and `$nor`.
-    fn filters(&mut self, operator: &str, value: &Value) -> FilterResult<Vec<Filter>> {
-        self.count()?;
+    /// Parses the operand of `$and`, `$or` or `$nor`.
+    fn parse_filter_list(&mut self, operator: &str, value: &Value) -> FilterResult<Vec<Filter>> {
+        self.count_operator()?;
         let items = match value {
             Value::Array(items) if !items.is_empty() => items,
             _ => {
@@ -225,39 +224,39 @@ impl FilterParser<'_> {
                 );
             }
         };
-        self.deeper(|parser| {
+        self.parse_nested(|parser| {
             let filters = items.iter().enumerate();
             filters
                 .map(|(position, item)| {
-                    parser.within(&position.to_string(), |parser| parser.filter(item))
+                    parser.parse_at_key(&position.to_string(), |parser| parser.parse_filter(item))
                 })
                 .collect()
         })
     }
 
     /// Parses the conditions on a field: an object of operators, or a value to equal.
-    fn tests(&mut self, value: &Value) -> FilterResult<Vec<FieldTest>> {
+    fn parse_tests(&mut self, value: &Value) -> FilterResult<Vec<FieldTest>> {
         match value {
             Value::Object(entries) if entries.iter().any(|(key, _)| key.starts_with('$')) => {
-                self.operators(entries)
+                self.parse_operators(entries)
             }
             _ => {
-                self.count()?;
-                Ok(vec![FieldTest::Eq(self.operand(value)?)])
+                self.count_operator()?;
+                Ok(vec![FieldTest::Eq(self.parse_operand(value)?)])
             }
         }
     }
 
-    fn operators(&mut self, entries: &[(String, Value)]) -> FilterResult<Vec<FieldTest>> {
+    fn parse_operators(&mut self, entries: &[(String, Value)]) -> FilterResult<Vec<FieldTest>> {
         let mut tests = Vec::with_capacity(entries.len());
         for (key, value) in entries {
-            tests.push(self.within(key, |parser| parser.test(key, value))?);
+            tests.push(self.parse_at_key(key, |parser| parser.test(key, value))?);
         }
         Ok(tests)
     }
 
-    /// A value that documents are compared with.
-    fn operand(&self, value: &Value) -> FilterResult<Value> {
+    /// Parses the operand of a comparison.
+    fn parse_operand(&self, value: &Value) -> FilterResult<Value> {
         if value.depth() > FILTER_OPERAND_DEPTH_MAX {
             let message = format!(
                 "a filter value can be nested at most {FILTER_OPERAND_DEPTH_MAX} levels deep"
@@ -271,7 +270,7 @@ impl FilterParser<'_> {
     }
 
     /// Counts one more operator.
-    fn count(&mut self) -> FilterResult<()> {
+    fn count_operator(&mut self) -> FilterResult<()> {
         self.nodes += 1;
         if self.nodes > FILTER_NODES_MAX {
             return Err(self.error(
@@ -282,8 +281,11 @@ impl FilterParser<'_> {
         Ok(())
     }
 
-    /// Reads what lies one level deeper.
-    fn deeper<T>(&mut self, read: impl FnOnce(&mut Self) -> FilterResult<T>) -> FilterResult<T> {
+    /// Runs `read` one nesting level deeper.
+    fn parse_nested<T>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> FilterResult<T>,
+    ) -> FilterResult<T> {
         if self.depth == FILTER_DEPTH_MAX {
             return Err(self.error(
                 FilterErrorKind::TooDeep,
@@ -296,9 +298,9 @@ impl FilterParser<'_> {
         read
     }
 
-    /// Reads what lies behind `key`. After an error the place stays as it is: it is the place of
-    /// the error.
-    fn within<T>(
+    /// Runs `read` with `key` appended to the location. After an error the location is kept, so
+    /// that it points to the error.
+    fn parse_at_key<T>(
         &mut self,
         key: &str,
         read: impl FnOnce(&mut Self) -> FilterResult<T>,
@@ -317,14 +319,14 @@ impl FilterParser<'_> {
         let mut path = String::new();
         for token in &self.at {
             path.push('/');
-            path.push_str(&shown(token).replace('~', "~0").replace('/', "~1"));
+            path.push_str(&truncate_for_error(token).replace('~', "~0").replace('/', "~1"));
         }
         Error { kind, path, message: message.into() }
     }
 }
 
-/// As much of a user's text as an error message quotes.
-fn shown(text: &str) -> String {
+/// Truncates user input for quoting in an error message.
+fn truncate_for_error(text: &str) -> String {
     text.chars().take(64).collect()
 }
 

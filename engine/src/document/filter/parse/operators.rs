@@ -1,8 +1,9 @@
-//! Operators on a field, and what each takes.
+//! Parses field operators and their operands.
 
 use super::policy::{FROM_PLACE, FROM_SHAPE};
 use super::{
-    Error, FILTER_LIST_LEN_MAX, FilterErrorKind, FilterParser, FilterResult, TimeStrictness, shown,
+    Error, FILTER_LIST_LEN_MAX, FilterErrorKind, FilterParser, FilterResult, TimeStrictness,
+    truncate_for_error,
 };
 use crate::base::work::{WorkExceeded, WorkNeed, offload};
 use crate::document::filter::near::{NearTest, read_area};
@@ -51,33 +52,33 @@ const FIELD_OPERATORS: [&str; 20] = [
 
 impl FilterParser<'_> {
     pub(super) fn test(&mut self, operator: &str, value: &Value) -> FilterResult<FieldTest> {
-        self.count()?;
+        self.count_operator()?;
         Ok(match operator {
-            "$eq" => FieldTest::Eq(self.operand(value)?),
-            "$ne" => FieldTest::Ne(self.operand(value)?),
-            "$gt" => FieldTest::Gt(self.operand(value)?),
-            "$gte" => FieldTest::Gte(self.operand(value)?),
-            "$lt" => FieldTest::Lt(self.operand(value)?),
-            "$lte" => FieldTest::Lte(self.operand(value)?),
-            "$in" => FieldTest::In(self.list(operator, value)?),
-            "$nin" => FieldTest::Nin(self.list(operator, value)?),
+            "$eq" => FieldTest::Eq(self.parse_operand(value)?),
+            "$ne" => FieldTest::Ne(self.parse_operand(value)?),
+            "$gt" => FieldTest::Gt(self.parse_operand(value)?),
+            "$gte" => FieldTest::Gte(self.parse_operand(value)?),
+            "$lt" => FieldTest::Lt(self.parse_operand(value)?),
+            "$lte" => FieldTest::Lte(self.parse_operand(value)?),
+            "$in" => FieldTest::In(self.parse_list(operator, value)?),
+            "$nin" => FieldTest::Nin(self.parse_list(operator, value)?),
             "$exists" => match value {
                 Value::Bool(wanted) => FieldTest::Exists(*wanted),
                 _ => return Err(self.invalid("$exists expects true or false")),
             },
-            "$type" => FieldTest::Type(self.kinds(value)?),
-            "$not" => FieldTest::Not(self.negated(value)?),
-            "$all" => match self.list(operator, value)? {
+            "$type" => FieldTest::Type(self.parse_types(value)?),
+            "$not" => FieldTest::Not(self.parse_negation(value)?),
+            "$all" => match self.parse_list(operator, value)? {
                 values if values.as_slice().is_empty() && self.unset.borrow().is_none() => {
                     return Err(self.invalid("$all expects at least one value"));
                 }
                 values => FieldTest::All(values),
             },
             "$elemMatch" => FieldTest::ElemMatch(self.elem_match(value)?),
-            "$size" => FieldTest::Size(self.size(value)?),
-            "$contains" => FieldTest::Contains(self.string(operator, value)?),
-            "$startsWith" => FieldTest::StartsWith(self.string(operator, value)?),
-            "$regex" => FieldTest::Regex(self.regex(value)?),
+            "$size" => FieldTest::Size(self.parse_size(value)?),
+            "$contains" => FieldTest::Contains(self.parse_string(operator, value)?),
+            "$startsWith" => FieldTest::StartsWith(self.parse_string(operator, value)?),
+            "$regex" => FieldTest::Regex(self.parse_regex(value)?),
             "$text" => FieldTest::Text(self.text(value)?),
             "$near" => {
                 self.check_search(operator)?;
@@ -103,14 +104,14 @@ impl FilterParser<'_> {
             _ => {
                 return Err(self.invalid(format!(
                     "`{}` is not an operator and cannot be mixed with operators",
-                    shown(operator)
+                    truncate_for_error(operator)
                 )));
             }
         })
     }
 
     pub(super) fn parse_typed(&mut self, operand: &Value) -> FilterResult<FieldTest> {
-        self.count()?;
+        self.count_operator()?;
         if self.scope.is_some() {
             return Err(self.invalid("policies cannot use $typed: use $sql"));
         }
@@ -127,11 +128,11 @@ impl FilterParser<'_> {
         }
         let bound =
             TypedComparison::parse(operand).map_err(|error| self.invalid(&*error.message))?;
-        let regex = bound.pattern.as_deref().map(|it| self.regex(&it.into())).transpose()?;
+        let regex = bound.pattern.as_deref().map(|it| self.parse_regex(&it.into())).transpose()?;
         Ok(FieldTest::Typed(TypedTest { bound: bound.into(), regex }))
     }
 
-    fn list(&mut self, operator: &str, value: &Value) -> FilterResult<ValueSet> {
+    fn parse_list(&mut self, operator: &str, value: &Value) -> FilterResult<ValueSet> {
         if let Some(scope) = self.scope
             && let Some(values) = self.looked_up(scope, operator, value)?
         {
@@ -152,12 +153,14 @@ impl FilterParser<'_> {
         }
         let mut values = Vec::with_capacity(items.len());
         for (position, item) in items.iter().enumerate() {
-            values.push(self.within(&position.to_string(), |parser| parser.operand(item))?);
+            values.push(
+                self.parse_at_key(&position.to_string(), |parser| parser.parse_operand(item))?,
+            );
         }
         Ok(ValueSet::new(values))
     }
 
-    fn kinds(&self, value: &Value) -> FilterResult<Vec<JsonType>> {
+    fn parse_types(&self, value: &Value) -> FilterResult<Vec<JsonType>> {
         let names = match value {
             Value::Array(items) => items.as_slice(),
             single => std::slice::from_ref(single),
@@ -178,10 +181,10 @@ impl FilterParser<'_> {
         }
     }
 
-    fn negated(&mut self, value: &Value) -> FilterResult<Vec<FieldTest>> {
+    fn parse_negation(&mut self, value: &Value) -> FilterResult<Vec<FieldTest>> {
         match value {
             Value::Object(entries) if !entries.is_empty() => {
-                self.deeper(|parser| parser.operators(entries))
+                self.parse_nested(|parser| parser.parse_operators(entries))
             }
             _ => Err(self.invalid(
                 "$not on a field expects an object of operators; use $ne to exclude a value",
@@ -198,28 +201,28 @@ impl FilterParser<'_> {
                 ));
             }
         };
-        // Within an element, no field is the system's.
+        // Array elements have no system fields.
         let times = std::mem::replace(&mut self.times, TimeStrictness::AsText);
         let is_of_element = std::mem::replace(&mut self.is_of_element, true);
-        let read = self.deeper(|parser| match tests_the_element_itself(entries) {
-            true => parser.operators(entries).map(ElemMatch::Value),
-            false => parser.filter(value).map(ElemMatch::Object),
+        let read = self.parse_nested(|parser| match tests_the_element_itself(entries) {
+            true => parser.parse_operators(entries).map(ElemMatch::Value),
+            false => parser.parse_filter(value).map(ElemMatch::Object),
         });
         (self.times, self.is_of_element) = (times, is_of_element);
         read
     }
 
-    fn size(&self, value: &Value) -> FilterResult<u64> {
+    fn parse_size(&self, value: &Value) -> FilterResult<u64> {
         value.as_u64().ok_or_else(|| self.invalid("$size expects a non-negative integer"))
     }
 
-    fn string(&self, operator: &str, value: &Value) -> FilterResult<String> {
+    fn parse_string(&self, operator: &str, value: &Value) -> FilterResult<String> {
         match (value, self.scope) {
             (Value::String(text), None) => Ok(text.clone()),
             (Value::String(name), Some(scope)) => match self.resolved(scope, value)? {
                 Value::String(text) => Ok(text),
                 _ => {
-                    // A number occurs in no text.
+                    // A number cannot match a string, so treat the variable as unset.
                     self.unset.borrow_mut().get_or_insert_with(|| name.clone());
                     Ok(String::new())
                 }
@@ -233,7 +236,8 @@ impl FilterParser<'_> {
         TextTest::parse(value).map_err(|problem| self.invalid(problem))
     }
 
-    /// Searches take time by the length of a value: policies have none, and other filters a few.
+    /// The cost of a search grows with the length of a value, so policies allow none and other
+    /// filters only a few.
     fn check_search(&mut self, operator: &str) -> FilterResult<()> {
         if self.scope.is_some() {
             let message = format!(
@@ -253,7 +257,7 @@ impl FilterParser<'_> {
         Ok(())
     }
 
-    fn regex(&mut self, value: &Value) -> FilterResult<FilterRegex> {
+    fn parse_regex(&mut self, value: &Value) -> FilterResult<FilterRegex> {
         if self.scope.is_some() {
             let message = "policies cannot use $regex, because it can be slow and would block other writes: \
                  use $startsWith, $contains or $in";
@@ -328,15 +332,17 @@ impl FilterParser<'_> {
         let only_logical =
             LOGICAL_OPERATORS.into_iter().filter(|operator| !FIELD_OPERATORS.contains(operator));
         let known: Vec<_> = FIELD_OPERATORS.into_iter().chain(only_logical).collect();
-        let message =
-            format!("unknown operator `{}`; expected one of {}", shown(name), known.join(" "));
+        let message = format!(
+            "unknown operator `{}`; expected one of {}",
+            truncate_for_error(name),
+            known.join(" ")
+        );
         self.error(FilterErrorKind::UnknownOperator, message)
     }
 }
 
-/// Whether what stands behind `$elemMatch` are operators for the element itself rather than a
-/// filter for an object. `$not` can be both; then what else is there decides, and if nothing is,
-/// what `$not` is about.
+/// Whether the operand of `$elemMatch` has operators on the element itself, as opposed to a filter
+/// on an object. `$not` can be either, so its sibling keys decide or, without any, its operand.
 fn tests_the_element_itself(entries: &[(String, Value)]) -> bool {
     if let Some((key, _)) = entries.iter().find(|(key, _)| key != "$not") {
         return key.starts_with('$') && !LOGICAL_OPERATORS.contains(&key.as_str());

@@ -1,4 +1,4 @@
-//! What only filters of policies have: variables, and values of other collections.
+//! Syntax that only policies allow: variables and lookups in other collections.
 
 use super::{
     FILTER_LIST_LEN_MAX, FILTER_OPERAND_DEPTH_MAX, FilterErrorKind, FilterParser, FilterResult,
@@ -8,23 +8,23 @@ use crate::document::filter::{
 };
 use crate::document::json::{FieldPath, Value};
 
-/// How `$in` and `$nin` of a policy list values of another collection.
+/// The syntax of a lookup in another collection, for `$in` and `$nin`.
 pub(super) const FROM_SHAPE: &str =
     r#"{"$from":"members","field":"team","where":{"user":"$auth.uid"}}"#;
 pub(super) const FROM_PLACE: &str =
     r#"`$from` is only allowed inside $in or $nin: `{"$in":{"$from":…}}`"#;
-/// Lists of other collections within each other, in a policy.
+/// Maximum nesting depth of lookups in a policy.
 const MEMBERSHIP_DEPTH_MAX: usize = 3;
 
-/// Gives the variables in a filter their values.
+/// Resolves the variables in a filter.
 pub(crate) trait VariableScope {
-    /// The value of a variable, whose name begins with `$`; `None` if it has none now.
+    /// The value of a variable, whose name starts with `$`, or `None` if it is unset.
     ///
     /// # Errors
     /// When there is no such variable: a message for its author.
     fn value(&self, name: &str) -> FilterResult<Option<Value>, String>;
 
-    /// The values of a field in the documents of another collection; `None` if they cannot be had.
+    /// The values of a field in another collection's documents, or `None` if they are unavailable.
     ///
     /// # Errors
     /// When there can be none: a message for its author.
@@ -39,24 +39,24 @@ pub(crate) struct MembershipQuery {
     pub(crate) collection: String,
     /// The field whose values are listed.
     pub(crate) field: FieldPath,
-    /// Which documents count.
+    /// Selects the documents to read.
     pub(crate) filter: Filter,
-    /// How many others it stands within.
+    /// The number of enclosing lookups.
     pub(crate) depth: usize,
-    /// A variable has no value, so the policy does not hold whatever is listed.
+    /// A variable is unset, so the policy fails regardless of the lookup's result.
     pub(crate) is_idle: bool,
 }
 
 /// A filter whose variables have been looked up.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ResolvedFilter {
-    /// All have a value.
+    /// All variables are set.
     Filter(Filter),
-    /// One has none: the filter as a whole does not hold, whatever it says.
+    /// A variable is unset, so the whole filter matches nothing.
     Unset {
-        /// Which one.
+        /// The unset variable.
         variable: String,
-        /// The filter, with null in its place.
+        /// The filter, with null substituted for the variable.
         filter: Filter,
     },
 }
@@ -65,7 +65,7 @@ impl FilterParser<'_> {
     /// `{"$sql":"…"}` in a policy. A predicate that cannot be evaluated counts as false, so it must
     /// not be negated.
     pub(super) fn parse_predicate(&mut self, value: &Value) -> FilterResult<FilterCondition> {
-        self.count()?;
+        self.count_operator()?;
         let is_positive = |step: &String| {
             matches!(step.as_str(), "$and" | "$or" | "$sql") || step.parse::<usize>().is_ok()
         };
@@ -90,12 +90,13 @@ impl FilterParser<'_> {
         value: &Value,
     ) -> FilterResult<FilterCondition> {
         let caller = match self.scope {
-            Some(scope) => self.variable(scope, name)?.unwrap_or(Value::Null),
+            Some(scope) => self.resolve_variable(scope, name)?.unwrap_or(Value::Null),
             None => Value::Null,
         };
-        // A list of the caller's matches as that of a document does.
+        // An array variable matches like an array field of a document.
         let document = Value::Object(vec![("id".to_owned(), caller)]);
-        let condition = FilterCondition::Field { path: FieldPath::id(), tests: self.tests(value)? };
+        let condition =
+            FilterCondition::Field { path: FieldPath::id(), tests: self.parse_tests(value)? };
         Ok(match condition.matches(&document) {
             true => FilterCondition::And(Vec::new()),
             false => {
@@ -110,13 +111,13 @@ impl FilterParser<'_> {
         Ok(match value {
             Value::String(text) if text.starts_with("$$") => Value::from(&text[1..]),
             Value::String(name) if name.starts_with('$') => {
-                self.variable(scope, name)?.unwrap_or(Value::Null)
+                self.resolve_variable(scope, name)?.unwrap_or(Value::Null)
             }
             Value::Array(items) => {
                 let items = items.iter().map(|item| self.resolved(scope, item));
                 Value::Array(items.collect::<FilterResult<_>>()?)
             }
-            // As a value it would equal nothing.
+            // As a literal, a misplaced lookup would match nothing.
             Value::Object(entries) if entries.iter().any(|(key, _)| key == "$from") => {
                 return Err(self.invalid(FROM_PLACE));
             }
@@ -130,7 +131,11 @@ impl FilterParser<'_> {
         })
     }
 
-    fn variable(&self, scope: &dyn VariableScope, name: &str) -> FilterResult<Option<Value>> {
+    fn resolve_variable(
+        &self,
+        scope: &dyn VariableScope,
+        name: &str,
+    ) -> FilterResult<Option<Value>> {
         let value = scope.value(name).map_err(|message| self.invalid(message))?;
         let value = value.filter(|value| value.depth() <= FILTER_OPERAND_DEPTH_MAX);
         if value.is_none() {
@@ -150,7 +155,7 @@ impl FilterParser<'_> {
     ) -> FilterResult<Option<ValueSet>> {
         let values = match value {
             Value::String(name) if name.starts_with('$') && !name.starts_with("$$") => {
-                match self.variable(scope, name)? {
+                match self.resolve_variable(scope, name)? {
                     Some(Value::Array(items)) => items,
                     Some(_) => {
                         self.unset.borrow_mut().get_or_insert_with(|| name.clone());
@@ -163,7 +168,7 @@ impl FilterParser<'_> {
                 if operator == "$all" {
                     return Err(self.invalid(FROM_PLACE));
                 }
-                let membership = self.membership(entries)?;
+                let membership = self.parse_membership(entries)?;
                 let members =
                     scope.members(&membership).map_err(|message| self.invalid(message))?;
                 members.unwrap_or_else(|| {
@@ -180,7 +185,7 @@ impl FilterParser<'_> {
         Ok(Some(ValueSet::new(values.into_iter().filter(|value| !value.is_null()).collect())))
     }
 
-    fn membership(&mut self, entries: &[(String, Value)]) -> FilterResult<MembershipQuery> {
+    fn parse_membership(&mut self, entries: &[(String, Value)]) -> FilterResult<MembershipQuery> {
         let shape = format!("a lookup in another collection must have the form `{FROM_SHAPE}`");
         if self.memberships == MEMBERSHIP_DEPTH_MAX {
             let message =
@@ -189,7 +194,7 @@ impl FilterParser<'_> {
         }
         let (mut collection, mut field, mut filter) = (None, None, None);
         for (key, value) in entries {
-            self.within(key, |parser| {
+            self.parse_at_key(key, |parser| {
                 match (key.as_str(), value) {
                     ("$from", Value::String(name)) => collection = Some(name.clone()),
                     ("field", Value::String(path)) => {
@@ -200,7 +205,7 @@ impl FilterParser<'_> {
                     }
                     ("where", value) => {
                         parser.memberships += 1;
-                        filter = Some(parser.deeper(|parser| parser.filter(value))?);
+                        filter = Some(parser.parse_nested(|parser| parser.parse_filter(value))?);
                         parser.memberships -= 1;
                     }
                     _ => return Err(parser.invalid(shape.clone())),

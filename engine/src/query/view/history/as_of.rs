@@ -276,7 +276,7 @@ impl<'a> DocumentsAt<'a> {
             };
             self.from_former = false;
             if let Some(former) = self.former.as_mut().filter(|_| order.is_ge()) {
-                self.from_former = former.pass(self.revision)?;
+                self.from_former = former.read_next_versions(self.revision)?;
             }
             if order.is_le() {
                 self.latest.pass();
@@ -330,11 +330,13 @@ impl<'a> FormerVersions<'a> {
     }
 
     /// Reads all versions of the next id; true if one of them existed at `revision`.
-    fn pass(&mut self, revision: u64) -> Result<bool, QueryError> {
+    fn read_next_versions(&mut self, revision: u64) -> Result<bool, QueryError> {
         self.id.clear();
         let (mut holds, mut passed) = (false, 0);
         while let Some((key, value)) = self.scan.head()? {
-            let Some((id, from)) = keys::history_parts(key) else { return Err(damaged().into()) };
+            let Some((id, from)) = keys::history_parts(key) else {
+                return Err(corrupt_key_error().into());
+            };
             if passed == 0 {
                 self.id.extend_from_slice(id);
             }
@@ -376,9 +378,9 @@ impl<'a> FormerVersions<'a> {
 }
 
 fn history_id(key: &[u8]) -> Result<&[u8], Error> {
-    keys::history_parts(key).map(|(id, _)| id).ok_or_else(damaged)
+    keys::history_parts(key).map(|(id, _)| id).ok_or_else(corrupt_key_error)
 }
 
-fn damaged() -> Error {
+fn corrupt_key_error() -> Error {
     Error::malformed("an earlier version of a document", "corrupt key")
 }

@@ -206,7 +206,7 @@ impl StateView {
                 return Ok((page, Some((revision, position)).filter(|_| !between)));
             }
             let event = record::ChangeRecord::decode(value)?;
-            let change = self.change(images, collection, (revision, position), event)?;
+            let change = self.build_change(images, collection, (revision, position), event)?;
             bytes += change.bytes();
             page.items.push(change);
         }
@@ -246,7 +246,7 @@ impl StateView {
         keys.map(|collection| self.events_mark(collection)).sum()
     }
 
-    fn change(
+    fn build_change(
         &self,
         images: EventImages,
         collection: &Collection,
@@ -256,13 +256,13 @@ impl StateView {
         let id = String::from_utf8(event.id.into()).map_err(|e| Error::malformed("a change", e))?;
         let after = match event.kind {
             ChangeKind::Insert | ChangeKind::Update if images != EventImages::None => {
-                self.image(collection.id, &id, revision)?
+                self.read_image(collection.id, &id, revision)?
             }
             ChangeKind::Insert | ChangeKind::Update | ChangeKind::Delete => None,
         };
         let before = match event.previous {
             previous if previous != 0 && images == EventImages::Both => {
-                self.image(collection.id, &id, previous)?
+                self.read_image(collection.id, &id, previous)?
             }
             _ => None,
         };
@@ -270,7 +270,7 @@ impl StateView {
     }
 
     /// The version that `revision` wrote: the latest, or in history.
-    fn image(
+    fn read_image(
         &self,
         collection: u32,
         id: &str,

@@ -84,7 +84,9 @@ impl StateView {
         let fingerprint =
             format!("{kind}\0{}\0{}\0{}", collection.id, query.id, query.caller).into_bytes();
         let start = match &query.cursor {
-            Some(cursor) => Some(VersionsPosition::of(self.open_cursor(cursor, &fingerprint)?)?),
+            Some(cursor) => {
+                Some(VersionsPosition::from_cursor(self.open_cursor(cursor, &fingerprint)?)?)
+            }
             None => None,
         };
         let revision = start.map_or(self.revision(), |start| start.revision);
@@ -97,10 +99,13 @@ impl StateView {
             bytes_max: self.limits.page_bytes_max,
             ..VersionsBuffer::default()
         };
-        self.fill((access, collection), query, start, revision, &mut page, expired)?;
+        self.fill_page((access, collection), query, start, revision, &mut page, expired)?;
         let next_cursor = match page.items.last().filter(|_| page.more) {
             Some(last) => {
-                let key = vec![number(last.from), number(last.to.unwrap_or(revision))];
+                let key = vec![
+                    revision_to_json(last.from),
+                    revision_to_json(last.to.unwrap_or(revision)),
+                ];
                 let position = PagePosition { revision, key, id: query.id.clone() };
                 Some(self.seal_cursor(position, 0, &fingerprint)?)
             }
@@ -110,7 +115,7 @@ impl StateView {
     }
 
     /// Adds versions in the order of the query until the page is full.
-    fn fill(
+    fn fill_page(
         &self,
         (access, collection): (&DocumentAccess, &Collection),
         query: &VersionsQuery,
@@ -222,7 +227,7 @@ struct VersionsPosition {
 }
 
 impl VersionsPosition {
-    fn of((revision, place): (u64, CursorPosition)) -> Result<Self, QueryError> {
+    fn from_cursor((revision, place): (u64, CursorPosition)) -> Result<Self, QueryError> {
         if let CursorPosition::Key(key, _) = place
             && let [Value::Int(from), Value::Int(to)] = key[..]
         {
@@ -233,6 +238,6 @@ impl VersionsPosition {
     }
 }
 
-fn number(revision: u64) -> Value {
+fn revision_to_json(revision: u64) -> Value {
     i64::try_from(revision).map_or(Value::UInt(revision), Value::Int)
 }

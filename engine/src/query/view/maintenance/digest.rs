@@ -42,7 +42,7 @@ impl<'p> DigestHasher<'p> {
         Self { hash: Xxh3::new(), bytes: 0, pause }
     }
 
-    fn pair(&mut self, cf: Cf, key: &[u8], value: &[u8]) {
+    fn hash_pair(&mut self, cf: Cf, key: &[u8], value: &[u8]) {
         self.hash.update(&[cf.0]);
         for part in [key, value] {
             self.hash.update(&(part.len() as u64).to_le_bytes());
@@ -155,7 +155,7 @@ impl StateView {
         let mut scan = self.snapshot.scan(cf, from, to, false);
         while let Some((key, value)) = scan.next()? {
             if kept(key, value)? {
-                digesting.pair(cf, key, value);
+                digesting.hash_pair(cf, key, value);
             }
         }
         Ok(())

@@ -47,8 +47,10 @@ impl StateView {
             let entries =
                 state::index_counts(&|key| self.statistic(key), collection.id, definition.id)?
                     .entries;
-            let built =
-                index.is_building().then(|| self.built(collection, definition.id)).transpose()?;
+            let built = index
+                .is_building()
+                .then(|| self.measure_build_progress(collection, definition.id))
+                .transpose()?;
             let (built_documents, built_part) = built.unzip();
             let (from, to) = (
                 keys::index_prefix(collection.id, definition.id),
@@ -101,7 +103,7 @@ impl StateView {
         collection: &Collection,
     ) -> Result<Vec<IndexBuildProgress>, QueryError> {
         let build = |index: &std::sync::Arc<crate::document::index::CompiledIndex>| {
-            let (_, part) = self.built(collection, index.definition.id)?;
+            let (_, part) = self.measure_build_progress(collection, index.definition.id)?;
             Ok(IndexBuildProgress {
                 collection: collection.name.clone(),
                 index: index.definition.name.clone(),
@@ -113,7 +115,11 @@ impl StateView {
     }
 
     /// The documents that a build has processed, and its progress from 0 to 1.
-    fn built(&self, collection: &Collection, index: u32) -> Result<(u64, f64), QueryError> {
+    fn measure_build_progress(
+        &self,
+        collection: &Collection,
+        index: u32,
+    ) -> Result<(u64, f64), QueryError> {
         let documents = self.walk_progress(collection.id, index)?.documents;
         let all = self.counts(collection)?.documents.max(1);
         // Documents can change during the build, so it may have processed more than currently

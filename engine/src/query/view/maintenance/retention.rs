@@ -55,7 +55,7 @@ impl StateView {
         let kept = self.watermark(collection.id)?.saturating_add(1);
         let (from, to) =
             (keys::change(collection.id, kept, 0), keys::collection_end(collection.id));
-        let first = self.event(&from, &to, false)?;
+        let first = self.find_boundary_event(&from, &to, false)?;
         // Everything before the first kept event is collected, except the version that it replaced.
         Ok(first.map_or(0, |(_, event)| {
             written.saturating_sub(event.written.saturating_sub(event.bytes()))
@@ -97,11 +97,11 @@ impl StateView {
             return Ok(None);
         }
         let key = |revision: u64| keys::change(collection.id, revision.saturating_add(1), 0);
-        self.event(&key(after), &key(up_to), true)
+        self.find_boundary_event(&key(after), &key(up_to), true)
     }
 
     /// The first event between two keys, or the last one, and its revision.
-    fn event(
+    fn find_boundary_event(
         &self,
         from: &[u8],
         to: &[u8],

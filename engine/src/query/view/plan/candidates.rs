@@ -32,8 +32,8 @@ const SCALAR_TYPES: [&str; 16] = [
     "timestamptz",
     "uuid",
 ];
-const USELESS: &str = "the filter does not constrain the leading index fields, and the index does \
-                       not provide the requested order";
+const UNUSABLE_REASON: &str = "the filter does not constrain the leading index fields, and the \
+                               index does not provide the requested order";
 
 /// An equivalent filter without the `$or`s that its other conditions imply. A query that names the
 /// caller's tenant thus needs neither a union nor a check for the permissive policies.
@@ -134,7 +134,7 @@ impl QueryPlanner<'_> {
         let find = |roles: EntryRoles| {
             let mut scan = IndexScan::find(index, filter, roles, revision)?;
             self.fit_scan(&mut scan, filter);
-            if self.is_useful(&scan) { Ok(scan) } else { Err(USELESS) }
+            if self.is_useful(&scan) { Ok(scan) } else { Err(UNUSABLE_REASON) }
         };
         // Roles only restrict a scan, so those of a useless index are not read.
         let mut found = find(EntryRoles::default());

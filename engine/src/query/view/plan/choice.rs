@@ -163,10 +163,10 @@ impl QueryPlanner<'_> {
             PlannedAccess::Index(access) if self.explains || access.repeats || !access.ordered => {
                 wanted.scan(EstimatedAccess { access, entries, known })
             }
-            access => return AccessPlan::of(access),
+            access => return AccessPlan::from_access(access),
         };
         let candidates = vec![PlanCandidate { chosen: true, ..candidate }];
-        AccessPlan { candidates, ..AccessPlan::of(access) }
+        AccessPlan { candidates, ..AccessPlan::from_access(access) }
     }
 
     fn compare_paths(

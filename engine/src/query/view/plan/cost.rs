@@ -23,7 +23,8 @@ const GATHERED_MAX: f64 = 200_000.0;
 /// A page size that stands for all documents.
 pub(crate) const ALL: usize = usize::MAX / 2;
 /// The reason why a full scan is impossible.
-const FORBIDDEN: &str = "requires a full scan, which the collection forbids (`full_scans`)";
+const FORBIDDEN_SCAN_REASON: &str =
+    "requires a full scan, which the collection forbids (`full_scans`)";
 
 /// Costs that tests lower, so that small collections get the plans of large ones.
 #[cfg(test)]
@@ -123,7 +124,7 @@ impl<'a> AccessRequirements<'a> {
 
     /// The additional cost of counting, and a note for the explanation, if the path does not read
     /// all matches anyway.
-    fn counting(&self, ordered: bool) -> (f64, String) {
+    fn estimate_count_cost(&self, ordered: bool) -> (f64, String) {
         match self.counter.filter(|_| ordered) {
             None => (0.0, String::new()),
             Some(EstimatedAccess { access, entries, .. }) => {
@@ -140,7 +141,7 @@ impl<'a> AccessRequirements<'a> {
         let filtered = self.query.filter.is_some();
         let share = self.share_of(entries);
         let rows = if access.ordered { entries.min(self.until_enough(share)) } else { entries };
-        let (counting, counted) = self.counting(access.ordered);
+        let (counting, counted) = self.estimate_count_cost(access.ordered);
         let counts = self.query.count != CountMode::None
             && (self.query.as_of.is_some() || self.query.cursor.is_some());
         let looks_at_all = !access.ordered || counts || filtered || self.query.limit >= ALL;
@@ -150,7 +151,7 @@ impl<'a> AccessRequirements<'a> {
         let cost = if forbidden { f64::INFINITY } else { rows * each + sorting + counting };
         let which = if access.bounded { "the filter bounds the IDs" } else { "full scan" };
         let reason = match (access.ordered, access.reverse) {
-            _ if forbidden => FORBIDDEN.to_owned(),
+            _ if forbidden => FORBIDDEN_SCAN_REASON.to_owned(),
             _ if self.query.grouping.is_some() => format!("{which}, then grouped"),
             (true, false) => {
                 format!("{which}, in ascending ID order until the limit is reached{counted}")
@@ -160,7 +161,7 @@ impl<'a> AccessRequirements<'a> {
             }
             (false, _) => format!("{which}, then sorted"),
         };
-        candidate(PlannedAccess::Ids(access), rows, cost, reason)
+        build_candidate(PlannedAccess::Ids(access), rows, cost, reason)
     }
 
     pub(super) fn scan(
@@ -193,7 +194,7 @@ impl<'a> AccessRequirements<'a> {
             (_, true) => self.until_enough(share) * TIES_FACTOR,
             _ => entries,
         });
-        let (counting, counted) = self.counting(scan.ordered || is_presorted);
+        let (counting, counted) = self.estimate_count_cost(scan.ordered || is_presorted);
         let forbidden =
             is_full_scan && (!scan.covers_filter || !scan.ordered || self.query.limit >= ALL);
         let is_grouped = self.query.grouping.is_some();
@@ -212,10 +213,10 @@ impl<'a> AccessRequirements<'a> {
             (false, _) => "results are sorted",
         };
         let reason = match forbidden {
-            true => FORBIDDEN.to_owned(),
+            true => FORBIDDEN_SCAN_REASON.to_owned(),
             false => format!("{}; {order}{counted}", bounds_of(&scan)),
         };
-        candidate(PlannedAccess::Index(scan), rows, cost, reason)
+        build_candidate(PlannedAccess::Index(scan), rows, cost, reason)
     }
 
     pub(super) fn merged(
@@ -224,7 +225,7 @@ impl<'a> AccessRequirements<'a> {
     ) -> (PlannedAccess, PlanCandidate) {
         let until_enough = self.until_enough(self.share_of(entries));
         let rows = if access.ordered { entries.min(until_enough) } else { entries };
-        let (counting, counted) = self.counting(access.ordered);
+        let (counting, counted) = self.estimate_count_cost(access.ordered);
         let sorting = if access.ordered { 0.0 } else { SORT_COST };
         let passes = (rows / GATHERED_MAX).ceil().max(1.0);
         let factor = if access.only().is_some() { 1.0 } else { merge_factor() };
@@ -242,7 +243,7 @@ impl<'a> AccessRequirements<'a> {
         };
         let reason =
             format!("{which}; about {:.0} IDs are collected, and {order}{counted}", access.entries);
-        candidate(PlannedAccess::Merged(access), rows, cost, reason)
+        build_candidate(PlannedAccess::Merged(access), rows, cost, reason)
     }
 
     /// The intersection of the access paths that each make it cheaper than the best path alone. If
@@ -311,7 +312,7 @@ fn bounds_of(scan: &IndexScan) -> String {
     }
 }
 
-fn candidate(
+fn build_candidate(
     access: PlannedAccess,
     rows: f64,
     cost: f64,

@@ -14,8 +14,8 @@ use crate::storage::state::{INDEX, keys};
 /// Distinct values that are counted exactly; a larger number is estimated.
 const COUNTED_MAX: u64 = if cfg!(test) { 8 } else { 256 };
 /// The number of sampled positions in the index, and of entries read at each.
-const PLACES: usize = 8;
-const PLACE_ENTRIES: u64 = 512;
+const SAMPLE_POSITIONS: usize = 8;
+const SAMPLE_ENTRIES: u64 = 512;
 
 impl StateView {
     /// The number of distinct values in the first field of each index, in the order of
@@ -49,12 +49,12 @@ impl StateView {
                 let range: EntryRange = (Vec::new(), vec![u8::MAX]);
                 let mut places = self.cuts(
                     &DividedRange { cf: INDEX, prefix, range: &range, byte_min: 0 },
-                    PLACES,
+                    SAMPLE_POSITIONS,
                 )?;
                 places.push(Vec::new());
                 let (mut met, mut values) = (0, 0);
                 for place in places {
-                    let (entries, different) = look(walk(&place))?;
+                    let (entries, different) = sample_entries(walk(&place))?;
                     (met, values) = (met + entries, values + different);
                 }
                 return Ok((entries.saturating_mul(values) / met.max(1))
@@ -69,10 +69,10 @@ impl StateView {
     }
 }
 
-/// Reads up to [`PLACE_ENTRIES`] entries. Returns their number and how often the value changed.
-fn look(mut walk: IndexWalk<'_>) -> Result<(u64, u64), QueryError> {
+/// Reads up to [`SAMPLE_ENTRIES`] entries. Returns their number and how often the value changed.
+fn sample_entries(mut walk: IndexWalk<'_>) -> Result<(u64, u64), QueryError> {
     let (mut met, mut different, mut value) = (0, 0, Vec::new());
-    while met < PLACE_ENTRIES && walk.advance()? {
+    while met < SAMPLE_ENTRIES && walk.advance()? {
         let length = walk.leading_length(1)?;
         let found = &walk.key()?[..length];
         if met > 0 && value != found {

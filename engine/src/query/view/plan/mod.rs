@@ -49,7 +49,7 @@ pub(crate) struct AccessPlan {
 }
 
 impl AccessPlan {
-    fn of(access: PlannedAccess) -> Self {
+    fn from_access(access: PlannedAccess) -> Self {
         Self { access, candidates: Vec::new(), forbidden: false, counter: None, alternative: None }
     }
 }

@@ -1,4 +1,4 @@
-//! The counts that the planner asks for, and those of a view.
+//! The planner's statistics interface, and its implementation for a view.
 
 use std::sync::Arc;
 

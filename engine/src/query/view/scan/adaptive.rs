@@ -51,12 +51,12 @@ impl AlternativePath {
         };
         format!(
             "; switches to {path} after examining {} non-matching documents",
-            self.turn(scan, 0).1
+            self.plan_turn(scan, 0).1
         )
     }
 
     /// The access path for `turn`, counted from 0, and how many non-matching documents it can read.
-    fn turn<'a>(&'a self, scan: &'a PlannedAccess, turn: i32) -> (&'a PlannedAccess, u64) {
+    fn plan_turn<'a>(&'a self, scan: &'a PlannedAccess, turn: i32) -> (&'a PlannedAccess, u64) {
         let access = if turn % 2 == 0 { scan } else { &self.access };
         (access, (self.cost * 2_f64.powi(turn) / cost_of_each(access)).round() as u64)
     }
@@ -77,7 +77,7 @@ impl QueryRun<'_> {
         };
         let mut last: Option<PagePosition> = None;
         for turn in 0.. {
-            let (path, vain_max) = alternative.turn(access, turn);
+            let (path, vain_max) = alternative.plan_turn(access, turn);
             last = self.each_by(path, last.as_ref().or(start), vain_max, read, &mut visit)?;
             if last.is_none() {
                 break;

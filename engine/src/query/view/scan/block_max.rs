@@ -130,7 +130,7 @@ impl<'a> TopSearch<'a> {
         self.rewind()?;
         let words = self.words;
         let (list, scores) = (words[lead.0].postings.ranges[lead.1].list(), &words[lead.0].scores);
-        let list_bound = self.bound(lead, done, |own| own.range.list().all_weights());
+        let list_bound = self.compute_upper_bound(lead, done, |own| own.range.list().all_weights());
         let mut id = Vec::new();
         for block in list.blocks() {
             let mut needed = self.score_needed(block.first_id);
@@ -140,7 +140,8 @@ impl<'a> TopSearch<'a> {
             }
             // This visits every other list, and may be all the work if the block is then skipped.
             self.count_step()?;
-            let bound = self.bound(lead, done, |own| own.cursor.collect_weights(&block));
+            let bound =
+                self.compute_upper_bound(lead, done, |own| own.cursor.collect_weights(&block));
             if bound.total_with(block_score) < needed {
                 continue;
             }
@@ -156,7 +157,7 @@ impl<'a> TopSearch<'a> {
     }
 
     /// The most that the lists that are not `done` can contribute, given their possible `weights`.
-    fn bound(
+    fn compute_upper_bound(
         &mut self,
         lead: ListNumber,
         done: &[ListNumber],

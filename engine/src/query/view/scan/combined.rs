@@ -31,7 +31,7 @@ const PLACE_OFFSET: u64 = 60;
 /// The depth of the first round, in documents of each ranking.
 const COMPARED_MIN: usize = 256;
 /// The fixed-point representation of 1.
-const WHOLE: u64 = 1 << 40;
+const FIXED_POINT_ONE: u64 = 1 << 40;
 
 impl StateView {
     /// The page of a query in the order of relevance and distance together.
@@ -150,7 +150,7 @@ fn fuse_in_rounds(
         let mut scores = BTreeMap::<String, u64>::new();
         for ranking in rankings {
             for (rank, id) in (1_u64..).zip(ranking).filter(|(_, id)| !placed.contains(id)) {
-                *scores.entry(id).or_default() += WHOLE / (PLACE_OFFSET + rank);
+                *scores.entry(id).or_default() += FIXED_POINT_ONE / (PLACE_OFFSET + rank);
             }
         }
         let mut best: Vec<(Reverse<u64>, String)> =

@@ -326,13 +326,13 @@ impl NearVectors<'_> {
         let others = found.last_key_value().map_or(i64::MIN, |((rank, _), _)| *rank);
         // After `wanted` documents, only those are read that may be nearer than the last of them.
         let read_first = if behind.is_none() && self.has_one_vector() { wanted } else { entries };
-        let first = found.keys().take(read_first).map(estimated);
-        let mut exact = self.run.ranked(first, path, self.near)?;
+        let first = found.keys().take(read_first).map(to_estimated_id);
+        let mut exact = self.run.rank_exactly(first, path, self.near)?;
         let last = wanted.checked_sub(1).and_then(|last| exact.get(last));
         let rank_max = last.map_or(i64::MAX, |(rank, _)| *rank);
         let further = found.iter().skip(read_first).filter(|(_, least)| **least <= rank_max);
-        let further = further.map(|(candidate, _)| estimated(candidate));
-        exact.extend(self.run.ranked(further, path, self.near)?);
+        let further = further.map(|(candidate, _)| to_estimated_id(candidate));
+        exact.extend(self.run.rank_exactly(further, path, self.near)?);
         exact.sort_unstable();
         exact.retain(|place| behind.is_none_or(|behind| place > behind));
         Ok((exact, (!candidates.is_complete).then_some(others)))
@@ -342,7 +342,7 @@ impl NearVectors<'_> {
 /// A document, and its rank as estimated from an index entry.
 type EstimatedId<'i> = (Option<i64>, &'i [u8]);
 
-fn estimated((rank, id): &RankedId) -> EstimatedId<'_> {
+fn to_estimated_id((rank, id): &RankedId) -> EstimatedId<'_> {
     (Some(*rank), id)
 }
 
@@ -358,7 +358,7 @@ impl RankedSource for NearDocuments<'_> {
         let RankedRun { view, collection, revision, expired, preselected, .. } = self.run;
         if let Some(ids) = preselected {
             let ids = ids.as_slice().iter().map(|id| (None, id.as_slice()));
-            let mut ranked = self.run.ranked(ids, self.path, self.near)?;
+            let mut ranked = self.run.rank_exactly(ids, self.path, self.near)?;
             ranked.retain(|place| behind.is_none_or(|behind| place > behind));
             ranked.truncate(wanted);
             return Ok(ranked);
@@ -399,7 +399,7 @@ impl<'a> RankedRun<'a> {
 
     /// Computes the exact ranks of documents. Those that the other conditions exclude keep their
     /// estimates, which only tell the page how far the search has progressed.
-    fn ranked<'f>(
+    fn rank_exactly<'f>(
         &self,
         ids: impl Iterator<Item = EstimatedId<'f>>,
         path: &FieldPath,

@@ -71,7 +71,7 @@ impl StateView {
         let id = index.definition.id;
         let key = |rest: &[u8]| keys::index_entry(collection, id, rest, &[]);
         let (from, to) = (key(from), key(to));
-        self.merged(revision, reverse, |cf| self.snapshot.scan(cf, &from, &to, reverse))
+        self.merge_entries(revision, reverse, |cf| self.snapshot.scan(cf, &from, &to, reverse))
     }
 
     /// The entries of several ranges, which are disjoint and in order.
@@ -86,11 +86,11 @@ impl StateView {
         let key = |rest: &[u8]| keys::index_entry(collection, id, rest, &[]);
         let ranges: Vec<EntryRange> =
             ranges.iter().map(|(from, to)| (key(from), key(to))).collect();
-        self.merged(revision, false, |cf| self.snapshot.scan_ranges(cf, ranges.clone()))
+        self.merge_entries(revision, false, |cf| self.snapshot.scan_ranges(cf, ranges.clone()))
     }
 
     /// Merges current and former entries, each from a `scan` of their column family.
-    fn merged<'a>(
+    fn merge_entries<'a>(
         &'a self,
         revision: u64,
         reverse: bool,
@@ -212,11 +212,11 @@ impl<'a> RangeEntries<'a> {
 
     /// Advances to the next entry; false at the end.
     fn advance(&mut self) -> Result<bool, QueryError> {
-        while self.pass()? {
+        while self.advance_stored()? {
             let holds = match &self.former {
                 Some(former) if !self.from_now => {
                     let ((_, added), entry) =
-                        (past(former.key())?, IndexEntry::decode(former.value())?);
+                        (split_history_key(former.key())?, IndexEntry::decode(former.value())?);
                     self.role = entry.role;
                     added <= self.revision && self.revision < entry.revision
                 }
@@ -234,13 +234,15 @@ impl<'a> RangeEntries<'a> {
     }
 
     /// Advances by one stored entry, whether or not it exists at the revision; false at the end.
-    fn pass(&mut self) -> Result<bool, QueryError> {
+    fn advance_stored(&mut self) -> Result<bool, QueryError> {
         // Most scans have nothing to merge and need no look-ahead.
         let Some(former) = &mut self.former else { return self.now.advance() };
         self.from_now = match (self.now.head()?, former.head()?) {
             (None, None) => return Ok(false),
-            (Some((now, _)), Some((former, _))) if self.reverse => now >= past(former)?.0,
-            (Some((now, _)), Some((former, _))) => now <= past(former)?.0,
+            (Some((now, _)), Some((former, _))) if self.reverse => {
+                now >= split_history_key(former)?.0
+            }
+            (Some((now, _)), Some((former, _))) => now <= split_history_key(former)?.0,
             (now, _) => now.is_some(),
         };
         let met = if self.from_now { &mut self.now } else { former };
@@ -251,14 +253,14 @@ impl<'a> RangeEntries<'a> {
     /// The values and the id of the current entry.
     fn key(&self) -> Result<&[u8], QueryError> {
         let key = match &self.former {
-            Some(former) if !self.from_now => past(former.key())?.0,
+            Some(former) if !self.from_now => split_history_key(former.key())?.0,
             _ => self.now.key(),
         };
         Ok(keys::index_parts(key))
     }
 }
 
-fn past(key: &[u8]) -> Result<(&[u8], u64), Error> {
+fn split_history_key(key: &[u8]) -> Result<(&[u8], u64), Error> {
     keys::index_past_parts(key)
         .ok_or_else(|| Error::malformed("a historical index entry", "corrupt key"))
 }
@@ -389,7 +391,7 @@ impl<'a> IndexWalk<'a> {
         &self,
         fields: usize,
     ) -> Result<usize, QueryError> {
-        Ok(self.index.leading_length(self.key()?, fields).ok_or_else(damaged)?)
+        Ok(self.index.leading_length(self.key()?, fields).ok_or_else(corrupt_entry_error)?)
     }
 
     /// Skips all entries before `key`. Valid only in forward scans.
@@ -480,9 +482,9 @@ impl<'a> IndexWalk<'a> {
 
 /// The values in the key of an entry.
 fn values_of<'k>(index: &CompiledIndex, key: &'k [u8]) -> Result<&'k [u8], QueryError> {
-    Ok(&key[..index.values_length(key).ok_or_else(damaged)?])
+    Ok(&key[..index.values_length(key).ok_or_else(corrupt_entry_error)?])
 }
 
-fn damaged() -> Error {
+fn corrupt_entry_error() -> Error {
     Error::malformed("an index entry", "corrupt values")
 }

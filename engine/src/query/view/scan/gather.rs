@@ -54,7 +54,7 @@ impl<'a> GatheredIds<'a> {
         // The rest of a pass is returned first, however short: a new pass begins only when nothing
         // is left.
         while self.more && self.ids.as_slice().is_empty() {
-            self.pass()?;
+            self.collect_next_ids()?;
         }
         Ok(self.ids.by_ref().take(max))
     }
@@ -65,7 +65,7 @@ impl<'a> GatheredIds<'a> {
     }
 
     /// Reads all entries and keeps the next ids.
-    fn pass(&mut self) -> Result<(), QueryError> {
+    fn collect_next_ids(&mut self) -> Result<(), QueryError> {
         let Self { run, merged, bytes_max, .. } = *self;
         let mut first = IdBatch {
             merged,

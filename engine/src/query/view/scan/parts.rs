@@ -27,7 +27,7 @@ const THREADS_MAX: usize = 8;
 /// The number of bytes after the common prefix that distinguish parts.
 const PLACE_BYTES: usize = 16;
 /// The tolerated difference in size between parts, as a fraction.
-const NEAR: f64 = 0.02;
+const SIZE_TOLERANCE: f64 = 0.02;
 
 /// The memory limit of a query, shared by its threads.
 pub(in crate::query::view) struct MemoryBudget<B> {
@@ -76,7 +76,7 @@ impl QueryRun<'_> {
             })?;
             Ok(vec![state])
         };
-        let (parts, _helping) = self.view.parts(self.collection, access)?;
+        let (parts, _helping) = self.view.split_scan(self.collection, access)?;
         let Some((first, others)) = parts.split_first() else { return alone() };
         // The first failure cancels the other parts, and their resulting errors are ignored.
         let (failure, failed) = (Mutex::new(None), AtomicBool::new(false));
@@ -148,13 +148,13 @@ pub(in crate::query::view) struct DividedRange<'a> {
 impl StateView {
     /// Splits a scan into parts of about equal size, and reserves threads for all but the first.
     /// Returns no parts if that is not worthwhile.
-    fn parts(
+    fn split_scan(
         &self,
         collection: &Collection,
         access: &PlannedAccess,
     ) -> Result<(Vec<PlannedAccess>, Option<ThreadPermit>), QueryError> {
         let none = Ok((Vec::new(), None));
-        let Some(whole) = DividedRange::of(collection.id, access) else { return none };
+        let Some(whole) = DividedRange::from_access(collection.id, access) else { return none };
         if self.counts(collection)?.documents < DOCUMENTS_MIN {
             return none;
         }
@@ -217,7 +217,7 @@ impl StateView {
                 } else {
                     high = middle
                 }
-                if (found - wanted).abs() < all * NEAR {
+                if (found - wanted).abs() < all * SIZE_TOLERANCE {
                     (low, high) = (middle, middle);
                 }
             }
@@ -232,7 +232,7 @@ impl StateView {
 
 impl<'a> DividedRange<'a> {
     /// All documents of a collection, or a key range of an index-only scan.
-    fn of(collection: u32, access: &'a PlannedAccess) -> Option<Self> {
+    fn from_access(collection: u32, access: &'a PlannedAccess) -> Option<Self> {
         match access {
             PlannedAccess::Ids(IdRangeScan { bounded: false, ranges, .. }) => {
                 let prefix = keys::collection_prefix(collection);

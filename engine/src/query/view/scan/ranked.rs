@@ -156,7 +156,7 @@ impl StateView {
             true => run.by_relevance(start.as_ref())?,
             false => run.by_distance()?,
         };
-        let (mut page, mut cost) = run.page(&*source, start.map(|start| start.behind))?;
+        let (mut page, mut cost) = run.read_page(&*source, start.map(|start| start.behind))?;
         if query.count != CountMode::None {
             let counted = ListQuery {
                 order: SortOrder::default(),
@@ -181,7 +181,7 @@ impl RankedRun<'_> {
         self.preselected.is_none_or(|ids| ids.contains(id))
     }
 
-    fn page(
+    fn read_page(
         &self,
         source: &dyn RankedSource,
         mut behind: Option<RankedId>,

@@ -103,9 +103,9 @@ impl<'a> RankedRun<'a> {
             run.postings = run.load_postings()?;
         }
         match start {
-            None if needs_counts => run.measure()?,
-            None => run.assume(),
-            Some(start) => run.resume(&start.basis).ok_or_else(cursor::invalid)?,
+            None if needs_counts => run.measure_frequencies()?,
+            None => run.assume_equal_frequencies(),
+            Some(start) => run.restore_statistics(&start.basis).ok_or_else(cursor::invalid)?,
         }
         Ok(Box::new(run))
     }
@@ -162,7 +162,7 @@ impl SearchRun<'_> {
     }
 
     /// Determines the collection's statistics and the frequency of each word.
-    fn measure(&mut self) -> Result<(), QueryError> {
+    fn measure_frequencies(&mut self) -> Result<(), QueryError> {
         let Self { view, collection, index, revision, expired, .. } = *self;
         self.scale = RelevanceScale {
             documents: view.counts(collection)?.documents,
@@ -180,13 +180,13 @@ impl SearchRun<'_> {
     }
 
     /// Treats all words as equally rare.
-    fn assume(&mut self) {
+    fn assume_equal_frequencies(&mut self) {
         self.scale = SCALE_UNDER_POLICIES;
         self.words.iter_mut().for_each(|word| word.found = FOUND_UNDER_POLICIES);
     }
 
     /// Restores the statistics from a cursor.
-    fn resume(&mut self, basis: &[u64]) -> Option<()> {
+    fn restore_statistics(&mut self, basis: &[u64]) -> Option<()> {
         let [documents, entries, found @ ..] = basis else { return None };
         self.scale = RelevanceScale { documents: *documents, entries: *entries };
         if found.len() != self.words.len() {
@@ -331,7 +331,8 @@ impl<'a> WordWalk<'a> {
                     self.is_done = true;
                     break;
                 }
-                let (next, has_more) = self.run.sorted(&self.word.ranges, behind.as_deref())?;
+                let (next, has_more) =
+                    self.run.read_in_id_order(&self.word.ranges, behind.as_deref())?;
                 *behind = next.last().map(|(id, _)| id.clone());
                 (*ids, *more) = (next.into_iter(), has_more);
             },
@@ -369,7 +370,7 @@ impl<'a> SearchRun<'a> {
 
     /// The first documents after the ID `behind` that have any of several terms, and whether there
     /// are more.
-    fn sorted(
+    fn read_in_id_order(
         &'a self,
         ranges: &[EntryRange],
         behind: Option<&[u8]>,

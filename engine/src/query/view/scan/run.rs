@@ -82,7 +82,7 @@ pub(in crate::query::view) enum MemberReads {
 }
 
 impl MemberReads {
-    fn when(needed: bool) -> Self {
+    fn from_needed(needed: bool) -> Self {
         if needed { MemberReads::Always } else { MemberReads::ForTheFilter }
     }
 }
@@ -110,7 +110,7 @@ impl QueryRun<'_> {
         let counting = self.counts_matches();
         let start = self.start.as_ref().filter(|_| !counting);
         let looks_behind = counting && self.start.is_some();
-        let read = MemberReads::when(self.query.select.is_some() || looks_behind);
+        let read = MemberReads::from_needed(self.query.select.is_some() || looks_behind);
         let alone = self.query.filter.is_some() && !access.covers();
         let met = self.each(access, start, read, |met, value| {
             matched += 1;
@@ -183,7 +183,7 @@ impl QueryRun<'_> {
     fn is_behind_start(&self, document: &Value, id: &str) -> Result<bool, QueryError> {
         let Some(start) = &self.start else { return Ok(true) };
         let order = self.query.order.compare_document(document, id, (&start.key, &start.id));
-        Ok(order.map_err(unsortable)?.is_gt())
+        Ok(order.map_err(invalid_order_error)?.is_gt())
     }
 
     /// Pages of an unordered access path. A heap keeps the best `offset + limit` rows after the
@@ -224,14 +224,14 @@ impl QueryRun<'_> {
             if let Some(last) = best.last_of_enough()
                 && order
                     .compare_document(value, met.id, (&last.key, &last.id))
-                    .map_err(unsortable)?
+                    .map_err(invalid_order_error)?
                     .is_gt()
             {
                 let is_tied = order.is_tied(value, &last.key, sorted_keys);
                 best.more = true;
                 return Ok(is_tied);
             }
-            let key = order.key(value).map_err(unsortable)?;
+            let key = order.key(value).map_err(invalid_order_error)?;
             // Copy the body, because documents fetched together share a buffer that it would keep
             // alive.
             let body = (skip == 0).then(|| Bytes::copy_from_slice(&met.body));
@@ -255,9 +255,10 @@ impl QueryRun<'_> {
                 None => self.met_before(&row.id)?,
             };
             let item: Bytes = match &self.query.select {
-                Some(select) => {
-                    select.apply(reader.read(&body).map_err(damaged)?).to_bytes().into()
-                }
+                Some(select) => select
+                    .apply(reader.read(&body).map_err(corrupt_document_error)?)
+                    .to_bytes()
+                    .into(),
                 None => body,
             };
             bytes += item.len();
@@ -316,7 +317,7 @@ impl QueryRun<'_> {
             }
             let value = match met.body {
                 DocumentBody::Fields(value) => value,
-                _ if reads => reader.read(&met.body).map_err(damaged)?,
+                _ if reads => reader.read(&met.body).map_err(corrupt_document_error)?,
                 _ => &Value::Null,
             };
             let matches = deadline::matches_in_time(filter, value, &meter)?
@@ -389,14 +390,14 @@ pub(in crate::query::view) fn sort_key(
     if order.is_by_id() {
         return Ok(Vec::new());
     }
-    let document = body::read(body, members).map_err(damaged)?;
-    order.key(&document).map_err(unsortable)
+    let document = body::read(body, members).map_err(corrupt_document_error)?;
+    order.key(&document).map_err(invalid_order_error)
 }
 
-fn damaged(error: json::Error) -> QueryError {
+fn corrupt_document_error(error: json::Error) -> QueryError {
     Error::malformed("a document", error).into()
 }
 
-fn unsortable(error: order::Error) -> QueryError {
+fn invalid_order_error(error: order::Error) -> QueryError {
     QueryError::InvalidOrder(error.to_string())
 }

@@ -152,24 +152,24 @@ impl<'v> DifferenceWalk<'v> {
             let (found, order) = match (self.before.document()?, self.now.document()?) {
                 (None, None) => return Ok(None),
                 (Some(before), None) => {
-                    (Some(difference(&before, DifferenceKind::Deleted)?), Ordering::Less)
+                    (Some(build_difference(&before, DifferenceKind::Deleted)?), Ordering::Less)
                 }
                 (None, Some(now)) => {
-                    (Some(difference(&now, DifferenceKind::Added)?), Ordering::Greater)
+                    (Some(build_difference(&now, DifferenceKind::Added)?), Ordering::Greater)
                 }
                 (Some(before), Some(now)) => match before.id.cmp(now.id) {
                     Ordering::Less => {
-                        (Some(difference(&before, DifferenceKind::Deleted)?), Ordering::Less)
+                        (Some(build_difference(&before, DifferenceKind::Deleted)?), Ordering::Less)
                     }
                     Ordering::Greater => {
-                        (Some(difference(&now, DifferenceKind::Added)?), Ordering::Greater)
+                        (Some(build_difference(&now, DifferenceKind::Added)?), Ordering::Greater)
                     }
                     Ordering::Equal => {
                         let is_same = self.is_one && before.revision == now.revision
                             || has_same_fields(before.body, now.body)?;
                         let found = match is_same {
                             true => None,
-                            false => Some(difference(&now, DifferenceKind::Changed)?),
+                            false => Some(build_difference(&now, DifferenceKind::Changed)?),
                         };
                         (found, Ordering::Equal)
                     }
@@ -188,7 +188,7 @@ impl<'v> DifferenceWalk<'v> {
     }
 }
 
-fn difference(
+fn build_difference(
     document: &BorrowedDocument<'_>,
     kind: DifferenceKind,
 ) -> Result<DocumentDifference, QueryError> {

@@ -31,8 +31,8 @@ pub(super) fn find(
     for target in &job.collections {
         let Some(collection) = view.catalog.by_id(target.id) else { continue };
         match search.source_of(target.id) {
-            Some(source) => search.collection(collection, &target.name, source)?,
-            None => search.dropped(collection),
+            Some(source) => search.check_collection(collection, &target.name, source)?,
+            None => search.check_dropped(collection),
         }
     }
     Ok((search.found, search.count))
@@ -46,7 +46,7 @@ struct ObstacleSearch<'v> {
 }
 
 impl ObstacleSearch<'_> {
-    fn note(&mut self, collection: &str, id: &str, message: String) {
+    fn record_obstacle(&mut self, collection: &str, id: &str, message: String) {
         self.count += 1;
         if self.found.len() < NAMED_MAX {
             let (collection, id) = (collection.to_owned(), id.to_owned());
@@ -68,7 +68,7 @@ impl ObstacleSearch<'_> {
     }
 
     /// Checks that no other collection refers to one that the restore drops.
-    fn dropped(&mut self, collection: &Collection) {
+    fn check_dropped(&mut self, collection: &Collection) {
         let view = self.view;
         let referrers = view.catalog.referrers(collection.id).iter();
         let others: Vec<u32> = referrers.map(|(referrer, _)| *referrer).collect();
@@ -79,12 +79,12 @@ impl ObstacleSearch<'_> {
                     "{by:?} references this collection, which did not exist in the snapshot: drop \
                      that reference first"
                 );
-                self.note(&collection.name, "", message);
+                self.record_obstacle(&collection.name, "", message);
             }
         }
     }
 
-    fn collection(
+    fn check_collection(
         &mut self,
         collection: &Collection,
         name: &str,
@@ -100,14 +100,14 @@ impl ObstacleSearch<'_> {
                     "it references collection {to:?}, which no longer exists: restore both \
                      collections"
                 );
-                self.note(name, "", message);
+                self.record_obstacle(name, "", message);
             }
         }
         let indexes = view.catalog.indexes(collection.id).iter();
         for index in indexes.filter(|index| index.is_kept() && index.definition.unique) {
             // An index that was complete at that revision had no duplicates.
             if index.is_building() || index.definition.ready_revision > source.revision {
-                self.unique(index, name, source)?;
+                self.check_unique(index, name, source)?;
             }
         }
         // The targets of a dropped collection's references may have been deleted since, so check
@@ -120,21 +120,21 @@ impl ObstacleSearch<'_> {
             let mut documents = view.documents_at(source.id, source.revision, &all, false);
             while let Some(document) = documents.next()? {
                 let id = String::from_utf8_lossy(document.id);
-                self.references(collection.id, name, &id, document.body)?;
+                self.check_references(collection.id, name, &id, document.body)?;
             }
         }
         let now = PastCollection { id: collection.id, revision: view.revision() };
         let mut walk = DifferenceWalk::new(view, now, source, None, &|| false);
         while let Some(found) = walk.next()? {
             match found.kind {
-                DifferenceKind::Deleted => self.referrers(collection.id, name, &found.id)?,
+                DifferenceKind::Deleted => self.check_referrers(collection.id, name, &found.id)?,
                 DifferenceKind::Added | DifferenceKind::Changed => {
                     let document =
                         view.document_at(source.id, found.id.as_bytes(), source.revision)?;
                     let Some(document) = document else { continue };
-                    self.document(collection.id, name, &found.id, &document.body)?;
+                    self.check_document(collection.id, name, &found.id, &document.body)?;
                     if !is_dropped {
-                        self.references(collection.id, name, &found.id, &document.body)?;
+                        self.check_references(collection.id, name, &found.id, &document.body)?;
                     }
                 }
             }
@@ -143,7 +143,7 @@ impl ObstacleSearch<'_> {
     }
 
     /// Checks that no two restored documents have the same values in a unique index.
-    fn unique(
+    fn check_unique(
         &mut self,
         index: &Arc<CompiledIndex>,
         name: &str,
@@ -160,13 +160,13 @@ impl ObstacleSearch<'_> {
                         "unique index {of:?} was created after the snapshot, which has too many \
                          documents to check: drop the index first"
                     );
-                    self.note(name, "", message);
+                    self.record_obstacle(name, "", message);
                     return Ok(());
                 }
                 if !values_seen.insert(xxh3_128(values)) {
                     let id = String::from_utf8_lossy(document.id).into_owned();
                     let message = format!("duplicate value violates unique index {of:?}");
-                    self.note(name, &id, message);
+                    self.record_obstacle(name, &id, message);
                 }
             }
         }
@@ -174,7 +174,7 @@ impl ObstacleSearch<'_> {
     }
 
     /// Checks that a restored document satisfies the schema and the indexes.
-    fn document(
+    fn check_document(
         &mut self,
         collection: u32,
         name: &str,
@@ -188,22 +188,28 @@ impl ObstacleSearch<'_> {
                 Ok(None) => {}
                 Ok(Some(violation)) => {
                     let message = format!("it does not match the schema: {}", violation.message);
-                    self.note(name, id, message);
+                    self.record_obstacle(name, id, message);
                 }
-                Err(problem) => self.note(name, id, format!("the schema is invalid: {problem}")),
+                Err(problem) => {
+                    self.record_obstacle(name, id, format!("the schema is invalid: {problem}"))
+                }
             }
         }
         for index in view.catalog.indexes(collection).iter().filter(|index| index.is_kept()) {
             let read = read(index, body)?;
             if let Err(unfit) = index.check_comparable(&read).and_then(|()| index.entries(&read)) {
-                self.note(name, id, format!("index {:?}: {unfit}", index.definition.name));
+                self.record_obstacle(
+                    name,
+                    id,
+                    format!("index {:?}: {unfit}", index.definition.name),
+                );
             }
         }
         Ok(())
     }
 
     /// Checks that the targets of a restored document's references will exist after the restore.
-    fn references(
+    fn check_references(
         &mut self,
         collection: u32,
         name: &str,
@@ -219,7 +225,7 @@ impl ObstacleSearch<'_> {
                     "a value of type {} in field {at:?} is not a valid reference",
                     kind.name()
                 );
-                self.note(name, id, message);
+                self.record_obstacle(name, id, message);
             }
             for referenced in &found.ids {
                 if !self.will_exist(reference.collection_id, referenced)? {
@@ -227,7 +233,7 @@ impl ObstacleSearch<'_> {
                     let message = format!(
                         "field {at:?} references {referenced:?} in {to:?}, which does not exist"
                     );
-                    self.note(name, id, message);
+                    self.record_obstacle(name, id, message);
                 }
             }
         }
@@ -251,7 +257,7 @@ impl ObstacleSearch<'_> {
     }
 
     /// Checks that no remaining document refers to one that the restore deletes.
-    fn referrers(&mut self, collection: u32, name: &str, id: &str) -> Result<(), QueryError> {
+    fn check_referrers(&mut self, collection: u32, name: &str, id: &str) -> Result<(), QueryError> {
         let view = self.view;
         for (referrer, index) in view.catalog.referrers(collection) {
             if self.is_dropped(*referrer) {
@@ -277,7 +283,7 @@ impl ObstacleSearch<'_> {
                         "it did not exist in the snapshot, but document {by:?} in {of:?} \
                          references it"
                     );
-                    self.note(name, id, message);
+                    self.record_obstacle(name, id, message);
                     break;
                 }
             }

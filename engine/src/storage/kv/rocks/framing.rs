@@ -26,7 +26,7 @@ const LAST: u8 = 4;
 const RECYCLED: [u8; 6] = [5, 6, 7, 8, 11, 131];
 /// A write batch starts with its first sequence number (8 bytes) and its number of writes (4).
 const BATCH_HEADER_BYTES: usize = 12;
-const CHECKING: &str = "opening the store";
+const ERROR_CONTEXT: &str = "opening the store";
 
 /// An incomplete record at the end of a log, as an interrupted write leaves it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,7 +68,10 @@ pub(super) fn inspect(dir: &Path) -> Result<LogCondition> {
         if wals.is_empty() && files_with_extension(dir, "sst")?.is_empty() {
             return Ok(condition);
         }
-        return Err(Error::corruption(CHECKING, format!("{}/CURRENT is missing", dir.display())));
+        return Err(Error::corruption(
+            ERROR_CONTEXT,
+            format!("{}/CURRENT is missing", dir.display()),
+        ));
     };
     condition.torn_tails.extend(scan_files(&[manifest])?.torn_tails);
     let LogCondition { torn_tails, last_sequence } = scan_files(&wals)?;
@@ -81,15 +84,15 @@ pub(super) fn current_manifest(dir: &Path) -> Result<Option<PathBuf>> {
     let name = match fs::read(dir.join("CURRENT")) {
         Ok(name) => String::from_utf8_lossy(&name).into_owned(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(failed(error)),
+        Err(error) => return Err(wrap_io_error(error)),
     };
     let is_valid = |name: &&str| {
         name.strip_prefix("MANIFEST-").is_some_and(|number| number.parse::<u64>().is_ok())
     };
     match name.strip_suffix('\n').filter(is_valid).map(|name| dir.join(name)) {
-        Some(path) if path.try_exists().map_err(failed)? => Ok(Some(path)),
+        Some(path) if path.try_exists().map_err(wrap_io_error)? => Ok(Some(path)),
         _ => Err(Error::corruption(
-            CHECKING,
+            ERROR_CONTEXT,
             format!("{}/CURRENT does not name an existing MANIFEST", dir.display()),
         )),
     }
@@ -100,11 +103,11 @@ fn files_with_extension(dir: &Path, extension: &str) -> Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(failed(error)),
+        Err(error) => return Err(wrap_io_error(error)),
     };
     let mut files = Vec::new();
     for entry in entries {
-        let path = entry.map_err(failed)?.path();
+        let path = entry.map_err(wrap_io_error)?.path();
         let number = path.file_stem().and_then(|stem| stem.to_str()?.parse::<u64>().ok());
         if let Some(number) = number.filter(|_| path.extension().is_some_and(|e| e == extension)) {
             files.push((number, path));
@@ -119,7 +122,8 @@ fn files_with_extension(dir: &Path, extension: &str) -> Result<Vec<PathBuf>> {
 fn scan_files(paths: &[PathBuf]) -> Result<LogCondition> {
     let mut condition = LogCondition::default();
     for path in paths {
-        let scan = LogScan::of(&mut File::open(path).map_err(failed)?).map_err(failed)?;
+        let scan = LogScan::from_reader(&mut File::open(path).map_err(wrap_io_error)?)
+            .map_err(wrap_io_error)?;
         if let Some(earlier) = condition.torn_tails.first().filter(|_| scan.intact_bytes > 0) {
             return Err(damaged_record(earlier));
         }
@@ -138,10 +142,10 @@ fn scan_files(paths: &[PathBuf]) -> Result<LogCondition> {
 
 fn damaged_record(tail: &TornTail) -> Error {
     let (path, offset) = (tail.path.display(), tail.intact_bytes);
-    Error::corruption(CHECKING, format!("{path}: the record at byte {offset} is damaged"))
+    Error::corruption(ERROR_CONTEXT, format!("{path}: the record at byte {offset} is damaged"))
 }
 
-fn failed(error: io::Error) -> Error {
+fn wrap_io_error(error: io::Error) -> Error {
     Error::new(StoreErrorKind::Io, "checking the store's logs", error.to_string())
 }
 
@@ -163,7 +167,7 @@ struct LogScan {
 }
 
 impl LogScan {
-    fn of(log: &mut impl Read) -> io::Result<Self> {
+    fn from_reader(log: &mut impl Read) -> io::Result<Self> {
         let (mut scan, mut block) = (Self::default(), Vec::with_capacity(BLOCK_BYTES));
         for block_start in (0..).step_by(BLOCK_BYTES) {
             block.clear();
@@ -263,7 +267,7 @@ mod tests {
     }
 
     fn scan(mut bytes: &[u8]) -> LogScan {
-        LogScan::of(&mut bytes).unwrap()
+        LogScan::from_reader(&mut bytes).unwrap()
     }
 
     #[test]

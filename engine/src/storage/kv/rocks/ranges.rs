@@ -39,14 +39,14 @@ impl<'a> MultiRangeScan<'a> {
         }
         let mut options = snapshot.options();
         options.set_max_skippable_internal_keys(SKIPPED_AT_ONCE_MAX);
-        let shared = snapshot.iterator(cf, from, to, options)?;
+        let shared = snapshot.open_iterator(cf, from, to, options)?;
         let (ranges, rest) = (ranges.into_iter(), KeyRange::default());
         Ok(Some(Self { snapshot, cf, shared, alone: None, ranges, rest, is_within: false }))
     }
 
     /// Returns whether the iterator is at a pair in the current range, falling back to `alone` if
     /// needed.
-    fn settle(&mut self) -> Result<bool> {
+    fn check_position(&mut self) -> Result<bool> {
         let (from, to) = &mut self.rest;
         if self.alone.is_none() {
             if let Some(key) = self.shared.key() {
@@ -66,7 +66,8 @@ impl<'a> MultiRangeScan<'a> {
             if from >= to {
                 return Ok(false);
             }
-            let mut alone = self.snapshot.iterator(self.cf, from, to, self.snapshot.options())?;
+            let mut alone =
+                self.snapshot.open_iterator(self.cf, from, to, self.snapshot.options())?;
             alone.seek_to_first();
             self.alone = Some(alone);
         }
@@ -85,7 +86,7 @@ impl KvScan for MultiRangeScan<'_> {
     fn next(&mut self) -> Result<Option<KeyValue<'_>>> {
         if self.is_within {
             self.alone.as_mut().unwrap_or(&mut self.shared).next();
-            self.is_within = self.settle()?;
+            self.is_within = self.check_position()?;
         }
         while !self.is_within {
             let Some(range) = self.ranges.next() else { return Ok(None) };
@@ -96,7 +97,7 @@ impl KvScan for MultiRangeScan<'_> {
                 self.shared.seek(&range.0);
             }
             self.rest = range;
-            self.is_within = self.settle()?;
+            self.is_within = self.check_position()?;
         }
         Ok(self.alone.as_ref().unwrap_or(&self.shared).item())
     }

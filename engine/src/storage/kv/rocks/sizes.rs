@@ -17,7 +17,7 @@ const MEMORY: u32 = ffi::rocksdb_size_approximation_flags_include_memtable;
 
 /// Approximate size of all pairs in `from..to`.
 pub(super) fn bytes_between(db: &DB, family: &ColumnFamily, from: &[u8], to: &[u8]) -> Result<u64> {
-    approximate(db, family, from, to, FILES | MEMORY)
+    estimate_size(db, family, from, to, FILES | MEMORY)
 }
 
 /// Estimates the data in `from..to` that is only in memtables.
@@ -27,13 +27,13 @@ pub(super) fn unflushed_between(
     from: &[u8],
     to: &[u8],
 ) -> Result<UnflushedData> {
-    let bytes = approximate(db, family, from, to, MEMORY)?;
+    let bytes = estimate_size(db, family, from, to, MEMORY)?;
     if bytes == 0 {
         return Ok(UnflushedData::default());
     }
     // RocksDB's size is an estimated pair count times the family's average pair size, so the count
     // can be recovered from it.
-    let all_bytes = approximate(db, family, &[], &KEYS_END, MEMORY)?.max(bytes);
+    let all_bytes = estimate_size(db, family, &[], &KEYS_END, MEMORY)?.max(bytes);
     let count = |name| db.property_int_value_cf(family, name).ok().flatten().unwrap_or(0);
     let all_pairs =
         count("rocksdb.num-entries-active-mem-table") + count("rocksdb.num-entries-imm-mem-tables");
@@ -44,7 +44,7 @@ pub(super) fn unflushed_between(
 }
 
 #[allow(unsafe_code)]
-fn approximate(db: &DB, family: &ColumnFamily, from: &[u8], to: &[u8], of: u32) -> Result<u64> {
+fn estimate_size(db: &DB, family: &ColumnFamily, from: &[u8], to: &[u8], of: u32) -> Result<u64> {
     let (from_key, from_len) = (from.as_ptr().cast::<c_char>(), from.len());
     let (to_key, to_len) = (to.as_ptr().cast::<c_char>(), to.len());
     let (mut bytes, mut error) = (0, ptr::null_mut());

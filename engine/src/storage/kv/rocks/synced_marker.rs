@@ -35,21 +35,21 @@ impl SyncedMarker {
         let (mut bytes, sequence) = ([0; 12], sequence.to_le_bytes());
         bytes[..4].copy_from_slice(&crc32c::crc32c(&sequence).to_le_bytes());
         bytes[4..].copy_from_slice(&sequence);
-        self.0.lock().write_all_at(&bytes, 0).map_err(failed)
+        self.0.lock().write_all_at(&bytes, 0).map_err(wrap_io_error)
     }
 }
 
 fn open_file(dir: &Path) -> Result<File> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(false);
-    options.open(dir.join(FILE_NAME)).map_err(failed)
+    options.open(dir.join(FILE_NAME)).map_err(wrap_io_error)
 }
 
 /// The sequence number recorded in `dir`; 0 if the file is missing or damaged.
 pub(super) fn read(dir: &Path) -> Result<u64> {
     let bytes = match fs::read(dir.join(FILE_NAME)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
-        other => other.map_err(failed)?,
+        other => other.map_err(wrap_io_error)?,
     };
     let sequence = bytes.split_first_chunk().and_then(|(crc, rest)| {
         let sequence: &[u8; 8] = rest.first_chunk()?;
@@ -58,6 +58,6 @@ pub(super) fn read(dir: &Path) -> Result<u64> {
     Ok(sequence.map_or(0, u64::from_le_bytes))
 }
 
-fn failed(error: io::Error) -> Error {
+fn wrap_io_error(error: io::Error) -> Error {
     Error::new(StoreErrorKind::Io, "accessing the SYNCED marker file", error.to_string())
 }

@@ -305,3 +305,15 @@ tests:
             exp_annotations: {summary: 'Undelivered changes from c to f were or will soon be discarded.'}
           - exp_labels: {severity: critical, function: g, collection: c}
             exp_annotations: {summary: 'Undelivered changes from c to g were or will soon be discarded.'}
+
+  - name: a query approaches a limit
+    interval: 1m
+    input_series:
+      - {series: 'aerodb_query_limit_used_ratio{instance="a"}', values: '0.1x10 0.6x10'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: AerodbQueryNearLimit}
+      - eval_time: 15m
+        alertname: AerodbQueryNearLimit
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations: {summary: 'A query, function or trigger has used more than half of a limit. Run `aerodb db advisors`.'}

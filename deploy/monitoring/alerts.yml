@@ -164,6 +164,13 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from the majority's by {{ $value | humanizeDuration }}."
 
+      - alert: AerodbQueryNearLimit
+        expr: max(aerodb_query_limit_used_ratio) > 0.5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A query, function or trigger has used more than half of a limit. Run `aerodb db advisors`."
+
       - alert: AerodbTriggerWaits
         # A function or webhook whose receiver takes nothing: its changes wait, and are not lost yet.
         expr: max by (function, collection) (aerodb_function_trigger_behind_seconds) > 900

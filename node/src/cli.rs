@@ -134,7 +134,7 @@ enum AerodbCommand {
     /// Apply a directory of SQL migrations, and resume or revert one that failed
     #[command(subcommand)]
     Migration(sql_migration::MigrationCommand),
-    /// Dump, compare and reset the database
+    /// Inspect, dump, compare and reset the database
     #[command(subcommand)]
     Db(db::DbCommand),
     /// Run database tests

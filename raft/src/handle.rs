@@ -246,6 +246,11 @@ impl Handle {
         self.node.storage.local_view()
     }
 
+    /// Reports all SQL that runs on this node to `observer`. Later calls have no effect.
+    pub fn observe_sql(&self, observer: Arc<dyn aerodb_engine::sql::SqlObserver>) {
+        self.node.storage.engine.observe_sql(observer);
+    }
+
     /// The collections, as far as this node knows.
     pub fn catalog(&self) -> Arc<Catalog> {
         self.node.storage.engine.catalog()

@@ -9,6 +9,7 @@
 //! - [`outbox`]: a transactional outbox for jobs that follow a write, such as sending email
 //! - [`audit`]: the audit log
 //! - [`catalog_change`]: atomic changes to several collections, indexes and policies
+//! - [`redaction`]: SQL without its literals
 //! - [`slow_queries`]: slow query statistics, grouped by query shape
 //! - [`postgrest_query`]: translation of PostgREST query syntax into filters and sort orders
 //! - [`project`]: the cluster's configuration as project files
@@ -30,6 +31,7 @@ pub mod outbox;
 pub mod postgrest_query;
 pub mod project;
 pub mod rate_limits;
+pub mod redaction;
 pub mod request;
 pub mod slow_queries;
 pub mod sql;

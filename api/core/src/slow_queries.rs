@@ -1,28 +1,93 @@
-//! Slow query statistics, grouped by query shape. Each node counts its own queries since it
-//! started. Filter values are never recorded.
+//! Slow query statistics, grouped by query shape. Each node counts the document queries and the SQL
+//! that it has run since it started, so the leader counts all writes. Values are never recorded.
+
+mod sql_shapes;
 
 use std::collections::HashMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use aerodb_api_http::clock::now_ms;
-use aerodb_engine::StateView;
-use aerodb_engine::view::{AccessPath, ListQuery, PlanCandidate, QueryCost};
+use aerodb_engine::sql::{LimitUse, SqlObserver, SqlOrigin, SqlTrace};
+use aerodb_engine::view::{AccessPath, IndexAdvice, ListQuery, PlanCandidate, QueryCost};
+use aerodb_engine::{Catalog, StateView};
 use aerodb_proto::Collection;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// Maximum shapes per node. A new shape evicts the one with the least total time.
 const SHAPES_MAX: usize = 500;
-/// Larger shapes are not tracked.
+/// Larger filters are not tracked, and longer statements are truncated.
 const SHAPE_BYTES_MAX: usize = 2 << 10;
-/// A shape is tracked once one of its queries takes at least this long.
+/// A shape is tracked once one of its queries takes at least this long, or lacks an index.
 const SLOW: Duration = Duration::from_millis(2);
 /// Histogram buckets start at 10 µs and grow by 20% each.
 const DURATIONS: usize = 96;
 const DURATION_MIN_MS: f64 = 0.01;
 const DURATION_FACTOR: f64 = 1.2;
-/// An index is recommended if at least this many documents are examined per document returned.
-const LOOKED_AT_MIN: u64 = 10;
+/// The suggested indexes of one shape.
+const DEMANDS_MAX: usize = 4;
+/// A query that uses this much of a limit is approaching it.
+pub const NEAR_LIMIT_RATIO: f64 = 0.5;
+/// How long the use of a limit counts toward the metric, and how long it is listed.
+const LIMIT_METRIC_MS: u64 = 3_600_000;
+const LIMIT_LISTED_MS: u64 = 24 * LIMIT_METRIC_MS;
+/// Takes the place of a collection ID in the keys of SQL shapes.
+const SQL_KEY: u32 = u32::MAX;
+
+/// What has run a query.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum QueryKind {
+    /// A native query, or a `/rest/v1` request that needs no SQL.
+    #[default]
+    Documents,
+    /// A `/rest/v1` request that runs as SQL.
+    Rest,
+    /// Statements of an operator.
+    Sql,
+    /// A scheduled job that writes.
+    Job,
+    /// A call of a SQL function.
+    Function,
+    /// The triggers, checks and cascades of a write.
+    Write,
+}
+
+/// The limit that a recent call came closest to.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct QueryLimitUse {
+    /// The name of the limit.
+    pub name: String,
+    /// The amount used.
+    pub used: u64,
+    /// The amount above which a call fails.
+    pub max: u64,
+    /// When the call ended, in milliseconds since the Unix epoch.
+    at_ms: u64,
+}
+
+impl QueryLimitUse {
+    /// The fraction used.
+    pub fn ratio(&self) -> f64 {
+        self.used as f64 / self.max.max(1) as f64
+    }
+
+    fn is_within(&self, period_ms: u64) -> bool {
+        now_ms().saturating_sub(self.at_ms) < period_ms
+    }
+}
+
+/// An index that the calls of one shape have lacked.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct IndexDemand {
+    /// The index.
+    pub advice: IndexAdvice,
+    /// The number of those calls.
+    pub calls: u64,
+    /// The rows that they read from its collection.
+    pub examined: u64,
+}
 
 /// Timing statistics for one query shape.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -78,9 +143,20 @@ impl QueryTimes {
 }
 
 /// One node's statistics for one query shape.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct QueryStatistics {
-    /// The queried collection.
+    /// What has run it.
+    pub kind: QueryKind,
+    /// The SQL without its literals, or the function or write that has run SQL.
+    pub statement: Option<String>,
+    /// The indexes that it lacks.
+    pub demands: Vec<IndexDemand>,
+    /// The limit that a recent call came closest to.
+    pub limit: Option<QueryLimitUse>,
+    /// For SQL, the catalog revision of the latest call.
+    catalog_revision: Option<u64>,
+    /// The queried collection. For SQL, the one from which it reads the most rows.
     pub collection: String,
     /// The filter, with `?` for each value.
     pub filter: String,
@@ -92,8 +168,8 @@ pub struct QueryStatistics {
     pub plan: String,
     /// When the current plan was first seen, in milliseconds since the Unix epoch.
     planned_ms: u64,
-    /// The fields of a recommended index.
-    pub advised_index: Vec<String>,
+    /// Always empty. Older nodes require it in a response.
+    advised_index: Vec<String>,
     /// Statistics under the current plan.
     pub now: QueryTimes,
     /// Statistics under the previous plan.
@@ -114,22 +190,32 @@ pub struct SlowQueries(Mutex<HashMap<(u32, u64), CountedShape>>);
 
 impl SlowQueries {
     /// Records a completed query if it was slow or its shape is already tracked. Returns true if
-    /// its plan is unknown and [`Self::plan`] must be called.
+    /// its plan is unknown and [`Self::plan`] must be called. `measured` has its cost and timeout.
     pub(crate) fn count(
         &self,
         (view, collection, query): (&StateView, &Collection, &ListQuery),
         took: Duration,
-        cost: Option<&QueryCost>,
+        measured: Option<(&QueryCost, Duration)>,
     ) -> bool {
         let key = (collection.id, query.shape_hash());
         let index_fingerprint = view.index_fingerprint(collection);
+        let advice = measured.and_then(|(cost, _)| view.suggest_index(collection, query, cost));
+        let record = |statistics: &mut QueryStatistics| {
+            statistics.now.add(took, measured.map(|(cost, _)| cost));
+            let Some((cost, timeout)) = measured else { return };
+            let (used, max) = (took.as_millis() as u64, timeout.as_millis() as u64);
+            statistics.record_limit(LimitUse { name: "timeout_ms", used, max });
+            if let Some(advice) = &advice {
+                statistics.add_demand(advice, 1, cost.examined);
+            }
+        };
         if let Some(known) = self.0.lock().get_mut(&key) {
-            known.statistics.now.add(took, cost);
+            record(&mut known.statistics);
             let is_planned = known.index_fingerprint == index_fingerprint;
             known.index_fingerprint = index_fingerprint;
             return !is_planned;
         }
-        if took < SLOW {
+        if took < SLOW && advice.is_none() {
             return false;
         }
         let shape = query.shape();
@@ -141,14 +227,14 @@ impl SlowQueries {
             filter: shape.filter,
             order: shape.order,
             group_by: shape.group_by,
-            plan: String::new(),
-            planned_ms: 0,
-            advised_index: Vec::new(),
-            now: QueryTimes::default(),
-            before: None,
-            plan_before: String::new(),
+            ..QueryStatistics::default()
         };
-        statistics.now.add(took, cost);
+        record(&mut statistics);
+        self.insert_shape(key, CountedShape { statistics, index_fingerprint });
+        true
+    }
+
+    fn insert_shape(&self, key: (u32, u64), shape: CountedShape) {
         let mut shapes = self.0.lock();
         if shapes.len() >= SHAPES_MAX {
             let time = |(_, shape): &(&(u32, u64), &CountedShape)| shape.statistics.now.total_ms;
@@ -157,51 +243,149 @@ impl SlowQueries {
                 shapes.remove(&least);
             }
         }
-        shapes.insert(key, CountedShape { statistics, index_fingerprint });
-        true
+        shapes.insert(key, shape);
     }
 
     /// Determines the current plan for this query's shape. This may read from disk.
     pub(crate) fn plan(&self, view: &StateView, collection: &Collection, query: &ListQuery) {
         let plan = plan_of(view, collection, query);
-        let advised = query.advised_index();
-        let is_there = view.has_index_on(collection, &advised);
-        let mut shapes = self.0.lock();
-        let Some(shape) = shapes.get_mut(&(collection.id, query.shape_hash())) else { return };
-        let known = &mut shape.statistics;
-        known.advised_index = if is_there { Vec::new() } else { advised };
-        if known.plan == plan {
-            return;
+        if let Some(shape) = self.0.lock().get_mut(&(collection.id, query.shape_hash())) {
+            shape.statistics.set_plan(plan);
         }
-        if !known.plan.is_empty() {
-            known.before = Some(std::mem::take(&mut known.now));
-            known.plan_before = std::mem::take(&mut known.plan);
-        }
-        (known.plan, known.planned_ms) = (plan, now_ms());
     }
 
-    /// Returns this node's statistics, without recommending indexes that already exist in `view`.
-    pub fn all(&self, view: &StateView) -> Vec<QueryStatistics> {
+    /// Returns this node's statistics.
+    pub fn all(&self) -> Vec<QueryStatistics> {
         let mut all: Vec<QueryStatistics> =
             self.0.lock().values().map(|shape| shape.statistics.clone()).collect();
         for query in &mut all {
-            let collection = view.collection(&query.collection);
-            if collection.is_some_and(|found| view.has_index_on(&found, &query.advised_index)) {
-                query.advised_index.clear();
-            }
+            query.limit.take_if(|limit| !limit.is_within(LIMIT_LISTED_MS));
         }
         all
+    }
+
+    /// The largest fraction of a limit that an application's query has used in the last hour.
+    pub fn measure_limit_ratio(&self) -> f64 {
+        let shapes = self.0.lock();
+        let limits = shapes.values().filter_map(|shape| shape.statistics.find_application_limit());
+        let recent = limits.filter(|limit| limit.is_within(LIMIT_METRIC_MS));
+        recent.map(QueryLimitUse::ratio).fold(0.0, f64::max)
+    }
+}
+
+impl SqlObserver for SlowQueries {
+    fn read_clock(&self) -> Instant {
+        Instant::now()
+    }
+
+    fn record_sql(&self, catalog: &Catalog, origin: SqlOrigin<'_>, trace: &SqlTrace) {
+        let (took, key) = (trace.started.elapsed(), (SQL_KEY, sql_shapes::hash_origin(origin)));
+        if let Some(known) = self.0.lock().get_mut(&key) {
+            known.statistics.add_trace(catalog.revision, took, trace);
+            return;
+        }
+        let is_near_limit = trace.limit.is_some_and(|limit| limit.ratio() >= NEAR_LIMIT_RATIO);
+        if took < SLOW && !is_near_limit && trace.scans.iter().all(|scan| scan.advice.is_none()) {
+            return;
+        }
+        let mut statistics = QueryStatistics {
+            kind: sql_shapes::classify_origin(origin),
+            statement: Some(sql_shapes::describe_origin(origin)),
+            filter: "{}".to_owned(),
+            ..QueryStatistics::default()
+        };
+        statistics.add_trace(catalog.revision, took, trace);
+        self.insert_shape(key, CountedShape { statistics, index_fingerprint: 0 });
     }
 }
 
 impl QueryStatistics {
+    /// Starts new statistics if the plan has changed.
+    fn set_plan(&mut self, plan: String) {
+        if self.plan == plan {
+            return;
+        }
+        if !self.plan.is_empty() {
+            self.before = Some(std::mem::take(&mut self.now));
+            self.plan_before = std::mem::take(&mut self.plan);
+            (self.demands, self.limit) = (Vec::new(), None);
+        }
+        (self.plan, self.planned_ms) = (plan, now_ms());
+    }
+
+    fn add_trace(&mut self, catalog_revision: u64, took: Duration, trace: &SqlTrace) {
+        // The scans of SQL depend on its values, so only new definitions start a new plan. Until
+        // then, a call that reads more than all earlier ones together is the better example.
+        let has_new_catalog = self.catalog_revision < Some(catalog_revision);
+        if has_new_catalog || trace.examined > self.now.examined {
+            let plan = sql_shapes::describe_plan(trace);
+            if has_new_catalog {
+                self.catalog_revision = Some(catalog_revision);
+                self.set_plan(plan);
+            } else {
+                self.plan = plan;
+            }
+            let largest = trace.scans.iter().max_by_key(|scan| scan.examined);
+            self.collection = largest.map(|scan| scan.collection.clone()).unwrap_or_default();
+        }
+        let (examined, returned) = (trace.examined, trace.returned);
+        self.now.add(took, Some(&QueryCost { examined, returned, ..QueryCost::default() }));
+        if let Some(limit) = trace.limit {
+            self.record_limit(limit);
+        }
+        for scan in &trace.scans {
+            if let Some(advice) = &scan.advice {
+                self.add_demand(advice, 1, scan.examined);
+            }
+        }
+    }
+
+    fn add_demand(&mut self, advice: &IndexAdvice, calls: u64, examined: u64) {
+        if let Some(known) = self.demands.iter_mut().find(|known| known.advice == *advice) {
+            known.calls += calls;
+            known.examined += examined;
+        } else if self.demands.len() < DEMANDS_MAX {
+            self.demands.push(IndexDemand { advice: advice.clone(), calls, examined });
+        }
+    }
+
+    /// Keeps the highest recent use. A use that is near its limit is kept for longer,
+    /// unless another such use follows.
+    fn record_limit(&mut self, limit: LimitUse) {
+        let is_kept = |known: &QueryLimitUse| {
+            let is_only_warning =
+                known.ratio() >= NEAR_LIMIT_RATIO && limit.ratio() < NEAR_LIMIT_RATIO;
+            // Renewing it early keeps the metric up while the calls continue.
+            let period_ms = if is_only_warning { LIMIT_LISTED_MS } else { LIMIT_METRIC_MS / 2 };
+            known.ratio() >= limit.ratio() && known.is_within(period_ms)
+        };
+        if !self.limit.as_ref().is_some_and(is_kept) {
+            let LimitUse { name, used, max } = limit;
+            self.limit = Some(QueryLimitUse { name: name.to_owned(), used, max, at_ms: now_ms() });
+        }
+    }
+
+    /// Its use of a limit, unless it is an operator's statement, whose failure affects no user.
+    pub fn find_application_limit(&self) -> Option<&QueryLimitUse> {
+        self.limit.as_ref().filter(|_| self.kind != QueryKind::Sql)
+    }
+
     /// Adds another node's statistics for the same shape. If that node has not run the query since
     /// the indexes changed, they count toward the previous plan.
     pub fn merge(&mut self, mut other: Self) {
         if self.planned_ms < other.planned_ms {
             std::mem::swap(self, &mut other);
         }
-        if self.plan == other.plan {
+        let has_same_catalog =
+            self.catalog_revision.is_some() && self.catalog_revision == other.catalog_revision;
+        if self.plan == other.plan || has_same_catalog {
+            for demand in &other.demands {
+                self.add_demand(&demand.advice, demand.calls, demand.examined);
+            }
+            let ratio = |query: &Self| query.limit.as_ref().map(QueryLimitUse::ratio);
+            if ratio(self) < ratio(&other) {
+                self.limit = other.limit.take();
+            }
             self.now.merge(&other.now);
         } else {
             self.plan_before.clone_from(&other.plan);
@@ -215,11 +399,9 @@ impl QueryStatistics {
         }
     }
 
-    /// The recommended index, if one would help.
-    pub fn missing_index(&self) -> Option<&[String]> {
-        let wastes = self.now.examined >= LOOKED_AT_MIN * self.now.returned.max(self.now.calls);
-        let is_advised = wastes && !self.advised_index.is_empty();
-        is_advised.then_some(self.advised_index.as_slice())
+    /// The suggested index that would save the most rows.
+    pub fn missing_index(&self) -> Option<&IndexAdvice> {
+        self.demands.iter().max_by_key(|demand| demand.examined).map(|demand| &demand.advice)
     }
 }
 
@@ -256,10 +438,10 @@ mod tests {
             group_by: Vec::new(),
             plan: plan.into(),
             planned_ms,
-            advised_index: Vec::new(),
             now: times(now),
             before: before.map(times),
             plan_before: before.map(|_| "scan".to_owned()).unwrap_or_default(),
+            ..QueryStatistics::default()
         };
         let nodes = [("scan", 1, 5, None), ("index a", 9, 3, Some(7)), ("index a", 8, 2, Some(1))];
         let mut nodes = nodes.map(|(plan, ms, now, before)| node(plan, ms, now, before));

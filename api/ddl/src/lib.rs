@@ -42,6 +42,7 @@ pub use server::{
     TestAction, TestLibrary, TestStatement, diff_catalogs, list_relationships, plan_dump,
     read_test_script, render_attempt,
 };
+pub use server::{SchemaAdvisor, SchemaFix};
 pub use tables::{
     AccessRestriction, DatabaseSchema, DomainType, ForeignKey, PolicyStatement, ROW_OPERATIONS,
     Routine, SchemaGrant, SqlStatement, TableCheck, TableColumn, TableGrant, TableIndex,

@@ -76,6 +76,7 @@ const ROUTES: &[(&str, &str, [u16; 5])] = &[
     ("PUT", "/admin/log-level", [401, 403, 403, IN, IN]),
     ("GET", "/admin/nodes/{node}/settings", [401, 403, 403, IN, IN]),
     ("PATCH", "/admin/nodes/{node}/settings", [401, 403, 403, IN, IN]),
+    ("GET", "/admin/advisors", [401, 403, 403, IN, IN]),
     ("GET", "/admin/slow-queries", [401, 403, 403, IN, IN]),
     ("GET", "/admin/disk-use", [401, 403, 403, IN, IN]),
     ("GET", "/admin/alerts", [401, 403, 403, IN, IN]),
@@ -345,6 +346,7 @@ const READ_ONLY_ROUTES: &[&str] = &[
     "GET /admin/sql/migrations",
     "GET /admin/logs",
     "GET /admin/slow-queries",
+    "GET /admin/advisors",
 ];
 
 impl TestApi {

@@ -3,6 +3,7 @@
 
 mod account_security;
 mod accounts;
+mod advisors;
 mod auth;
 mod auth_flows;
 mod auth_hooks;

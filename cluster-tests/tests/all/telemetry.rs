@@ -286,6 +286,24 @@ async fn slow_queries_name_the_index_that_is_missing() {
     assert!(index["uses"].as_u64() >= Some(3) && index["bytes"].is_u64(), "{disk}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn advisors_combine_the_sql_of_all_nodes() {
+    let cluster = cluster().await;
+    let schema = "create table notes (id int primary key, n int, m int);
+        create index on notes (m);
+        alter table notes enable row level security;
+        insert into notes select g, g, g from generate_series(1, 600) g";
+    cluster.client(1).run_sql(schema).await.unwrap().ok().unwrap();
+    cluster.client(2).run_sql("select n from notes where m = 1").await.unwrap().ok().unwrap();
+    for id in cluster.ids() {
+        let query = format!("select id from notes where n = {id}");
+        cluster.client(id).run_sql(&query).await.unwrap().ok().unwrap();
+    }
+    let report = get(&cluster.client(3), "/admin/advisors?unused_hours=0").await.unwrap();
+    let fixes: Vec<_> = report["items"].as_array().unwrap().iter().map(|it| &it["sql"]).collect();
+    assert_eq!(json!(fixes), json!(["create index on public.notes (n);"]), "{report}");
+}
+
 /// Sends `SECRET` in every place of every route.
 async fn send_everywhere(client: &TestClient, described: &Value) {
     let body = json!({

@@ -192,6 +192,7 @@ impl Decider {
         }
         let meter = WorkMeter::with_limit(self.limits.command_steps_max);
         let evaluated = self.evaluate(command, who.as_ref(), &meter, (time_ms, now_ms));
+        self.report_sql(command, who.as_ref(), &meter);
         let Some(state) = self.overlay.detached.take() else {
             return Err(Error::Inconsistent("a detached run has lost its snapshot".into()));
         };

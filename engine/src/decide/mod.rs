@@ -290,11 +290,13 @@ impl Decider {
         let decided = self.evaluate(command, who, &meter, (time_ms, now_ms));
         let is_expensive = (steps < steps_max && meter.spent() > steps)
             || work_shares::exceeds_ordinary_limits(&decided, who, level);
+        let is_deferred = is_expensive && may_defer && work_shares::can_defer(command, level);
+        if !is_deferred {
+            self.report_sql(command, who, &meter);
+        }
         let deferral = match decided {
             Err(DecideError::Failed(error)) => return Err(error),
-            _ if is_expensive && may_defer && work_shares::can_defer(command, level) => {
-                work_shares::defer_expensive(command, who)
-            }
+            _ if is_deferred => work_shares::defer_expensive(command, who),
             Err(DecideError::Refused(refusal)) => return Ok(Ok(self.refuse(refusal))),
             Ok(decision) if self.is_held(command, &decision) => CommandDeferral::Held,
             Ok(decision) => return Ok(Ok(self.conclude(number, remember, decision, time_ms))),

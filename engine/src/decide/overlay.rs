@@ -34,6 +34,7 @@ use crate::catalog::snapshots::SnapshotSummary;
 use crate::document::index::CompiledIndex;
 use crate::engine::Engine;
 use crate::planted;
+use crate::query::index_usage::IndexUsage;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
 use crate::storage::state::record::{self, DocumentRecord};
@@ -198,6 +199,10 @@ impl Overlay {
 
     pub(super) fn limits(&self) -> &Limits {
         self.detached.as_ref().map_or(self.engine.limits(), |state| &state.limits)
+    }
+
+    pub(super) fn index_usage(&self) -> &IndexUsage {
+        &self.engine.uses
     }
 
     pub(super) fn catalog(&self) -> &Catalog {

@@ -18,6 +18,7 @@ use crate::document::filter::MembershipQuery;
 use crate::document::index::{CompiledIndex, EntryRole};
 use crate::document::json::Value;
 use crate::document::query_error::QueryError;
+use crate::query::index_usage::IndexUsage;
 use crate::query::predicates::{CurrentState, PredicateRun};
 use crate::query::sql::ScanSource;
 use crate::storage::error::Error;
@@ -85,6 +86,10 @@ impl MembershipLookup for StatementState<'_> {
 }
 
 impl ScanSource for StatementState<'_> {
+    fn index_usage(&self) -> &IndexUsage {
+        self.overlay().index_usage()
+    }
+
     fn catalog(&self) -> &Catalog {
         self.overlay().catalog()
     }

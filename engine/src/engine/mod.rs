@@ -26,6 +26,7 @@ use crate::query::derived_cache::DerivedCache;
 use crate::query::engine_state::{EngineState, SharedView, decode_meta};
 use crate::query::index_usage::IndexUsage;
 use crate::query::scan_threads::ThreadBudget;
+use crate::query::sql::SqlObserver;
 use crate::query::view::StateView;
 use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
@@ -48,6 +49,8 @@ pub struct Engine {
     current: ArcSwap<EngineState>,
     /// Held while apply or install changes the state.
     writing: Mutex<()>,
+    /// Shared with every state, so that it outlasts the installation of a snapshot.
+    pub(crate) uses: Arc<IndexUsage>,
 }
 
 /// Contents of a checkpoint, read from its files.
@@ -75,6 +78,7 @@ impl Engine {
             env,
             home,
             limits,
+            uses: current.uses.clone(),
             current: ArcSwap::from_pointee(current),
             writing: Mutex::new(()),
         })
@@ -83,6 +87,11 @@ impl Engine {
     /// The engine's limits.
     pub fn limits(&self) -> &Limits {
         &self.limits
+    }
+
+    /// Reports all SQL that runs on this node to `observer`. Later calls have no effect.
+    pub fn observe_sql(&self, observer: Arc<dyn SqlObserver>) {
+        self.uses.observe_sql(observer);
     }
 
     pub(crate) fn current(&self) -> Arc<EngineState> {
@@ -237,7 +246,8 @@ impl Engine {
         self.inspect(dir)?;
         let next = self.home.next()?;
         state_dir::copy_store(dir, &next)?;
-        let new = open_store(&*self.env, next, &self.limits)?;
+        let mut new = open_store(&*self.env, next, &self.limits)?;
+        new.uses = self.uses.clone();
         self.home.activate(new.generation.path(), new.meta.level_in_force())?;
         let former = self.current.swap(Arc::new(new));
         former.generation.retire();

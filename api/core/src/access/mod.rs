@@ -499,19 +499,27 @@ impl<'a> DocumentReader<'a> {
         let query = ListQuery { bytes_max: bytes_max.min(query.bytes_max), ..query.into_owned() };
         let (view, collection) = (view.clone(), collection.clone());
         let slow_queries = slow_queries.clone();
+        // `time` can be what is left for the last of a request's queries.
+        let timeout = time.max(Duration::from_millis(self.state.live_limits().query_ms_max()));
+        let of_role = self.caller.as_ref().and_then(|it| self.state.find_statement_timeout(it));
+        let timeout = timeout.min(of_role.unwrap_or(timeout));
         let read = move |expired: &(dyn Fn() -> bool + Sync)| {
             let began = Instant::now();
             let result = view.list_measured(&collection, &query, expired);
             let cost = match &result {
-                Ok((_, cost)) => Some(*cost),
+                Ok((_, cost)) => *cost,
                 // The query did not finish, so count it as a full scan.
                 Err(QueryError::OutOfTime { .. } | QueryError::TooExpensive(_)) => {
                     let documents = view.stats(&collection).map_or(0, |stats| stats.documents);
-                    Some(QueryCost { examined: documents, ..QueryCost::default() })
+                    QueryCost { examined: documents, ..QueryCost::default() }
                 }
                 Err(_) => return result.map(|(page, _)| page),
             };
-            if slow_queries.count((&view, &collection, &query), began.elapsed(), cost.as_ref()) {
+            if slow_queries.count(
+                (&view, &collection, &query),
+                began.elapsed(),
+                Some((&cost, timeout)),
+            ) {
                 slow_queries.plan(&view, &collection, &query);
             }
             result.map(|(page, _)| page)

@@ -14,6 +14,7 @@ const ROUTES: &[(&str, &[OperatorRole], &[OperatorRole])] = &[
     // Only owners can change nodes.
     ("/admin/nodes", &[Developer, Support, Viewer], &[]),
     ("/admin/slow-queries", &[Developer, Support, Viewer], &[]),
+    ("/admin/advisors", &[Developer, Support, Viewer], &[]),
     ("/admin/alerts", &[Developer, Support, Viewer], &[Developer]),
     ("/admin/disk-use", &[Developer, Support, Viewer], &[]),
     // A read, although it uses POST.

@@ -27,6 +27,7 @@ const GET_ROUTES: &[&str] = &[
     "/admin/sql/migrations",
     "/admin/logs",
     "/admin/slow-queries",
+    "/admin/advisors",
 ];
 
 /// Path templates that allow `POST`. `/admin/sql` runs their scripts in read-only mode.
@@ -45,6 +46,6 @@ pub(super) fn is_allowed(path: &str, method: &Method) -> bool {
 /// The error for any other route.
 pub(super) fn refuse_route() -> Problem {
     let detail = "a read-only API key cannot use this route: it can read only documents, schemas, \
-                  policies, logs and slow queries";
+                  policies, logs, slow queries and advisor findings";
     Problem::new(Code::Forbidden, detail)
 }

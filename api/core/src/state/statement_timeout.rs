@@ -11,7 +11,7 @@ const DEFAULTS_MS: [(&str, u64); 3] =
 
 impl ApiState {
     /// The time limit for the queries of an anonymous caller or a user, under PostgreSQL's rules.
-    pub(super) fn find_statement_timeout(&self, caller: &Caller) -> Option<Duration> {
+    pub(crate) fn find_statement_timeout(&self, caller: &Caller) -> Option<Duration> {
         let is_client = caller.is_anonymous() || caller.user_id().is_some();
         if !is_client || !caller.is_bound_by_policies() {
             return None;

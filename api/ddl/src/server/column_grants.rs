@@ -11,6 +11,10 @@ use crate::TableGrant;
 pub(super) struct ColumnGrants(BTreeMap<(String, &'static str), BTreeSet<String>>);
 
 impl ColumnGrants {
+    pub(super) fn list_grantees(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(|(role, _)| role.as_str())
+    }
+
     /// Grants or revokes an operation on one column.
     pub(super) fn change(&mut self, key: (String, &'static str), column: &str, is_granted: bool) {
         if is_granted {

@@ -80,6 +80,7 @@ pub use export::{
     DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, SchemaDiff, TableRelationship,
     diff_catalogs, list_relationships, plan_dump, render_attempt,
 };
+pub use export::{SchemaAdvisor, SchemaFix};
 pub use migration::{
     CheckReport, MigrationBucket, MigrationInputs, MigrationStep, MigrationSteps, PlanReviewer,
     RowSelection, SqlDiagnostic, StepAction, TemporaryColumn, check_migrations, list_write_targets,

@@ -32,6 +32,7 @@ use proto::outcome;
 use serde::{Deserialize, Serialize};
 pub use sql::restore::SqlBackupScripts;
 pub(super) use sql::snapshot_tables::plan_restored_tables;
+pub(super) use sql::stored::read_catalog;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;

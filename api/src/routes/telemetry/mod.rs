@@ -2,6 +2,7 @@
 //! Each node answers for itself, also without a leader; the one that is asked puts the answers
 //! together.
 
+mod advisors;
 mod app_metrics;
 mod disk_use;
 mod log_level;
@@ -31,6 +32,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::panics;
 
+use advisors::unused_indexes::{observe_indexes, watch_indexes};
 use app_metrics::{AppMetricKey, AppMetrics, ValueTime};
 use log_level::LogLevelChange;
 pub(crate) use metric_query::query_metrics;
@@ -55,6 +57,7 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(metric_query::query))
         .routes(routes!(app_metrics::record))
         .routes(routes!(slow_queries::list))
+        .routes(routes!(advisors::list))
         .routes(routes!(disk_use::read))
 }
 
@@ -67,6 +70,7 @@ enum TelemetryMessage {
     LogLevel(Option<LogLevelChange>),
     NodeSettings(NodeSettingsQuestion),
     SlowQueries,
+    IndexUsage,
     DiskUse,
     /// Another node has a value of this gauge.
     GaugeMoved(AppMetricKey, ValueTime),
@@ -83,6 +87,8 @@ struct NodeAnswers<T> {
 /// Has this node answer the others.
 pub(crate) fn start(state: &ApiState) {
     app_metrics::start(state);
+    slow_queries::start(state);
+    tokio::spawn(state.shutdown().clone().run_until_cancelled_owned(watch_indexes(state.clone())));
     trace_commands(state);
     let restoring = node_settings::restore_persisted(state.clone());
     tokio::spawn(state.shutdown().clone().run_until_cancelled_owned(restoring));
@@ -135,8 +141,9 @@ async fn answer(state: &ApiState, question: TelemetryMessage) -> Result<Vec<u8>,
             state.service::<AppMetrics>().forget(&gauge, since);
             serde_json::to_vec(&())
         }
-        TelemetryMessage::SlowQueries => {
-            serde_json::to_vec(&state.slow_queries().all(&*state.local()?))
+        TelemetryMessage::SlowQueries => serde_json::to_vec(&state.slow_queries().all()),
+        TelemetryMessage::IndexUsage => {
+            serde_json::to_vec(&observe_indexes(state, &*state.local()?))
         }
         TelemetryMessage::DiskUse => {
             let view = state.local()?;

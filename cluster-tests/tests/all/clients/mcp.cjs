@@ -123,6 +123,7 @@ async function checkReads(client) {
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
   assert.deepEqual((await call(client, "list_slow_queries")).unanswered, []);
+  assert.deepEqual((await call(client, "list_advisor_findings")).unanswered, []);
   assert.match(await callForText(client, "search_manual", { query: "snapshot restore" }), /guides\/snapshots\.md/);
   assert.match(await callForText(client, "read_manual", { page: "guides/sql.md" }), /^# SQL\n/);
   await callForText(client, "read_manual", { page: "../admin/api-keys" }, true);

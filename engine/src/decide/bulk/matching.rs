@@ -143,6 +143,7 @@ fn by_index(
     for index in overlay.catalog().indexes(to.id) {
         found = entries_within(overlay, to, index, (filter, coverage), documents_max)?;
         if found.is_some() {
+            overlay.index_usage().record_use(to.id, index.definition.id);
             break;
         }
     }

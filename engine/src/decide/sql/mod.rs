@@ -15,6 +15,7 @@ mod rows;
 mod sequences;
 mod shares;
 pub(super) mod source;
+mod statistics;
 mod users;
 
 use std::cell::{LazyCell, OnceCell, RefCell};
@@ -34,6 +35,7 @@ use super::{OperationDecision, system};
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::sql::SqlSchema;
 use crate::query::sql::{NoticeLog, SqlOutput, SqlRandom, WRITE_RESULT_BYTES_MAX, execute};
+use crate::query::sql::{SqlTrace, run_traced, trace_session};
 use host::OverlayHost;
 pub use outbox::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub(super) use shares::identify;
@@ -51,6 +53,8 @@ pub(super) struct SqlState {
     random: Option<LazyRandom>,
     shares: SqlShares,
     budget: CommandBudget,
+    /// The work of the command so far, if SQL is observed.
+    trace: Option<Box<SqlTrace>>,
     /// The command migrates or restores data, so no trigger fires.
     pub(super) skips_triggers: bool,
     /// The settings that describe the HTTP request of a native write.
@@ -137,7 +141,9 @@ fn with_session<T>(
 ) -> Result<T, DecideError> {
     with_host(writer, None, |schema, host, limits| {
         let mut session = SqlSession::new(schema.catalog(), host, limits);
-        (run(&mut session), session.meter().steps())
+        let result = run(&mut session);
+        trace_session(session.meter());
+        (result, session.meter().steps())
     })
 }
 
@@ -159,11 +165,16 @@ fn with_host<T>(
     let limits = SqlLimits { steps_max, ..budget.limits() };
     let schema = writer.overlay.catalog().sql().clone();
     let (statement_start, guard) = (writer.overlay.statement_start(), writer.guard);
+    let earlier_trace = writer.overlay.sql.trace.take();
+    let mut trace =
+        earlier_trace.or_else(|| writer.overlay.index_usage().sql_observer().map(SqlTrace::begin));
     let mut host = OverlayHost::new(writer, &schema, request);
-    let (result, steps) = contain_panics(|| Ok(run(&schema, &mut host, limits)))
-        .unwrap_or_else(|panic| (Err(panic), steps_max));
+    let (result, steps) =
+        run_traced(&mut trace, || contain_panics(|| Ok(run(&schema, &mut host, limits))))
+            .unwrap_or_else(|panic| (Err(panic), steps_max));
     let failure = result.as_ref().err().map(|error| error.kind);
     let mut result = host.finish(result);
+    writer.overlay.sql.trace = trace;
     if let Err(DecideError::Refused(proto::Refusal { sql: Some(sql), .. })) = &mut result {
         sql.audited_collections = writer.overlay.sql.audited_reads.keys().cloned().collect();
     }

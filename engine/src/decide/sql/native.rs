@@ -48,6 +48,8 @@ pub(in crate::decide) struct NativeState {
     /// The command writes a user. Its triggers run without a caller, as they do in Supabase, whose
     /// auth server has its own database role.
     writes_user: bool,
+    /// The first table and operation that can run SQL, which name the command in the statistics.
+    pub(super) first_write: Option<(u32, RowOperation)>,
     /// Whether any SQL has run for the command's rows.
     pub(in crate::decide) has_run: bool,
     /// The SQL steps spent so far.
@@ -125,6 +127,7 @@ impl OverlayWriter<'_> {
             (_, None) => RowOperation::Delete,
             _ => RowOperation::Update,
         };
+        self.overlay.sql.native.first_write.get_or_insert((to.id, operation));
         let catalog = self.overlay.catalog();
         if !catalog.by_id(to.id).is_some_and(|it| catalog.has_sql_behavior(it, operation)) {
             return Ok(None);

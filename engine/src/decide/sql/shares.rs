@@ -126,6 +126,11 @@ impl CommandBudget {
         self.limits().steps_max + self.rows * ROW_STEPS + self.added_steps
     }
 
+    /// The steps spent, and those that `limits` allow, both without what accesses have added.
+    pub(super) fn measure_steps(&self, limits: &SqlLimits) -> (u64, u64) {
+        (self.spent.saturating_sub(self.added_steps), limits.steps_max + self.rows * ROW_STEPS)
+    }
+
     /// How many of the `wanted` steps a scan or a written row can add.
     pub(super) fn offer_steps(&self, wanted: u64) -> u64 {
         if self.is_exempt || self.is_overdrawn() {

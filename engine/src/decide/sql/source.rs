@@ -9,6 +9,7 @@ use super::host::OverlayHost;
 use crate::catalog::Catalog;
 use crate::decide::overlay::Overlay;
 use crate::document::index::{CompiledIndex, EntryRole};
+use crate::query::index_usage::IndexUsage;
 use crate::query::sql::ScanSource;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
@@ -29,6 +30,10 @@ impl OverlayHost<'_, '_> {
 }
 
 impl ScanSource for OverlaySource<'_> {
+    fn index_usage(&self) -> &IndexUsage {
+        self.overlay.index_usage()
+    }
+
     fn catalog(&self) -> &Catalog {
         self.overlay.catalog()
     }

@@ -44,6 +44,13 @@ pub(crate) struct TextTransform {
 }
 
 impl TextTransform {
+    /// Its functions as they follow a field in an index definition, such as `.$trim.$lower`.
+    pub(crate) fn to_suffix(self) -> String {
+        let functions =
+            [(self.trims, ".$trim"), (self.lowers, ".$lower"), (self.uppers, ".$upper")];
+        functions.into_iter().filter(|it| it.0).map(|it| it.1).collect()
+    }
+
     /// `None` if `functions` change nothing, or change the case in both directions.
     pub(crate) fn compose(functions: impl Iterator<Item = KeyFunction>) -> Option<Self> {
         let mut all = Self::default();

@@ -122,6 +122,7 @@ pub fn execute(
         None => Err(SqlError::new("42501", "only owners and developers can run SQL statements")),
     });
     let steps = execution.session.meter().steps() + execution.parsed_bytes * PARSE_STEPS_PER_BYTE;
+    super::trace_session(execution.session.meter());
     let failed_statement = execution.statement.filter(|_| result.is_err());
     host.close_savepoint(result.is_ok());
     SqlOutput { result, steps, failed_statement }

@@ -13,6 +13,7 @@ mod render;
 mod scan;
 #[cfg(test)]
 mod tests;
+mod trace;
 
 pub use crate::document::filter::comparison::{ColumnComparison, JsonStep, quote_string};
 pub use access::{
@@ -30,6 +31,8 @@ pub use random::SqlRandom;
 pub(crate) use scan::{
     ScanError, ScanSource, decode_row, describe_access, estimate_rows, scan_page,
 };
+pub use trace::{LimitUse, SqlObserver, SqlOrigin, SqlTrace, TracedScan};
+pub(crate) use trace::{run_traced, trace_page, trace_session};
 
 pub use crate::catalog::sql::*;
 pub use crate::query::view::{SqlReadContext, SqlReadOutcome};

@@ -7,6 +7,7 @@ mod excerpts;
 mod field_checks;
 mod first_group_rows;
 mod history;
+pub(crate) mod index_advice;
 mod list;
 mod maintenance;
 mod memory_reads;
@@ -34,6 +35,7 @@ pub use history::{
     DocumentVersion, EventImages, FeedCursor, FeedEvent, FeedPage, FeedRange, VersionsPage,
     VersionsQuery,
 };
+pub use index_advice::{ADVISED_ROWS_MIN, IndexAdvice};
 pub use list::{CountMode, DocumentPage, ListQuery, QueryCost, QueryPlan};
 pub use maintenance::{
     EngineDigest, ExpirySearch, IndexBuildProgress, IndexInfo, TRIGGER_POSITIONS, UnreadChanges,

@@ -15,8 +15,6 @@ use crate::document::query_error::QueryError;
 
 /// Stands for a value.
 const VALUE: &str = "?";
-/// The maximum number of fields in a suggested index.
-const ADVISED_FIELDS_MAX: usize = 4;
 
 /// The shape of a query.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,44 +47,6 @@ impl ListQuery {
         self.grouping.iter().for_each(|grouping| grouping.group_by.hash(&mut hasher));
         hasher.finish()
     }
-
-    /// The fields of an index that would serve this query: those with an equality condition,
-    /// followed by its order or a field with a range condition. Empty if no index would help.
-    pub fn advised_index(&self) -> Vec<String> {
-        // The order of a search comes from its own index.
-        if self.order.is_ranked() {
-            return Vec::new();
-        }
-        let (mut equal, mut compared) = (Vec::new(), Vec::new());
-        for condition in self.filter.iter().flat_map(|filter| &filter.conditions) {
-            let FilterCondition::Field { path, tests } = condition else { continue };
-            let path = path.to_string();
-            match tests.first() {
-                _ if path == "id" => return Vec::new(),
-                Some(FieldTest::Eq(_) | FieldTest::In(_)) => equal.push(path),
-                Some(
-                    FieldTest::Gt(_)
-                    | FieldTest::Gte(_)
-                    | FieldTest::Lt(_)
-                    | FieldTest::Lte(_)
-                    | FieldTest::StartsWith(_),
-                ) => compared.push(path),
-                _ => {}
-            }
-        }
-        let mut fields = equal;
-        let rest = match &self.grouping {
-            Some(grouping) => grouping.group_by.iter().map(ToString::to_string).collect(),
-            None => order_text(&self.order),
-        };
-        let rest = if rest.is_empty() { compared.into_iter().take(1).collect() } else { rest };
-        fields.extend(rest);
-        let name = |field: &String| field.trim_end_matches(".desc").to_owned();
-        let mut known = std::collections::HashSet::new();
-        fields.retain(|field| known.insert(name(field)));
-        fields.truncate(ADVISED_FIELDS_MAX);
-        fields
-    }
 }
 
 impl StateView {
@@ -103,16 +63,9 @@ impl StateView {
         self.run(collection, query, expired)
     }
 
-    /// Whether a ready or building index of `collection` starts with `fields`.
-    pub fn has_index_on(&self, collection: &Collection, fields: &[String]) -> bool {
-        self.catalog.indexes(collection.id).iter().any(|index| {
-            let own = &index.definition.fields;
-            own.len() >= fields.len()
-                && own.iter().zip(fields).all(|(own, field)| match own.descending {
-                    true => field.strip_suffix(".desc") == Some(&own.path),
-                    false => *field == own.path,
-                })
-        })
+    /// How many queries on this node have used the index with the ID `index`.
+    pub fn count_index_uses(&self, collection: &Collection, index: u32) -> u64 {
+        self.uses.use_count(collection.id, index)
     }
 
     /// Changes whenever a query may be planned with other indexes of `collection`.
@@ -228,20 +181,6 @@ mod tests {
             (r#"{"a":1,"b":{"$gt":2}}"#, "c.desc"),
         ] {
             assert_ne!(hash(filter, order), hash(r#"{"a":1,"b":{"$gt":2}}"#, "c"), "{filter}");
-        }
-    }
-
-    #[test]
-    fn index_advice_has_equal_fields_before_the_order() {
-        for (filter, order, expected) in [
-            (r#"{"owner":"a","n":{"$gt":2}}"#, "", vec!["owner", "n"]),
-            (r#"{"n":{"$gt":2},"owner":"a"}"#, "at.desc", vec!["owner", "at.desc"]),
-            (r#"{"owner":"a"}"#, "owner,at", vec!["owner", "at"]),
-            (r#"{"text":{"$regex":"x"}}"#, "", vec![]),
-            (r#"{"id":"a","n":1}"#, "", vec![]),
-            (r#"{"owner":"a"}"#, "_relevance", vec![]),
-        ] {
-            assert_eq!(query(filter, order).advised_index(), expected, "{filter} {order}");
         }
     }
 }

@@ -19,8 +19,9 @@ use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
 use crate::catalog::sql::{MappedTable, SQL_COLLECTION, SqlSchema};
 use crate::document::json::{self, Value};
+use crate::query::index_usage::IndexUsage;
 use crate::query::sql::{self, NoticeLog, READ_RESULT_BYTES_MAX, ScanError, ScanSource, SqlRandom};
-use crate::query::sql::{ScanReport, SqlInspection};
+use crate::query::sql::{ScanReport, SqlInspection, SqlOrigin, SqlTrace};
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
 
@@ -120,8 +121,17 @@ impl StateView {
         };
         // Without an allowance the interpreter would report a limit instead of `25006`.
         let limits = SqlLimits { written_rows_max: 1, ..SqlLimits::READING };
-        let mut output =
-            sql::execute(schema, &mut host, run, requester, limits, READ_RESULT_BYTES_MAX);
+        let observer = self.uses.sql_observer().filter(|_| inspection.explain.is_none());
+        let mut trace = observer.map(SqlTrace::begin);
+        let mut output = sql::run_traced(&mut trace, || {
+            sql::execute(schema, &mut host, run, requester, limits, READ_RESULT_BYTES_MAX)
+        });
+        if let Some((observer, mut trace)) = observer.zip(trace) {
+            trace.returned = output.result.iter().flatten().map(|it| it.row_count).sum();
+            trace.compare_limit("steps_max", output.steps, limits.steps_max);
+            trace.compare_session_limits(&limits);
+            observer.record_sql(&self.catalog, SqlOrigin::Request(run), &trace);
+        }
         if let Some(report) = host.report.take() {
             output = report.replace_results(output);
         }
@@ -144,6 +154,10 @@ fn to_storage_error(error: QueryError) -> Error {
 }
 
 impl ScanSource for StateView {
+    fn index_usage(&self) -> &IndexUsage {
+        &self.uses
+    }
+
     fn catalog(&self) -> &Catalog {
         &self.catalog
     }
@@ -263,9 +277,11 @@ impl ReadingHost<'_> {
             Some(SearchKind::Nearest { .. }) => "vector index search",
             None => "document query",
         };
-        meter.report_path(ScanPath { access: kind, index: None });
+        let path = ScanPath { access: kind, index: None };
+        meter.report_path(path.clone());
         let page = self.view.list(collection, &query.within(access), self.context.is_cancelled);
         let page = page.map_err(|cause| self.fail(cause))?;
+        sql::trace_page(&collection.name, &path, page.items.len() as u64, || None);
         let rows = page.items.iter().map(|body| {
             meter.count_read(body.len())?;
             sql::decode_row(table, body, meter)

@@ -71,6 +71,7 @@ fn register_tools() -> anyhow::Result<Vec<RegisteredTool>> {
         RegisteredTool::new::<data::TestPolicy>()?,
         RegisteredTool::new::<monitoring::ReadLogs>()?,
         RegisteredTool::new::<monitoring::ListSlowQueries>()?,
+        RegisteredTool::new::<monitoring::ListAdvisorFindings>()?,
         RegisteredTool::new::<manual::SearchManual>()?,
         RegisteredTool::new::<manual::ReadManual>()?,
         RegisteredTool::new::<writes::ExecuteSql>()?,

@@ -1,4 +1,4 @@
-//! Tools that read logs and slow queries.
+//! Tools that read logs, slow queries and advisor findings.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -62,12 +62,32 @@ pub(super) struct ListSlowQueries {
 
 impl McpTool for ListSlowQueries {
     const NAME: &'static str = "list_slow_queries";
-    const DESCRIPTION: &'static str = "Lists the document queries that took the most time in \
-        total, with their plans and suggested indexes.";
+    const DESCRIPTION: &'static str = "Lists the queries, SQL statements, functions and triggers \
+        that took the most time in total, with their plans and suggested indexes.";
 
     async fn run(self, client: &ClusterClient) -> anyhow::Result<ToolOutput> {
         let limit = self.limit.unwrap_or(ENTRIES_DEFAULT).to_string();
         let request = ApiRequest::get("/admin/slow-queries").query("limit", limit);
+        Ok(ToolOutput::Untrusted(fetch_text(client, request).await?))
+    }
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ListAdvisorFindings {
+    /// How many hours an index must have been unused to be listed. Defaults to 168.
+    unused_hours: Option<u64>,
+}
+
+impl McpTool for ListAdvisorFindings {
+    const NAME: &'static str = "list_advisor_findings";
+    const DESCRIPTION: &'static str = "Lists problems with the SQL that fixes them: tables without \
+        row-level security, definer functions open to anonymous callers, missing and unused \
+        indexes, and queries that are approaching a limit.";
+
+    async fn run(self, client: &ClusterClient) -> anyhow::Result<ToolOutput> {
+        let hours = self.unused_hours.map(|hours| hours.to_string());
+        let request = ApiRequest::get("/admin/advisors").maybe_query("unused_hours", hours);
         Ok(ToolOutput::Untrusted(fetch_text(client, request).await?))
     }
 }

@@ -5,6 +5,7 @@
 //! instead divided into [`objects`], each with its own statements, in the [`order`] of their
 //! dependencies.
 
+mod advice;
 mod column_diff;
 mod diff;
 mod dump;
@@ -18,6 +19,7 @@ mod routines;
 
 use aerodb_sql::{MATERIALIZED_SCHEMA, SqlResult};
 
+pub use advice::{SchemaAdvisor, SchemaFix};
 pub use diff::{SchemaDiff, diff_catalogs};
 pub use dump::{DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, plan_dump};
 pub use platform::render_attempt;

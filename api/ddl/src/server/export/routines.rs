@@ -49,7 +49,7 @@ pub(super) fn add_routines(
 }
 
 /// Also returns `function` or `procedure`.
-fn describe_function(source: &str) -> SqlResult<(&'static str, SchemaObject)> {
+pub(super) fn describe_function(source: &str) -> SqlResult<(&'static str, SchemaObject)> {
     let tokens = tokenize(source);
     let mut cursor = StatementCursor::new(source, &tokens);
     cursor.expect("create")?;

@@ -15,7 +15,6 @@ mod inspection;
 pub(super) mod listing;
 pub(super) mod migrations;
 pub(super) mod native;
-pub(super) mod redaction;
 pub(super) mod restore;
 mod script;
 pub(super) mod secrets;
@@ -36,6 +35,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use aerodb_api_core::caller::Caller;
+pub(super) use aerodb_api_core::redaction;
 use aerodb_api_core::request::described::IdempotencyParam;
 use aerodb_api_core::request::negotiate::require_json;
 use aerodb_api_core::request::params::NoQuery;

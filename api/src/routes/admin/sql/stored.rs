@@ -36,7 +36,7 @@ pub(in crate::routes::admin) fn check_plan_level(
 }
 
 /// The definitions and user collections in `view`.
-pub(in crate::routes::admin) fn read_catalog(view: &StateView) -> StoredCatalog {
+pub(in crate::routes) fn read_catalog(view: &StateView) -> StoredCatalog {
     let collections = view.collections().into_iter().map(|collection| StoredCollection {
         name: collection.name.clone(),
         table: collection.sql_table.as_deref().cloned(),

@@ -14,7 +14,9 @@ use crate::catalog::policy::DocumentAccess;
 use crate::catalog::sql::errors::with_hint;
 use crate::document::filter::{FieldTest, Filter, FilterCondition};
 use crate::document::json::{FieldPath, Value};
-use crate::document::order::SortDirection;
+use crate::document::order::{SortDirection, SortOrder};
+use crate::query::sql::trace_page;
+use crate::query::view::index_advice::{ADVISED_ROWS_MIN, MeasuredScan, list_order_fields};
 use crate::query::view::plan::{ALL, IdRangeScan, PlannedAccess};
 
 /// A scan that stops within this many rows is not a full scan.
@@ -36,6 +38,11 @@ pub(super) struct TableScan {
     pub(super) ordered_keys: usize,
     /// The rows that it can still examine before it is a forbidden full scan.
     rows_allowed: usize,
+    /// The requested order and limit, and the rows so far, from which an index is suggested.
+    order: SortOrder,
+    limit: u64,
+    examined: u64,
+    matched: u64,
     /// The memory of gathered IDs.
     _lease: MemoryLease,
 }
@@ -83,6 +90,9 @@ impl TableScan {
             path = describe_access(&access);
         };
 
+        access.each_index(&mut |index| {
+            source.index_usage().record_use(collection.id, index.definition.id)
+        });
         let filter = query.filter.take().unwrap_or_default();
         let by_id_keys = if access.is_ordered() { query.order.keys().len() } else { 0 };
         let (residual, ordered_keys) = match &access {
@@ -112,6 +122,10 @@ impl TableScan {
                 _ => ordered_keys,
             },
             rows_allowed,
+            order: query.order,
+            limit: query.limit as u64,
+            examined: 0,
+            matched: 0,
             _lease: lease,
         })
     }
@@ -138,7 +152,21 @@ impl TableScan {
             RemainingKeys::Walk(walk) => page.read_walk(walk, self.is_index_only)?,
         };
         self.rows_allowed = self.rows_allowed.saturating_sub(page.examined);
-        Ok((page.rows, is_complete))
+        let (examined, rows) = (page.examined as u64, std::mem::take(&mut page.rows));
+        drop(page);
+        self.examined += examined;
+        self.matched += rows.len() as u64;
+        trace_page(&scanned.collection.name, &self.path, examined, || {
+            let scan = (self.examined >= ADVISED_ROWS_MIN).then(|| MeasuredScan {
+                filter: &self.selection.filter,
+                order: list_order_fields(&self.order),
+                limit: self.limit,
+                examined: self.examined,
+                matched: self.matched,
+            })?;
+            scan.suggest_index(scanned.source.catalog(), scanned.collection)
+        });
+        Ok((rows, is_complete))
     }
 }
 

@@ -28,6 +28,7 @@ use crate::catalog::sql::errors::with_hint;
 use crate::catalog::sql::tables::MappedTable;
 use crate::document::index::{CompiledIndex, EntryRole};
 use crate::document::query_error::QueryError;
+use crate::query::index_usage::IndexUsage;
 use crate::query::view::StateView;
 use crate::storage::error::Error;
 use crate::storage::kv::KvSnapshot;
@@ -41,6 +42,8 @@ const KEY_STEPS: usize = 2;
 /// The documents that a scan reads: applied state, and what has changed since.
 pub(crate) trait ScanSource {
     fn catalog(&self) -> &Catalog;
+
+    fn index_usage(&self) -> &IndexUsage;
 
     /// The applied state and its revision.
     fn applied(&self) -> (u64, Arc<dyn KvSnapshot>);

@@ -1,6 +1,7 @@
 //! `aerodb db`: commands about the database as a whole.
 
 mod dump;
+mod inspect;
 
 use clap::Subcommand;
 
@@ -17,6 +18,10 @@ pub(crate) enum DbCommand {
     Dump(dump::DumpCommand),
     /// Write the changes that no migration file contains as a migration
     Diff(DiffCommand),
+    /// List security and performance problems, with the SQL that fixes them
+    Advisors(inspect::AdvisorsCommand),
+    /// List the queries that took the most time, with plans and suggested indexes
+    SlowQueries(inspect::SlowQueriesCommand),
 }
 
 /// Runs the command.
@@ -25,5 +30,7 @@ pub(crate) async fn run(command: DbCommand, output: CommandOutput) -> anyhow::Re
         DbCommand::Reset(command) => local::reset(command, output).await,
         DbCommand::Dump(command) => dump::dump_database(command, output).await,
         DbCommand::Diff(command) => diff_database(command, output).await,
+        DbCommand::Advisors(command) => inspect::list_findings(command, output).await,
+        DbCommand::SlowQueries(command) => inspect::list_slow_queries(command, output).await,
     }
 }

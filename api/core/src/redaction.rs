@@ -2,7 +2,7 @@
 
 /// The literals to remove.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum RedactedValues {
+pub enum RedactedValues {
     /// Strings, which can be URLs and tokens.
     Strings,
     /// Strings and numbers, which can be the contents of documents.
@@ -11,7 +11,7 @@ pub(super) enum RedactedValues {
 
 /// Replaces each literal with `'?'` or `?`, also within function bodies, and removes comments.
 /// Unterminated literals and comments are removed up to the end.
-pub(super) fn redact_literals(sql: &str, values: RedactedValues) -> String {
+pub fn redact_literals(sql: &str, values: RedactedValues) -> String {
     let (mut redacted, mut rest, mut previous) = (String::new(), sql, "");
     // The delimiter of the function body that is being copied, and the text that follows the body.
     let mut enclosing: Option<(&str, &str)> = None;
@@ -59,7 +59,7 @@ pub(super) fn redact_literals(sql: &str, values: RedactedValues) -> String {
 }
 
 /// Whether `sql` contains `name` as a whole word, in any letter case.
-pub(in crate::routes::admin) fn contains_word(sql: &str, name: &str) -> bool {
+pub fn contains_word(sql: &str, name: &str) -> bool {
     let (sql, name) = (sql.to_lowercase(), name.to_lowercase());
     sql.match_indices(&name).any(|(start, _)| {
         !sql[..start].ends_with(is_word_character)

@@ -1,0 +1,119 @@
+//! The shape of SQL: what was run, without its values.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use aerodb_engine::sql::interpreter::RowOperation;
+use aerodb_engine::sql::{SqlOrigin, SqlTrace};
+
+use super::{QueryKind, SHAPE_BYTES_MAX};
+use crate::redaction::{RedactedValues, redact_literals};
+
+/// The multiplier of the 64-bit FNV hash.
+const FNV_PRIME: u64 = 0x0100_0000_01b3;
+
+pub(super) fn classify_origin(origin: SqlOrigin<'_>) -> QueryKind {
+    match origin {
+        SqlOrigin::Write(..) => QueryKind::Write,
+        SqlOrigin::Job(_) => QueryKind::Job,
+        SqlOrigin::Request(run) if run.call.is_some() => QueryKind::Function,
+        SqlOrigin::Request(run) if run.is_generated => QueryKind::Rest,
+        SqlOrigin::Request(_) => QueryKind::Sql,
+    }
+}
+
+/// Identifies a shape. For the requests of applications, this allocates nothing.
+pub(super) fn hash_origin(origin: SqlOrigin<'_>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    match origin {
+        SqlOrigin::Write(table, operation) => {
+            return (u64::from(table.definition.id) << 2) | operation as u64;
+        }
+        SqlOrigin::Request(run) | SqlOrigin::Job(run) => match &run.call {
+            Some(call) => (&call.schema, &call.name).hash(&mut hasher),
+            None if run.is_generated => {
+                run.statements.iter().for_each(|it| hasher.write_u64(hash_generated(it)));
+            }
+            None => (classify_origin(origin), describe_origin(origin)).hash(&mut hasher),
+        },
+    }
+    hasher.finish()
+}
+
+/// Hashes generated SQL without its strings and numbers. It has no comments or escape strings.
+fn hash_generated(sql: &str) -> u64 {
+    let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
+    let (mut hash, mut bytes) = (0, sql.bytes());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'0'..=b'9' => {}
+            b'\'' => while bytes.next().is_some_and(|it| it != b'\'') {},
+            b'"' => hash = bytes.by_ref().take_while(|it| *it != b'"').fold(hash, mix),
+            _ => hash = mix(hash, byte),
+        }
+    }
+    hash
+}
+
+pub(super) fn describe_origin(origin: SqlOrigin<'_>) -> String {
+    let mut text = match origin {
+        SqlOrigin::Write(table, operation) => {
+            let verb = match operation {
+                RowOperation::Insert => "insert into",
+                RowOperation::Update => "update",
+                RowOperation::Delete => "delete from",
+            };
+            format!("{verb} {}", table.qualified_name())
+        }
+        SqlOrigin::Request(run) | SqlOrigin::Job(run) => match &run.call {
+            Some(call) => format!("{}.{}()", call.schema, call.name),
+            None => redact_statements(&run.statements),
+        },
+    };
+    text.truncate(text.floor_char_boundary(SHAPE_BYTES_MAX));
+    text
+}
+
+/// Reads only the start of a long script, which bounds the cost for the decide task.
+fn redact_statements(statements: &[String]) -> String {
+    let (mut redacted, mut bytes_left) = (Vec::new(), 4 * SHAPE_BYTES_MAX);
+    for statement in statements {
+        let start = &statement[..statement.floor_char_boundary(bytes_left)];
+        redacted.push(redact_literals(start, RedactedValues::All).trim().to_owned());
+        bytes_left = bytes_left.saturating_sub(statement.len());
+        if bytes_left == 0 {
+            break;
+        }
+    }
+    redacted.join("; ")
+}
+
+/// Summarizes how each table was read.
+pub(super) fn describe_plan(trace: &SqlTrace) -> String {
+    let scans = trace.scans.iter().map(|scan| match &scan.path.index {
+        Some(index) => format!("{}: {} {index}", scan.collection, scan.path.access),
+        None => format!("{}: {}", scan.collection, scan.path.access),
+    });
+    let mut plan = scans.collect::<Vec<_>>().join("; ");
+    plan.truncate(plan.floor_char_boundary(SHAPE_BYTES_MAX));
+    if plan.is_empty() { "no scan".to_owned() } else { plan }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn generated_statements_differ_by_names_but_not_by_values() {
+        let hash = hash_generated(r#"select "a'1" from t where b = 'x' limit 5"#);
+        assert_eq!(hash, hash_generated(r#"select "a'1" from t where b = 'it''s "' limit 70"#));
+        assert_ne!(hash, hash_generated(r#"select "a'2" from t where b = 'x' limit 5"#));
+        assert_ne!(hash, hash_generated(r#"select "a'1" from t where b > 'x' limit 5"#));
+    }
+
+    #[test]
+    fn a_literal_that_is_cut_off_is_still_removed() {
+        let long = format!("select '{}'", "é".repeat(4 * SHAPE_BYTES_MAX));
+        let statements = ["select 12".to_owned(), long, "select 3".to_owned()];
+        assert_eq!(redact_statements(&statements), "select ?; select '?'");
+    }
+}

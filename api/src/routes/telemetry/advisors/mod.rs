@@ -1,0 +1,151 @@
+//! `/admin/advisors`: security and performance problems, each with the SQL that fixes it.
+//!
+//! Foreign keys need no advisor, because each one gets an index when it is created.
+
+mod policies;
+mod queries;
+pub(super) mod unused_indexes;
+
+use aerodb_ddl::{SchemaAdvisor, SchemaFix};
+use aerodb_engine::StateView;
+use aerodb_raft::ReadConsistency;
+use axum::extract::State;
+use axum::response::Response;
+use http::StatusCode;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::slow_queries::collect_statistics;
+use crate::routes::admin::read_catalog;
+use aerodb_api_core::caller::Caller;
+use aerodb_api_core::request::params::QueryParams;
+use aerodb_api_core::slow_queries::QueryStatistics;
+use aerodb_api_core::state::ApiState;
+use aerodb_api_http::error::Problem;
+use aerodb_api_http::response::serialized;
+use aerodb_api_http::response::shapes::ProblemResponses;
+use unused_indexes::UnusedIndexes;
+
+/// How long an index must have been unused. A week includes weekly jobs.
+const UNUSED_HOURS_DEFAULT: u64 = 7 * 24;
+const UNUSED_HOURS_MAX: u64 = 365 * 24;
+
+/// The problems that the advisors have found.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct AdvisorReport {
+    /// The problems, most severe first.
+    items: Vec<AdvisorFinding>,
+    /// Nodes that did not respond. Their queries are not included, and no index counts as unused.
+    unanswered: Vec<u64>,
+}
+
+/// A problem and its fix.
+#[derive(Serialize, ToSchema)]
+struct AdvisorFinding {
+    kind: AdvisorKind,
+    severity: AdvisorSeverity,
+    /// The table, function, index or query.
+    object: String,
+    collection: Option<String>,
+    /// The problem, and what to do about it.
+    detail: String,
+    /// The statements that fix it, or null if there are none.
+    sql: Option<String>,
+}
+
+/// The kind of a problem.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum AdvisorKind {
+    QueryNearLimit,
+    RlsDisabled,
+    AnonymousDefiner,
+    MissingIndex,
+    UnindexedPolicy,
+    UnusedIndex,
+}
+
+/// How urgent a problem is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum AdvisorSeverity {
+    Critical,
+    Warning,
+    Info,
+}
+
+/// Lists security and performance problems, each with the SQL that fixes it.
+///
+/// Findings about queries and index usage cover all nodes since they started.
+#[utoipa::path(
+    get, path = "/admin/advisors", tag = "operations", operation_id = "listAdvisorFindings",
+    params(
+        ("unused_hours" = Option<u64>, Query, description = "How long all nodes must have observed an index before it counts as unused. Defaults to 168; the maximum is 8760"),
+    ),
+    responses((status = 200, body = AdvisorReport), ProblemResponses)
+)]
+pub(crate) async fn list(
+    State(state): State<ApiState>,
+    caller: Caller,
+    mut params: QueryParams,
+) -> Result<Response, Problem> {
+    let hours = params.take_number("unused_hours", 0, UNUSED_HOURS_MAX)?;
+    let hours = hours.unwrap_or(UNUSED_HOURS_DEFAULT);
+    params.finish()?;
+    let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+    let (queries, mut unanswered) = collect_statistics(&state, &view).await?;
+    let (unused, silent) = unused_indexes::collect_usage(&state, hours).await?;
+    unanswered.extend(silent);
+    unanswered.sort_unstable();
+    unanswered.dedup();
+    let permit = state.query_permit(Some(&caller)).await?;
+    let found = state.fetching(move || {
+        let _permit = permit;
+        Ok(list_findings(&view, &queries, &unused))
+    });
+    let items = found.await??;
+    serialized(StatusCode::OK, &AdvisorReport { items, unanswered })
+}
+
+fn list_findings(
+    view: &StateView,
+    statistics: &[QueryStatistics],
+    unused: &UnusedIndexes,
+) -> Result<Vec<AdvisorFinding>, Problem> {
+    let mut findings = queries::find_near_limits(view, statistics);
+    findings.extend(queries::find_missing_indexes(view, statistics)?);
+    let mut add = |kind, severity, fixes: Vec<SchemaFix>, detail: &str| {
+        findings.extend(fixes.into_iter().map(|fix| AdvisorFinding {
+            kind,
+            severity,
+            object: fix.object,
+            collection: fix.collection,
+            detail: detail.to_owned(),
+            sql: Some(fix.sql),
+        }));
+    };
+    let schema = SchemaAdvisor::load(&read_catalog(view)).map_err(Problem::internal)?;
+    add(
+        AdvisorKind::RlsDisabled,
+        AdvisorSeverity::Critical,
+        schema.list_unprotected_tables(),
+        "The API exposes this table without row-level security, so the privileges of anonymous \
+         callers or users apply to every row. Once it is enabled, they need policies to access rows.",
+    );
+    add(
+        AdvisorKind::AnonymousDefiner,
+        AdvisorSeverity::Warning,
+        schema.list_anonymous_definers(view.sql_schema()).map_err(Problem::internal)?,
+        "Anonymous callers can call this SECURITY DEFINER function, which bypasses row-level \
+         security. Revoke the privilege unless they need it, directly or through a policy.",
+    );
+    add(
+        AdvisorKind::UnusedIndex,
+        AdvisorSeverity::Info,
+        schema.list_unused_indexes(unused),
+        "No query has used this index since the nodes started. It slows down writes and takes disk \
+         space. Drop it unless a rare query needs it.",
+    );
+    findings.sort_by_key(|finding| (finding.severity, finding.kind));
+    Ok(findings)
+}

@@ -1,0 +1,57 @@
+//! Completes the trace of a command that has run SQL.
+//!
+//! A command that exceeds the limits of the decide task is repeated on the worker. So its work is
+//! compared with the worker's limits, which are the ones that make it fail.
+
+use aerodb_proto::Command;
+use aerodb_proto::command::Op;
+use aerodb_sql::SqlLimits;
+
+use crate::base::work::WorkMeter;
+use crate::catalog::credential::Principal;
+use crate::decide::Decider;
+use crate::decide::detached::{can_detach, may_write_large};
+use crate::query::sql::SqlOrigin;
+
+impl Decider {
+    /// Reports the command that was just evaluated, if it has run SQL.
+    #[inline]
+    pub(in crate::decide) fn report_sql(
+        &mut self,
+        command: &Command,
+        who: Option<&Principal>,
+        meter: &WorkMeter<'_>,
+    ) {
+        let Some(mut trace) = self.overlay.sql.trace.take() else { return };
+        let overlay = &self.overlay;
+        let Some(observer) = overlay.index_usage().sql_observer() else { return };
+        let origin = match (&command.op, overlay.sql.native.first_write) {
+            (Some(Op::RunSql(run)), _) if command.cron_run.is_some() => SqlOrigin::Job(run),
+            (Some(Op::RunSql(run)), _) => SqlOrigin::Request(run),
+            (_, Some((id, operation))) if can_detach(command) => {
+                let Some(table) = overlay.catalog().sql().table(id) else { return };
+                SqlOrigin::Write(&table.table, operation)
+            }
+            // Migrations, restores and expiry are not queries of the application.
+            _ => return,
+        };
+        let may_be_large = may_write_large(who, overlay.feature_level());
+        let limits = if may_be_large { SqlLimits::LARGE } else { SqlLimits::DETACHED };
+        let written = overlay.staged_count() as u64;
+        trace.returned = written;
+        trace.compare_session_limits(&limits);
+        let (steps, steps_max) = overlay.sql.budget.measure_steps(&limits);
+        trace.compare_limit("steps_max", steps, steps_max);
+        if may_be_large {
+            let documents_max = self.limits.large_documents_max as u64;
+            trace.compare_limit("large_documents_max", written, documents_max);
+        } else if !matches!(origin, SqlOrigin::Write(..)) {
+            trace.compare_limit("written_rows_max", written, limits.written_rows_max);
+        }
+        if overlay.detached.is_some() {
+            let spent = meter.spent();
+            trace.compare_limit("command_steps_max", spent, spent + meter.remaining());
+        }
+        observer.record_sql(overlay.catalog(), origin, &trace);
+    }
+}

@@ -50,7 +50,7 @@ pub(crate) struct Invocation {
     /// The memory image that a JavaScript function started from: `evaluated` if its top-level code
     /// had already run, or `compiled` if only its bytecode was ready. Null without an image.
     pub(super) image: Option<String>,
-    /// Whether it ran in the instance of an earlier invocation. `image` is null in that case.
+    /// Always false: every invocation gets a new instance.
     #[serde(default)]
     pub(super) reused: bool,
 }

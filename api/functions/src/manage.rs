@@ -56,7 +56,7 @@ pub(crate) struct FunctionInfo {
     limits: BTreeMap<&'static str, u64>,
     /// The hosts that the function can connect to. Null allows all public hosts.
     allowed_hosts: Option<Vec<String>>,
-    /// Whether consecutive invocations can share an instance.
+    /// Has no effect: every invocation gets a new instance.
     reuse_instances: bool,
     triggers: Vec<TriggerInfo>,
     /// The versions, newest first.
@@ -111,8 +111,7 @@ pub(crate) struct FunctionChange {
     #[serde(default, deserialize_with = "present")]
     #[schema(value_type = Option<Vec<String>>)]
     allowed_hosts: Option<Option<Vec<String>>>,
-    /// Lets consecutive invocations share an instance, including its global variables. Faster, but
-    /// callers are no longer isolated from each other. JavaScript only.
+    /// Has no effect: every invocation gets a new instance.
     #[serde(default)]
     reuse_instances: Option<bool>,
     /// The complete list of triggers. Unchanged triggers keep their position.

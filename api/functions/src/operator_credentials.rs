@@ -131,7 +131,7 @@ impl ReplacedCredentials {
 }
 
 /// The strings of a request that may contain a credential.
-pub(super) fn request_texts(request: &Parts) -> Vec<String> {
+fn request_texts(request: &Parts) -> Vec<String> {
     let headers = request.headers.values();
     let mut texts: Vec<String> =
         headers.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).collect();

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use aerodb_wasm::{BoxError, BoxedBody, InstanceSecret, RequestSender, SendError};
+use aerodb_wasm::{BoxError, BoxedBody, RequestSender, SendError};
 use axum::body::HttpBody;
 use axum::extract::Request as Incoming;
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::header::{AUTHORIZATION, HOST};
@@ -26,8 +24,7 @@ use aerodb_api_http::route::CallingFunction;
 
 pub(super) const API_KEY: &str = "apikey";
 
-/// The keys of an instance. Only the gateway of the call that is running in it accepts them, with
-/// that call's rights and limits.
+/// The keys of one call. They are good in this process, and only for requests of that call.
 #[derive(Clone)]
 pub(super) struct CallKeys {
     pub(super) anonymous: String,
@@ -154,15 +151,6 @@ impl RequestSender for OutboundGateway {
 }
 
 impl CallKeys {
-    /// Derives the keys of the instance that has `secret`. Neither key reveals the other.
-    pub(super) fn derive(secret: &InstanceSecret, by_developer: bool) -> Self {
-        let derive_key = |role: &str| {
-            let hash = blake3::keyed_hash(secret, role.as_bytes());
-            format!("aerodb_call_{role}_{}", URL_SAFE_NO_PAD.encode(&hash.as_bytes()[..24]))
-        };
-        Self { anonymous: derive_key("anon"), service: derive_key("service"), by_developer }
-    }
-
     /// Takes the keys of the call out of `headers`, and says who asks. Other credentials stay, such
     /// as the token of the function's caller.
     fn take(&self, headers: &mut HeaderMap) -> KeyHolder {

@@ -44,8 +44,7 @@ struct FunctionFile {
     /// Allowed hosts, such as `api.example.com` or `*.example.com`. Null allows all public hosts.
     #[serde(default)]
     allowed_hosts: Option<Vec<String>>,
-    /// Lets consecutive invocations share an instance, including its global variables. Faster, but
-    /// callers are no longer isolated from each other. JavaScript only.
+    /// Has no effect: every invocation gets a new instance.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     reuse_instances: bool,
     #[serde(default)]
@@ -218,7 +217,6 @@ fn plan_function(
             Some(draft)
         }
     };
-    function.check_instance_reuse()?;
     Ok(PlannedFile {
         file: function_file(&function)?,
         has_new_secret,

@@ -10,7 +10,7 @@ use aerodb_engine::{StateView, levels};
 use aerodb_proto::FEATURE_LEVEL_8;
 use aerodb_proto::precondition::Kind as Condition;
 use aerodb_raft::ReadConsistency;
-use aerodb_wasm::{Limits, ReuseKey};
+use aerodb_wasm::Limits;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -129,7 +129,7 @@ pub(super) struct FunctionSettings {
     pub(super) allowed_hosts: Option<Vec<String>>,
     #[serde(default)]
     pub(super) triggers: Vec<Trigger>,
-    /// Consecutive invocations can share an instance. From feature level 8 on.
+    /// Only nodes of an earlier release act on it, during an upgrade. From feature level 8 on.
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) reuse_instances: bool,
 }
@@ -287,30 +287,8 @@ impl FunctionDocument {
         is_lowered
     }
 
-    /// Refuses instance reuse for a component: only the JavaScript engine can tell that an
-    /// invocation has left no work behind.
-    pub(super) fn check_instance_reuse(&self) -> Result<(), Problem> {
-        if !self.settings.reuse_instances || self.active()?.kind == FunctionKind::Javascript {
-            return Ok(());
-        }
-        let message = "a WebAssembly component cannot reuse instances: turn this setting off, or \
-            deploy JavaScript first";
-        Err(Problem::new(Code::InvalidParameter, format!("reuse_instances: {message}"))
-            .with_mistake("/reuse_instances", message))
-    }
-
-    /// Identifies the instances that an invocation can reuse, if the function allows that.
-    pub(super) fn reuse_key(&self) -> Option<ReuseKey> {
-        self.settings.reuse_instances.then(|| ReuseKey {
-            function: self.name.clone(),
-            // A revision number can repeat after a restore.
-            revision: format!("{} {}", self.revision, self.updated_at),
-        })
-    }
-
     /// Adds the function's new state to `write`, which is refused if another write has changed it.
     pub(super) fn put_if_unchanged(&self, write: SystemWrite) -> Result<SystemWrite, Problem> {
-        self.check_instance_reuse()?;
         let unchanged = match self.revision {
             0 => Condition::IfExists(false),
             revision => Condition::IfRevision(revision),

@@ -4,21 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
-use aerodb_wasm::{
-    CallFailure, CallReport, FunctionCall, FunctionRuntime, ImageStage, InstanceLease,
-    InstanceSecret, Limit, ReuseKey,
-};
+use aerodb_wasm::{CallFailure, CallReport, FunctionCall, ImageStage, Limit};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
-use http::request::Parts;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{HeaderValue, StatusCode, Uri, header};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::activity::{CallJournal, Invocation};
 use super::node::FunctionHost;
-use super::operator_credentials::{ReplacedCredentials, request_texts};
+use super::operator_credentials::ReplacedCredentials;
 use super::outbound::{CallKeys, OutboundGateway};
 use super::record::FunctionDocument;
 use super::redaction::header_secrets;
@@ -66,14 +64,12 @@ pub(super) async fn run(
     let (by_developer, limits) = (version.by_developer, settings.limits.of_call());
     let runtime = node.runtime(state)?;
     let image = node.images.image_for_call(&runtime, &function.name, &version.digest, &ready);
+    let image = image.filter(|image| image.fits(&limits));
     let replaced =
         ReplacedCredentials::find(state, &parts, &settings.env, by_developer, limits.wall_ms_max)
             .await?;
     replaced.replace_in_request(&mut parts)?;
-    let lease = function.reuse_key().map(|key| lease_instance(&runtime, key, &parts));
     let request = Request::from_parts(parts, body);
-    let is_reused = lease.as_ref().is_some_and(InstanceLease::is_reused);
-    let image = image.filter(|image| !is_reused && image.fits(&limits));
     let secrets = settings.env.values().chain(replaced.secrets()).cloned();
     let request_id = panics::contained_panic().and_then(|contained| contained.request_id);
     let request_id = request_id.unwrap_or_else(|| Uuid::now_v7().to_string());
@@ -93,17 +89,16 @@ pub(super) async fn run(
             memory_bytes: 0,
             cold: ready.cold,
             image: image.as_ref().map(|image| stage_name(image.stage).to_owned()),
-            reused: is_reused,
+            reused: false,
         },
         secrets: secrets.chain(header_secrets(request.headers())).collect(),
         log_bytes_max: settings.limits.log_bytes_max(),
         printed_bytes: AtomicU64::new(0),
         frames: FrameMapper::new(&function.name, ready.source.clone()),
     });
-    let secret: InstanceSecret = lease.as_ref().map_or_else(rand::random, InstanceLease::secret);
-    let keys = CallKeys::derive(&secret, by_developer);
+    let keys = CallKeys { anonymous: call_key("anon"), service: call_key("service"), by_developer };
     let mut env = variables(state, function, &keys, request.headers(), &replaced);
-    if let (Some(source), None, false) = (&ready.source, &image, is_reused) {
+    if let (Some(source), None) = (&ready.source, &image) {
         env.push(("AERODB_FUNCTION_SOURCE".to_owned(), source.to_string()));
         env.push(("AERODB_FUNCTION_FILE".to_owned(), format!("{}.js", function.name)));
     }
@@ -128,7 +123,7 @@ pub(super) async fn run(
     let (sender, answer) = oneshot::channel();
     let running = async move {
         let _turn = turn;
-        let report = panics::catch_panic(loaded.run_leased(lease, call, sender)).await;
+        let report = panics::catch_panic(loaded.run(call, sender)).await;
         let report = report.unwrap_or_else(|panic| crashed(&panic));
         drop(replaced);
         journal.end(&report);
@@ -139,19 +134,6 @@ pub(super) async fn run(
         Ok(answer) => Ok(dressed(answer.map(Body::new))),
         Err(_) => Err(failed(&function.name, &running.await.map_err(Problem::from_join_error)?)),
     }
-}
-
-/// Leases an instance whose service key is not in `request`. Functions forward their caller's
-/// credentials to the API, so a caller who had learned that key would gain its rights.
-fn lease_instance(runtime: &FunctionRuntime, key: ReuseKey, request: &Parts) -> InstanceLease {
-    let mut lease = runtime.lease_instance(key, rand::random());
-    if lease.is_reused() {
-        let service_key = CallKeys::derive(&lease.secret(), false).service;
-        if request_texts(request).iter().any(|text| text.contains(service_key.as_str())) {
-            lease.discard_instance(rand::random());
-        }
-    }
-    lease
 }
 
 fn stage_name(stage: ImageStage) -> &'static str {
@@ -189,6 +171,12 @@ fn failed(name: &str, report: &CallReport) -> Problem {
         }
         None => Problem::new(Code::FunctionFailed, format!("{name} returned no response")),
     }
+}
+
+/// A key that is good for one call, within this process.
+fn call_key(role: &str) -> String {
+    let random: [u8; 24] = rand::random();
+    format!("aerodb_call_{role}_{}", URL_SAFE_NO_PAD.encode(random))
 }
 
 /// The answer of a function as it leaves this node. It shares its origin with the dashboard, where

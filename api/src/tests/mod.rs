@@ -21,7 +21,7 @@ mod exports;
 mod fast_path;
 mod feed;
 mod function_credentials;
-mod function_reuse;
+mod function_instances;
 mod functions;
 mod hidden_data;
 mod hidden_fields;

@@ -1,14 +1,13 @@
 // Runs functions that are plain JavaScript source. This file becomes a WebAssembly component with
-// a JavaScript engine inside. An instance either starts from a memory image in which `initialize`
-// has loaded the source, or receives the source in a variable. It handles one invocation, or
-// several through `reuse.js`.
+// a JavaScript engine inside. Each invocation is a new instance. It either starts from a memory
+// image in which `initialize` has loaded the source, or receives the source in a variable.
 //
 // The source is written for Deno, as Supabase's functions are: `Deno.serve(handler)`. `web.js`,
 // `intl.js` and `modules.js` stand before this in the same file, and run once, when the engine is
 // built.
 
 import { getEnvironment } from "wasi:cli/environment@0.2.10";
-import { finish, isRead, respond, start } from "aerodb:functions/answer";
+import { finish, isRead, start } from "aerodb:functions/answer";
 
 /** The variables that are ours: the source, its file name, and whether it is only to be parsed. */
 const SOURCE = "AERODB_FUNCTION_SOURCE";
@@ -25,35 +24,10 @@ let handler;
 let fetchEvent;
 /** The compiled source, and the promise of its top-level code once that has started. */
 let program, evaluation;
-/** Whether loading the source or a handler has thrown, which may have left inconsistent state. */
-let hasThrown = false;
-/** The invocation's variables, and the copies behind `Deno.env` and `process.env`. */
-let environment, denoVariables, processVariables;
+let environment;
 
 const readEnvironment = () => (environment ??= new Map(getEnvironment()));
 const copyVariables = () => [...readEnvironment()].filter(([name]) => ![SOURCE, FILE, CHECK].includes(name));
-
-/** Updates the variables that have changed, in place, because code may keep `process.env`. */
-function refreshVariables() {
-  const previous = environment;
-  environment = undefined;
-  if (!denoVariables && !processVariables) return;
-  for (const [name, value] of copyVariables()) {
-    if (previous?.get(name) === value) continue;
-    denoVariables?.set(name, value);
-    if (processVariables) Reflect.set(processVariables, name, value);
-  }
-}
-
-/** Runs top-level code for an instance that may be reused. The two key lists can contain the first
- * caller's key or invocation token, which must not stay in a client that is created here. */
-async function evaluateForReuse() {
-  const variables = readEnvironment();
-  variables.set("SUPABASE_SECRET_KEYS", JSON.stringify({ default: variables.get("SUPABASE_SERVICE_ROLE_KEY") }));
-  variables.set("SUPABASE_PUBLISHABLE_KEYS", JSON.stringify({ default: variables.get("SUPABASE_ANON_KEY") }));
-  await program();
-  refreshVariables();
-}
 
 /** Abandons the image that is being built, if any: the host traps on every import then. */
 function requireInvocation() {
@@ -89,6 +63,7 @@ function install() {
     onListen?.(ADDRESS);
     return { addr: ADDRESS, finished: Promise.resolve(), shutdown: async () => {}, ref() {}, unref() {} };
   };
+  let denoVariables, processVariables;
   globalThis.Deno = denoNamespace(() => (denoVariables ??= new Map(copyVariables())), serve);
   globalThis.EdgeRuntime = {
     waitUntil(promise) {
@@ -219,6 +194,8 @@ function guardMember(object, name) {
   Object.defineProperty(object, name, descriptor);
 }
 
+const LOCATION_MEMBERS = ["hash", "host", "hostname", "href", "origin", "pathname", "port", "protocol", "search", "toString"];
+
 /** Loads the source for an image. See `world.wit`. */
 export function initialize(source, file, evaluate) {
   program = compile(source, file, COMPILE_EAGERLY);
@@ -240,7 +217,6 @@ async function answer(request) {
     try {
       program = compile(variables.get(SOURCE) ?? "", variables.get(FILE) ?? "function.js");
     } catch (error) {
-      hasThrown = true;
       if (!isCheck) console.error(explain(error));
       return said(explain(error), isCheck ? 400 : 500);
     }
@@ -251,11 +227,10 @@ async function answer(request) {
     }
   }
   try {
-    await (evaluation ??= invocationUrl ? evaluateForReuse() : program());
+    await (evaluation ?? program());
     if (!handler) throw new TypeError(NO_HANDLER);
     return sent(await handler(request, { remoteAddr: ADDRESS, completed: Promise.resolve() }));
   } catch (error) {
-    hasThrown = true;
     console.error(error instanceof Error ? error : `thrown: ${error}`);
     return said("Internal Server Error", 500);
   }

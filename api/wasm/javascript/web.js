@@ -208,7 +208,6 @@ function followRedirects(send) {
     }
     const mode = init?.redirect ?? asked?.redirect ?? "follow";
     let url = new URL(asked ? asked.url : input);
-    refuseInvocationHost(url);
     let { body } = init ?? {};
     // Sending takes the memory of bytes.
     if (ArrayBuffer.isView(body)) body = new Uint8Array(body.buffer, body.byteOffset, body.byteLength).slice();
@@ -226,7 +225,6 @@ function followRedirects(send) {
         headers: init?.headers ?? asked?.headers,
       };
       const to = new URL(location, url);
-      refuseInvocationHost(to);
       next = redirected(url, to, next, answer.status);
       answer.body?.cancel().catch(() => {});
       url = to;

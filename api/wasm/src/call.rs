@@ -1,4 +1,4 @@
-//! One call: an instance handles one request within its limits.
+//! One call: a new instance answers one request and goes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,24 +8,21 @@ use futures::future::BoxFuture;
 use http::header::CONTENT_LENGTH;
 use http::{Request, Response};
 use http_body_util::BodyExt;
-use hyper::body::Body as _;
 use tokio::sync::oneshot;
 use wasmtime::{Error, Store, Trap, UpdateDeadline};
+use wasmtime_wasi_http::WasiHttpView;
 use wasmtime_wasi_http::p2::bindings::ProxyPre;
-use wasmtime_wasi_http::p2::bindings::http::types::{ErrorCode, Scheme};
-use wasmtime_wasi_http::{WasiBody, WasiHttpView};
+use wasmtime_wasi_http::p2::bindings::http::types::Scheme;
 
 use crate::body::{BoxedBody, ResponseBody, ResponseEnding};
 use crate::cpu::CpuTime;
 use crate::engine::{EpochTicker, STACK_BYTES_MAX};
-use crate::exchange::Responder;
-use crate::host::{CallServices, GuestHost, RequestSender};
+use crate::host::{GuestHost, RequestSender};
 use crate::image::ImageBuilder;
-use crate::memory::{MemoryLimiter, MemoryPool};
+use crate::memory::MemoryPool;
 use crate::output::LineSink;
 use crate::progress::ResponseProgress;
 use crate::request_body::{RequestBody, send_after_request};
-use crate::reuse::{self, InstanceLease, InstanceSecret, InvokeExport};
 
 /// Limits of one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,26 +168,6 @@ impl fmt::Debug for LoadedFunction {
     }
 }
 
-/// An instance of a function.
-pub(crate) struct GuestInstance {
-    pub(crate) store: Store<GuestHost>,
-    ticker: Arc<EpochTicker>,
-    /// Present once it has been instantiated for reuse.
-    pub(crate) invoke: Option<InvokeExport>,
-    /// Present once it has been kept for another call.
-    pub(crate) secret: Option<InstanceSecret>,
-    /// Whether its last call has finished and left no work behind.
-    is_reusable: bool,
-}
-
-/// The way from a guest's response to its client.
-struct ResponseChannel {
-    ending: Arc<ResponseEnding>,
-    bytes_max: u64,
-    spawner: TaskSpawner,
-    client: oneshot::Sender<Response<BoxedBody>>,
-}
-
 impl LoadedFunction {
     /// Answers a request through `answer`, and returns once all work for it is done. Nothing comes
     /// through `answer` if the call fails before it answers. Run this on [`Runtime::threads`].
@@ -201,40 +178,26 @@ impl LoadedFunction {
         call: FunctionCall,
         answer: oneshot::Sender<Response<BoxedBody>>,
     ) -> CallReport {
-        self.run_leased(None, call, answer).await
-    }
-
-    /// Like [`run`](Self::run). With a lease, which only the JavaScript engine supports, the call
-    /// runs in the leased instance if there is one, and its instance may be kept for another call.
-    pub async fn run_leased(
-        &self,
-        mut lease: Option<InstanceLease>,
-        call: FunctionCall,
-        answer: oneshot::Sender<Response<BoxedBody>>,
-    ) -> CallReport {
         let FunctionCall { request, env, limits, printed, outgoing, spawner } = call;
         let (begun, cpu, progress) =
             (Instant::now(), CpuTime::default(), ResponseProgress::new(self.reports));
-        let ending = Arc::new(ResponseEnding::new(progress.clone()));
-        let channel = ResponseChannel {
-            ending: ending.clone(),
-            bytes_max: limits.response_bytes_max,
-            spawner: spawner.clone(),
-            client: answer,
-        };
-        let requests_max = limits.requests_max;
-        let services = CallServices { env, printed, outgoing, spawner, requests_max, progress };
-        let mut instance = match lease.as_mut().and_then(|lease| lease.instance.take()) {
-            Some(mut idle) => {
-                idle.is_reusable = false;
-                idle.store.data_mut().begin_call(services);
-                idle
-            }
-            None => self.create_instance(services, &limits),
-        };
-        limit_cpu_time(&mut instance.store, cpu.clone(), limits.cpu_ms_max);
-        let ticking = instance.ticker.tick();
-        let answering = cpu.of(self.answer(&mut instance, lease.is_some(), request, channel));
+        let host = GuestHost::new(
+            &env,
+            &printed,
+            outgoing,
+            spawner.clone(),
+            progress.clone(),
+            &limits,
+            &self.memory,
+        );
+        let ending = Arc::new(ResponseEnding::new(progress));
+        let mut store = Store::new(self.component.engine(), host);
+        store.limiter_async(|host| &mut host.memory);
+        limit_cpu_time(&mut store, cpu.clone(), limits.cpu_ms_max);
+        let ticking = self.ticker.tick();
+        let bytes_max = limits.response_bytes_max;
+        let answering =
+            cpu.of(self.answer(&mut store, request, bytes_max, &ending, spawner, answer));
         let ended =
             tokio::time::timeout(Duration::from_millis(limits.wall_ms_max), answering).await;
         let failure = match ended {
@@ -244,27 +207,20 @@ impl LoadedFunction {
             Ok(Err(error)) => Some(explain(&error)),
             Err(_) => Some(CallFailure::Limit(Limit::WallMs(limits.wall_ms_max))),
         };
-        if !instance.is_reusable {
-            instance.store.data_mut().break_off_bodies();
-        }
+        store.data_mut().break_off_bodies();
         // An answer that broke off has ended, and its progress says why.
         if !matches!(failure, None | Some(CallFailure::BrokenOff(_))) {
             // Before the store goes, and with it the function's side of the answer.
             ending.cut();
         }
-        instance.store.data_mut().end_call();
-        let memory_bytes = instance.store.data().memory.bytes;
-        let reusable = instance.is_reusable.then_some(instance);
-        drop(ticking);
+        let memory_bytes = store.data().memory.bytes;
+        drop((store, ticking));
         let response_bytes = ending.sent();
-        let failure = if response_bytes > limits.response_bytes_max {
-            Some(CallFailure::Limit(Limit::ResponseBytes(limits.response_bytes_max)))
-        } else {
-            failure
+        let too_long = response_bytes > limits.response_bytes_max;
+        let failure = match too_long {
+            true => Some(CallFailure::Limit(Limit::ResponseBytes(limits.response_bytes_max))),
+            false => failure,
         };
-        if let (Some(lease), Some(instance), None) = (lease, reusable, &failure) {
-            lease.release(instance, &limits);
-        }
         let status = ending.status();
         CallReport {
             failure,
@@ -276,20 +232,14 @@ impl LoadedFunction {
         }
     }
 
-    fn create_instance(&self, services: CallServices, limits: &Limits) -> GuestInstance {
-        let memory = MemoryLimiter::new(self.memory.clone(), limits.memory_bytes_max);
-        let mut store = Store::new(self.component.engine(), GuestHost::new(services, memory));
-        store.limiter_async(|host| &mut host.memory);
-        let ticker = self.ticker.clone();
-        GuestInstance { store, ticker, invoke: None, secret: None, is_reusable: false }
-    }
-
     async fn answer(
         &self,
-        instance: &mut GuestInstance,
-        is_leased: bool,
+        store: &mut Store<GuestHost>,
         request: Request<BoxedBody>,
-        channel: ResponseChannel,
+        response_bytes_max: u64,
+        ending: &Arc<ResponseEnding>,
+        spawner: TaskSpawner,
+        answer: oneshot::Sender<Response<BoxedBody>>,
     ) -> Result<Option<CallFailure>, Error> {
         let scheme = match request.uri().scheme_str() {
             Some("https") => Scheme::Https,
@@ -301,53 +251,39 @@ impl LoadedFunction {
         let (head, body) = request.into_parts();
         let (body, receipt) = RequestBody::new(body);
         let request = Request::from_parts(head, body.map_err(broken).boxed_unsync());
+        let request = store.data_mut().http().new_incoming_request(scheme, request)?;
         // Tells what the function did: `None` while it has given no answer.
         let (said, mut done) = oneshot::channel();
-        let ResponseChannel { ending, bytes_max, spawner, client } = channel;
-        let respond = move |response: Result<Response<WasiBody>, ErrorCode>| {
-            let failure = match response {
-                // The engine generated this response itself, so it is not sent to the client.
-                Ok(response) if ending.progress.is_missing() => {
-                    drop(
-                        response
-                            .map(|body| ResponseBody::new(body, ending, bytes_max, true, spawner)),
-                    );
-                    Some(CallFailure::Stuck)
-                }
-                Ok(response) => {
-                    ending.answered(response.status().as_u16());
-                    let has_length = response.headers().contains_key(CONTENT_LENGTH);
-                    // The call may end before the client has read a body that is already complete.
-                    let is_too_long = response.body().size_hint().lower() > bytes_max;
-                    let own = spawner.clone();
-                    let response = response
-                        .map(|body| ResponseBody::new(body, ending, bytes_max, has_length, own));
-                    // The client may have left.
-                    send_after_request(response, receipt, &spawner, |response| {
-                        drop(client.send(response));
-                    });
-                    is_too_long.then_some(CallFailure::Limit(Limit::ResponseBytes(bytes_max)))
-                }
-                Err(error) => Some(CallFailure::Refused(format!("{error:?}"))),
-            };
-            let _ = said.send(failure);
-        };
-        if is_leased {
-            let responder: Responder =
-                Box::new(move |response: Response<WasiBody>| respond(Ok(response)));
-            let is_idle = reuse::invoke(&self.component, instance, request, responder).await?;
-            let host = instance.store.data_mut();
-            instance.is_reusable = is_idle && !host.has_open_requests();
-            if host.progress.is_missing() {
-                return Ok(Some(CallFailure::Stuck));
-            }
-        } else {
-            let store = &mut instance.store;
-            let request = store.data_mut().http().new_incoming_request(scheme, request)?;
-            let outparam = store.data_mut().http().new_response_outparam_from_callback(respond)?;
-            let proxy = self.component.instantiate_async(&mut *store).await?;
-            proxy.wasi_http_incoming_handler().call_handle(&mut *store, request, outparam).await?;
-        }
+        let ending = ending.clone();
+        let outparam =
+            store.data_mut().http().new_response_outparam_from_callback(move |response| {
+                let failure = match response {
+                    // The engine generated this response itself, so it is not sent to the client.
+                    Ok(response) if ending.progress.is_missing() => {
+                        drop(response.map(|body| {
+                            ResponseBody::new(body, ending, response_bytes_max, true, spawner)
+                        }));
+                        Some(CallFailure::Stuck)
+                    }
+                    Ok(response) => {
+                        ending.answered(response.status().as_u16());
+                        let has_length = response.headers().contains_key(CONTENT_LENGTH);
+                        let (bytes_max, own) = (response_bytes_max, spawner.clone());
+                        let response = response.map(|body| {
+                            ResponseBody::new(body, ending, bytes_max, has_length, own)
+                        });
+                        // The client may have left.
+                        send_after_request(response, receipt, &spawner, |response| {
+                            drop(answer.send(response));
+                        });
+                        None
+                    }
+                    Err(error) => Some(CallFailure::Refused(format!("{error:?}"))),
+                };
+                let _ = said.send(failure);
+            })?;
+        let instance = self.component.instantiate_async(&mut *store).await?;
+        instance.wasi_http_incoming_handler().call_handle(&mut *store, request, outparam).await?;
         Ok(done.try_recv().unwrap_or(Some(CallFailure::NoAnswer)))
     }
 }

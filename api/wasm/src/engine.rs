@@ -10,8 +10,7 @@ use wasmtime::component::Linker;
 use wasmtime::{Config, Enabled, Engine, PoolingAllocationConfig, Result};
 
 use crate::host::GuestHost;
-use crate::idle::IDLE_INSTANCES_MAX;
-use crate::{progress, reuse, system};
+use crate::{progress, system};
 
 /// Stack of a guest, without the frames of host functions that it calls.
 pub(crate) const STACK_BYTES_MAX: usize = 1 << 20;
@@ -66,7 +65,7 @@ fn pooled_engine() -> Result<Engine> {
         .total_memories(POOLED_MAX)
         .total_tables(POOLED_MAX)
         // An instance has one. Kernels that never overcommit count them as memory in use.
-        .total_stacks(POOLED_CALLS_MAX + IDLE_INSTANCES_MAX)
+        .total_stacks(POOLED_CALLS_MAX)
         .max_core_instances_per_component(POOLED_PER_COMPONENT_MAX)
         .max_memories_per_component(POOLED_PER_COMPONENT_MAX)
         .max_tables_per_component(POOLED_PER_COMPONENT_MAX)
@@ -126,7 +125,6 @@ pub(crate) fn linker(engine: &Engine) -> Result<Linker<GuestHost>> {
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
     progress::add_to_linker(&mut linker)?;
-    reuse::add_to_linker(&mut linker)?;
     system::add_to_linker(&mut linker)?;
     Ok(linker)
 }

@@ -1,6 +1,6 @@
 //! The memory of guests: bounded for each, and for all of them together.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -8,8 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use wasmtime::{Error, ResourceLimiterAsync, Result};
 
-use crate::call::{GuestInstance, Limit, LimitExceeded};
-use crate::idle::IdlePool;
+use crate::call::{Limit, LimitExceeded};
 
 /// Entries of all tables of a guest.
 const TABLE_ENTRIES_MAX: usize = 1_000_000;
@@ -24,24 +23,17 @@ const ROOM_TIME_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct MemoryPool {
     pages: Arc<Semaphore>,
     bytes_max: usize,
-    /// They give up their memory when a call needs it.
-    idle: Weak<IdlePool<GuestInstance>>,
 }
 
 impl MemoryPool {
-    pub(crate) fn new(bytes_max: usize, idle: Weak<IdlePool<GuestInstance>>) -> Self {
+    pub(crate) fn new(bytes_max: usize) -> Self {
         let pages = (bytes_max / PAGE_BYTES).min(Semaphore::MAX_PERMITS);
-        Self { pages: Arc::new(Semaphore::new(pages)), bytes_max, idle }
+        Self { pages: Arc::new(Semaphore::new(pages)), bytes_max }
     }
 
     /// Takes `bytes`, once they are free. `None`: they were not in time.
     async fn take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let pages = u32::try_from(bytes.div_ceil(PAGE_BYTES)).ok()?;
-        if self.pages.available_permits() < pages as usize
-            && let Some(idle) = self.idle.upgrade()
-        {
-            idle.clear();
-        }
         let taking = self.pages.clone().acquire_many_owned(pages);
         timeout(ROOM_TIME_MAX, taking).await.ok()?.ok()
     }
@@ -62,11 +54,6 @@ pub(crate) struct MemoryLimiter {
 impl MemoryLimiter {
     pub(crate) fn new(pool: MemoryPool, bytes_max: usize) -> Self {
         Self { pool, taken: None, bytes_max, bytes: 0, entries: 0 }
-    }
-
-    /// Whether guests have taken all memory, as is the case while one of them waits for more.
-    pub(crate) fn is_pool_exhausted(&self) -> bool {
-        self.pool.pages.available_permits() == 0
     }
 }
 

@@ -27,61 +27,48 @@ pub type LineSink = Arc<dyn Fn(StandardStream, String) + Send + Sync>;
 
 /// One of the two streams. Its clones write the same lines.
 #[derive(Clone)]
-pub(crate) struct OutputLines(Arc<Mutex<LineBuffer>>);
+pub(crate) struct OutputLines(Arc<LineBuffer>);
 
 struct LineBuffer {
     stream: StandardStream,
     /// The line that has not ended yet.
-    begun: Vec<u8>,
-    /// `None` between the calls of a reused instance.
-    printed: Option<LineSink>,
+    begun: Mutex<Vec<u8>>,
+    printed: LineSink,
 }
 
 impl OutputLines {
     pub(crate) fn new(stream: StandardStream, printed: LineSink) -> Self {
-        let buffer = LineBuffer { stream, begun: Vec::new(), printed: Some(printed) };
-        Self(Arc::new(Mutex::new(buffer)))
-    }
-
-    /// Ends the current line, and sends further lines to `printed`.
-    pub(crate) fn redirect(&self, printed: Option<LineSink>) {
-        let mut buffer = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        buffer.print_unfinished();
-        buffer.printed = printed;
+        Self(Arc::new(LineBuffer { stream, begun: Mutex::default(), printed }))
     }
 
     fn take(&self, bytes: &[u8]) {
-        let mut buffer = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut begun = self.0.begun.lock().unwrap_or_else(PoisonError::into_inner);
         for &byte in bytes {
             if byte != b'\n' {
-                buffer.begun.push(byte);
+                begun.push(byte);
             }
-            if byte == b'\n' || buffer.begun.len() >= LINE_BYTES_MAX {
-                buffer.print();
+            if byte == b'\n' || begun.len() >= LINE_BYTES_MAX {
+                self.0.print(&mut begun);
             }
         }
     }
 }
 
 impl LineBuffer {
-    fn print(&mut self) {
-        let line = String::from_utf8_lossy(&self.begun).trim_end_matches('\r').to_owned();
-        self.begun.clear();
-        if let Some(printed) = &self.printed {
-            printed(self.stream, line);
-        }
-    }
-
-    fn print_unfinished(&mut self) {
-        if !self.begun.is_empty() {
-            self.print();
-        }
+    fn print(&self, begun: &mut Vec<u8>) {
+        let line = String::from_utf8_lossy(begun).trim_end_matches('\r').to_owned();
+        begun.clear();
+        (self.printed)(self.stream, line);
     }
 }
 
 impl Drop for LineBuffer {
     fn drop(&mut self) {
-        self.print_unfinished();
+        let mut begun =
+            std::mem::take(self.begun.get_mut().unwrap_or_else(PoisonError::into_inner));
+        if !begun.is_empty() {
+            self.print(&mut begun);
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use wasmtime::{Engine, Result, StoreContextMut};
 
 use crate::host::GuestHost;
 
-pub(crate) const INTERFACE: &str = "aerodb:functions/answer";
+const INTERFACE: &str = "aerodb:functions/answer";
 
 /// The state of an answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -12,14 +12,12 @@ use wasmtime::component::Component;
 use wasmtime_wasi_http::p2::bindings::ProxyPre;
 
 use crate::artifacts::{ArtifactCache, Compiler};
-use crate::call::{GuestInstance, LoadedFunction};
+use crate::call::LoadedFunction;
 use crate::compile::InvalidComponent;
 use crate::engine::GuestEngine;
-use crate::idle::{IdlePool, ReuseKey, sweep_expired};
 use crate::image::{FunctionImage, ImageBuilder, ImageError, ImageSource, build_image};
 use crate::memory::MemoryPool;
 use crate::progress;
-use crate::reuse::{InstanceLease, InstanceSecret};
 
 /// By how much the priority of functions is lower than that of everything else.
 const NICE: i32 = 10;
@@ -71,7 +69,6 @@ struct RuntimeState {
     /// Runs the components that fit into its pool, where the machine has room for one.
     pooled: Option<GuestEngine>,
     memory: MemoryPool,
-    idle: Arc<IdlePool<GuestInstance>>,
     artifacts: ArtifactCache,
     /// Images are built one at a time, because a build holds several copies of the image.
     image_turn: tokio::sync::Mutex<()>,
@@ -112,11 +109,8 @@ impl FunctionRuntime {
             })
             .enable_all()
             .build()?;
-        let idle = Arc::new(IdlePool::<GuestInstance>::new(options.memory_bytes_max / 2));
-        threads.spawn(sweep_expired(Arc::downgrade(&idle)));
         Ok(Self(Arc::new(RuntimeState {
-            memory: MemoryPool::new(options.memory_bytes_max, Arc::downgrade(&idle)),
-            idle,
+            memory: MemoryPool::new(options.memory_bytes_max),
             artifacts: ArtifactCache::new(options.dir, options.compiler, &engine.engine),
             image_turn: tokio::sync::Mutex::default(),
             loaded: Mutex::default(),
@@ -132,12 +126,6 @@ impl FunctionRuntime {
             Some(threads) => threads.handle().clone(),
             None => unreachable!("they go when this is dropped"),
         }
-    }
-
-    /// Reserves an idle instance with this key, if there is one, for
-    /// [`LoadedFunction::run_leased`]. Otherwise the call's instance gets `new_secret`.
-    pub fn lease_instance(&self, key: ReuseKey, new_secret: InstanceSecret) -> InstanceLease {
-        InstanceLease::new(self.0.idle.clone(), key, new_secret)
     }
 
     /// The function whose component is called `id`, if it is loaded.

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use cluster_tests::SERVICE_KEY;
 use serde_json::json;
 
-use super::rounds::{PeerRun, REUSING_BUILD, RowContender};
+use super::rounds::{PeerRun, RowContender};
 use super::rows::PeerRow;
 use super::targets::HttpQueries;
 use super::{AerodbBuild, PeerProduct};
@@ -40,33 +40,20 @@ pub(super) async fn measure_rows(run: &mut PeerRun<'_>, rows: &[PeerRow]) -> Res
             search_path = prepend_node(&search_path)?;
             install_packages(&project, &search_path)?;
         }
-        let mut variants = Vec::new();
+        let path = format!("/functions/v1/{name}");
+        let mut contenders = Vec::new();
         for build in &builds {
+            let client = build.aerodb.cluster.client(1);
             if reads_row {
-                let client = build.aerodb.cluster.client(1);
                 client.post("/admin/collections", &json!({ "name": "notes" })).await?.ok()?;
                 client.put("/api/notes/a", &json!({ "text": GREETING })).await?.ok()?;
             }
-            variants.push((build, false));
-        }
-        // Only the current build, because an earlier one may not have the setting.
-        variants.push((&builds[0], true));
-        let mut contenders = Vec::new();
-        for (build, is_reusing) in variants {
-            let (product, setting, function) = if is_reusing {
-                (REUSING_BUILD, "reuse_instances", format!("{name}-reuse"))
-            } else {
-                (build.name, "default settings", name.to_owned())
-            };
-            let mut flags = vec!["--name", function.as_str()];
-            flags.extend(is_reusing.then_some("--reuse-instances"));
-            deploy_function(build, &file, &flags, &search_path)?;
-            let client = build.aerodb.cluster.client(1);
-            let path = format!("/functions/v1/{function}");
+            deploy_function(build, &file, &search_path)?;
             let body = client.get(&path).await?.ok()?.body.to_string();
-            ensure!(body.contains(GREETING), "{product}: {path} returned {body}");
+            ensure!(body.contains(GREETING), "{}: {path} returned {body}", build.name);
             let target = HttpQueries::build_target(build.aerodb.nodes()?, &path, []);
-            contenders.push(RowContender::new(product, setting, build.aerodb.pids(), target));
+            let setting = "default settings";
+            contenders.push(RowContender::new(build.name, setting, build.aerodb.pids(), target));
         }
         // The server must outlive the measurement.
         let node = if run.args.includes_peer(PeerProduct::Node) {
@@ -112,18 +99,12 @@ fn install_packages(project: &Path, search_path: &OsStr) -> Result<()> {
 }
 
 /// Deploys with the build's own CLI, so that the function is bundled as it is for its users.
-fn deploy_function(
-    build: &AerodbBuild,
-    file: &Path,
-    flags: &[&str],
-    search_path: &OsStr,
-) -> Result<()> {
+fn deploy_function(build: &AerodbBuild, file: &Path, search_path: &OsStr) -> Result<()> {
     let cluster = &build.aerodb.cluster;
     packages::run(
         Command::new(&build.binary)
             .args(["function", "deploy"])
             .arg(file)
-            .args(flags)
             .env("PATH", search_path)
             .env("AERODB_URL", cluster.node(1).url())
             .env("AERODB_TOKEN", SERVICE_KEY)

@@ -15,9 +15,6 @@ use crate::measured::LoadMeasurement;
 use crate::processes::usage;
 use crate::table::{ComparisonReport, ComparisonTable, MedianSpread, millis, thousands};
 
-/// The name of the current build when its functions reuse instances.
-pub(super) const REUSING_BUILD: &str = "AeroDB with reuse";
-
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The servers are idle if they use at most [`IDLE_CPU_MAX`] during this interval.
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -175,10 +172,7 @@ impl<'a> PeerRun<'a> {
             medians
                 .push((contender.name, MedianSpread::of(rounds.iter().map(|one| one.rate)).median));
         }
-        self.summary.row(format_summary(row, CURRENT_BUILD, &medians));
-        if medians.iter().any(|one| one.0 == REUSING_BUILD) {
-            self.summary.row(format_summary(row, REUSING_BUILD, &medians));
-        }
+        self.summary.row(format_summary(row, &medians));
         Ok(())
     }
 
@@ -230,13 +224,12 @@ fn format_details(
     ]
 }
 
-/// Formats the summary line of `build` from each product's median rate. Cells of products that were
-/// not measured stay empty.
-fn format_summary(row: PeerRow, build: &str, medians: &[(&str, f64)]) -> Vec<String> {
+/// Formats a line of the summary from each product's median rate. Cells of products that were not
+/// measured stay empty.
+fn format_summary(row: PeerRow, medians: &[(&str, f64)]) -> Vec<String> {
     let find_rate = |wanted: &str| medians.iter().find(|one| one.0 == wanted).map(|one| one.1);
-    let (current, earlier) = (find_rate(build), find_rate(EARLIER_BUILD));
-    let is_ours = |name: &str| matches!(name, CURRENT_BUILD | EARLIER_BUILD | REUSING_BUILD);
-    let peers = medians.iter().filter(|one| !is_ours(one.0));
+    let (current, earlier) = (find_rate(CURRENT_BUILD), find_rate(EARLIER_BUILD));
+    let peers = medians.iter().filter(|one| one.0 != CURRENT_BUILD && one.0 != EARLIER_BUILD);
     let (peer_name, peer_rate) = peers.copied().max_by(|a, b| a.1.total_cmp(&b.1)).unzip();
     let format_rate = |rate: Option<f64>| rate.map(thousands).unwrap_or_default();
     let format_ratio =
@@ -245,9 +238,8 @@ fn format_summary(row: PeerRow, build: &str, medians: &[(&str, f64)]) -> Vec<Str
             Some(ratio) => format!("{ratio:.2}"),
             None => String::new(),
         };
-    let variant = if build == REUSING_BUILD { ", reused instances" } else { "" };
     vec![
-        format!("{}{variant}", row.label()),
+        row.label().to_owned(),
         row.connections().to_string(),
         format_rate(current),
         format_rate(earlier),
@@ -268,25 +260,12 @@ mod tests {
         let medians =
             [(CURRENT_BUILD, 50.0), (EARLIER_BUILD, 5_000.0), ("slow", 10.0), ("fast", 100.0)];
         assert_eq!(
-            format_summary(PeerRow::Text, CURRENT_BUILD, &medians).join("|"),
+            format_summary(PeerRow::Text, &medians).join("|"),
             "full-text top 10|1|50|5,000|0.010|fast|100|0.50|1.0"
         );
         assert_eq!(
-            format_summary(PeerRow::YcsbC, CURRENT_BUILD, &medians[..1]).join("|"),
+            format_summary(PeerRow::YcsbC, &medians[..1]).join("|"),
             "YCSB C, reads|64|50||||||"
-        );
-    }
-
-    #[test]
-    fn instance_reuse_has_its_own_line_and_is_not_a_peer() {
-        let medians = [(CURRENT_BUILD, 50.0), (REUSING_BUILD, 200.0), ("Node.js", 100.0)];
-        let line =
-            |build: &str| format_summary(PeerRow::FunctionConstant, build, &medians).join("|");
-        let label = PeerRow::FunctionConstant.label();
-        assert_eq!(line(CURRENT_BUILD), format!("{label}|16|50|||Node.js|100|0.50|0.1"));
-        assert_eq!(
-            line(REUSING_BUILD),
-            format!("{label}, reused instances|16|200|||Node.js|100|2.00|0.1")
         );
     }
 }

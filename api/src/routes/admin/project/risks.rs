@@ -203,9 +203,6 @@ impl ChangeRisks {
         for host in missing_from(old, new).filter(|_| old.is_array()) {
             self.opens.push(format!("the function can connect to {host}"));
         }
-        if to["reuse_instances"] == true && from["reuse_instances"] != true {
-            self.opens.push("the function's callers share its global state".to_owned());
-        }
     }
 
     fn check_webhook(&mut self, from: &Value, to: &Value) {

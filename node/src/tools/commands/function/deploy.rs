@@ -59,8 +59,7 @@ pub(super) struct FunctionSettingsArgs {
     /// A .env file of environment variables. Use this for secrets
     #[arg(long, value_name = "FILE")]
     env_file: Option<PathBuf>,
-    /// Let consecutive invocations share an instance and its global variables. Faster, but callers
-    /// are not isolated from each other. JavaScript only
+    /// Has no effect: every invocation gets a new instance
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true")]
     reuse_instances: Option<bool>,

@@ -2,20 +2,17 @@
 //! compared with PostgreSQL.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use aerodb_load::http::{Api, HttpEndpoint, HttpTarget, RequestWriter};
-use aerodb_load::{
-    KeyDistribution, LoadOptions, LoadRequest, LoadRun, LoadSession, LoadTarget, RequestFailure,
-};
-use anyhow::{Context, Error, Result, ensure};
+use aerodb_load::{KeyDistribution, LoadOptions, LoadRequest, LoadRun};
+use anyhow::{Result, ensure};
 use serde_json::json;
-use tokio_postgres::{Client, Statement};
 
 use crate::measured::LoadMeasurement;
 use crate::product::aerodb::code;
-use crate::product::{Aerodb, Postgres, postgres};
+use crate::product::postgres_users::{PostgresUser, PostgresUsers};
+use crate::product::{Aerodb, Postgres};
 use crate::table::{ComparisonReport, ComparisonTable, MedianSpread};
 
 /// The share of the rate of plain inserts that inserts with a trigger must reach.
@@ -196,16 +193,8 @@ impl SqlBenchmark {
             let row = client.post(&format!("/api/{name}"), &json!({ "n": 0 })).await?.ok()?.body;
             ensure!(row["updated_at"].is_string(), "the trigger of {name} did not fire: {row}");
         }
-        let mut users = Vec::new();
-        for (number, node) in (0..args.connections).zip(aerodb.cluster.nodes().iter().cycle()) {
-            let email = format!("user{number}@example.com");
-            let user = json!({ "email": email, "password": "a long password 7" });
-            let session = client.post("/auth/v1/signup", &user).await?.ok()?.body;
-            let token =
-                format!("Bearer {}", session["access_token"].as_str().context("no session")?);
-            let endpoint = HttpEndpoint::new(&node.url(), &[("authorization", token.as_str())]);
-            users.push(endpoint.map_err(Error::msg)?);
-        }
+        let users = aerodb.sign_up_users(args.connections).await?;
+        let users = users.into_iter().map(|user| user.endpoint).collect();
         Ok(Self { aerodb, postgres, users })
     }
 
@@ -230,8 +219,13 @@ impl SqlBenchmark {
                 (self.users.clone(), PostRequests { path: TAKE_SEAT_PATH, body })
             }
             SqlLoad::TakeSeatOnPostgres => {
+                let users = (0..args.connections).map(|user| PostgresUser {
+                    config: self.postgres.config(),
+                    sign_in: format!("set request.jwt.claim.sub = '{user:032x}'"),
+                    queries: vec![format!("select take_seat('{EVENT_ID}')")],
+                });
                 return LoadMeasurement::take(options, &self.postgres.pids(), |options| {
-                    LoadRun::start(options, PostgresSeats(self.postgres.config()))?.finish()
+                    LoadRun::start(options, PostgresUsers(users.collect()))?.finish()
                 });
             }
         };
@@ -260,51 +254,5 @@ impl Api for PostRequests {
 
     fn refusal(&self, status: u16, body: &[u8]) -> String {
         code(status, body)
-    }
-}
-
-/// Calls `take_seat` as a prepared statement, over PostgreSQL's own protocol.
-struct PostgresSeats(Arc<tokio_postgres::Config>);
-
-struct PostgresSeatSession {
-    config: Arc<tokio_postgres::Config>,
-    user: u32,
-    prepared: Option<(Client, Statement)>,
-}
-
-impl LoadTarget for PostgresSeats {
-    type Session = PostgresSeatSession;
-
-    fn session(&self, worker: u32) -> Result<PostgresSeatSession, String> {
-        Ok(PostgresSeatSession { config: self.0.clone(), user: worker, prepared: None })
-    }
-}
-
-impl PostgresSeatSession {
-    async fn connect(&mut self) -> Result<&(Client, Statement)> {
-        if self.prepared.is_none() {
-            let client = postgres::connect(&self.config).await?;
-            let sign_in = format!("set request.jwt.claim.sub = '{:032x}'", self.user);
-            client.batch_execute(&sign_in).await?;
-            let statement = client.prepare(&format!("select take_seat('{EVENT_ID}')")).await?;
-            self.prepared = Some((client, statement));
-        }
-        self.prepared.as_ref().context("no connection")
-    }
-}
-
-impl LoadSession for PostgresSeatSession {
-    async fn open(&mut self) {
-        // The first call reports a failure.
-        let _ = self.connect().await;
-    }
-
-    async fn perform(&mut self, _request: &LoadRequest) -> Result<(), RequestFailure> {
-        let (client, statement) = self.connect().await.map_err(|_| RequestFailure::CONNECT)?;
-        client.query_one(statement, &[]).await.map(drop).map_err(postgres::failure)
-    }
-
-    fn switch_node(&mut self) {
-        self.prepared = None;
     }
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use aerodb_load::http::{Api, HttpEndpoint, HttpTarget, RequestWriter};
 use aerodb_load::{LoadRequest, RestApi, id};
 use anyhow::{Context, Error, Result};
-use cluster_tests::{Cluster, Options, SERVICE_KEY};
+use cluster_tests::{Cluster, Options, SERVICE_KEY, TestClient};
 
 use super::workload::{ReadGuarantee, TableOperation, TableWorkload};
 use super::{BenchmarkMix, READY_WITHIN};
@@ -18,6 +18,13 @@ pub(crate) struct Aerodb {
     pub(crate) cluster: Cluster,
     /// The place of the leader that it began with.
     pub(crate) first_leader: usize,
+}
+
+/// A user whose `client` and `endpoint` send its access token to one node.
+pub(crate) struct SignedInUser {
+    pub(crate) id: String,
+    pub(crate) client: TestClient,
+    pub(crate) endpoint: HttpEndpoint,
 }
 
 /// Warns that figures of a development build understate the product. Released binaries do not
@@ -64,6 +71,26 @@ impl Aerodb {
         let name = serde_json::json!({ "name": format!("bench{bytes}") });
         self.cluster.client(1).post("/admin/collections", &name).await?.ok()?;
         Ok(())
+    }
+
+    /// Creates `count` users, spread over the nodes.
+    pub(crate) async fn sign_up_users(&self, count: u32) -> Result<Vec<SignedInUser>> {
+        let (owner, nodes) = (self.cluster.client(1), self.cluster.nodes());
+        let mut users = Vec::new();
+        for (number, (node_id, node)) in (0..count).zip((1_u64..).zip(nodes).cycle()) {
+            let email = format!("user{number}@example.com");
+            let login = serde_json::json!({ "email": email, "password": "a long password 7" });
+            let session = owner.post("/auth/v1/signup", &login).await?.ok()?.body;
+            let token = session["access_token"].as_str().context("no access token")?;
+            let bearer = format!("Bearer {token}");
+            let endpoint = HttpEndpoint::new(&node.url(), &[("authorization", bearer.as_str())]);
+            users.push(SignedInUser {
+                id: session["user"]["id"].as_str().context("no user ID")?.to_owned(),
+                client: self.cluster.client(node_id).with_token(Some(token)),
+                endpoint: endpoint.map_err(Error::msg)?,
+            });
+        }
+        Ok(users)
     }
 
     /// Its nodes, as the load generator talks to them.

@@ -9,6 +9,7 @@ pub(crate) mod mongodb;
 mod mongodb_wire;
 pub(crate) mod node_server;
 pub(crate) mod postgres;
+pub(crate) mod postgres_users;
 pub(crate) mod workload;
 
 use std::fs::File;

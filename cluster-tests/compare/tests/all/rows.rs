@@ -52,3 +52,14 @@ fn moved_project_equals_that_of_postgresql() -> Result<()> {
         false => Ok(()),
     }
 }
+
+#[test]
+fn mixed_app_load_runs_without_errors() -> Result<()> {
+    if !has_postgres() {
+        return Ok(());
+    }
+    let workload = concat!(env!("CARGO_MANIFEST_DIR"), "/src/app");
+    let mut args = vec!["app", "--mixed", "--workload", workload, "--rows", "2000", "--users", "4"];
+    args.extend(["--rounds", "1", "--time", "1", "--warmup", "0"]);
+    compare(&args)
+}

@@ -77,7 +77,7 @@ pub(crate) fn name_field(column: &SqlColumn) -> &String {
 }
 
 /// The top-level field that `path` begins with.
-fn top_field(path: &FieldPath) -> &str {
+pub(crate) fn top_field(path: &FieldPath) -> &str {
     path.segments().first().map_or("", |segment| segment.name())
 }
 

@@ -370,7 +370,9 @@ impl OverlayWriter<'_> {
         let mut conditions = Vec::new();
         for operation in [AccessOperation::Select, operation] {
             match &*guard.access(self.overlay, to, operation, PolicySide::Before)? {
-                DocumentAccess::Closed => conditions.extend(policy::nothing().conditions),
+                DocumentAccess::Closed => {
+                    conditions.extend(crate::document::filter::nothing().conditions)
+                }
                 DocumentAccess::Where(filter) => {
                     conditions.extend(filter.clone().widen().conditions);
                 }

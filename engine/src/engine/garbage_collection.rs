@@ -7,9 +7,7 @@
 //! and a snapshot pins a revision that no watermark had passed when it was decided. Both are read
 //! from one view, so no node deletes what a snapshot needs, even if a leader did not know of it.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
-
-use parking_lot::Mutex;
+use std::collections::HashSet;
 
 use crate::catalog::snapshots::{SnapshotPins, last_pin};
 use crate::engine::Engine;

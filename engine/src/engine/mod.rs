@@ -11,16 +11,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aerodb_proto::{BackupNote, LogId, StateMeta, StoredMembership};
-use arc_swap::{ArcSwap, ArcSwapOption};
-use bytes::Bytes;
+use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use prost::Message;
 
 use crate::apply::{self, ApplyEntry, ApplyResult};
 use crate::base::limits::Limits;
-use crate::base::packed_keys::PackedKeys;
 use crate::catalog::Catalog;
-use crate::catalog::snapshots::SnapshotIndex;
 use crate::planted;
 use crate::query::derived_cache::DerivedCache;
 use crate::query::engine_state::{EngineState, SharedView, decode_meta};
@@ -32,9 +29,7 @@ use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
 use crate::storage::event_revisions::EventRevisions;
 use crate::storage::kv::{KvStore, StoreEnv};
-use crate::storage::retained_versions::RetainedVersions;
 use crate::storage::shared_dir::SharedDir;
-use crate::storage::state::record::DocumentRecord;
 use crate::storage::state::{DOC, META, SPEC, keys};
 use crate::storage::state_dir::{self, StateDir};
 pub use state_pairs::{PairVisitor, StateLoader};

@@ -3,14 +3,12 @@
 
 mod backup;
 mod field_policy;
-mod index;
 mod policy;
 mod reference;
 mod schema;
 mod transaction;
 
 pub use backup::backup_document;
-pub use index::index;
 pub use policy::{defaults, policy};
 pub use reference::references;
 pub use schema::schema;

@@ -2,18 +2,16 @@
 
 use std::sync::Arc;
 
-use aerodb_proto::{BackupNote, LogId, StateMeta, StoredMembership};
-use arc_swap::{ArcSwap, ArcSwapOption};
+use aerodb_proto::StateMeta;
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
 
-use crate::apply::{self, ApplyEntry, ApplyResult};
 use crate::base::limits::Limits;
 use crate::base::packed_keys::PackedKeys;
 use crate::catalog::Catalog;
 use crate::catalog::snapshots::SnapshotIndex;
-use crate::planted;
 use crate::query::derived_cache::DerivedCache;
 use crate::query::index_usage::IndexUsage;
 use crate::query::scan_threads::ThreadBudget;
@@ -21,12 +19,11 @@ use crate::query::view::StateView;
 use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
 use crate::storage::event_revisions::EventRevisions;
-use crate::storage::kv::{KvStore, StoreEnv};
+use crate::storage::kv::KvStore;
 use crate::storage::retained_versions::RetainedVersions;
 use crate::storage::shared_dir::SharedDir;
+use crate::storage::state::DOC;
 use crate::storage::state::record::DocumentRecord;
-use crate::storage::state::{DOC, META, SPEC, keys};
-use crate::storage::state_dir::{self, StateDir};
 
 pub(crate) struct EngineState {
     pub(crate) store: Arc<dyn KvStore>,

@@ -37,8 +37,8 @@ use crate::catalog::sql::SqlSchema;
 use crate::document::date_time::InCollection;
 use crate::document::filter::nothing;
 use crate::document::filter::{
-    FILTER_LIST_LEN_MAX, FieldTest, Filter, FilterCondition, MembershipQuery, PredicateOutcome,
-    ResolvedFilter, RowPredicate, ValueSet, VariableScope,
+    FILTER_LIST_LEN_MAX, Filter, FilterCondition, MembershipQuery, PredicateOutcome,
+    ResolvedFilter, RowPredicate, VariableScope,
 };
 use crate::document::json::{self, FieldPath, Value};
 use crate::document::matcher::FilterMatcher;

@@ -18,7 +18,7 @@
 //! order.
 
 use crate::document::json::{DecimalNumber, Value};
-use crate::storage::state::entry_role::{EntryRole, FloatFields};
+use crate::storage::state::entry_role::EntryRole;
 
 const END: u8 = 0x01;
 const NULL: u8 = 0x10;

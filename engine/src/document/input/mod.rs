@@ -1,5 +1,6 @@
 //! Parses, validates and canonicalizes the documents, IDs and patches that callers send.
 
+mod index;
 mod plain;
 mod system;
 
@@ -13,6 +14,7 @@ use crate::document::json::{self, Value};
 use crate::document::order::{DISTANCE, RELEVANCE};
 use crate::document::update::DocumentUpdate;
 
+pub use index::index;
 pub use system::{SystemCollection, SystemWrite, WriteTarget};
 
 /// The member that holds the excerpts of a text search.

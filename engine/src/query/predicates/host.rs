@@ -218,7 +218,7 @@ impl SqlHost for LookupHost<'_> {
         if REQUEST_SETTINGS.contains(&name) {
             self.refuse(&format!("the setting {name}"));
         }
-        if let Err(error) = super::setting_uses::record_policy_read(name) {
+        if let Err(error) = crate::catalog::policy::setting_uses::record_policy_read(name) {
             self.failure.get_or_init(|| fail_policy(&error));
         }
         None

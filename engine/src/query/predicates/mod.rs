@@ -12,7 +12,7 @@ mod host;
 use std::any::Any;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use aerodb_sql::{
     ErrorKind, RowCondition, SqlCaller, SqlError, SqlLimits, SqlResult, SqlSession, TableField,
@@ -77,13 +77,13 @@ impl RowPredicate {
 }
 
 /// What all evaluations of one predicate share.
-pub(super) struct PredicateScope {
-    pub(super) caller: Arc<PredicateCaller>,
-    pub(super) schema: Arc<SqlSchema>,
+struct PredicateScope {
+    caller: Arc<PredicateCaller>,
+    schema: Arc<SqlSchema>,
     /// The caller's access to the collections that it has read, by their IDs.
-    pub(super) lookups: Mutex<BTreeMap<u32, Arc<LookupAccess>>>,
+    lookups: Mutex<BTreeMap<u32, Arc<LookupAccess>>>,
     /// The collections that volatile functions have read, if these see the [`CurrentState`].
-    pub(super) volatile_reads: Option<Mutex<BTreeSet<u32>>>,
+    volatile_reads: Option<Mutex<BTreeSet<u32>>>,
 }
 
 /// A predicate whose caller-only parts have been replaced by their values.
@@ -113,7 +113,7 @@ pub(crate) struct CurrentState<'a> {
 
 /// The state that predicates read, and the work that they may do.
 pub(crate) struct PredicateRun<'a> {
-    pub(super) scans: &'a dyn ScanSource,
+    scans: &'a dyn ScanSource,
     /// What volatile functions read instead of `scans`.
     pub(crate) current: Option<CurrentState<'a>>,
     members: &'a dyn MembershipLookup<Error = QueryError>,
@@ -123,7 +123,7 @@ pub(crate) struct PredicateRun<'a> {
 }
 
 /// The failure of a read or write whose policy raised `error`.
-pub(super) fn fail_policy(error: &SqlError) -> QueryError {
+fn fail_policy(error: &SqlError) -> QueryError {
     QueryError::Policy(Box::new(sql::to_refusal(error)))
 }
 
@@ -166,12 +166,12 @@ impl<'a> PredicateRun<'a> {
         self.spent.get()
     }
 
-    pub(super) fn charge(&self, steps: u64) {
+    fn charge(&self, steps: u64) {
         self.spent.set(self.spent.get().saturating_add(steps));
     }
 
     /// Charges for work outside the interpreter, and fails once the run has no steps left.
-    pub(super) fn spend(&self, steps: u64) -> Result<(), QueryError> {
+    fn spend(&self, steps: u64) -> Result<(), QueryError> {
         self.charge(steps);
         if self.spent() <= self.limits.steps_max {
             return Ok(());
@@ -181,7 +181,7 @@ impl<'a> PredicateRun<'a> {
     }
 
     /// A run for the policies of a table that this one reads.
-    pub(super) fn descend(&self, steps_max: u64) -> Result<Self, QueryError> {
+    fn descend(&self, steps_max: u64) -> Result<Self, QueryError> {
         if self.depth == POLICY_DEPTH_MAX {
             let message = format!(
                 "stack depth limit exceeded: policies read tables with policies more than \

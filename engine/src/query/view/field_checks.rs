@@ -3,7 +3,8 @@
 use aerodb_proto::Collection;
 
 use super::ListQuery;
-use crate::catalog::field_access::{FieldAccess, FieldDenied};
+use crate::catalog::field_access::{FieldAccess, FieldDenied, top_field};
+use crate::document::json::FieldPath;
 
 impl FieldAccess {
     /// Checks the fields that a query reads, before policies are added to its filter.

@@ -145,7 +145,7 @@ impl ListQuery {
         let own = match access {
             policy::DocumentAccess::Open => return self,
             policy::DocumentAccess::Where(filter) => filter.clone(),
-            policy::DocumentAccess::Closed => policy::nothing(),
+            policy::DocumentAccess::Closed => crate::document::filter::nothing(),
         };
         let policy_conditions = own.conditions.len();
         let others = self.filter.map(|filter| filter.conditions).unwrap_or_default();

@@ -66,7 +66,7 @@ use crate::query::scan_threads::ThreadBudget;
 use crate::storage::document_cache::DocumentCache;
 use crate::storage::error::Error;
 use crate::storage::event_revisions::EventRevisions;
-use crate::storage::kv::{self, KvSnapshot};
+use crate::storage::kv::KvSnapshot;
 use crate::storage::retained_versions::RetainedVersions;
 use crate::storage::shared_dir::SharedDir;
 use crate::storage::state::record::DocumentRecord;

@@ -43,7 +43,7 @@ impl FloatFields {
         self.0 == 0
     }
 
-    fn with(self, field: usize) -> Option<Self> {
+    pub(crate) fn with(self, field: usize) -> Option<Self> {
         (field < FLOAT_FIELDS).then(|| Self(self.0 | 1 << field))
     }
 }

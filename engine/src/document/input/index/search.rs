@@ -4,8 +4,8 @@ use aerodb_proto as proto;
 use aerodb_search::vectors::{DIMENSIONS_MAX, VectorDistance};
 
 use super::invalid;
+use crate::document::input::Error;
 use crate::document::json::{FieldPath, Value};
-use crate::prepare::Error;
 
 /// Whether this is a text, geospatial or vector index.
 pub(super) fn is_for_searches(index: &proto::Index) -> bool {

@@ -5,8 +5,8 @@ use aerodb_search::text::{TextLanguage, TokenizerVersion};
 
 use super::{INDEX_FIELDS_MAX, invalid};
 use crate::document::filter::read_language;
+use crate::document::input::Error;
 use crate::document::json::{FieldPath, Value};
-use crate::prepare::Error;
 
 /// The maximum weight of a field.
 const WEIGHT_MAX: u64 = 100;

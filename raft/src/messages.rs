@@ -52,22 +52,22 @@ pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
     /// The cluster has no such member.
-    #[convert_status("node {0} is not a member of the cluster")]
+    #[error("node {0} is not a member of the cluster")]
     UnknownNode(u64),
     /// The message or response exceeds [`MESSAGE_BYTES_MAX`].
-    #[convert_status("the message exceeds the limit of {MESSAGE_BYTES_MAX} bytes")]
+    #[error("the message exceeds the limit of {MESSAGE_BYTES_MAX} bytes")]
     TooLarge,
     /// The queue is full on the sender or the receiver.
-    #[convert_status("too many messages are queued for node {0}")]
+    #[error("too many messages are queued for node {0}")]
     Busy(u64),
     /// No service on the node handles the topic: the node is starting or runs an older version.
-    #[convert_status("node {0} does not support this message type")]
+    #[error("node {0} does not support this message type")]
     NotServed(u64),
     /// The response timed out. The request may have been delivered.
-    #[convert_status("the request to node {0} timed out")]
+    #[error("the request to node {0} timed out")]
     TimedOut(u64),
     /// The node is unreachable or dropped the request.
-    #[convert_status("the request to node {node} failed: {reason}")]
+    #[error("the request to node {node} failed: {reason}")]
     Failed {
         /// The node's ID.
         node: u64,

@@ -42,6 +42,13 @@ pub const FEATURE_LEVEL_HISTORY_BYTES: u32 = 4;
 /// check.
 pub const FEATURE_LEVEL_ROLES: u32 = 5;
 
+impl refusal_reason::Kind {
+    /// The value of a `reason` field, which can be boxed.
+    pub fn into_field<T: From<RefusalReason>>(self) -> Option<T> {
+        Some(RefusalReason { kind: Some(self) }.into())
+    }
+}
+
 impl StateMeta {
     /// The cluster's feature level, which determines what can be written (A9).
     pub fn level_in_force(&self) -> u32 {

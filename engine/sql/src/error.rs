@@ -31,6 +31,19 @@ pub struct ErrorReport {
     pub position: Option<SourcePosition>,
     /// Whether SQL can catch the error.
     pub kind: ErrorKind,
+    /// What the SQLSTATE does not tell.
+    pub cause: ErrorCause,
+}
+
+/// Distinguishes errors that have the same SQLSTATE.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorCause {
+    /// A `RAISE` statement, which can put any value into any field.
+    Raised,
+    /// The limit with this name was exceeded.
+    Limit(&'static str),
+    /// Anything else.
+    Other,
 }
 
 /// Who has to handle an error.
@@ -69,6 +82,7 @@ impl SqlError {
             constraint: None,
             position: None,
             kind: ErrorKind::Ordinary,
+            cause: ErrorCause::Other,
         }))
     }
 
@@ -101,9 +115,10 @@ impl SqlError {
         error.with_kind(ErrorKind::Unsupported)
     }
 
-    pub(crate) fn limit(code: &str, name: &str, limit: impl fmt::Display) -> Self {
+    pub(crate) fn limit(code: &str, name: &'static str, limit: impl fmt::Display) -> Self {
         let mut error = Self::new(code, format!("the call exceeded {name} ({limit})"));
         error.hint = Some("Add an index, or split the work into smaller calls.".to_owned());
+        error.cause = ErrorCause::Limit(name);
         error.with_kind(ErrorKind::Limit)
     }
 

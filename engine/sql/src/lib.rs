@@ -27,7 +27,7 @@ mod view;
 
 pub use builtins::{HIDDEN_PASSWORD_HASH, translate_regex};
 pub use catalog::{SqlCatalog, SqlFunction, SqlTrigger};
-pub use error::{ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
+pub use error::{ErrorCause, ErrorKind, ErrorReport, SourcePosition, SqlError, SqlResult};
 pub use host::{
     CascadeAction, HttpRequest, RowOperation, ScanCondition, ScanOperator, ScanOrder, ScanPage,
     ScanRequest, ScanSearch, SearchKind, SqlCaller, SqlHost, StoredRow, TableField,

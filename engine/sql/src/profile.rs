@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
-    ErrorKind, ScanCondition, ScanOperator, ScanPath, ScanRequest, SqlError, SqlTable, TableField,
+    ErrorCause, ScanCondition, ScanOperator, ScanPath, ScanRequest, SqlError, SqlTable, TableField,
 };
 
 /// A scan that read fewer rows is not blamed for a limit.
@@ -136,10 +136,10 @@ impl QueryProfile {
     /// If `error` is an exceeded limit, names the scan that took many of the call's `steps`.
     /// It gives no counts, because they include rows that policies hide.
     pub(crate) fn explain_limit(&self, error: &mut SqlError, steps: u64) {
-        let is_about_reads = error.kind == ErrorKind::Limit
-            && ["steps_max", "read_rows_max", "memory_bytes_max"]
-                .iter()
-                .any(|it| error.message.contains(*it));
+        let is_about_reads = matches!(
+            error.cause,
+            ErrorCause::Limit("steps_max" | "read_rows_max" | "memory_bytes_max")
+        );
         let Some(scan) = self.scans.iter().max_by_key(|it| it.work.steps) else { return };
         let is_large = scan.work.rows_read >= BLAMED_ROWS_MIN && scan.work.steps >= steps / 4;
         let Some(table) = scan.table.as_ref().filter(|_| is_about_reads && is_large) else {

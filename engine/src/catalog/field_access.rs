@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use aerodb_proto::refusal_reason::Kind as ReasonKind;
 use aerodb_proto::{Collection, Policy, PolicyOperation, SqlColumn};
 use bytes::Bytes;
 
@@ -32,11 +33,18 @@ const QUOTED_CHARS_MAX: usize = 64;
 
 /// A request uses a field in a way that no field policy allows.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{DENIAL_PREFIX} {field:?} of {collection:?}: this caller cannot {verb} it")]
+#[error("permission denied for field {field:?} of {collection:?}: this caller cannot {verb} it")]
 pub struct FieldDenied {
     field: String,
     collection: String,
     verb: &'static str,
+}
+
+impl FieldDenied {
+    /// The reason of the refusal.
+    pub fn into_reason(self) -> ReasonKind {
+        ReasonKind::DeniedField(self.field)
+    }
 }
 
 /// The fields to which a caller can apply one operation. The default is all fields.

@@ -26,7 +26,8 @@ const NAMING_KEYWORDS: [&str; 2] = ["required", "dependentRequired"];
 
 impl From<FieldDenied> for DecideError {
     fn from(denied: FieldDenied) -> Self {
-        Self::Refused(refusal("forbidden", denied.to_string()))
+        let forbidden = refusal("forbidden", denied.to_string());
+        Self::Refused(Refusal { reason: denied.into_reason().into_field(), ..forbidden })
     }
 }
 
@@ -204,6 +205,7 @@ impl OverlayWriter<'_> {
                 None => NAMING_KEYWORDS.contains(&violation.keyword.as_str()),
             };
             if !is_shown {
+                violation.reason = None;
                 violation.path = top.map(|name| format!("/{name}")).unwrap_or_default();
                 violation.message = format!("the value violates `{}`", violation.keyword);
             }

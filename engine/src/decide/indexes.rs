@@ -10,6 +10,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use aerodb_proto as proto;
+use aerodb_proto::refusal_reason::Kind as ReasonKind;
 use bytes::Bytes;
 use proto::{
     Collection, Effect, IndexChange, IndexState, Refusal, Violation, effect::Kind, outcome,
@@ -221,6 +222,7 @@ pub(super) fn claim(
                 let detail = format!("duplicate value violates unique index {index:?}");
                 return Err(Refusal {
                     document_id: id.clone(),
+                    reason: ReasonKind::UniqueIndex(index.clone()).into_field(),
                     ..refusal("unique_violation", detail)
                 }
                 .into());
@@ -237,7 +239,8 @@ fn refused(unfit: &IndexingError) -> Refusal {
         // Geospatial and vector indexes constrain their field as a schema does.
         IndexingError::NoPlace { path, .. } | IndexingError::NoVector { path, .. } => {
             let (path, message) = (references::pointer_to(path), detail.clone());
-            let violations = vec![Violation { path, keyword: "format".into(), message }];
+            let violations =
+                vec![Violation { path, keyword: "format".into(), message, reason: None }];
             Refusal { violations, ..refusal("schema_violation", detail) }
         }
         _ => refusal("index_entry_too_large", detail),

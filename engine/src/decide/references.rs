@@ -244,7 +244,8 @@ fn violation(
         index.path()
     );
     let path = pointer_to(index.path());
-    let violations = vec![Violation { path, keyword: "reference_violation".into(), message }];
+    let violations =
+        vec![Violation { path, keyword: "reference_violation".into(), message, reason: None }];
     Refusal { violations, document_id: id.to_owned(), ..refusal("reference_violation", detail) }
 }
 

@@ -303,7 +303,8 @@ fn offender(
         return Ok(None);
     };
     let violation = match schema.first_violation_of(&document.body) {
-        Ok(violation) => violation,
+        // Nodes of earlier versions would store it without the reason.
+        Ok(violation) => violation.map(|it| proto::Violation { reason: None, ..it }),
         Err(message) => Some(proto::Violation { message, ..proto::Violation::default() }),
     };
     Ok(violation.map(|violation| Offender { id: seen.id.clone(), violation: Some(violation) }))

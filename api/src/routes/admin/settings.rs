@@ -147,7 +147,7 @@ struct InvalidDocument {
 
 impl From<&proto::Offender> for InvalidDocument {
     fn from(offender: &proto::Offender) -> Self {
-        let proto::Violation { path, keyword, message } =
+        let proto::Violation { path, keyword, message, .. } =
             offender.violation.clone().unwrap_or_default();
         Self { id: offender.id.clone(), path, keyword, message }
     }

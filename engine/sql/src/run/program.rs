@@ -532,6 +532,7 @@ impl SqlSession<'_> {
 
     fn raise(&mut self, run: &ProgramRun<'_>, raise: &RaiseSyntax) -> SqlResult<()> {
         let mut error = SqlError::new(raise.code.as_deref().unwrap_or("P0001"), "");
+        error.cause = crate::ErrorCause::Raised;
         for (index, part) in raise.format.iter().enumerate() {
             error.message.push_str(part);
             if let Some(argument) = raise.arguments.get(index) {

@@ -20,7 +20,8 @@ use std::fmt;
 use std::sync::OnceLock;
 
 use aerodb_proto::{self as proto, Validation, Violation};
-use jsonschema::{Draft, PatternOptions, ValidationError};
+use jsonschema::error::ValidationErrorKind;
+use jsonschema::{Draft, PatternOptions, ReferencingError, ValidationError};
 use serde_json::Value;
 
 use self::validator::{BoundedValidator, ValidatorOptions};
@@ -156,17 +157,21 @@ fn unknown_type(error: &ValidationError<'_>) -> Option<String> {
 }
 
 fn message(error: &ValidationError<'_>) -> String {
-    let text = error.to_string();
     // The crate's own message describes its build features, which does not help users.
-    if text.contains("retrieving it failed") {
+    if matches!(
+        error.kind(),
+        ValidationErrorKind::Referencing(ReferencingError::Unretrievable { .. })
+    ) {
         return "`$ref` must point within the schema: external references are not fetched"
             .to_owned();
     }
-    if text.starts_with("Unknown format: ") {
+    if matches!(error.kind(), ValidationErrorKind::Custom { .. })
+        && error.schema_path().as_str().ends_with("/format")
+    {
         let named = cut(&error.instance().to_string());
         return format!("unknown format {named}; omit it, or use one of {}", FORMATS.join(", "));
     }
-    cut(&text)
+    cut(&error.to_string())
 }
 
 fn cut(text: &str) -> String {

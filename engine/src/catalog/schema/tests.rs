@@ -331,6 +331,7 @@ fn patterns_match_and_report_as_in_the_jsonschema_crate() {
                 path: String::new(),
                 keyword: "pattern".to_owned(),
                 message: error.to_string(),
+                reason: None,
             });
             let expected: Vec<_> = expected.collect();
             verdicts[expected.len()] += 1;

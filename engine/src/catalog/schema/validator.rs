@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use aerodb_proto::Violation;
+use aerodb_proto::refusal_reason::Kind as ReasonKind;
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::{Retrieve, ValidationError, ValidationOptions, Validator};
 use serde_json::{Map, Value};
@@ -113,13 +114,23 @@ impl BoundedValidator {
             path.push_str(error.instance_path().as_str());
         }
         let message = "the value does not match the schema".to_owned();
-        Violation { path: cut(&path), keyword: String::new(), message }
+        Violation { path: cut(&path), keyword: String::new(), message, reason: None }
     }
 }
 
 /// `error`, which was found in the value at the JSON pointer `base`.
 fn violation(base: &str, error: &ValidationError<'_>) -> Violation {
+    let reason = match error.kind() {
+        ValidationErrorKind::Required { property } => {
+            property.as_str().map(|name| ReasonKind::MissingProperty(cut(name)))
+        }
+        ValidationErrorKind::Type { .. } if error.instance().is_null() => {
+            Some(ReasonKind::NullValue(true))
+        }
+        _ => None,
+    };
     Violation {
+        reason: reason.and_then(ReasonKind::into_field),
         path: cut(&format!("{base}{}", error.instance_path().as_str())),
         keyword: cut(error.schema_path().as_str().rsplit('/').next().unwrap_or_default()),
         message: message(error),

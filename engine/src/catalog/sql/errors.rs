@@ -1,7 +1,7 @@
 //! Conversion between SQL errors and refusals.
 
 use aerodb_proto::{Refusal, SqlFailure};
-use aerodb_sql::{ErrorKind, SourcePosition, SqlError};
+use aerodb_sql::{ErrorCause, ErrorKind, SourcePosition, SqlError};
 
 /// The code of a refusal that SQL raised.
 pub const SQL_ERROR: &str = "sql_error";
@@ -42,6 +42,7 @@ pub fn to_failure(error: &SqlError) -> SqlFailure {
         constraint: optional(&error.constraint),
         line: position.line,
         column: position.column,
+        is_constraint_declared: error.constraint.is_some() && error.cause != ErrorCause::Raised,
         audited_collections: Vec::new(),
         message_template: shorten(&error.message_template),
     }
@@ -68,6 +69,9 @@ pub fn from_refusal(refusal: &Refusal) -> SqlError {
         error.detail = optional(&failure.detail);
         error.hint = optional(&failure.hint);
         error.constraint = optional(&failure.constraint);
+        if error.constraint.is_some() && !failure.is_constraint_declared {
+            error.cause = ErrorCause::Raised;
+        }
         let position = SourcePosition { line: failure.line, column: failure.column };
         error.position = Some(position).filter(|position| position.line > 0);
         return error;

@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use aerodb_proto::refusal_reason::Kind as ReasonKind;
 use aerodb_proto::{NewDocument, OnDelete, Refusal};
 use aerodb_sql::SqlError;
 
@@ -73,14 +74,17 @@ impl ReferenceChecks {
             self.each_referrer(writer, target, OnDelete::Restrict, &mut |writer, collection, index, id| {
                 let catalog = writer.overlay.catalog();
                 let (of, by) = (name(catalog, target.0), name(catalog, collection));
-                // The PostgREST API matches `of "…" refers to it at "…"` to name the constraint.
                 let detail = format!(
                     "cannot delete document {:?} from {of:?}: document {id:?} of {by:?} refers to \
                      it at {:?}",
                     target.1,
                     index.path()
                 );
-                Err(DecideError::from(refusal("reference_violation", detail)).of_document(&target.1))
+                let (collection, field) = (by.to_owned(), index.path().to_owned());
+                let referrer = aerodb_proto::ReferringField { collection, field };
+                let mut refused = refusal("reference_violation", detail);
+                refused.reason = ReasonKind::Referrer(referrer).into_field();
+                Err(DecideError::from(refused).of_document(&target.1))
             })?;
         }
         Ok(())

@@ -9,6 +9,7 @@ use super::{Error, InputErrorKind, body, check_collection_name};
 use crate::base::limits::Limits;
 use crate::document::filter::Filter;
 use crate::document::index::{INDEX_FIELDS_MAX, find_function_problem, split_key_functions};
+use crate::document::input::NAME_RULE;
 use crate::document::json::{FieldPath, Value};
 use crate::document::order::{SortDirection, SortKey};
 
@@ -34,9 +35,8 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
             "name" => {
                 let text =
                     value.as_str().ok_or_else(|| invalid(&path, "`name` must be a string"))?;
-                check_collection_name(text).map_err(|error| {
-                    invalid("/name", error.message.replace("a collection name", "an index name"))
-                })?;
+                check_collection_name(text)
+                    .map_err(|_| invalid("/name", format!("an index name {NAME_RULE}")))?;
                 index.name = text.to_owned();
             }
             "fields" => index.fields = fields(&value)?,

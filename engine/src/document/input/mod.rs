@@ -368,6 +368,10 @@ pub fn check_id(id: &str) -> Result<(), Error> {
     Err(Error::new(InputErrorKind::Malformed, "invalid_id", "/id", problem))
 }
 
+/// What the names of collections and indexes look like.
+pub(crate) const NAME_RULE: &str =
+    "must start with a letter and have 1 to 64 characters from a-z, A-Z, 0-9, `_` and `-`";
+
 /// Checks a collection's name: 1 to 64 of letters, digits, `_` and `-`, beginning with a letter.
 ///
 /// # Errors
@@ -379,8 +383,7 @@ pub fn check_collection_name(name: &str) -> Result<(), Error> {
     if fits {
         return Ok(());
     }
-    let message = "a collection name must start with a letter and have 1 to 64 characters from a-z, A-Z, \
-         0-9, `_` and `-`";
+    let message = format!("a collection name {NAME_RULE}");
     Err(Error::new(InputErrorKind::Malformed, "invalid_collection_name", "/name", message))
 }
 

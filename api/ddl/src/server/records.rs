@@ -185,6 +185,8 @@ pub(super) fn describe_table(
         Some((format!("_ref_{stem}{number}"), &foreign_key.name))
     });
     let names = indexes.chain(key_index).chain(references).filter(|(native, name)| native != *name);
+    let standalone =
+        table.indexes.iter().filter(|it| model.postgres_rules && it.is_unique && !it.is_constraint);
     SqlTableSchema {
         schema,
         name,
@@ -200,6 +202,7 @@ pub(super) fn describe_table(
             .iter()
             .filter_map(|it| describe_foreign_key(model, it))
             .collect(),
+        standalone_unique_indexes: standalone.map(|it| it.name.clone()).collect(),
         referenced_by: list_referrers(model, key),
         service_denials: list_service_denials(key, table).into_iter().map(str::to_owned).collect(),
     }

@@ -114,7 +114,7 @@ fn describe_database(model: &DefinitionModel, compiled: &SqlSchema) -> DatabaseS
     for function in compiled.catalog().functions() {
         let name = (function.name().0.to_owned(), function.name().1.to_owned());
         // A statement that does not parse stands for a function that cannot be inlined.
-        let text = if can_inline(function, &names) {
+        let text = if can_inline(function, &names, model.postgres_rules.then_some(compiled)) {
             function.source().to_owned()
         } else {
             format!("create function {}(", quote_key(&name))
@@ -131,7 +131,13 @@ fn describe_database(model: &DefinitionModel, compiled: &SqlSchema) -> DatabaseS
 }
 
 /// The translation looks unqualified names up in `public`, whatever the function's search path.
-fn can_inline(function: &SqlFunction, names: &BTreeSet<(&str, &str)>) -> bool {
+/// It checks no types, so a body that does not bind in `strict_schema` would grant access where
+/// PostgreSQL raises an error.
+fn can_inline(
+    function: &SqlFunction,
+    names: &BTreeSet<(&str, &str)>,
+    strict_schema: Option<&SqlSchema>,
+) -> bool {
     if function.source().len() > INLINED_SOURCE_BYTES_MAX {
         return false;
     }
@@ -143,6 +149,15 @@ fn can_inline(function: &SqlFunction, names: &BTreeSet<(&str, &str)>) -> bool {
     let is_polymorphic = function.inputs().any(|it| it.1.to_string().starts_with("unknown"));
     let phrases = ["set local search_path", "begin atomic"];
     if is_polymorphic || phrases.iter().any(|it| TokenCursor(&all).contains(it)) {
+        return false;
+    }
+    // Longer bodies than `begin return ...; end;` are never inlined.
+    let is_one_query = all.iter().filter(|token| token.is(";")).count() <= 3;
+    if is_one_query
+        && strict_schema.is_some_and(|it| {
+            it.catalog().list_body_errors(function).iter().any(|error| error.code != "0A000")
+        })
+    {
         return false;
     }
     let mut unqualified = all.windows(2).filter(|pair| !pair[0].is(".")).map(|pair| &pair[1].text);

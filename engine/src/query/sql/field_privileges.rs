@@ -24,7 +24,7 @@ pub(crate) fn authorize_fields(
             None => AccessOperation::Select,
             Some(RowOperation::Insert) => AccessOperation::Insert,
             Some(RowOperation::Update) => AccessOperation::Update,
-            Some(RowOperation::Delete) => continue,
+            Some(RowOperation::Delete) => AccessOperation::Delete,
         };
         super::check_privilege(catalog, &table.collection, who, operation)?;
         let access = FieldAccess::of(collection, who, operation);

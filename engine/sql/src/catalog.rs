@@ -501,6 +501,30 @@ impl SqlCatalog {
             .ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
     }
 
+    /// The first table, view, sequence or index of columns with this name on the path.
+    pub(crate) fn find_relation(
+        &self,
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+        meter: &mut crate::SqlMeter,
+    ) -> SqlResult<Option<ObjectKey>> {
+        for key in list_keys(name, path) {
+            if self.tables.contains_key(&key)
+                || self.views.contains_key(&key)
+                || self.sequences.contains(&key)
+            {
+                return Ok(Some(key));
+            }
+            for table in self.tables.values().map(|it| &it.definition) {
+                meter.spend(1 + table.indexes.len())?;
+                if table.schema == key.0 && table.indexes.iter().any(|it| it.name == key.1) {
+                    return Ok(Some(key));
+                }
+            }
+        }
+        Ok(None)
+    }
+
     /// The overloads on the path. One hides those with the same inputs in later schemas.
     pub(crate) fn find_functions(
         &self,

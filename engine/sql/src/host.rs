@@ -414,6 +414,14 @@ pub trait SqlHost {
         Ok(())
     }
 
+    /// Continues as the caller with these JWT claims, or without any as the original caller.
+    fn assume_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
+        if claims.is_some() {
+            refuse!("setting the role in a script that only reads", "Run the script with as_user.");
+        }
+        Ok(())
+    }
+
     /// Receives the message of `RAISE NOTICE` and the other levels that do not fail.
     fn report_notice(&mut self, _level: &str, _message: &str) {}
 

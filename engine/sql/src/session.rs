@@ -40,6 +40,8 @@ pub struct SqlSession<'a> {
     pub(crate) is_in_script: bool,
     /// [`Self::call`] is running.
     pub(crate) is_in_rpc: bool,
+    /// `set_config` can change the role and the JWT claims.
+    pub(crate) can_change_identity: bool,
     /// `REFRESH MATERIALIZED VIEW` is running.
     pub(crate) is_refreshing: bool,
     /// Counts all writes, so that a statement notices those of its triggers.
@@ -103,6 +105,7 @@ impl<'a> SqlSession<'a> {
             is_in_stored_expression: false,
             is_in_script: false,
             is_in_rpc: false,
+            can_change_identity: false,
             is_refreshing: false,
             write_count: 0,
             sequence_values: BTreeMap::new(),
@@ -250,10 +253,11 @@ impl<'a> SqlSession<'a> {
         self.open_savepoints += 1;
         let (settings, zone) = (self.settings.clone(), self.meter.zone.clone());
         let deferred = self.deferred_triggers.len();
-        let result = run(self);
+        let mut result = run(self);
         if result.is_err() {
             self.deferred_triggers.truncate(deferred);
-            (self.settings, self.meter.zone) = (settings, zone);
+            self.meter.zone = zone;
+            result = self.replace_settings(settings).and(result);
         }
         self.open_savepoints -= 1;
         self.host.close_savepoint(result.is_ok());

@@ -58,7 +58,7 @@ pub(super) struct PolicyGuard<'w> {
     /// Cached lookups for the files that the caller names.
     pub(super) file_names: FileNameLookups,
     /// Collects the parameters that the command sets and that its policies read.
-    _settings: policy::SettingScope,
+    _settings: Option<policy::SettingScope>,
 }
 
 impl<'w> PolicyGuard<'w> {
@@ -80,8 +80,13 @@ impl<'w> PolicyGuard<'w> {
             named: RefCell::default(),
             is_settling: Cell::new(false),
             file_names: FileNameLookups::default(),
-            _settings: policy::SettingScope::begin(),
+            _settings: Some(policy::SettingScope::begin()),
         }
+    }
+
+    /// Records parameters in the enclosing scope, which the guards of one script share.
+    pub(super) fn in_outer_scope(self) -> Self {
+        Self { _settings: None, ..self }
     }
 
     /// Notes that the caller's own operations are done.

@@ -209,31 +209,43 @@ impl DefinitionReader {
             self.read_columns(cursor, key, column)?
         };
         read_index_options(cursor)?;
-        if !is_primary {
+        let known = self.model.tables.get(key).into_iter().flat_map(|table| &table.columns);
+        let ignores_case = known.filter(|it| columns.contains(&it.name)).any(|it| {
+            super::render::render_type(self.model.resolve_type(&it.column_type)) == "citext"
+        });
+        if is_primary {
+            name.get_or_insert_with(|| self.choose_relation_name(key, "", "pkey"));
+            self.prepare_primary_key(key, &columns)?;
+        }
+        if !is_primary || ignores_case {
             let keys = columns.into_iter().map(|source| IndexKey { source, ..Default::default() });
             let index = ModelIndex {
                 keys: keys.collect(),
                 is_unique: true,
                 has_equal_nulls,
                 is_constraint: true,
+                is_primary,
                 method: "btree".to_owned(),
                 ..ModelIndex::default()
             };
             return self.add_index(key, name, index);
         }
-        let name = match name {
-            Some(name) => self.claim_index_name(key, name)?,
-            None => self.choose_relation_name(key, "", "pkey"),
-        };
+        let name = self.claim_index_name(key, name.unwrap_or_default())?;
         let table = self.edit_table(key, USE_COLLECTION_API)?;
-        if !table.primary_key.is_empty() {
+        (table.primary_key, table.primary_key_name) = (columns, name);
+        Ok(())
+    }
+
+    /// Makes the columns of a new primary key `NOT NULL`, unless the table has a key.
+    fn prepare_primary_key(&mut self, key: &ObjectKey, columns: &[String]) -> SqlResult<()> {
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        if !table.primary_key.is_empty() || table.indexes.iter().any(|it| it.is_primary) {
             let message = format!("multiple primary keys for table \"{}\" are not allowed", key.1);
             return Err(SqlError::new("42P16", message));
         }
         for column in &mut table.columns {
             column.is_not_null |= columns.contains(&column.name);
         }
-        (table.primary_key, table.primary_key_name) = (columns, name);
         self.is_stale = true;
         Ok(())
     }
@@ -288,7 +300,11 @@ impl DefinitionReader {
         }
         let target = cursor.read_key()?;
         let referred = cursor.is_at("(").then(|| cursor.read_group(StatementCursor::read_name));
-        let referred = referred.transpose()?.unwrap_or_default();
+        let referred = referred.transpose()?.unwrap_or_else(|| {
+            let indexes = self.model.tables.get(&target).into_iter().flat_map(|it| &it.indexes);
+            let keys = indexes.filter(|it| it.is_primary).flat_map(|it| &it.keys);
+            keys.map(|it| it.source.clone()).collect()
+        });
         if columns.len() > 1 && cursor.is_at("match full") {
             return Err(cursor.refuse_next("Check that all of the columns or none are null."));
         }

@@ -179,6 +179,8 @@ pub(super) struct ModelIndex {
     pub(super) operators: Vec<String>,
     /// It belongs to a `UNIQUE` or `EXCLUDE` constraint.
     pub(super) is_constraint: bool,
+    /// It stands for a primary key that ignores case, which a document ID cannot.
+    pub(super) is_primary: bool,
     pub(super) method: String,
     pub(super) condition: Option<String>,
     pub(super) origin: StatementOrigin,

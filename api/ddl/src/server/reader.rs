@@ -31,14 +31,15 @@ const INERT_SETTINGS: [&str; 6] = [
 ];
 /// Further extensions that do nothing until SQL names their functions or types, which fails.
 const ABSENT_EXTENSIONS: &str = "autoinc cube dblink earthdistance fuzzystrmatch hstore hypopg \
-    index_advisor insert_username intarray ltree pg_hashids pg_prewarm pg_repack \
+    index_advisor insert_username intarray ltree pg_buffercache pg_prewarm pg_repack \
     pg_stat_monitor pg_tle pgaudit pgmq pgroonga pgtap plpgsql_check postgis postgres_fdw rum \
     tablefunc timescaledb tsm_system_rows wrappers";
-const BUILT_IN_EXTENSIONS: [&str; 12] = [
+const BUILT_IN_EXTENSIONS: &[&str] = &[
     "citext",
     "fuzzystrmatch",
     "moddatetime",
     "pg_cron",
+    "pg_hashids",
     "pg_jsonschema",
     "pg_net",
     "pg_trgm",

@@ -219,7 +219,9 @@ pub(super) fn render_constraints(table: &ModelTable) -> Vec<String> {
         add(&table.primary_key_name, format!("primary key ({})", list_names(&table.primary_key)));
     }
     for index in table.indexes.iter().filter(|index| index.is_constraint) {
-        if index.is_unique {
+        if index.is_primary {
+            add(&index.name, format!("primary key ({})", render_keys(&index.keys)));
+        } else if index.is_unique {
             let nulls = if index.has_equal_nulls { " nulls not distinct" } else { "" };
             add(&index.name, format!("unique{nulls} ({})", render_keys(&index.keys)));
         } else {

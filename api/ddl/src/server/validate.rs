@@ -38,8 +38,11 @@ pub(super) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlR
             return Err(refuse(&format!("the column name \"{name}\""), NAME_RULE));
         }
         let base = super::render::render_type(model.resolve_type(&column.column_type));
+        if base.trim_end_matches("[]") == "regclass" {
+            return Err(refuse("a column of type regclass", "Use text."));
+        }
         if base == "citext" && table.primary_key.contains(&column.name) {
-            return Err(refuse("a primary key of type citext", "Use a unique constraint."));
+            return Err(refuse("retyping a primary key to citext", "Drop the key first."));
         }
         let Some(sequence) = column.source.sequence() else { continue };
         if !model.sequences.contains_key(sequence) {
@@ -68,6 +71,10 @@ pub(super) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
         "the type oid"
     } else if model.tables.values().flat_map(|it| &it.foreign_keys).any(is_storage_key) {
         "a foreign key to storage"
+    } else if model.tables.values().flat_map(|it| &it.indexes).any(|it| it.is_primary) {
+        "a primary key of type citext"
+    } else if model.functions.iter().any(|it| declares_regclass(&it.source)) {
+        "the type regclass"
     } else if model.schemas.contains(super::routines::TEMPORARY_SCHEMA) {
         "a temporary function"
     } else if model.tables.values().any(|table| table.partitioning.is_some()) {
@@ -80,6 +87,12 @@ pub(super) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
         return Ok(());
     };
     Err(refuse(&format!("{what} below feature level 9"), "Finish the upgrade of all nodes."))
+}
+
+/// Earlier versions know the type only as a cast of a literal.
+fn declares_regclass(source: &str) -> bool {
+    let tokens = super::lenient::flatten_tokens(source);
+    tokens.windows(2).any(|pair| pair[1].is("regclass") && !pair[0].is(":"))
 }
 
 fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {

@@ -372,6 +372,16 @@ impl QueryBinder<'_> {
             self.bind_all(&call.arguments)?
         };
         let QualifiedName { schema, name } = &call.name;
+        // These look the name up themselves.
+        if matches!(name.as_str(), "nextval" | "currval" | "setval")
+            && let Some(first) = arguments.first_mut().filter(|it| it.result == SqlType::RELATION)
+        {
+            *first = if first.kind == ExprKind::BuiltIn(&builtins::find_overloads("regclass")[0]) {
+                first.operands.remove(0)
+            } else {
+                convert(first.clone(), &SqlType::Text)?
+            };
+        }
         if name == "overlaps" && arguments.len() == 4 {
             // A period can be given by its length.
             for end in [1, 3] {

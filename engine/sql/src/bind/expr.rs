@@ -46,6 +46,12 @@ pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundE
         (ExprKind::Constant(SqlValue::Null), _) => {
             BoundExpr::constant(SqlValue::Null, target.clone())
         }
+        (_, SqlType::Unknown | SqlType::Text | SqlType::Varchar(_))
+            if *target == SqlType::RELATION =>
+        {
+            let lookup = ExprKind::BuiltIn(&crate::builtins::find_overloads("regclass")[0]);
+            BoundExpr::new(lookup, vec![convert(expr, &SqlType::Text)?], target.clone())
+        }
         (ExprKind::Constant(SqlValue::Text(text)), SqlType::Unknown) => {
             let value = SqlValue::parse(text, target)?;
             // Sessions in different time zones share a plan.
@@ -91,6 +97,8 @@ fn find_comparison_type(a: &SqlType, b: &SqlType) -> Option<SqlType> {
     use SqlType::*;
     match (a, b) {
         (Json, _) | (_, Json) => None,
+        // The catalog of migrations has names in place of OIDs.
+        (Text, other) | (other, Text) if *other == SqlType::RELATION => Some(Text),
         // As JSON, so that a document with another type in the field does not fail the query.
         (Dynamic, other) | (other, Dynamic) if other.category().0 != TypeCategory::DateTime => {
             Some(Dynamic)

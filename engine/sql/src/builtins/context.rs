@@ -11,9 +11,9 @@ const RANDOM_BYTES_MAX: i64 = 1_024;
 /// As in PostgreSQL.
 const NOTIFICATION_BYTES_MAX: usize = 8_000;
 
-fn read_claim(context: &CallContext<'_, '_>, name: &str) -> SqlValue {
-    let claims = context.session.host.caller().claims.as_ref();
-    claims.and_then(|claims| claims.get(name)?.to_text()).map_or(Null, Text)
+fn read_claim(context: &mut CallContext<'_, '_>, name: &str) -> SqlResult<SqlValue> {
+    let claims = context.session.read_claims()?;
+    Ok(claims.and_then(|claims| claims.get(name)?.to_text()).map_or(Null, Text))
 }
 
 fn draw_bytes<const N: usize>(context: &mut CallContext<'_, '_>) -> [u8; N] {
@@ -23,7 +23,7 @@ fn draw_bytes<const N: usize>(context: &mut CallContext<'_, '_>) -> [u8; N] {
 }
 
 /// Charges for parsing a qualified name.
-fn charge_name(context: &mut CallContext<'_, '_>, name: &SqlValue) -> SqlResult<()> {
+pub(super) fn charge_name(context: &mut CallContext<'_, '_>, name: &SqlValue) -> SqlResult<()> {
     /// Each byte of the name can become a token of this size.
     const TOKEN_BYTES: usize = 96;
     context.meter().spend(32 + name.str().len())?;
@@ -87,16 +87,16 @@ pub(super) fn register(r: &mut FunctionRegistry) {
 
     r.add("auth.uid", "-> uuid", |c, _| {
         // Null would make a check such as `auth.uid() <> owner` pass, so this fails instead.
-        read_claim(c, "sub").cast(&SqlType::Text, &SqlType::Uuid, c.meter()).map_err(|mut error| {
-            error.hint = Some("Use auth.jwt() ->> 'sub' if user IDs are not UUIDs.".to_owned());
-            error
-        })
+        read_claim(c, "sub")?.cast(&SqlType::Text, &SqlType::Uuid, c.meter()).map_err(
+            |mut error| {
+                error.hint = Some("Use auth.jwt() ->> 'sub' if user IDs are not UUIDs.".to_owned());
+                error
+            },
+        )
     });
-    r.add("auth.role", "-> text", |c, _| Ok(read_claim(c, "role")));
-    r.add("auth.email", "-> text", |c, _| Ok(read_claim(c, "email")));
-    r.add("auth.jwt", "-> jsonb", |c, _| {
-        Ok(c.session.host.caller().claims.clone().map_or(Null, Json))
-    });
+    r.add("auth.role", "-> text", |c, _| read_claim(c, "role"));
+    r.add("auth.email", "-> text", |c, _| read_claim(c, "email"));
+    r.add("auth.jwt", "-> jsonb", |c, _| Ok(c.session.read_claims()?.map_or(Null, Json)));
     r.add("current_user user", "-> text", |c, _| {
         Ok(SqlValue::text(if c.session.is_definer {
             "postgres"

@@ -337,6 +337,16 @@ fn find_ordinal_suffix(digits: &str) -> &'static str {
     }
 }
 
+fn bin_timestamp(c: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    let stride = a[0].interval();
+    if stride.months != 0 {
+        bail!("0A000", "timestamps cannot be binned into intervals containing months");
+    }
+    let stride = i64::try_from(stride.total_micros()).ok().filter(|it| *it > 0);
+    let excess = (a[1].int() - a[2].int()).rem_euclid(stride.ok_or_else(out_of_range)?);
+    shift(c.zone(), &a[1], TimeInterval::from_micros(-excess))
+}
+
 pub(super) fn register(r: &mut FunctionRegistry) {
     const SHIFTS: &str = "date, interval -> timestamp; timestamp, interval -> timestamp; \
          timestamptz, interval -> timestamptz; time, interval -> time; \
@@ -436,15 +446,14 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         "date_bin",
         "interval, timestamp, timestamp -> timestamp; \
          interval, timestamptz, timestamptz -> timestamptz",
-        |c, a| {
-            let stride = a[0].interval();
-            if stride.months != 0 {
-                bail!("0A000", "timestamps cannot be binned into intervals containing months");
-            }
-            let stride = i64::try_from(stride.total_micros()).ok().filter(|it| *it > 0);
-            let excess = (a[1].int() - a[2].int()).rem_euclid(stride.ok_or_else(out_of_range)?);
-            shift(c.zone(), &a[1], TimeInterval::from_micros(-excess))
-        },
+        bin_timestamp,
+    );
+    // The buckets of TimescaleDB start on a Monday.
+    r.add_extension(
+        "time_bucket",
+        "bucket_width: interval, ts: timestamp, origin: timestamp = 2000-01-03 -> timestamp; \
+         bucket_width: interval, ts: timestamptz, origin: timestamptz = 2000-01-03 -> timestamptz",
+        bin_timestamp,
     );
     r.add("justify_hours", "interval -> interval", |_, a| {
         let whole = a[0].interval();

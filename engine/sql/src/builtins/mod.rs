@@ -11,7 +11,9 @@ mod cron;
 mod crypto;
 mod datetime;
 mod fuzzy;
+mod hashids;
 pub(crate) mod http;
+mod identity;
 mod jobs;
 mod json;
 mod json_path;
@@ -22,7 +24,9 @@ mod patterns;
 mod periods;
 mod pgp;
 mod realtime;
+mod relations;
 mod settings;
+mod sizes;
 mod statistics;
 mod strings;
 mod structured;
@@ -35,6 +39,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 pub use crypto::HIDDEN_PASSWORD_HASH;
+pub use identity::is_identity_setting;
 pub(crate) use math::add_values;
 pub(crate) use patterns::RegexCache;
 pub use patterns::translate_regex;
@@ -335,6 +340,8 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         crypto::register,
         datetime::register,
         fuzzy::register,
+        hashids::register,
+        identity::register,
         jobs::register,
         json::register,
         json_path::register,
@@ -345,7 +352,9 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         periods::register,
         pgp::register,
         realtime::register,
+        relations::register,
         settings::register,
+        sizes::register,
         statistics::register,
         strings::register,
         structured::register,

@@ -65,6 +65,13 @@ fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
         context.meter().zone = SessionZone::find(&value)?;
         return Ok(SqlValue::text(context.zone().name()));
     }
+    let session = &mut *context.session;
+    if super::is_identity_setting(&name)
+        && session.can_change_identity
+        && session.trigger_depth == 0
+    {
+        return session.change_identity(&name, &value, a[2].is_true()).map(|()| Text(value));
+    }
     // Policies and the host would not follow a change of the caller.
     let is_custom = name.contains('.')
         && name != "aerodb.postgres_rules"

@@ -33,6 +33,22 @@ fn analyze(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> SqlResu
     Ok(build_text_vector(&TextVector::analyze(analysis.language(), &strings)))
 }
 
+fn collect_lexemes(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    charge_lexemes(context, SqlValue::count_bytes(a))?;
+    let SqlValue::Array(lexemes) = &a[0] else { return Ok(SqlValue::Null) };
+    let quote = |lexeme: &SqlValue| match lexeme {
+        SqlValue::Text(text) if text.is_empty() => {
+            bail!("2200F", "lexeme array may not contain empty strings")
+        }
+        SqlValue::Text(text) => {
+            Ok(format!("'{}' ", text.replace('\\', "\\\\").replace('\'', "''")))
+        }
+        _ => bail!("22004", "lexeme array may not contain nulls"),
+    };
+    crate::StructuredType::TextVector
+        .parse(&lexemes.iter().map(quote).collect::<SqlResult<String>>()?)
+}
+
 /// It fails only at a limit, so it can run on the rows that a view hides.
 fn test_match(
     context: &mut CallContext<'_, '_>,
@@ -71,6 +87,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     };
     add("to_tsvector", "text -> tsvector; text, text -> tsvector", analyze);
     add("to_tsvector", "jsonb -> tsvector; text, jsonb -> tsvector", analyze);
+    add("array_to_tsvector", "text[] -> tsvector", collect_lexemes);
     add("setweight", "tsvector, text -> tsvector", |c, a| {
         Ok(build_text_vector(&read_vector(c, &a[0])?.with_weight(find_weight(a[1].str())?)))
     });

@@ -78,11 +78,6 @@ pub(super) fn lower_type(data_type: &ast::DataType) -> SqlResult<TypeSyntax> {
     })
 }
 
-/// `pg_dump --quote-all-identifiers` writes `"regclass"`, which is not a keyword.
-fn is_regclass(data_type: &ast::DataType) -> bool {
-    matches!(data_type, ast::DataType::Regclass) || data_type.to_string() == "\"regclass\""
-}
-
 /// The operand of a cast to `jsonpath`, or any other expression itself. A path is text here, so the
 /// cast is accepted only where the path is evaluated.
 fn strip_path_cast(expr: &Expr) -> &Expr {
@@ -484,12 +479,6 @@ impl<'a> TreeLowering<'a> {
                 format: None,
             } => {
                 match (self.lower_expr(expr)?, data_type) {
-                    // As in `nextval('name'::regclass)`, which dumps contain.
-                    (name @ SyntaxExpr::Constant(_, SqlType::Unknown), _)
-                        if is_regclass(data_type) =>
-                    {
-                        name
-                    }
                     (SyntaxExpr::Constant(SqlValue::Text(words), SqlType::Unknown), _)
                         if data_type.to_string().eq_ignore_ascii_case("tsvector") =>
                     {

@@ -454,7 +454,6 @@ impl<'a> TokenCursor<'a> {
                     "xml" => "Use text.",
                     "money" => "Use numeric.",
                     "refcursor" => "Use FOR ... IN query LOOP.",
-                    "regclass" => "Use text.",
                     "jsonpath" => "Use text, and cast it in the call of a jsonb_path function.",
                     "anycompatible" | "anycompatiblearray" | "anyenum" | "anynonarray"
                     | "anyrange" => "Use anyelement or anyarray.",

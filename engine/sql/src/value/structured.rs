@@ -38,6 +38,8 @@ pub enum StructuredType {
     Point,
     /// `oid`, an unsigned integer that JSON has as a string.
     ObjectId,
+    /// `regclass`, which no column can have.
+    Relation,
     /// `tsvector`.
     TextVector,
     /// `int4range`.
@@ -63,7 +65,7 @@ pub struct StructuredValue {
     pub(crate) parts: Vec<SqlValue>,
 }
 
-const TYPE_NAMES: [(&str, StructuredType); 18] = [
+const TYPE_NAMES: [(&str, StructuredType); 19] = [
     ("bit", StructuredType::Bits(1)),
     ("character", StructuredType::Char(Some(1))),
     ("char", StructuredType::Char(Some(1))),
@@ -75,6 +77,7 @@ const TYPE_NAMES: [(&str, StructuredType); 18] = [
     ("timetz", StructuredType::TimeTz),
     ("point", StructuredType::Point),
     ("oid", StructuredType::ObjectId),
+    ("regclass", StructuredType::Relation),
     ("tsvector", StructuredType::TextVector),
     ("int4range", StructuredType::Int4Range),
     ("int8range", StructuredType::Int8Range),
@@ -118,6 +121,10 @@ impl StructuredType {
                 .map(|it| it.into_value(self)),
             Self::MacAddress => parse_mac_address(trimmed),
             Self::Point => parse_point(trimmed),
+            // Functions put these values into dynamic SQL, so only a lookup may create one.
+            Self::Relation => {
+                refuse!("this conversion to regclass", "Cast one name with ::regclass.")
+            }
             Self::ObjectId => return parse_object_id(text),
             range => return ValueRange::parse(trimmed, range)?.into_value(range),
         };

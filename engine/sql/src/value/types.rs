@@ -142,6 +142,7 @@ pub(crate) enum TypeCategory {
 
 impl SqlType {
     pub(crate) const NUMERIC: Self = Self::Numeric(None);
+    pub(crate) const RELATION: Self = Self::Structured(StructuredType::Relation);
     /// `tsvector`. Without `aerodb.postgres_rules`, that name stands for `text`.
     pub const TEXT_VECTOR: Self = Self::Structured(StructuredType::TextVector);
 
@@ -257,6 +258,7 @@ impl SqlType {
             | (Structured(StructuredType::TimeTz), Time) => Assignment,
             (Int2 | Int4 | Int8, Structured(StructuredType::ObjectId)) => Implicit,
             (Structured(StructuredType::ObjectId), Int4 | Int8) => Assignment,
+            (Text | Varchar(_), Structured(StructuredType::Relation)) => Implicit,
             (Record, Row(_)) | (_, Dynamic) => Assignment,
             (Row(a), Row(b)) => {
                 let mut pairs = a.fields.iter().zip(&b.fields);

@@ -1,5 +1,5 @@
-//! The caller that the service key stands in for in a database test. The API accepts this only on a
-//! fork, and the claims are not verified, because the service key can do everything anyway.
+//! The caller that a database test or an owner's script stands in for. The claims are not verified,
+//! because these can write any row anyway.
 
 use super::third_party::build_claims_user;
 use super::{ADMIN, CredentialError, Principal};
@@ -7,7 +7,7 @@ use crate::catalog::policy::ANON;
 use crate::document::json::{self, Value};
 
 /// The caller with `claims`. A user need not exist, and is never an operator.
-pub(super) fn assume_claims(claims: &str) -> Result<Principal, CredentialError> {
+pub(crate) fn assume_claims(claims: &str) -> Result<Principal, CredentialError> {
     let claims = json::parse(claims.as_bytes(), &json::STORED).unwrap_or(Value::Null);
     let text = |name: &str| claims.get(name).and_then(Value::as_str);
     match text("role") {

@@ -3,7 +3,7 @@
 //! Reads and decide ask the same function. So a key that was revoked, a session that has ended, a
 //! ban and a changed role count for both, on every node, from the revision that wrote them.
 
-mod assumed;
+pub(crate) mod assumed;
 mod third_party;
 
 use std::sync::LazyLock;

@@ -86,6 +86,8 @@ pub(super) struct OverlayHost<'h, 'w> {
     pub(super) request: Option<&'h RunSql>,
     pub(super) applied: AppliedState,
     pub(super) is_definer: bool,
+    /// Set for an owner's script.
+    pub(super) assumed: Option<super::AssumedCallers<'w>>,
     /// The innermost statement, and those that enclose it.
     pub(super) statement: RunningStatement,
     outer_statements: Vec<RunningStatement>,
@@ -114,6 +116,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
             request,
             applied: AppliedState::new(),
             is_definer: false,
+            assumed: None,
             statement: RunningStatement::default(),
             outer_statements: Vec::new(),
             savepoints: Vec::new(),
@@ -263,6 +266,10 @@ impl SqlHost for OverlayHost<'_, '_> {
     fn authorize_fields(&self, uses: &[aerodb_sql::FieldUse]) -> SqlResult<()> {
         let Some(who) = self.writer.who.filter(|_| !self.is_definer) else { return Ok(()) };
         sql::authorize_fields(self.writer.overlay.catalog(), self.schema, who, uses)
+    }
+
+    fn assume_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
+        self.switch_caller(claims)
     }
 
     fn authorize_definer(&self) -> SqlResult<()> {

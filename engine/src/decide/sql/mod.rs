@@ -4,6 +4,7 @@
 //! [`run`] decides a call or statements, and [`native`] runs defaults, checks and triggers for
 //! other writes. Both use an [`OverlayHost`], and all SQL of one command has one budget.
 
+mod assumed_callers;
 mod constraints;
 mod cron;
 mod delayed_jobs;
@@ -36,6 +37,7 @@ use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::sql::SqlSchema;
 use crate::query::sql::{NoticeLog, SqlOutput, SqlRandom, WRITE_RESULT_BYTES_MAX, execute};
 use crate::query::sql::{SqlTrace, run_traced, trace_session};
+use assumed_callers::{ASSUMED_CALLERS_MAX, AssumedCallers};
 use host::OverlayHost;
 pub use outbox::{SQL_BROADCAST_JOB, SQL_HTTP_JOB, SQL_OUTBOX};
 pub(super) use shares::identify;
@@ -149,10 +151,10 @@ fn with_session<T>(
 
 /// Gives `run` a host and what is left of the budget, and charges the steps that it returns.
 /// `request` is set if the command asks for SQL itself.
-fn with_host<T>(
-    writer: &mut OverlayWriter<'_>,
+fn with_host<'w, T>(
+    writer: &mut OverlayWriter<'w>,
     request: Option<&RunSql>,
-    run: impl FnOnce(&SqlSchema, &mut OverlayHost<'_, '_>, SqlLimits) -> (SqlResult<T>, u64),
+    run: impl FnOnce(&SqlSchema, &mut OverlayHost<'_, 'w>, SqlLimits) -> (SqlResult<T>, u64),
 ) -> Result<T, DecideError> {
     let caller = shares::identify(writer.who, writer.caller, request.is_some());
     let now_ms = writer.stamp.time_ms;
@@ -243,9 +245,18 @@ pub(super) fn run(
         }
     };
     let (mut notices, mut index) = (NoticeLog::default(), None);
-    let results = with_host(writer, Some(request), |schema, host, limits| {
+    let is_script = who.is_developer() && request.call.is_none() && !request.is_generated;
+    let slots = 0..if is_script { ASSUMED_CALLERS_MAX } else { 0 };
+    let _settings = is_script.then(crate::catalog::policy::SettingScope::begin);
+    let callers: Vec<_> = slots.clone().map(|_| OnceCell::new()).collect();
+    let guards: Vec<_> = slots.map(|_| OnceCell::new()).collect();
+    let assumed = AssumedCallers { original: writer.who, callers: &callers, guards: &guards };
+    let mut inner = OverlayWriter { overlay: &mut *writer.overlay, ..*writer };
+    let results = with_host(&mut inner, Some(request), |schema, host, limits| {
+        host.assumed = is_script.then_some(assumed);
         let SqlOutput { result, steps, failed_statement } =
             execute(schema, host, request, who, limits, WRITE_RESULT_BYTES_MAX);
+        let result = if is_script { host.switch_caller(None).and(result) } else { result };
         (notices, index) = (std::mem::take(&mut host.notices), failed_statement);
         (result, steps)
     });

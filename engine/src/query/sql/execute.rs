@@ -117,6 +117,9 @@ pub fn execute(
             check_row_counts(run, row_count, row_count).map(|()| results)
         }
         None if who.is_developer() || who.is_read_only_key() => {
+            if who.is_developer() {
+                execution.session.allow_identity_changes();
+            }
             execution.run_statements(&run.statements)
         }
         None => Err(SqlError::new("42501", "only owners and developers can run SQL statements")),

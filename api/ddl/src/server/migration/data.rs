@@ -69,6 +69,9 @@ impl MigrationPlanner<'_, '_> {
             check_statement(&compiled, first_part.map_or(text, |parts| &parts[0]))
                 .map_err(|error| statement.locate_error(error))?;
             self.note_writes(&model, text);
+            if self.plan_assumed(&compiled, statement)? {
+                continue;
+            }
             if !is_replica && let Some(action) = read_batched_write(&model, text) {
                 self.push(statement.position, action);
                 continue;

@@ -5,6 +5,7 @@ mod check;
 mod data;
 mod dumps;
 mod expansion;
+mod identity;
 mod key_changes;
 mod rewrite;
 mod truncation;
@@ -159,6 +160,7 @@ pub fn plan_migration(
         awaits_builds: false,
         function_targets: None,
         replica_sections: ReplicaSections::default(),
+        identity: identity::IdentitySection::default(),
     };
     run_guarded(|| planner.plan_script(script).map_err(DefinitionError::from))
         .map_err(|failure| failure.error)?;
@@ -175,6 +177,7 @@ struct MigrationPlanner<'p, 'r> {
     /// The tables that functions write to, while one group of data statements is planned.
     function_targets: Option<BTreeSet<String>>,
     replica_sections: ReplicaSections,
+    identity: identity::IdentitySection,
 }
 
 impl MigrationPlanner<'_, '_> {
@@ -188,6 +191,8 @@ impl MigrationPlanner<'_, '_> {
         statements.iter().try_for_each(ScriptStatement::check_transaction_options)?;
         self.replica_sections = ReplicaSections::extract(&mut statements);
         self.skip_service_rows(&mut statements)?;
+        let commits = statements.iter().filter(|it| it.kind == StatementKind::Commit);
+        self.identity.commits = commits.map(|it| it.position).collect();
         // The whole file can be reverted, which is what its transaction is for.
         statements.retain(|it| !matches!(it.kind, StatementKind::Begin | StatementKind::Commit));
         let expanded = self.expand_statements(&statements)?;

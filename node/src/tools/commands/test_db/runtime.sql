@@ -62,9 +62,19 @@ begin
 end $$;
 
 create function tap.run(statement text) returns text[] language plpgsql as $$
+declare
+  caller text := concat(current_setting('role'), auth.jwt());
+  all_rows text[];
 begin
   perform tap.restore_settings();
-  return tap.list_rows(statement);
+  all_rows := tap.list_rows(statement);
+  -- The next statement would run as the owner again.
+  if caller <> concat(current_setting('role'), auth.jwt()) then
+    raise feature_not_supported using
+      message = 'a function of the migrations has set the role or the claims',
+      hint = 'Define that function in a test file.';
+  end if;
+  return all_rows;
 end $$;
 
 create function tap.run_as_owner(statement text) returns text[] language sql security definer as

@@ -1,0 +1,92 @@
+//! The role and JWT claims that an owner's script assumes with `set_config`, as seeds do to write
+//! rows as a user. Requests of an app can never change theirs.
+
+use std::sync::Arc;
+
+use super::{FunctionBody, FunctionRegistry, SessionSettings};
+use crate::{JsonValue, SqlResult, SqlSession, SqlValue};
+
+const ROLE: &str = "role";
+const CLAIMS: &str = "request.jwt.claims";
+/// Each setting, and the key of the value that it returns to at the end of a transaction.
+const IDENTITY_SETTINGS: [(&str, &str); 2] = [(ROLE, "Session role"), (CLAIMS, "Session claims")];
+
+/// Whether the setting with this lowercase name changes who a script runs as.
+pub fn is_identity_setting(name: &str) -> bool {
+    IDENTITY_SETTINGS.iter().any(|it| it.0 == name)
+}
+
+impl SqlSession<'_> {
+    /// Lets the statements of this session change their role and claims.
+    pub fn allow_identity_changes(&mut self) {
+        self.can_change_identity = true;
+    }
+
+    /// The claims that `auth.jwt()` returns.
+    pub(super) fn read_claims(&mut self) -> SqlResult<Option<JsonValue>> {
+        match self.settings.get(CLAIMS) {
+            None => Ok(self.host.caller().claims.clone()),
+            Some(text) if text.is_empty() => Ok(None),
+            Some(text) => {
+                self.meter.convert(0, |it| JsonValue::parse_within(text, false, it)).map(Some)
+            }
+        }
+    }
+
+    pub(super) fn change_identity(
+        &mut self,
+        name: &str,
+        value: &Arc<str>,
+        is_local: bool,
+    ) -> SqlResult<()> {
+        if name == ROLE && self.is_definer {
+            bail!("42501", "cannot set parameter \"role\" within security-definer function");
+        }
+        self.meter.spend(self.settings.len())?;
+        self.meter.hold_for_session(value.len())?;
+        let mut settings = (*self.settings).clone();
+        let lasting = IDENTITY_SETTINGS.iter().find(|it| it.0 == name && !is_local);
+        settings.extend(lasting.map(|it| (it.1.into(), value.clone())));
+        settings.insert(name.into(), value.clone());
+        self.replace_settings(Arc::new(settings))
+    }
+
+    /// Replaces all settings, and makes the host follow a change of the role or claims.
+    pub(crate) fn replace_settings(&mut self, settings: SessionSettings) -> SqlResult<()> {
+        let before = std::mem::replace(&mut self.settings, settings);
+        if IDENTITY_SETTINGS.iter().all(|it| before.get(it.0) == self.settings.get(it.0)) {
+            return Ok(());
+        }
+        let role = self.settings.get(ROLE).filter(|it| !["", "none", "postgres"].contains(&&***it));
+        let Some(role) = role.cloned() else { return self.host.assume_caller(None) };
+        if !["anon", "authenticated", "service_role"].contains(&&*role)
+            && !self.catalog.role_grantees.contains_key(&*role)
+        {
+            bail!("22023", "role \"{role}\" does not exist");
+        }
+        let mut members = match self.read_claims()? {
+            Some(JsonValue::Object(members)) if self.settings.contains_key(CLAIMS) => {
+                members.to_vec()
+            }
+            _ => Vec::new(),
+        };
+        members.push((ROLE.into(), JsonValue::String(role)));
+        self.host.assume_caller(Some(&JsonValue::object(members).to_string()))
+    }
+
+    fn end_local_identity(&mut self) -> SqlResult<()> {
+        self.meter.spend(self.settings.len())?;
+        let mut settings = (*self.settings).clone();
+        for (name, lasting) in IDENTITY_SETTINGS {
+            settings.remove(name);
+            settings.extend(self.settings.get(lasting).map(|it| (name.into(), it.clone())));
+        }
+        self.replace_settings(Arc::new(settings))
+    }
+}
+
+pub(super) fn register(r: &mut FunctionRegistry) {
+    // What a `COMMIT` in a migration is planned as.
+    let body = FunctionBody::Scalar(|c, _| c.session.end_local_identity().map(|()| SqlValue::Null));
+    r.register("aerodb_guards.end_local_identity", "-> void", body, |it| it.is_volatile = true);
+}

@@ -1,0 +1,37 @@
+//! `regclass`, the name of a relation that exists. It has no numeric form.
+
+use super::context::charge_name;
+use super::strings::quote_identifier;
+use super::{CallContext, FunctionRegistry};
+use crate::syntax::tree::QualifiedName;
+use crate::{SqlResult, SqlValue, StructuredType};
+
+/// The relation with this name, or null.
+fn find_relation(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    charge_name(context, &a[0])?;
+    let (session, path) = (&mut *context.session, context.path);
+    let catalog = session.catalog;
+    let Ok(written) = QualifiedName::parse(a[0].str()) else { return Ok(SqlValue::Null) };
+    if let Some(schema) = &written.schema
+        && catalog.schema_grantees.get(schema).is_some_and(|it| !session.is_granted(it))
+    {
+        bail!("42501", "permission denied for schema {schema}");
+    }
+    let Some(key) = catalog.find_relation(&written, path, &mut session.meter)? else {
+        return Ok(SqlValue::Null);
+    };
+    let bare = QualifiedName { schema: None, ..written };
+    let is_visible = catalog.find_relation(&bare, path, &mut session.meter)?.as_ref() == Some(&key);
+    let name = quote_identifier(&key.1);
+    let text = if is_visible { name } else { format!("{}.{name}", quote_identifier(&key.0)) };
+    Ok(StructuredType::Relation.build(text, vec![SqlValue::text(key.0), SqlValue::text(key.1)]))
+}
+
+pub(super) fn register(r: &mut FunctionRegistry) {
+    // While a block is planned, the function of the complete catalog hides this one.
+    r.add_extension("to_regclass", "text -> regclass", find_relation);
+    r.add("regclass", "text -> regclass", |c, a| match find_relation(c, a)? {
+        SqlValue::Null => bail!("42P01", "relation \"{}\" does not exist", a[0].str()),
+        relation => Ok(relation),
+    });
+}

@@ -1,0 +1,50 @@
+//! `pg_column_size`: the size that PostgreSQL gives a value before it stores or compresses it,
+//! which is what a check sees on insert.
+
+use super::FunctionRegistry;
+use crate::{JsonValue, SqlValue};
+
+/// The size of a length word, of a container's header, and of each entry of a container.
+const WORD_BYTES: usize = 4;
+
+/// A `numeric` has two bytes for each four digits, without the zeros at both ends.
+fn measure_number(text: &str) -> usize {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let places = whole.bytes().chain(fraction.bytes()).zip(-(whole.len() as i64)..);
+    let groups = places.filter(|it| it.0 > b'0').map(|it| it.1.div_euclid(4));
+    let (first, last) = (groups.clone().min(), groups.max());
+    let count = first.zip(last).map_or(0, |(first, last)| (last - first + 1) as usize);
+    let is_short = fraction.len() < 64 && first.is_none_or(|it| it >= -64);
+    WORD_BYTES + if is_short { 2 } else { 4 } + 2 * count
+}
+
+/// The offset at which `value` ends in a `jsonb`, if it starts at `offset`.
+fn skip_json(offset: usize, value: &JsonValue) -> usize {
+    let aligned = offset.next_multiple_of(WORD_BYTES);
+    match value {
+        JsonValue::Null | JsonValue::Bool(_) => offset,
+        JsonValue::String(text) => offset + text.len(),
+        JsonValue::Number(number) => aligned + measure_number(&number.to_string()),
+        JsonValue::Array(items) => {
+            items.iter().fold(aligned + WORD_BYTES * (1 + items.len()), skip_json)
+        }
+        JsonValue::Object(members) => {
+            let keys: usize = members.iter().map(|it| 2 * WORD_BYTES + it.0.len()).sum();
+            members.iter().map(|it| &it.1).fold(aligned + WORD_BYTES + keys, skip_json)
+        }
+    }
+}
+
+pub(super) fn register(r: &mut FunctionRegistry) {
+    r.add("pg_column_size", "jsonb -> int4; text -> int4; bytea -> int4", |c, a| {
+        crate::value::cast::charge_formatting(&a[0], c.meter())?;
+        let bytes = match &a[0] {
+            SqlValue::Json(all @ (JsonValue::Array(_) | JsonValue::Object(_))) => skip_json(0, all),
+            // A scalar is an array of one element.
+            SqlValue::Json(scalar) => skip_json(2 * WORD_BYTES, scalar),
+            SqlValue::Bytes(bytes) => bytes.len(),
+            text => text.str().len(),
+        };
+        Ok(SqlValue::Int((WORD_BYTES + bytes) as i64))
+    });
+}

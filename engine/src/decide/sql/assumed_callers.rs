@@ -1,0 +1,48 @@
+//! The callers that an owner's script runs as after it has set its role. Their privileges and
+//! policies apply, and the audit entry still names the owner.
+
+use std::cell::OnceCell;
+
+use aerodb_sql::{ErrorKind, SqlError, SqlResult};
+
+use super::host::OverlayHost;
+use crate::catalog::credential::Principal;
+use crate::catalog::credential::assumed::assume_claims;
+use crate::decide::guard::PolicyGuard;
+
+/// The different combinations of role and claims in one transaction.
+pub(super) const ASSUMED_CALLERS_MAX: usize = 64;
+
+/// Slots that outlive the writer, which borrows its caller and guard.
+#[derive(Clone, Copy)]
+pub(super) struct AssumedCallers<'w> {
+    pub(super) original: Option<&'w Principal>,
+    pub(super) callers: &'w [OnceCell<Principal>],
+    pub(super) guards: &'w [OnceCell<Box<PolicyGuard<'w>>>],
+}
+
+impl OverlayHost<'_, '_> {
+    pub(super) fn switch_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
+        let deny = || SqlError::new("42501", "permission denied to set role");
+        let slots = self.assumed.ok_or_else(deny)?;
+        let (mut who, mut guard) = (slots.original, None);
+        if let Some(claims) = claims {
+            let wanted = assume_claims(claims).map_err(|_| deny())?;
+            let at = slots.callers.iter().position(|it| it.get().is_none_or(|it| *it == wanted));
+            let at = at.ok_or_else(|| {
+                let message =
+                    format!("the script exceeded assumed_callers_max ({ASSUMED_CALLERS_MAX})");
+                SqlError::new("54000", message).with_kind(ErrorKind::Limit)
+            })?;
+            let caller = slots.callers[at].get_or_init(|| wanted);
+            let (now_ms, meter) = (self.writer.stamp.time_ms, self.writer.meter);
+            let create =
+                || Box::new(PolicyGuard::new(caller, now_ms, None, meter).in_outer_scope());
+            guard = caller.is_bound_by_policies().then(|| &**slots.guards[at].get_or_init(create));
+            who = Some(caller);
+        }
+        (self.writer.who, self.writer.guard) = (who, guard);
+        self.writer.overlay.sql.caller.take();
+        Ok(())
+    }
+}

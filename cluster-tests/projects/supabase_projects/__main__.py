@@ -9,14 +9,16 @@ from concurrent.futures import ProcessPoolExecutor, as_completed
 from contextlib import contextmanager
 from pathlib import Path
 
+from .baseline import prepare_baseline
 from .comparison import ROUTES, ComparisonSettings, compare_project
 from .exercise.selftest import run_selftest
+from .findings import ProjectResult
 from .migration_route import apply_migrations
 from .network import isolate_network
 from .node import NodeError, start_node
-from .postgres import create_template
+from .postgres import PostgresTemplate, create_template
 from .project import SupabaseProject
-from .summary import describe_route, format_summary, write_project_result
+from .summary import describe_policy_coverage, describe_route, format_summary, write_project_result
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -29,7 +31,7 @@ def parse_arguments() -> argparse.Namespace:
     )
     add = parser.add_argument
     add("projects", nargs="*", type=parse_path, help="directories that have supabase/migrations")
-    add("--aerodb", type=parse_path, required=True, help="the binary to test")
+    add("--aerodb", type=parse_path, help="the binary to test (default: only record baselines)")
     add("--postgres", type=parse_path, required=True, help="the bin directory of PostgreSQL 18")
     add("--output", type=parse_path, default="runs/projects", help="the directory for results")
     add("--cache", type=parse_path, help="the directory for baselines (default: OUTPUT/cache)")
@@ -39,6 +41,8 @@ def parse_arguments() -> argparse.Namespace:
     arguments = parser.parse_args()
     if not arguments.projects and not arguments.self_test:
         parser.error("specify at least one project, or --self-test")
+    if arguments.self_test and not arguments.aerodb:
+        parser.error("--self-test needs --aerodb")
     for root in arguments.projects:
         if not SupabaseProject(root / "supabase").list_migrations():
             parser.error(f"{root} has no supabase/migrations/*.sql")
@@ -70,8 +74,20 @@ def compare_projects(settings: ComparisonSettings, arguments: argparse.Namespace
             routes = [f"{name}: {describe_route(route)}" for name, route in result.routes.items()]
             print(result.name, *routes, sep="; ", flush=True)
     passed = sum(result.has_passed for result in results)
+    print(describe_policy_coverage(results))
     print(f"{passed} of {len(results)} projects show no difference; see {summary}")
     return passed == len(results)
+
+
+def record_baselines(template: PostgresTemplate, cache: Path, roots: list[Path]) -> None:
+    results = []
+    for root in roots:
+        baseline = prepare_baseline(SupabaseProject(root / "supabase"), template, cache / root.name)
+        recording = baseline.load_recording()
+        results.append(ProjectResult(root.name, recording.coverage))
+        requests = len(recording.steps)
+        print(f"{root.name}: {requests} requests; {recording.coverage.describe()}", flush=True)
+    print(describe_policy_coverage(results))
 
 
 def run_self_test(settings: ComparisonSettings) -> bool:
@@ -96,10 +112,14 @@ def main() -> int:
     arguments = parse_arguments()
     isolate_network()
     with create_template(arguments.postgres) as template:
+        cache = arguments.cache or arguments.output / "cache"
+        if not arguments.aerodb:
+            record_baselines(template, cache, arguments.projects)
+            return 0
         settings = ComparisonSettings(
             binary=arguments.aerodb,
             template=template,
-            cache=arguments.cache or arguments.output / "cache",
+            cache=cache,
             routes=(arguments.route,) if arguments.route else ROUTES,
         )
         if arguments.self_test:

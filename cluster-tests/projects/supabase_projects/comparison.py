@@ -33,7 +33,7 @@ def compare_project(settings: ComparisonSettings, project: SupabaseProject) -> P
     result = ProjectResult(project.name, routes={name: RouteResult() for name in settings.routes})
     try:
         baseline = prepare_baseline(project, settings.template, settings.cache / project.name)
-        result.coverage = baseline.load_recording().coverage.describe()
+        result.coverage = baseline.load_recording().coverage
     except Exception as error:
         for route in result.routes.values():
             route.findings.append(_report_exception(error))

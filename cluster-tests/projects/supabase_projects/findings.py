@@ -3,6 +3,8 @@
 import re
 from dataclasses import dataclass, field
 
+from .exercise.recording import ProjectCoverage
+
 MORE_PERMISSIVE = "MORE PERMISSIVE"
 REFUSED = "refused"
 NEEDS_WORK = "needs work"
@@ -39,7 +41,7 @@ class RouteResult:
 @dataclass
 class ProjectResult:
     name: str
-    coverage: str = ""
+    coverage: ProjectCoverage = field(default_factory=ProjectCoverage)
     notes: list[str] = field(default_factory=list)
     routes: dict[str, RouteResult] = field(default_factory=dict)
 

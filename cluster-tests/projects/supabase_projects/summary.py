@@ -6,6 +6,7 @@ from collections import defaultdict
 from dataclasses import asdict
 from pathlib import Path
 
+from .exercise.recording import CONSTANT_POLICIES, POLICIES
 from .findings import MORE_PERMISSIVE, ProjectResult, RouteResult
 
 EXAMPLE_CHARACTERS_MAX = 600
@@ -13,7 +14,7 @@ EXAMPLE_CHARACTERS_MAX = 600
 
 def write_project_result(result: ProjectResult, directory: Path) -> None:
     (directory / f"{result.name}.json").write_text(json.dumps(asdict(result), indent=1))
-    lines = [f"# {result.name}", "", f"Coverage: {result.coverage}", *result.notes]
+    lines = [f"# {result.name}", "", f"Coverage: {result.coverage.describe()}", *result.notes]
     for name, route in result.routes.items():
         lines += ["", f"## {name}: {describe_route(route)}", ""]
         for finding in sorted(route.findings, key=lambda finding: finding.is_consequence):
@@ -21,6 +22,10 @@ def write_project_result(result: ProjectResult, directory: Path) -> None:
             detail = finding.detail.removeprefix(finding.kind).lstrip(": ")
             lines.append(f"- {finding.kind}{suffix}: {_indent_detail(detail)}")
         lines += [f"- note: {note}" for note in route.notes]
+    gaps = result.coverage.list_gaps()
+    gaps += [f"unreachable policy: {name}" for name in result.coverage.unreachable_policies]
+    if gaps:
+        lines += ["", "## Not exercised", "", *(f"- {gap}" for gap in gaps)]
     (directory / f"{result.name}.md").write_text("\n".join(lines) + "\n")
 
 
@@ -30,6 +35,20 @@ def describe_route(route: RouteResult) -> str:
         counts["consequent" if finding.is_consequence else finding.kind] += 1
     outcome = ", ".join(f"{count} {kind}" for kind, count in counts.items()) or "same"
     return f"{outcome} ({route.requests} requests, {route.seconds} s)"
+
+
+def describe_policy_coverage(results: list[ProjectResult]) -> str:
+    conditional, constant = (
+        [is_covered for it in results for is_covered in it.coverage.kinds.get(kind, {}).values()]
+        for kind in (POLICIES, CONSTANT_POLICIES)
+    )
+    unreachable = sum(len(it.coverage.unreachable_policies) for it in results)
+    share = f" ({100 * sum(conditional) // len(conditional)} %)" if conditional else ""
+    return (
+        f"On PostgreSQL, {sum(conditional)} of {len(conditional)} policies{share} both allowed and "
+        f"denied a request. Counted separately: {len(constant)} constant policies "
+        f"({sum(constant)} exercised) and {unreachable} unreachable ones."
+    )
 
 
 def format_summary(heading: str, results: list[ProjectResult], directory: Path) -> str:
@@ -44,6 +63,7 @@ def format_summary(heading: str, results: list[ProjectResult], directory: Path) 
         "",
         f"**{passed} of {len(results)} projects show no difference** ({by_route}). "
         f"More permissive: {permissive}.",
+        describe_policy_coverage(results),
         f"Details: {directory}/PROJECT.md",
         "",
         "## Causes",
@@ -56,7 +76,8 @@ def format_summary(heading: str, results: list[ProjectResult], directory: Path) 
         "|---" * (len(routes) + 2) + "|",
     ]
     for result in results:
-        cells = [result.name, *map(describe_route, result.routes.values()), result.coverage]
+        cells = [result.name, *map(describe_route, result.routes.values())]
+        cells.append(result.coverage.describe())
         lines.append(f"| {' | '.join(cells)} |")
     return "\n".join(lines) + "\n"
 

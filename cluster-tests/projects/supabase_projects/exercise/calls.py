@@ -120,7 +120,7 @@ def _choose_argument(
     if value is None:
         if sources and not builder.values.find_compared(name) and not value_type.is_array:
             table, column = sources[0]
-            return builder.choose_columns(table, table.columns[column], user, variant)[column]
+            return builder.choose_columns(table, table.columns[column], user, variant).get(column)
         return builder.values.choose_value(name, value_type, variant)
     return [value] if value_type.is_array and not isinstance(value, list) else value
 

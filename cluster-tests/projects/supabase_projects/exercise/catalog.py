@@ -79,13 +79,26 @@ class FunctionInfo:
     source: str
 
 
-@dataclass
+@dataclass(eq=False)
 class PolicyInfo:
+    oid: int
     table: str
     name: str
     # `r`, `a`, `w`, `d` or `*`, as in `pg_policy.polcmd`.
     command: str
-    source: str
+    is_permissive: bool
+    using: str
+    check: str
+    # Those of `anon` and `authenticated` that are subject to it and are granted its command.
+    roles: list[str]
+
+    @property
+    def source(self) -> str:
+        return f"{self.using} {self.check}"
+
+    def choose_expression(self, is_new: bool) -> str:
+        """Returns the expression that decides on a new or on a stored row."""
+        return (self.check if is_new else "") or self.using or "false"
 
 
 @dataclass
@@ -136,10 +149,20 @@ def read_catalog(connection: Connection) -> ProjectCatalog:
     _read_constraints(connection, tables)
     known = {table.name for table in tables.values()} | {USERS_TABLE, OBJECTS_TABLE}
     policies = connection.execute(
-        """select nspname || '.' || relname, polname, polcmd::text,
-                  concat_ws(' ', pg_get_expr(polqual, c.oid), pg_get_expr(polwithcheck, c.oid))
+        """select pg_policy.oid, nspname || '.' || relname, polname, polcmd::text, polpermissive,
+                  coalesce(pg_get_expr(polqual, c.oid), ''),
+                  coalesce(pg_get_expr(polwithcheck, c.oid), ''),
+                  array(select api_role::text from unnest('{anon,authenticated}'::name[]) api_role
+                        where relrowsecurity and has_schema_privilege(api_role, n.oid, 'usage')
+                          and exists (select from unnest(polroles) r
+                                      where r = 0 or pg_has_role(api_role, r, 'usage'))
+                          and (polcmd in ('d', '*')
+                               and has_table_privilege(api_role, c.oid, 'delete')
+                               or has_any_column_privilege(api_role, c.oid, case polcmd
+                                  when 'r' then 'select' when 'a' then 'insert'
+                                  when 'w' then 'update' when '*' then 'select,insert,update' end)))
            from pg_policy join pg_class c on c.oid = polrelid
-           join pg_namespace n on n.oid = relnamespace order by 1, 2"""
+           join pg_namespace n on n.oid = relnamespace order by 2, 3"""
     )
     triggers = connection.execute(
         """select nspname || '.' || relname, tgname, tgfoid, proname, tgtype
@@ -150,7 +173,7 @@ def read_catalog(connection: Connection) -> ProjectCatalog:
     return ProjectCatalog(
         _sort_by_dependency({table.name: table for table in tables.values()}),
         _read_functions(connection, types),
-        [PolicyInfo(*row) for row in policies if row[0] in known],
+        [PolicyInfo(*row) for row in policies],
         [TriggerInfo(*row) for row in triggers if row[0] in known],
     )
 

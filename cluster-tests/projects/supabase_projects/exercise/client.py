@@ -10,6 +10,7 @@ from .requests import (
     AUTH_ACTIONS,
     FILE_ACTIONS,
     FILE_CONTENT,
+    TABLE_METHODS,
     USER_IDS,
     ApiRequest,
     JsonRow,
@@ -19,7 +20,6 @@ from .requests import (
 )
 
 TIMEOUT_SECONDS = 60
-TABLE_METHODS = {"select": "GET", "update": "PATCH", "delete": "DELETE"}
 
 
 class AerodbClient:

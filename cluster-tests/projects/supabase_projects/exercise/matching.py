@@ -10,7 +10,7 @@ from .freshness import TIMESTAMP, parse_time
 from .recording import LOAD_STEP, Recording
 
 UUID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-EMBEDDED_ID = re.compile(rf"{UUID.pattern}|\b7\d{{6}}\b")
+EMBEDDED_ID = re.compile(rf"{UUID.pattern}|\b[7-9]\d{{6}}\b")
 CLOCK_TOLERANCE_SECONDS = 0.005
 # The time between loading and the first request varies, and a dump can be cached for a day.
 LOAD_TOLERANCE_SECONDS = 86_400.0

@@ -1,6 +1,5 @@
 """Runs requests on PostgreSQL and records their outcomes, their effects and their random values."""
 
-import sys
 import time
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -11,7 +10,9 @@ from .catalog import (
     OBJECTS_TABLE,
     USERS_TABLE,
     Connection,
+    PolicyInfo,
     ProjectCatalog,
+    TableInfo,
     quote_name,
     quote_qualified,
 )
@@ -19,19 +20,22 @@ from .claims import build_claims, find_token_hook
 from .coverage import CoverageTracker
 from .dependencies import DependencyGraph
 from .freshness import find_fresh_values, find_loaded_values
+from .policies import PolicyTracker, build_policy_query, create_policy_functions
 from .recording import LOAD_STEP, RecordedStep, Recording
 from .requests import (
     AUTH_ACTIONS,
     READ_ACTIONS,
+    TABLE_METHODS,
     TABLE_WRITES,
     USER_IDS,
     ApiRequest,
     JsonRow,
     RequestOutcome,
-    build_inspection,
     encode_json,
+    find_role,
 )
 from .sequences import build_sequence_reset, restart_key_sequences
+from .table_reader import TableReader
 from .translation import find_overloads, quote_literal, translate_request
 
 STATEMENT_TIMEOUT = "8s"
@@ -48,6 +52,7 @@ class TrialResult:
     outcome: RequestOutcome
     period: tuple[float, float]
     tables: dict[str, list[JsonRow]] = field(default_factory=dict)
+    written_rows: list[JsonRow] = field(default_factory=list)
     # For each table, the `pg_trigger.tgtype` bits of the operations that wrote to it.
     events: dict[str, int] = field(default_factory=dict)
     called_functions: set[int] = field(default_factory=set)
@@ -55,7 +60,7 @@ class TrialResult:
     user_times: list[str] = field(default_factory=list)
 
     def collect_values(self) -> list[Any]:
-        return [self.outcome.body, self.outcome.message, self.tables, self.user_times]
+        return [self.outcome.body, self.outcome.message, self.written_rows, self.user_times]
 
 
 class PostgresOracle:
@@ -72,12 +77,15 @@ class PostgresOracle:
                 set search_path = public, extensions"""
         )
         self._prepare_counters()
+        create_policy_functions(connection, catalog)
+        self.policies = PolicyTracker(catalog, self.evaluate_policy)
         self._counter_sequences = restart_key_sequences(connection, catalog)
         self._sequence_reset = build_sequence_reset(self.connection, self._counter_sequences)
+        self._reader = TableReader(connection)
         self.rows = self._read_tables(self._stored)
         self._token_hook = find_token_hook(catalog)
         self._claims: dict[str, JsonRow] = {}
-        self.recording = Recording(time.time(), _encode_tables(self.rows))
+        self.recording = Recording(time.time(), self._reader.encode_tables(self.rows))
         loaded = find_loaded_values(catalog, self.rows, self._read_user_times(), sources)
         self.recording.fresh_values.update(dict.fromkeys(loaded, LOAD_STEP))
 
@@ -89,12 +97,42 @@ class PostgresOracle:
         finally:
             self._roll_back()
 
+    def list_granted_columns(self, table: TableInfo, caller: str, privilege: str) -> list[str]:
+        cursor = self.connection.execute(
+            "select c from unnest(%s::text[]) c where has_column_privilege(%s, %s, c, %s)",
+            [list(table.columns), find_role(caller), quote_qualified(table.name), privilege],
+        )
+        return [name for (name,) in cursor]
+
+    def evaluate_policy(
+        self, caller: str, policy: PolicyInfo, rows: list[JsonRow], is_new: bool
+    ) -> list[bool]:
+        """Returns whether the policy accepts each row, or nothing if its expression fails."""
+        try:
+            action = {"a": "insert", "w": "update", "d": "delete"}.get(policy.command, "select")
+            self._begin(ApiRequest(caller, action, policy.table), "")
+            ((results,),) = self.connection.execute(build_policy_query(policy, rows, is_new))
+            return list(results)
+        except psycopg.DatabaseError:
+            return []
+        finally:
+            self._roll_back()
+
+    def find_new_outcomes(
+        self, request: ApiRequest, result: TrialResult
+    ) -> list[tuple[PolicyInfo, bool]]:
+        """Returns the outcomes of policies that recording this uncommitted request would add."""
+        before, after = self.rows.get(request.subject, []), result.tables.get(request.subject)
+        return self.policies.find_new_outcomes(request, result.outcome, before, after)
+
     def record(self, request: ApiRequest) -> RequestOutcome:
         """Runs the request twice, commits the second run, and marks the values that differ."""
         index = len(self.recording.steps)
         table = self.catalog.tables.get(request.target)
         is_repeatable = request.action in READ_ACTIONS and not (table and table.is_view)
         result = self.run(request, commit=False)
+        for policy, is_allowed in self.find_new_outcomes(request, result):
+            self.policies.outcomes[policy].add(is_allowed)
         has_values = result.tables or result.outcome.body or result.outcome.is_raised
         if (has_values and not is_repeatable) or request.action == "create_bucket":
             runs = [result.collect_values()]
@@ -110,7 +148,9 @@ class PostgresOracle:
             request, result.outcome, result.events, result.called_functions
         )
         self.rows.update(changed)
-        step = RecordedStep(request, result.outcome, result.period, _encode_tables(changed))
+        step = RecordedStep(
+            request, result.outcome, result.period, self._reader.encode_tables(changed)
+        )
         is_sign_in = request.action == "sign_in"
         if USERS_TABLE in changed or (self._token_hook and (changed or is_sign_in)):
             step.token_hooks = self.refresh_claims(request.target if is_sign_in else None)
@@ -158,6 +198,9 @@ class PostgresOracle:
                     result.events[name] = bits
             result.called_functions = {int(oid) for oid in calls if calls[oid] != before[1][oid]}
             result.tables = self._read_tables(list(result.events))
+            for name, rows in result.tables.items():
+                unchanged = set(map(id, self.rows[name]))
+                result.written_rows += [row for row in rows if id(row) not in unchanged]
             if USERS_TABLE in result.events:
                 result.user_times = self._read_user_times()
         if commit and not result.outcome.code:
@@ -171,7 +214,7 @@ class PostgresOracle:
         if request.action in AUTH_ACTIONS:
             role, claims = "supabase_auth_admin", ""
         else:
-            role = {"anon": "anon", "service": "service_role"}.get(request.caller, "authenticated")
+            role = find_role(request.caller)
             claims = encode_json({"role": role} | self._claims.get(request.caller, {}))
         is_read_only = request.action in READ_ACTIONS
         if request.action == "rpc":
@@ -180,6 +223,7 @@ class PostgresOracle:
         self.connection.execute(
             f"""{"begin;" if is_idle else ""} {setup} set local role {role};
                 set local request.jwt.claims = {quote_literal(claims)};
+                set local request.method = '{TABLE_METHODS.get(request.action, "POST")}';
                 set local request.headers = '{{}}';
                 {"set transaction read only" if is_read_only else ""}"""
         )
@@ -232,24 +276,29 @@ class PostgresOracle:
         self.connection.execute(f"rollback; {self._sequence_reset}")
 
     def _read_tables(self, names: list[str]) -> dict[str, list[JsonRow]]:
-        if not names:
-            return {}
-        return {
-            names[n]: rows or [] for n, rows in self.connection.execute(build_inspection(names))
-        }
+        return {name: self._reader.read_table(name) for name in names}
 
     def _read_user_times(self) -> list[str]:
         ((times,),) = self.connection.execute(USER_TIMES_QUERY)
         return list(times)
 
     def _prepare_counters(self) -> None:
-        oids = ", ".join(f"{quote_literal(quote_qualified(n))}::regclass" for n in self._stored)
+        # The counters of a partitioned table are those of its partitions.
+        relations = self.connection.execute(
+            """select position, coalesce(relid, root)::oid
+               from unnest(%s::regclass[]) with ordinality roots(root, position)
+               left join pg_partition_tree(root) on true""",
+            [list(map(quote_qualified, self._stored))],
+        )
         functions = ", ".join(str(trigger.function_oid) for trigger in self.catalog.triggers)
         self.connection.execute(
             f"""prepare read_counters as select
-                (select json_agg(array[pg_stat_get_xact_tuples_inserted(t),
-                    pg_stat_get_xact_tuples_updated(t), pg_stat_get_xact_tuples_deleted(t)])
-                 from unnest(array[{oids}]) t),
+                (select json_agg(counts order by position) from (
+                    select position, array[sum(pg_stat_get_xact_tuples_inserted(t)),
+                        sum(pg_stat_get_xact_tuples_updated(t)),
+                        sum(pg_stat_get_xact_tuples_deleted(t))] counts
+                    from (values {", ".join(map(str, relations))}) relations(position, t)
+                    group by position) sums),
                 (select coalesce(json_object_agg(f, pg_stat_get_xact_function_calls(f)), '{{}}')
                  from unnest(array[{functions}]::oid[]) f)"""
         )
@@ -271,8 +320,3 @@ def _build_cause_removal(outcome: RequestOutcome) -> str | None:
         return f"alter table {table} alter {culprit} drop not null;"
     return f"""alter table {table} drop constraint if exists {culprit} cascade;
         drop index if exists {quote_name(outcome.table.split(".")[0])}.{culprit};"""
-
-
-def _encode_tables(tables: dict[str, list[JsonRow]]) -> dict[str, list[str]]:
-    """Interns the rows, so that a recording stores each version of a row once."""
-    return {name: [sys.intern(encode_json(row)) for row in rows] for name, rows in tables.items()}

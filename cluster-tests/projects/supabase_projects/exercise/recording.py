@@ -10,6 +10,8 @@ from .requests import ApiRequest, RequestOutcome
 
 # Stands for the step of values that the migrations or the seed file generated.
 LOAD_STEP = -1
+POLICIES = "policies allowed and denied"
+CONSTANT_POLICIES = "constant policies"
 
 
 @dataclass
@@ -36,9 +38,11 @@ class ProjectCoverage:
     """For each kind of object, whether each object was exercised."""
 
     kinds: dict[str, dict[str, bool]] = field(default_factory=dict)
+    unreachable_policies: list[str] = field(default_factory=list)
 
     def describe(self) -> str:
-        return ", ".join(f"{k} {sum(v.values())}/{len(v)}" for k, v in self.kinds.items())
+        counts = [f"{k} {sum(v.values())}/{len(v)}" for k, v in self.kinds.items()]
+        return ", ".join([*counts, f"unreachable policies {len(self.unreachable_policies)}"])
 
     def list_gaps(self) -> list[str]:
         return [f"{k}: {name}" for k, v in self.kinds.items() for name in v if not v[name]]

@@ -18,6 +18,7 @@ AUTH_ACTIONS = ("sign_up", "confirm", "sign_in", "update_user", "delete_user")
 FILE_ACTIONS = ("upload", "overwrite", "download", "list", "remove")
 TABLE_WRITES = ("insert", "upsert", "update", "delete")
 READ_ACTIONS = ("select", "download", "list")
+TABLE_METHODS = {"select": "GET", "update": "PATCH", "delete": "DELETE"}
 
 FILE_CONTENT = b"content"
 # The tables of the platform are compared only in the columns that a project can influence.
@@ -79,6 +80,10 @@ class RequestOutcome:
 
     def __str__(self) -> str:
         return f"{self.code} {self.message}" if self.code else f"ok {encode_json(self.body)}"
+
+
+def find_role(caller: str) -> str:
+    return {"anon": "anon", "service": "service_role"}.get(caller, "authenticated")
 
 
 def encode_json(value: Any) -> str:

@@ -1,13 +1,14 @@
 """Builds rows that belong to a user, and repairs them until PostgreSQL accepts them."""
 
 import re
+from collections.abc import Container
 from dataclasses import replace
 from typing import Any
 
 from .catalog import USERS_TABLE, ForeignKey, TableColumn, TableInfo, find_words, strip_schema
 from .oracle import PostgresOracle
 from .requests import USER_IDS, ApiRequest, JsonRow, RequestOutcome
-from .values import NEGATIVE_FLAG, TEXT_TYPES, TIME_TYPES, ValueSource
+from .values import INTEGER_TYPES, NEGATIVE_FLAG, TEXT_TYPES, TIME_TYPES, ValueSource
 
 USER_LIKE = re.compile(
     r"user|owner|author|creator|_by$|sender|recipient|profile|uid|member", re.IGNORECASE
@@ -45,9 +46,14 @@ class RowBuilder:
                     break
         return None
 
-    def pick_row(self, table: str, user: str, variant: int) -> JsonRow | None:
+    def pick_row(
+        self, table: str, user: str, variant: int, preferred: JsonRow | None = None
+    ) -> JsonRow | None:
         """Prefers a row of `user`. Rows that name no user are divided among the users."""
         rows = self.sample_rows(table)
+        if preferred:
+            matches = [r for r in self.oracle.rows.get(table, []) if preferred.items() <= r.items()]
+            rows = matches[-SAMPLE_ROWS:] or rows
         if not rows or variant > 2:
             return self.values.rng.choice(rows) if rows else None
         owned = [row for row in rows if self.find_owner(table, row) == user]
@@ -90,9 +96,38 @@ class RowBuilder:
             return None
         return self.values.choose_role(column, self.find_checks(table, column), is_privileged)
 
-    def build_row(self, table: TableInfo, user: str, variant: int, is_full: bool) -> JsonRow:
+    def list_plain_columns(self, table: TableInfo) -> list[TableColumn]:
+        """Returns the columns that affect neither identity, ownership nor privileges."""
+        keys = table.primary_key + [name for key in table.foreign_keys for name in key.columns]
+        return [
+            column
+            for column in table.columns.values()
+            if not (column.is_generated or column.sequence or column.name in keys)
+            and not self.is_user_column(table, column)
+            and self.choose_role(table, column, is_privileged=True) is None
+        ]
+
+    def build_insert(
+        self, caller: str, table: TableInfo, fixed: JsonRow, user: str, variant: int
+    ) -> tuple[ApiRequest, RequestOutcome]:
+        """Completes the values in `fixed` to a row. A stored row is the model if that fails."""
+        assignable = [n for n, c in table.columns.items() if not (c.is_generated or c.sequence)]
+        fixed = {name: value for name, value in fixed.items() if name in assignable}
+        row = self.build_row(table, user, variant, False, fixed)
+        request = ApiRequest(caller, "insert", table.name, row)
+        request, outcome = self.repair_request(request, user, fixed)
+        if outcome.code and (model := self.pick_row(table.name, user, variant, fixed)):
+            row = {name: model[name] for name in assignable if not table.columns[name].default}
+            copied = self.repair_request(replace(request, body=row | fixed), user, fixed)
+            if copied[1].code in (None, "23505"):
+                return copied
+        return request, outcome
+
+    def build_row(
+        self, table: TableInfo, user: str, variant: int, is_full: bool, fixed: JsonRow | None = None
+    ) -> JsonRow:
         """Builds a row with all columns, or with only the required ones and those of ownership."""
-        row: JsonRow = {}
+        row = dict(fixed or {})
         names_user = False
         for column in table.columns.values():
             if column.is_generated or column.sequence or column.name in row:
@@ -103,17 +138,26 @@ class RowBuilder:
                 # A second user, such as a recipient, is somebody else.
                 other = "owner" if user == "admin" else "admin"
                 is_second = is_user and names_user and not column.name.endswith("_by")
-                row |= self.choose_columns(table, column, other if is_second else user, variant)
+                owner = other if is_second else user
+                row = self.choose_columns(table, column, owner, variant, row) | row
             names_user |= is_user
         return row
 
     def choose_columns(
-        self, table: TableInfo, column: TableColumn, user: str, variant: int
+        self,
+        table: TableInfo,
+        column: TableColumn,
+        user: str,
+        variant: int,
+        row: JsonRow | None = None,
     ) -> JsonRow:
-        """Returns a value for the column, and for the other columns of its foreign key."""
-        for key in table.foreign_keys:
+        """Returns a value for the column, and for the other columns of its foreign key.
+
+        Given the rest of the `row`, it prefers a parent that agrees with it.
+        """
+        for key in sorted(table.foreign_keys, key=lambda key: -len(key.columns)):
             if column.name in key.columns:
-                return self._choose_parent(key, user, variant)
+                return self._choose_parent(key, user, variant, row)
         return {column.name: self._choose_value(table, column, user, variant)}
 
     def guess_table(self, name: str) -> TableInfo | None:
@@ -129,7 +173,9 @@ class RowBuilder:
         ]
         return min(tables, key=lambda table: len(table.name), default=None)
 
-    def repair_request(self, request: ApiRequest, user: str) -> tuple[ApiRequest, RequestOutcome]:
+    def repair_request(
+        self, request: ApiRequest, user: str, fixed: Container[str] = ()
+    ) -> tuple[ApiRequest, RequestOutcome]:
         """Changes the columns that errors name, until the request succeeds or is denied."""
         table = self.oracle.catalog.tables[request.target]
         outcome = self.oracle.try_request(request)
@@ -142,7 +188,10 @@ class RowBuilder:
                 if column.is_nullable and attempt > 1 and self.values.rng.random() < 0.35:
                     body[column.name] = None
                 else:
-                    body |= self.choose_columns(table, column, user, 2 + attempt)
+                    rest = {name: body[name] for name in body if name != column.name}
+                    context = rest if attempt % 2 == 0 else None
+                    body |= self.choose_columns(table, column, user, 2 + attempt, context)
+            body |= {name: value for name, value in request.body.items() if name in fixed}
             if body != request.body:
                 request = replace(request, body=body)
                 outcome = self.oracle.try_request(request)
@@ -164,12 +213,40 @@ class RowBuilder:
         first = next((column for column in columns if self.is_user_column(table, column)), None)
         return [column for column in suspects if column is not first]
 
-    def _choose_parent(self, key: ForeignKey, user: str, variant: int) -> JsonRow:
-        parent = None
-        if key.parent != key.table or variant > 0:
-            parent = self.pick_row(key.parent, user, variant) or {}
-        pairs = zip(key.columns, key.parent_columns, strict=True)
-        return {column: parent.get(target) if parent else None for column, target in pairs}
+    def _choose_parent(
+        self, key: ForeignKey, user: str, variant: int, row: JsonRow | None
+    ) -> JsonRow:
+        tables = self.oracle.catalog.tables
+        table = tables[key.table]
+        targets = dict(zip(key.columns, key.parent_columns, strict=True))
+        if key.parent == key.table and variant <= 0:
+            return {name: None for name in targets if table.columns[name].is_nullable}
+        # A reference that both tables require, such as that to a tenant, should be the same.
+        if row is not None and key.parent in tables and key.parent != key.table:
+            inherited = [(other.columns, other.parent) for other in tables[key.parent].foreign_keys]
+            for other in table.foreign_keys:
+                column = table.columns[other.columns[0]]
+                is_shared = (other.columns, other.parent) in inherited and column.name != "id"
+                if is_shared and column.is_required and not self.is_user_column(table, column):
+                    targets.setdefault(column.name, column.name)
+        known = {targets[n]: v for n, v in (row or {}).items() if n in targets and v is not None}
+        parent = self.pick_row(key.parent, user, variant, known) or {}
+        return {
+            name: parent.get(target)
+            for name, target in targets.items()
+            if not table.columns[name].is_generated and (name in key.columns or parent.get(target))
+        }
+
+    def _choose_undeclared_parent(
+        self, table: TableInfo, name: str, user: str, variant: int
+    ) -> str | None:
+        """Follows the foreign key that another table has on a string column of this name."""
+        for key in (key for t in self.oracle.catalog.tables.values() for key in t.foreign_keys):
+            if key.columns == [name] and key.parent != table.name:
+                value = (self.pick_row(key.parent, user, variant) or {}).get(key.parent_columns[0])
+                if isinstance(value, str):
+                    return value
+        return None
 
     def _choose_value(self, table: TableInfo, column: TableColumn, user: str, variant: int) -> Any:
         name, kind = column.name, column.type.name
@@ -180,6 +257,8 @@ class RowBuilder:
             parent = self.guess_table(name)
             if parent and (row := self.pick_row(parent.name, user, variant)):
                 value = row[parent.primary_key[0]] if parent.primary_key else None
+        elif kind in TEXT_TYPES and name.endswith("_id") and table.primary_key != [name]:
+            value = self._choose_undeclared_parent(table, name, user, variant)
         elif "email" in name and kind in TEXT_TYPES and variant == 0:
             value = (self.pick_row(USERS_TABLE, user, 0) or {}).get("email")
         elif kind in TIME_TYPES and NEGATIVE_FLAG.search(name) and variant != 1:
@@ -190,3 +269,13 @@ class RowBuilder:
             return role
         checks = self.find_checks(table, column)
         return self.values.choose_value(name, column.type, variant, checks, column.modifier)
+
+
+def identify_row(table: TableInfo, row: JsonRow) -> JsonRow:
+    comparable = ("uuid", *TEXT_TYPES, *INTEGER_TYPES)
+    names = table.primary_key or [
+        name
+        for name, column in table.columns.items()
+        if column.type.name in comparable and not column.type.is_array and row[name] is not None
+    ]
+    return {name: row[name] for name in names}

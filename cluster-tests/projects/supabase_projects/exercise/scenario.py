@@ -9,6 +9,7 @@ from .calls import call_function, is_destructive
 from .catalog import read_catalog
 from .files import exercise_buckets
 from .oracle import PostgresOracle
+from .policy_search import PolicySearch
 from .recording import Recording
 from .rows import RowBuilder
 from .tables import TableScenario
@@ -31,6 +32,7 @@ def record_project(dsn: str, supabase_dir: Path, keeps_rows: bool = False) -> Re
         builder = RowBuilder(oracle)
         exposed = [t for t in catalog.tables.values() if t.name.split(".")[0] in schemas]
         tables = TableScenario(builder, exposed)
+        search = PolicySearch(builder, exposed)
         functions = [
             f for f in catalog.functions if f.is_callable and f.name.split(".")[0] in schemas
         ]
@@ -39,6 +41,7 @@ def record_project(dsn: str, supabase_dir: Path, keeps_rows: bool = False) -> Re
         tables.seed_tables()
         tables.read_tables(is_thorough=True)
         exercise_buckets(builder)
+        search.cover_policies("r*aw")
         for function in sorted(functions, key=lambda function: function.is_volatile):
             if not is_destructive(function):
                 call_function(builder, function)
@@ -46,7 +49,9 @@ def record_project(dsn: str, supabase_dir: Path, keeps_rows: bool = False) -> Re
         tables.update_rows()
         change_user(builder)
         tables.read_tables(is_thorough=False)
+        search.cover_policies("r*aw")
         if not keeps_rows:
+            search.cover_policies("d")
             for function in filter(is_destructive, functions):
                 call_function(builder, function)
             tables.delete_rows()
@@ -54,7 +59,7 @@ def record_project(dsn: str, supabase_dir: Path, keeps_rows: bool = False) -> Re
             delete_users(builder)
 
     recording = oracle.recording
-    recording.coverage = oracle.coverage.summarize(schemas)
+    recording.coverage = oracle.coverage.summarize(oracle.policies, schemas)
     for table in exposed:
         recording.primary_keys[table.name] = table.primary_key
         writable = [c.name for c in table.columns.values() if not (c.is_generated or c.sequence)]

@@ -52,6 +52,7 @@ DEFECTS = (
         MORE_PERMISSIVE,
         "storage.objects",
     ),
+    PlantedDefect("wrong permission", "reports.read", "reports.edit", STRICTER, "public.reports"),
     PlantedDefect("tight read policy", "is_shared or ", "", STRICTER, "public.notes"),
     PlantedDefect(
         "missing trigger", "create trigger log_note", "--", DIFFERENT_RESULT, "public.notes"

@@ -2,11 +2,11 @@
 
 from dataclasses import replace
 
-from .catalog import TableColumn, TableInfo, quote_qualified, strip_schema
+from .catalog import TableColumn, TableInfo, strip_schema
 from .requests import USER_IDS, ApiRequest, JsonRow
-from .rows import RowBuilder
+from .rows import RowBuilder, identify_row
 from .users import list_callers
-from .values import INTEGER_TYPES, NUMBER_TYPES, PRIVILEGED, TEXT_TYPES, TIME_TYPES
+from .values import NUMBER_TYPES, PRIVILEGED, TEXT_TYPES, TIME_TYPES
 
 # The owner and the variant of each seeded row. The newcomer owns nothing at first.
 SEED_ROWS = (("admin", 0), ("owner", 0), ("owner", 1), ("admin", 1))
@@ -36,13 +36,15 @@ class TableScenario:
         for table in self._readable:
             for caller in self._list_callers(table):
                 request = ApiRequest(caller, "select", table.name, filters=self._limit_rows(table))
-                if self._oracle.record(request).code == "42501":
-                    request = replace(request, columns=self._list_granted_columns(table, caller))
+                outcome = self._oracle.record(request)
+                if outcome.code == "42501":
+                    granted = self._oracle.list_granted_columns(table, caller, "select")
+                    request = replace(request, columns=granted)
                     if not request.columns:
                         continue
-                    self._oracle.record(request)
+                    outcome = self._oracle.record(request)
                 if is_thorough:
-                    self._read_variations(table, request)
+                    self._read_variations(table, request, bool(outcome.body))
 
     def insert_rows(self) -> None:
         for table in self._tables:
@@ -60,7 +62,7 @@ class TableScenario:
 
     def update_rows(self) -> None:
         for table in self._tables:
-            plain = self._list_plain_columns(table)
+            plain = self._builder.list_plain_columns(table)
             for caller in self._list_callers(table):
                 for position, user in enumerate(self._list_row_owners(caller)):
                     if (row := self._builder.pick_row(table.name, user, 0)) is None:
@@ -104,13 +106,13 @@ class TableScenario:
                     if caller == "admin" and user == "admin" and self._grants_access(table):
                         continue
                     row = self._builder.pick_row(table.name, user, -1)
-                    if row and (key := self._identify_row(table, row)):
+                    if row and (key := identify_row(table, row)):
                         request = ApiRequest(caller, "delete", table.name, filters=key)
                         self._oracle.record(replace(request, returns_rows=position == 0))
             has_trigger = any(t.table == table.name for t in self._oracle.catalog.triggers)
             row = self._builder.pick_row(table.name, "owner", -1)
             if has_trigger and row and not self._grants_access(table):
-                key = self._identify_row(table, row)
+                key = identify_row(table, row)
                 if key:
                     self._oracle.record(ApiRequest("service", "delete", table.name, filters=key))
 
@@ -121,7 +123,13 @@ class TableScenario:
         for user, variant in SEED_ROWS:
             if is_admin_list and user != "admin":
                 continue
-            for is_full, caller in ((True, "service"), (False, "service"), (False, user)):
+            # The first row keeps its defaults, because an arbitrary setting can lock users out.
+            is_plain = (user, variant) == SEED_ROWS[0]
+            for is_full, caller in (
+                (not is_plain, "service"),
+                (is_plain, "service"),
+                (False, user),
+            ):
                 if caller != "service" and caller not in users:
                     continue
                 row = builder.build_row(table, user, variant, is_full)
@@ -129,7 +137,7 @@ class TableScenario:
                 request, outcome = builder.repair_request(request, user)
                 if not outcome.code:
                     self._oracle.record(request)
-                if outcome.code in (None, "23505"):
+                if not outcome.code or (outcome.code == "23505" and not is_full):
                     break
         # A sign-up trigger may have created the privileged user's row with an ordinary role.
         roles = self._choose_roles(table, is_privileged=True)
@@ -139,7 +147,8 @@ class TableScenario:
                     self._update_row("service", table, row, roles, returns_rows=False)
                 break
 
-    def _read_variations(self, table: TableInfo, request: ApiRequest) -> None:
+    def _read_variations(self, table: TableInfo, request: ApiRequest, has_rows: bool) -> None:
+        """Embeds for one user, and for other callers only if they can see a row."""
         sortable = [
             column.name
             for column in table.columns.values()
@@ -155,7 +164,8 @@ class TableScenario:
             if parent not in self._tables or key.parent.split(".")[0] != table.name.split(".")[0]:
                 continue
             assert parent is not None
-            self._oracle.record(replace(request, embed=key))
+            if request.caller == "owner" or has_rows:
+                self._oracle.record(replace(request, embed=key))
             if request.caller == "owner" and parent is not table and not request.filters:
                 reverse = ApiRequest("owner", "select", key.parent, embed=key, embeds_children=True)
                 self._oracle.record(replace(reverse, filters=self._limit_rows(parent)))
@@ -178,7 +188,7 @@ class TableScenario:
         self, caller: str, table: TableInfo, row: JsonRow, plain: list[TableColumn]
     ) -> None:
         """Looks for one column that grants, checks and triggers let the caller change."""
-        key = self._identify_row(table, row)
+        key = identify_row(table, row)
         for column in plain[:UPDATED_COLUMNS_MAX] if key else []:
             body = self._builder.choose_columns(table, column, "owner", 2)
             request = ApiRequest(caller, "update", table.name, body, key)
@@ -206,7 +216,7 @@ class TableScenario:
         self, caller: str, table: TableInfo, row: JsonRow, body: JsonRow, returns_rows: bool
     ) -> str | None:
         """Returns the code of the error, if there is one."""
-        if body and (key := self._identify_row(table, row)):
+        if body and (key := identify_row(table, row)):
             request = ApiRequest(caller, "update", table.name, body, key, returns_rows=returns_rows)
             return self._oracle.record(request).code
         return None
@@ -220,29 +230,9 @@ class TableScenario:
             and (column.is_required or self._builder.is_user_column(table, column))
         }
 
-    def _identify_row(self, table: TableInfo, row: JsonRow) -> JsonRow:
-        comparable = ("uuid", *TEXT_TYPES, *INTEGER_TYPES)
-        names = table.primary_key or [
-            name
-            for name, column in table.columns.items()
-            if column.type.name in comparable and not column.type.is_array and row[name] is not None
-        ]
-        return {name: row[name] for name in names}
-
     def _limit_rows(self, table: TableInfo) -> JsonRow:
         rows = self._oracle.rows.get(table.name, [])
-        return self._identify_row(table, rows[-1]) if len(rows) > UNFILTERED_ROWS_MAX else {}
-
-    def _list_plain_columns(self, table: TableInfo) -> list[TableColumn]:
-        """Returns the columns that affect neither identity, ownership nor privileges."""
-        keys = table.primary_key + [name for key in table.foreign_keys for name in key.columns]
-        return [
-            column
-            for column in table.columns.values()
-            if not (column.is_generated or column.sequence or column.name in keys)
-            and not self._builder.is_user_column(table, column)
-            and self._builder.choose_role(table, column, is_privileged=True) is None
-        ]
+        return identify_row(table, rows[-1]) if len(rows) > UNFILTERED_ROWS_MAX else {}
 
     def _choose_roles(self, table: TableInfo, is_privileged: bool) -> JsonRow:
         roles = {
@@ -254,17 +244,6 @@ class TableScenario:
     def _grants_access(self, table: TableInfo) -> bool:
         is_admin_list = PRIVILEGED.search(strip_schema(table.name)) is not None
         return is_admin_list or bool(self._choose_roles(table, is_privileged=True))
-
-    def _list_granted_columns(self, table: TableInfo, caller: str) -> list[str]:
-        cursor = self._oracle.connection.execute(
-            "select c from unnest(%s::text[]) c where has_column_privilege(%s, %s, c, 'select')",
-            [
-                list(table.columns),
-                "anon" if caller == "anon" else "authenticated",
-                quote_qualified(table.name),
-            ],
-        )
-        return [name for (name,) in cursor]
 
     def _list_callers(self, table: TableInfo) -> list[str]:
         """One user is enough for a table that has no way to tell users apart."""

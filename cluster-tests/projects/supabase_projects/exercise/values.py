@@ -2,6 +2,8 @@
 
 import random
 import re
+from collections import Counter, defaultdict
+from datetime import date
 from typing import Any
 
 from .catalog import ProjectCatalog, TableColumn, ValueType
@@ -44,16 +46,25 @@ class ValueSource:
         self._source = catalog.collect_source()
         self._compared: dict[str, list[str]] = {}
         self._count = 0
+        self._positions: dict[str, list[int]] = defaultdict(list)
+        for word in re.finditer(r"\w+", self._source):
+            self._positions[word[0].lower()].append(word.end())
+        arrays = re.findall(r"array_(?:elements|length)\w*\((?:\w+\.)?(\w+)", self._source)
+        self._literal_counts = Counter(re.findall(r"'([\w .:-]+)'", self._source))
+        self._array_names = set(arrays)
+
+    def _find_after(self, name: str, pattern: str) -> list[str]:
+        """Returns the first group of `pattern` wherever it follows the word `name`."""
+        compiled = re.compile(pattern, re.IGNORECASE)
+        matches = (compiled.match(self._source, end) for end in self._positions[name.lower()])
+        return [found[1] for found in matches if found]
 
     def find_compared(self, name: str) -> list[str]:
         """Returns the strings that definitions compare with `name`, most frequent first."""
         if name not in self._compared:
             operand = r"(\(?\(?array\[[^\]]*\]|\([^()]*\)|'[^']*')"
             operator = r"""["')]*(?:::\w+\)?)?\s*(?:=\s*any|<>\s*all|=|<>|!=|not in|in)\s*"""
-            found = re.findall(
-                rf"\b{re.escape(name)}{operator}{operand}", self._source, re.IGNORECASE
-            )
-            text = " ".join(found)
+            text = " ".join(self._find_after(name, operator + operand))
             literals = find_literals(text)
             self._compared[name] = sorted(literals, key=lambda literal: -text.count(f"'{literal}'"))
         return self._compared[name]
@@ -85,7 +96,7 @@ class ValueSource:
             return None
         if is_privileged:
             ranked = privileged or choices
-            choice = max(ranked, key=lambda text: self._source.count(f"'{text}'"))
+            choice = max(ranked, key=lambda text: self._literal_counts[text])
         else:
             choice = ([text for text in choices if text not in privileged] or choices)[-1]
         return [choice] if column.type.is_array else choice
@@ -125,7 +136,11 @@ class ValueSource:
             is_future = (
                 variant != 1 if END_TIME.search(name) else variant > 1 and rng.random() < 0.3
             )
-            day = f"{2071 if is_future else 2021}-{rng.randint(1, 12):02}-{rng.randint(1, 28):02}"
+            year = 2071 if is_future else 2021
+            if kind == "date":
+                # Triggers can write a row for each day or week between two dates.
+                year = date.today().year + (1 if is_future else -1)
+            day = f"{year}-{rng.randint(1, 12):02}-{rng.randint(1, 28):02}"
             return day if kind == "date" else f"{day}T{rng.randint(0, 23):02}:30:00Z"
         if kind == "time":
             return f"{rng.randint(13, 20) if END_TIME.search(name) else rng.randint(6, 12):02}:00"
@@ -159,11 +174,11 @@ class ValueSource:
 
     def _choose_json(self, name: str, variant: int) -> Any:
         """Returns an object with the keys that the project reads from `name`, or an array."""
-        escaped = re.escape(name)
-        keys = re.findall(rf"\b{escaped}\s*->>?\s*'(\w+)'", self._source)
+        keys = self._find_after(name, r"\s*->>?\s*'(\w+)'")
         item: dict[str, Any] = {key: self.rng.randint(1, 5) for key in keys}
+        flags = self._find_after(name, r"\s*->>?\s*'(\w+)'(?:::text)?\s*\)+::bool")
+        item |= dict.fromkeys(flags, variant == 0)
         item = item or {"note": self.rng.choice(WORDS)}
-        is_array = re.search(rf"array_(elements|length)\w*\((\w+\.)?{escaped}\b", self._source)
-        if is_array or (variant > 1 and self.rng.random() < 0.4):
+        if name in self._array_names or (variant > 1 and self.rng.random() < 0.4):
             return [item] if variant % 2 == 0 else []
         return item

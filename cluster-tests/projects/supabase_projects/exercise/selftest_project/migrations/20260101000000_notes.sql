@@ -61,3 +61,19 @@ create policy drop_note on notes for delete using (author_id = auth.uid());
 create policy read_event on events for select using (is_admin());
 create policy own_files on storage.objects for all to authenticated
   using (bucket_id = 'files' and (storage.foldername(name))[1] = auth.uid()::text);
+
+-- Only the policy search can satisfy this policy: no foreign key or check hints at its rows.
+create table entitlements (id uuid primary key, holder uuid not null, bundle text not null);
+create table bundles (id uuid primary key, label text not null, ability text not null);
+create table reports (id uuid primary key, title text not null);
+alter table entitlements enable row level security;
+alter table bundles enable row level security;
+alter table reports enable row level security;
+create function is_entitled(wanted text) returns boolean language sql stable security definer
+set search_path = public as $$
+  select exists (
+    select 1 from entitlements e join bundles b on b.label = e.bundle
+    where e.holder = auth.uid() and b.ability = wanted
+  )
+$$;
+create policy read_report on reports for select using (is_entitled('reports.read'));

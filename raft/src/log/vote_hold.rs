@@ -36,19 +36,23 @@ impl VoteHold {
         Self { clock, state: Mutex::default() }
     }
 
-    /// Allows promises. The previous process may have made one just before it crashed, so this
-    /// must be called before Raft starts.
-    pub(crate) fn enable(&self) {
-        let mut state = self.state.lock();
-        state.is_enabled = true;
-        state.until = self.clock.monotonic() + VOTE_HOLD;
+    /// Keeps a promise that the previous process may have made just before it crashed.
+    pub(crate) fn assume_promise(&self) {
+        self.state.lock().until = self.clock.monotonic() + VOTE_HOLD;
     }
 
-    /// Makes no more promises and waits for the last one, because the next process may run without
-    /// leases.
+    /// Allows promises.
+    pub(crate) fn enable(&self) {
+        self.state.lock().is_enabled = true;
+    }
+
+    /// Makes no more promises and waits for the last one, because the next process may be a version
+    /// without leases.
     pub(crate) async fn disable(&self) {
-        self.state.lock().is_enabled = false;
-        self.wait_for_expiry().await;
+        let was_enabled = std::mem::take(&mut self.state.lock().is_enabled);
+        if was_enabled {
+            self.wait_for_expiry().await;
+        }
     }
 
     /// Promises the leader of `term` not to vote for [`VOTE_HOLD`]. Returns false if it cannot.
@@ -111,10 +115,11 @@ mod tests {
         assert!(!hold.promise(1), "leases are opt-in");
         assert!(hold.admit_vote(&Vote::new(1, 1)).now_or_never().is_some());
 
-        hold.enable();
+        hold.assume_promise();
         hold.admit_vote(&Vote::new(2, 1)).await;
         assert!(clock.monotonic() >= VOTE_HOLD, "a restarted node may have forgotten a promise");
 
+        hold.enable();
         assert!(hold.promise(2));
         assert!(hold.admit_vote(&Vote::new(3, 2)).now_or_never().is_none());
         assert!(!hold.promise(2), "renewals must not postpone a waiting vote");

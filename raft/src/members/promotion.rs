@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::error::Error;
+use crate::log::VOTE_HOLD;
 use crate::node::{NodeConsensus, NodeNetwork, RaftNode};
 
 /// Whether a replica can be made the leader, and why not.
@@ -54,11 +55,11 @@ pub enum PromoteError {
 }
 
 /// How long to wait for the new leader to announce itself.
-const TRANSFER_PATIENCE: Duration = Duration::from_secs(3);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The state of a replica that could lead.
 const SERVING: &str = "serving";
 /// How often a slightly lagging replica is checked again.
-const LOOK: Duration = Duration::from_millis(10);
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Promotion {
     fn of(checks: Vec<EligibilityCheck>) -> Self {
@@ -88,15 +89,15 @@ impl RaftNode {
         }
         let contact = self.consensus.heartbeat_age(node);
         // The age includes a heartbeat interval and a round trip, which is long across zones.
-        let patience = self.options.election_max;
+        let timeout = self.options.election_max;
         checks.push(match contact {
             Some(age) => check(
                 "contact",
-                age <= patience,
+                age <= timeout,
                 format!(
                     "last contact {} ms ago (limit: {} ms)",
                     age.as_millis(),
-                    patience.as_millis()
+                    timeout.as_millis()
                 ),
             ),
             None => check(
@@ -128,13 +129,13 @@ impl RaftNode {
         timeout: Duration,
     ) -> Result<LeaderPromotion, PromoteError> {
         let here = self.clone();
-        match tokio::spawn(async move { here.promote_to_the_end(node, timeout).await }).await {
+        match tokio::spawn(async move { here.run_promotion(node, timeout).await }).await {
             Ok(outcome) => outcome,
             Err(_) => Err(Error::ShuttingDown.into()),
         }
     }
 
-    async fn promote_to_the_end(
+    async fn run_promotion(
         self: &Arc<Self>,
         node: u64,
         timeout: Duration,
@@ -152,7 +153,12 @@ impl RaftNode {
             return Err(Error::NoLeader.into());
         }
         // The lease is no longer renewed. Writes continue until the voters are free to vote.
-        self.storage.log.vote_hold().wait_for_expiry().await;
+        let expiry = self.storage.log.vote_hold().wait_for_expiry();
+        // A node that is deposed meanwhile keeps making promises to its successor.
+        let _ = tokio::time::timeout(VOTE_HOLD, expiry).await;
+        if *self.consensus.leadership.borrow() != leadership {
+            return Err(Error::NoLeader.into());
+        }
         self.wait_until_fit(node, begun + timeout.min(self.options.promotion_catch_up)).await?;
         match tokio::time::timeout(self.options.election_max, self.consensus.proposer.drain()).await
         {
@@ -168,18 +174,18 @@ impl RaftNode {
             }
         }
         // Everything decided is applied here, and the replica is about to receive the last of it.
-        let patience = self.options.election_min;
-        let ready = self.consensus.wait_until_level(node, patience).await
-            && self.network.answers(node, patience).await;
-        let last_look = self.eligibility(node);
-        if !ready || !last_look.eligible {
+        let timeout = self.options.election_min;
+        let ready = self.consensus.wait_until_level(node, timeout).await
+            && self.network.is_responding(node, timeout).await;
+        let final_check = self.eligibility(node);
+        if !ready || !final_check.eligible {
             self.consensus.proposer.resume().await;
             let behind = check(
                 "lag",
                 false,
                 "did not catch up with the leader while writes were paused".to_owned(),
             );
-            let failed = last_look.failed();
+            let failed = final_check.failed();
             return Err(PromoteError::NotEligible(if failed.is_empty() {
                 vec![behind]
             } else {
@@ -192,7 +198,7 @@ impl RaftNode {
         }
         let mut changes = self.consensus.leadership.clone();
         let changed = changes.wait_for(|now| now.term > leadership.term && now.leader.is_some());
-        match tokio::time::timeout(TRANSFER_PATIENCE, changed).await {
+        match tokio::time::timeout(TRANSFER_TIMEOUT, changed).await {
             Ok(Ok(now)) if now.leader == Some(node) => Ok(LeaderPromotion {
                 leader: node,
                 term: now.term,
@@ -213,11 +219,11 @@ impl RaftNode {
             if now.eligible {
                 return Ok(());
             }
-            let hopeless = now.checks.iter().any(|check| !check.ok && check.name != "lag");
-            if hopeless || Instant::now() >= deadline {
+            let is_unfit = now.checks.iter().any(|check| !check.ok && check.name != "lag");
+            if is_unfit || Instant::now() >= deadline {
                 return Err(PromoteError::NotEligible(now.failed()));
             }
-            sleep(LOOK).await;
+            sleep(CHECK_INTERVAL).await;
         }
     }
 }
@@ -225,7 +231,7 @@ impl RaftNode {
 impl NodeNetwork {
     /// Whether the replica responds right now. A transfer to one that has just crashed would leave
     /// the cluster without a leader.
-    async fn answers(&self, node: u64, patience: Duration) -> bool {
+    async fn is_responding(&self, node: u64, timeout: Duration) -> bool {
         let Some(mut client) = self.peers.client(node, crate::network::Lane::Control) else {
             return false;
         };
@@ -233,15 +239,15 @@ impl NodeNetwork {
             target: Some(self.peers.target(node)),
             ..Default::default()
         };
-        let answer = tokio::time::timeout(patience, client.status(request)).await;
-        matches!(answer, Ok(Ok(status)) if !status.get_ref().recovering)
+        let response = tokio::time::timeout(timeout, client.status(request)).await;
+        matches!(response, Ok(Ok(status)) if !status.get_ref().recovering)
     }
 }
 
 impl NodeConsensus {
     /// Waits, with writes paused, until the replica has the whole log. Returns false on timeout.
-    async fn wait_until_level(&self, node: u64, patience: Duration) -> bool {
-        let deadline = Instant::now() + patience;
+    async fn wait_until_level(&self, node: u64, timeout: Duration) -> bool {
+        let deadline = Instant::now() + timeout;
         while self.replication_lag(node) != Some(0) {
             if Instant::now() >= deadline {
                 return false;

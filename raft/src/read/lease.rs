@@ -82,8 +82,10 @@ impl RaftNode {
 
 /// Renews the lease if this node is the leader.
 pub(crate) async fn renew_lease(node: Arc<RaftNode>) {
-    // A promotion lets the promises expire, so that its election is not delayed.
-    if !node.consensus.is_leader() || node.consensus.promoting.try_lock().is_err() {
+    // Promises would delay the election of a successor.
+    let is_yielding =
+        node.consensus.leader_reads.is_silent() || node.consensus.promoting.try_lock().is_err();
+    if is_yielding || !node.consensus.is_leader() {
         return;
     }
     let (node_id, clock, log) = (node.options.node_id, &node.upkeep.clock, &node.storage.log);

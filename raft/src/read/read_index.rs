@@ -84,6 +84,11 @@ impl LeaderReads {
         self.silent.send_replace(silent);
     }
 
+    /// Whether this leader has suspended its heartbeats, so that the others can elect a successor.
+    pub(crate) fn is_silent(&self) -> bool {
+        *self.silent.borrow()
+    }
+
     /// Whether a read has asked for a round since the last call.
     pub(crate) fn take_was_asked(&self) -> bool {
         self.was_asked.swap(false, Ordering::Relaxed)

@@ -377,6 +377,12 @@ impl StartingNode {
         let config =
             Config { enable_elect: mode != BootstrapMode::Relearn, ..raft_config(options) };
         let config = Arc::new(config.validate().map_err(|e| StartError::Options(e.to_string()))?);
+        // The previous process may have had leases enabled, even if this one does not.
+        let was_follower =
+            log.vote().is_some_and(|it| it.committed && it.leader_id.voted_for != options.node_id);
+        if was_follower || mode == BootstrapMode::Relearn {
+            log.vote_hold().assume_promise();
+        }
         if options.leader_leases {
             log.vote_hold().enable();
         }

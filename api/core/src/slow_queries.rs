@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Maximum shapes per node. A new shape evicts the one with the least total time.
+/// Maximum shapes per node. A new shape evicts the least important one.
 const SHAPES_MAX: usize = 500;
 /// Larger filters are not tracked, and longer statements are truncated.
 const SHAPE_BYTES_MAX: usize = 2 << 10;
@@ -237,8 +237,7 @@ impl SlowQueries {
     fn insert_shape(&self, key: (u32, u64), shape: CountedShape) {
         let mut shapes = self.0.lock();
         if shapes.len() >= SHAPES_MAX {
-            let time = |(_, shape): &(&(u32, u64), &CountedShape)| shape.statistics.now.total_ms;
-            let least = shapes.iter().min_by(|one, other| time(one).total_cmp(&time(other)));
+            let least = shapes.iter().min_by_key(|(_, shape)| shape.statistics.rank_retention());
             if let Some(least) = least.map(|(key, _)| *key) {
                 shapes.remove(&least);
             }
@@ -300,6 +299,18 @@ impl SqlObserver for SlowQueries {
 }
 
 impl QueryStatistics {
+    /// The lowest rank is evicted first. Any caller can create shapes of reads, which must not
+    /// displace a warning about a limit.
+    fn rank_retention(&self) -> (bool, bool, u64) {
+        let is_near_limit = self
+            .limit
+            .as_ref()
+            .is_some_and(|it| it.ratio() >= NEAR_LIMIT_RATIO && it.is_within(LIMIT_LISTED_MS));
+        let is_defined =
+            matches!(self.kind, QueryKind::Write | QueryKind::Function | QueryKind::Job);
+        (is_near_limit, is_near_limit && is_defined, (self.now.total_ms * 1e3) as u64)
+    }
+
     /// Starts new statistics if the plan has changed.
     fn set_plan(&mut self, plan: String) {
         if self.plan == plan {
@@ -316,7 +327,10 @@ impl QueryStatistics {
     fn add_trace(&mut self, catalog_revision: u64, took: Duration, trace: &SqlTrace) {
         // The scans of SQL depend on its values, so only new definitions start a new plan. Until
         // then, a call that reads more than all earlier ones together is the better example.
-        let has_new_catalog = self.catalog_revision < Some(catalog_revision);
+        // A call that skips the most expensive table says nothing about its plan.
+        let is_comparable = self.collection.is_empty()
+            || trace.scans.iter().any(|scan| scan.collection == self.collection);
+        let has_new_catalog = is_comparable && self.catalog_revision < Some(catalog_revision);
         if has_new_catalog || trace.examined > self.now.examined {
             let plan = sql_shapes::describe_plan(trace);
             if has_new_catalog {
@@ -378,13 +392,16 @@ impl QueryStatistics {
         }
         let has_same_catalog =
             self.catalog_revision.is_some() && self.catalog_revision == other.catalog_revision;
-        if self.plan == other.plan || has_same_catalog {
+        let has_same_plan = self.plan == other.plan || has_same_catalog;
+        // The use of a limit under another plan is listed while that node's alert fires.
+        other.limit.take_if(|limit| !has_same_plan && !limit.is_within(LIMIT_METRIC_MS));
+        let ratio = |query: &Self| query.limit.as_ref().map(QueryLimitUse::ratio);
+        if ratio(self) < ratio(&other) {
+            self.limit = other.limit.take();
+        }
+        if has_same_plan {
             for demand in &other.demands {
                 self.add_demand(&demand.advice, demand.calls, demand.examined);
-            }
-            let ratio = |query: &Self| query.limit.as_ref().map(QueryLimitUse::ratio);
-            if ratio(self) < ratio(&other) {
-                self.limit = other.limit.take();
             }
             self.now.merge(&other.now);
         } else {
@@ -453,6 +470,20 @@ mod tests {
             assert_eq!((&*all.plan, &*all.plan_before), ("index a", "scan"));
             assert_eq!((all.now.calls, all.before.unwrap().calls), (5, 13));
         }
+    }
+
+    #[test]
+    fn slower_reads_do_not_evict_a_warning() {
+        let queries = SlowQueries::default();
+        let mut statistics = QueryStatistics { kind: QueryKind::Write, ..Default::default() };
+        statistics.record_limit(LimitUse { name: "steps_max", used: 3, max: 4 });
+        queries.insert_shape((SQL_KEY, 0), CountedShape { statistics, index_fingerprint: 0 });
+        for shape in 0..=SHAPES_MAX as u64 {
+            let mut statistics = QueryStatistics::default();
+            statistics.now.add(Duration::from_secs(1), None);
+            queries.insert_shape((1, shape), CountedShape { statistics, index_fingerprint: 0 });
+        }
+        assert_eq!((queries.all().len(), queries.measure_limit_ratio()), (SHAPES_MAX, 0.75));
     }
 
     #[test]

@@ -178,6 +178,11 @@ impl SqlMeter {
         self.read_rows
     }
 
+    /// The rows written so far, counting each write of a row.
+    pub fn written_rows(&self) -> u64 {
+        self.written_rows
+    }
+
     /// The steps that are left.
     pub fn remaining_steps(&self) -> u64 {
         self.limits.steps_max.saturating_sub(self.steps)

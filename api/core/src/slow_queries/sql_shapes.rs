@@ -4,6 +4,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use aerodb_engine::sql::interpreter::RowOperation;
 use aerodb_engine::sql::{SqlOrigin, SqlTrace};
+use aerodb_proto::{RunSql, SqlCall};
 
 use super::{QueryKind, SHAPE_BYTES_MAX};
 use crate::redaction::{RedactedValues, redact_literals};
@@ -11,11 +12,16 @@ use crate::redaction::{RedactedValues, redact_literals};
 /// The multiplier of the 64-bit FNV hash.
 const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
+/// The function that `run` calls, unless it only selects from the rows of an earlier call.
+fn find_call(run: &RunSql) -> Option<&SqlCall> {
+    run.call.as_ref().filter(|_| run.returned_rows.is_empty())
+}
+
 pub(super) fn classify_origin(origin: SqlOrigin<'_>) -> QueryKind {
     match origin {
         SqlOrigin::Write(..) => QueryKind::Write,
         SqlOrigin::Job(_) => QueryKind::Job,
-        SqlOrigin::Request(run) if run.call.is_some() => QueryKind::Function,
+        SqlOrigin::Request(run) if find_call(run).is_some() => QueryKind::Function,
         SqlOrigin::Request(run) if run.is_generated => QueryKind::Rest,
         SqlOrigin::Request(_) => QueryKind::Sql,
     }
@@ -28,7 +34,7 @@ pub(super) fn hash_origin(origin: SqlOrigin<'_>) -> u64 {
         SqlOrigin::Write(table, operation) => {
             return (u64::from(table.definition.id) << 2) | operation as u64;
         }
-        SqlOrigin::Request(run) | SqlOrigin::Job(run) => match &run.call {
+        SqlOrigin::Request(run) | SqlOrigin::Job(run) => match find_call(run) {
             Some(call) => (&call.schema, &call.name).hash(&mut hasher),
             None if run.is_generated => {
                 run.statements.iter().for_each(|it| hasher.write_u64(hash_generated(it)));
@@ -64,7 +70,7 @@ pub(super) fn describe_origin(origin: SqlOrigin<'_>) -> String {
             };
             format!("{verb} {}", table.qualified_name())
         }
-        SqlOrigin::Request(run) | SqlOrigin::Job(run) => match &run.call {
+        SqlOrigin::Request(run) | SqlOrigin::Job(run) => match find_call(run) {
             Some(call) => format!("{}.{}()", call.schema, call.name),
             None => redact_statements(&run.statements),
         },

@@ -45,8 +45,6 @@ impl Decider {
         if may_be_large {
             let documents_max = self.limits.large_documents_max as u64;
             trace.compare_limit("large_documents_max", written, documents_max);
-        } else if !matches!(origin, SqlOrigin::Write(..)) {
-            trace.compare_limit("written_rows_max", written, limits.written_rows_max);
         }
         if overlay.detached.is_some() {
             let spent = meter.spent();

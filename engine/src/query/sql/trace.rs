@@ -79,6 +79,7 @@ pub struct SqlTrace {
     pub limit: Option<LimitUse>,
     /// The most rows and memory that one of its sessions has used.
     session_rows: u64,
+    session_writes: u64,
     session_bytes: usize,
 }
 
@@ -96,6 +97,7 @@ impl SqlTrace {
             returned: 0,
             limit: None,
             session_rows: 0,
+            session_writes: 0,
             session_bytes: 0,
         })
     }
@@ -110,6 +112,7 @@ impl SqlTrace {
     pub(crate) fn compare_session_limits(&mut self, limits: &SqlLimits) {
         let (bytes, bytes_max) = (self.session_bytes as u64, limits.memory_bytes_max as u64);
         self.compare_limit("read_rows_max", self.session_rows, limits.read_rows_max);
+        self.compare_limit("written_rows_max", self.session_writes, limits.written_rows_max);
         self.compare_limit("memory_bytes_max", bytes, bytes_max);
     }
 }
@@ -127,6 +130,7 @@ pub(crate) fn trace_session(meter: &SqlMeter) {
     TRACE.with_borrow_mut(|trace| {
         let Some(trace) = trace else { return };
         trace.session_rows = trace.session_rows.max(meter.read_rows());
+        trace.session_writes = trace.session_writes.max(meter.written_rows());
         trace.session_bytes = trace.session_bytes.max(meter.peak_bytes());
     });
 }

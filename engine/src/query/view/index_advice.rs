@@ -204,7 +204,7 @@ impl MeasuredScan<'_> {
             Some(field) if is_selective && (is_narrowed || lookups.is_empty()) => look_up(field),
             _ if can_stop_early => join_fields(name, [&conditions.equal, &self.order, &[]]),
             // It is unknown whether the residual test or the others have rejected the rows.
-            _ if !is_selective || (is_narrowed && conditions.has_residual) => return None,
+            _ if !is_selective || conditions.has_residual => return None,
             _ if !conditions.ranges.is_empty() => {
                 let range = &conditions.ranges[..1];
                 let ordered = self.order.get(..1).filter(|it| normalize_field(&it[0]) == range[0]);

@@ -181,6 +181,7 @@ impl<'a> RankedRun<'a> {
                 if own.path == *path =>
             {
                 let (center, distance_max) = (*center, *distance_max);
+                run.view.uses.record_use(run.collection.id, index.definition.id);
                 Some(Box::new(NearPlaces { run, index, path, near, center, distance_max })
                     as Box<dyn RankedSource + 'a>)
             }
@@ -189,6 +190,7 @@ impl<'a> RankedRun<'a> {
                     && own.dimensions == wanted.numbers.len()
                     && wanted.distance == Some(own.distance) =>
             {
+                run.view.uses.record_use(run.collection.id, index.definition.id);
                 Some(Box::new(NearVectors { run, index, field: own, near, wanted })
                     as Box<dyn RankedSource + 'a>)
             }

@@ -84,6 +84,7 @@ impl<'a> RankedRun<'a> {
             return Err(QueryError::InvalidOrder(problem.to_owned()));
         };
         let Self { view, collection, query, revision, expired, preselected, .. } = *self;
+        view.uses.record_use(collection.id, index.definition.id);
         let scale = RelevanceScale { documents: 0, entries: 0 };
         let mut run = SearchRun {
             view,

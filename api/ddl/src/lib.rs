@@ -38,9 +38,9 @@ pub use server::{
     check_migrations, list_write_targets, plan_migration, split_mixed_statement,
 };
 pub use server::{
-    DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, SchemaDiff, TableRelationship,
-    TestAction, TestLibrary, TestStatement, diff_catalogs, list_relationships, plan_dump,
-    read_test_script, render_attempt,
+    DumpPlan, DumpedSequence, DumpedTable, IndexOutline, NativeRestriction, SchemaDiff,
+    TableOutline, TableRelationship, TestAction, TestLibrary, TestStatement, diff_catalogs,
+    list_relationships, outline_tables, plan_dump, read_test_script, render_attempt,
 };
 pub use server::{SchemaAdvisor, SchemaFix};
 pub use tables::{

@@ -77,8 +77,9 @@ pub use adoption::{
 };
 pub use blocks::{BlockContext, RowSampler};
 pub use export::{
-    DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, SchemaDiff, TableRelationship,
-    diff_catalogs, list_relationships, plan_dump, render_attempt,
+    DumpPlan, DumpedSequence, DumpedTable, IndexOutline, NativeRestriction, SchemaDiff,
+    TableOutline, TableRelationship, diff_catalogs, list_relationships, outline_tables, plan_dump,
+    render_attempt,
 };
 pub use export::{SchemaAdvisor, SchemaFix};
 pub use migration::{

@@ -12,6 +12,7 @@ mod dump;
 mod extensions;
 mod objects;
 mod order;
+mod outlines;
 mod platform;
 mod privileges;
 mod relationships;
@@ -22,6 +23,7 @@ use aerodb_sql::{MATERIALIZED_SCHEMA, SqlResult};
 pub use advice::{SchemaAdvisor, SchemaFix};
 pub use diff::{SchemaDiff, diff_catalogs};
 pub use dump::{DumpPlan, DumpedSequence, DumpedTable, NativeRestriction, plan_dump};
+pub use outlines::{IndexOutline, TableOutline, outline_tables};
 pub use platform::render_attempt;
 pub use relationships::{TableRelationship, list_relationships};
 

@@ -1,8 +1,10 @@
 //! `GET /admin/sql/definitions`: the tables, views, types, sequences, functions and triggers.
 
+mod outlines;
+
 use std::sync::Arc;
 
-use aerodb_ddl::{TableRelationship, list_relationships};
+use aerodb_ddl::{TableRelationship, list_relationships, outline_tables};
 use aerodb_engine::StateView;
 use aerodb_engine::sql::SqlSchema;
 use aerodb_engine::sql::interpreter::{RowType, SqlFunction, SqlType};
@@ -23,6 +25,7 @@ use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::shapes::ProblemResponses;
 use aerodb_api_http::response::{ReadRevision, serialized};
+use outlines::{SqlTableOutline, describe_outline};
 
 /// The SQL definitions of a cluster.
 #[derive(Serialize, ToSchema)]
@@ -60,6 +63,8 @@ struct SqlTableDescription {
     checks: Vec<SqlCheckDescription>,
     /// The foreign keys that are not among the `references` of its collection.
     foreign_keys: Vec<SqlForeignKeyDescription>,
+    /// Null if a stored definition cannot be read.
+    outline: Option<SqlTableOutline>,
 }
 
 /// A foreign key that has several columns, or does not reference an ID.
@@ -262,11 +267,17 @@ fn list_definitions(view: &StateView, show: SourceFormatter) -> SqlDefinitionLis
             source: show(trigger.source()),
         })
     });
+    let (collections, mut outlines) =
+        (view.collections(), outline_tables(&read_catalog(view)).unwrap_or_default());
+    let tables = collections.iter().filter_map(|found| {
+        let outline = outlines.remove(&found.name).map(|it| describe_outline(it, show));
+        describe_table(found, outline, show)
+    });
     let settings = schema.api_settings();
     let exposed = settings.list_schemas(&definitions.exposed_schemas);
     SqlDefinitionList {
         postgres_rules: definitions.postgres_rules,
-        tables: view.collections().iter().filter_map(|found| describe_table(found, show)).collect(),
+        tables: tables.collect(),
         views: definitions.views.into_iter().map(|it| describe_view(it, schema, show)).collect(),
         exposed_schemas: exposed.into_iter().map(str::to_owned).collect(),
         max_rows: settings.rows_max,
@@ -345,6 +356,7 @@ fn describe_view(
 
 fn describe_table(
     collection: &proto::Collection,
+    outline: Option<SqlTableOutline>,
     show: SourceFormatter,
 ) -> Option<SqlTableDescription> {
     let table = collection.sql_table.as_ref().filter(|table| !table.columns.is_empty())?;
@@ -380,6 +392,7 @@ fn describe_table(
         columns: columns.collect(),
         checks: checks.collect(),
         foreign_keys: foreign_keys.collect(),
+        outline,
     })
 }
 

@@ -377,3 +377,60 @@ async fn migration_check_reports_the_deletion_of_users() {
     assert_eq!(checked["dangers"], json!(["1: line 1 can delete rows"]));
     api.end().await;
 }
+
+const MIGRATIONS: &str = "/admin/sql/migrations";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn migration_history_shows_values_only_to_developers() {
+    let api = TestApi::start().await;
+    let developer = api.sign_up_operator("developer").await;
+    let scripts = [
+        ("1", "create table notes (id text primary key default 'hush'); -- hush", 200),
+        ("2", "\nselect 'hush'::int", 400),
+        ("3", "copy notes (id) from stdin;\nhush\n\\.\n", 200),
+    ];
+    for (version, sql, status) in scripts {
+        let file = json!({ "version": version, "name": "notes", "sql": sql });
+        let start = json!({ "action": "start", "file": file, "snapshot": "none" }).to_string();
+        assert_eq!(api.ask("POST", MIGRATIONS, Some(&developer), &start).await.status, status);
+    }
+    let runs = api.get(MIGRATIONS).await.json()["runs"].clone();
+    assert_eq!(runs[0]["author"], "developer@x.example");
+    assert!(runs[0]["duration_ms"].is_u64() && runs[1]["duration_ms"].is_null(), "{runs}");
+    assert_eq!(runs[1]["failure"]["line"], 2);
+    assert!(runs[1]["failure"]["message"].as_str().unwrap().contains("hush"), "{runs}");
+    let others = [api.sign_up_operator("support").await, api.sign_up_operator("viewer").await];
+    for (version, sql, _) in scripts {
+        let path = format!("{MIGRATIONS}?version={version}");
+        assert_eq!(api.ask("GET", &path, Some(&developer), "").await.json()["script"], sql);
+        for token in &others {
+            let body = api.ask("GET", &path, Some(token), "").await.json();
+            assert!(body["script"].as_str().unwrap().starts_with(&sql[..6]), "{body}");
+            assert!(!body.to_string().contains("hush"), "{body}");
+        }
+    }
+    let save = json!({ "action": "save", "file": { "version": "1", "name": "a", "sql": "" } });
+    api.ask("POST", MIGRATIONS, Some(KEY), &save.to_string()).await.refused(403, "forbidden");
+    api.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn development_node_saves_only_applied_migrations_with_plain_names() {
+    let directory = tempfile::tempdir().unwrap();
+    let migrations_dir = Some(directory.path().to_owned());
+    let options = ApiOptions { migrations_dir, ..ApiOptions::default() };
+    let api = TestApi::with(options, Limits::default(), Router::new()).await;
+    for (version, name, status) in [("1", "notes", 200), ("2", "a/b", 400), ("x", "a", 400)] {
+        let file = json!({ "version": version, "name": name, "sql": "select 1" });
+        let save = json!({ "action": "save", "file": file }).to_string();
+        assert_eq!(api.ask("POST", MIGRATIONS, Some(KEY), &save).await.status, 400);
+        let mark = json!({ "action": "mark", "files": [file] });
+        api.done("POST", MIGRATIONS, Some(KEY), &mark).await;
+        for _ in 0..2 {
+            assert_eq!(api.ask("POST", MIGRATIONS, Some(KEY), &save).await.status, status);
+        }
+    }
+    assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
+    assert_eq!(std::fs::read(directory.path().join("1_notes.sql")).unwrap(), b"select 1");
+    api.end().await;
+}

@@ -35,6 +35,9 @@ pub(crate) struct ServerConfig {
     /// Set for the node of `aerodb start`. No flag, variable or file of `aerodb server` sets it.
     #[serde(skip)]
     pub(crate) local_mode: Option<aerodb_api::LocalMode>,
+    /// Where a development node saves the migrations that the dashboard creates.
+    #[serde(skip)]
+    pub(crate) migrations_dir: Option<PathBuf>,
     /// The number of this node in its cluster; 0: the data folder knows it, or the node joins and
     /// gets it from the cluster.
     #[serde(skip_serializing_if = "is_zero")]
@@ -240,6 +243,7 @@ fn fill(layer: ConfigLayer) -> Result<ServerConfig, UserError> {
     Ok(ServerConfig {
         mode: NodeMode::Server,
         local_mode: None,
+        migrations_dir: None,
         node_id,
         data_dir,
         http_addr,

@@ -46,8 +46,9 @@ pub(crate) async fn run_local_node(output: CommandOutput) -> anyhow::Result<()> 
         // If the parent has exited, this process is about to be killed.
         let _ = output.line("ready");
     });
-    super::start(ServerConfig { mode: NodeMode::Dev, local_mode, ..config }, settings, Some(ready))
-        .await
+    let migrations_dir = spec.migrations_dir;
+    let config = ServerConfig { mode: NodeMode::Dev, local_mode, migrations_dir, ..config };
+    super::start(config, settings, Some(ready)).await
 }
 
 /// Keeps seed data and development settings out of clusters, and well-known keys away from real

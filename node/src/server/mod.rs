@@ -166,8 +166,10 @@ pub(crate) async fn dev(
     };
     let config = config::resolve(layer, None, &read_variable)?;
     let settings = settings::of_node(&config, arguments, None)?;
-    start(ServerConfig { mode: NodeMode::Dev, ..config }, settings, project.map(|it| it.ready))
-        .await
+    let migrations_dir =
+        project.as_ref().and_then(|it| it.layout.find_migrations_dir(&it.directory));
+    let config = ServerConfig { mode: NodeMode::Dev, migrations_dir, ..config };
+    start(config, settings, project.map(|it| it.ready)).await
 }
 
 /// The configuration of a node that is its own cluster, on the loopback interface.

@@ -335,6 +335,7 @@ fn api_options(config: &ServerConfig) -> ApiOptions {
             None => config.cors_origins.clone(),
         },
         local_mode: config.local_mode.clone(),
+        migrations_dir: config.migrations_dir.clone(),
         https: config.acme.is_some() || config.https_cert.is_some(),
         // They have been checked, as private_networks have.
         trusted_proxies: config

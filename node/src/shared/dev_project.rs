@@ -62,6 +62,16 @@ impl ProjectLayout {
             .why(format!("it has no {PROJECT_MARKER} and no config.toml"))
             .remedy("specify another directory, or create a project with `aerodb init`"))
     }
+
+    /// The directory for new migrations, unless the project defines its SQL in `sql/` instead.
+    pub(crate) fn find_migrations_dir(self, project: &Path) -> Option<PathBuf> {
+        let has_scripts = |name: &str| {
+            let mut entries = fs::read_dir(project.join(name)).into_iter().flatten().flatten();
+            entries.any(|entry| entry.path().extension().is_some_and(|it| it == "sql"))
+        };
+        (self == Self::Supabase || has_scripts("migrations") || !has_scripts("sql"))
+            .then(|| project.join("migrations"))
+    }
 }
 
 /// Returns the service key of `data_dir`, and the file that holds it. A `given` key is never

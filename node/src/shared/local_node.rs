@@ -21,6 +21,8 @@ pub(crate) const SUPABASE_DIRECTORY: &str = "supabase";
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct LocalNodeSpec {
     pub(crate) data_dir: PathBuf,
+    /// Set unless the node is temporary.
+    pub(crate) migrations_dir: Option<PathBuf>,
     pub(crate) http_port: u16,
     pub(crate) peer_port: u16,
     /// The port at which the project's triggers expect the node.

@@ -91,6 +91,8 @@ pub struct ApiOptions {
     pub private_networks: Vec<IpNetwork>,
     /// Set for a local development node.
     pub local_mode: Option<LocalMode>,
+    /// Where a development node saves the migrations that the dashboard creates.
+    pub migrations_dir: Option<PathBuf>,
     /// The maximum history retention of a collection, in seconds.
     pub history_seconds_max: u64,
     /// How long unreferenced file content is kept.
@@ -150,6 +152,7 @@ impl Default for ApiOptions {
             backup_prover: None,
             private_networks: Vec::new(),
             local_mode: None,
+            migrations_dir: None,
             history_seconds_max: 366 * 86_400,
             unused_content: Duration::from_secs(60),
             is_fork: false,

@@ -165,6 +165,7 @@ impl LocalSession {
         let _cache = StateCache::lock(&self.state).await?;
         let spec = LocalNodeSpec {
             data_dir: self.state.path().join(DATA_DIR),
+            migrations_dir: None,
             http_port: 0,
             peer_port: 0,
             configured_port: config.read_port()?,
@@ -203,6 +204,9 @@ impl LocalSession {
             StateCache::lock(&self.state).await?.discard(&spec.data_dir)?;
             fs::rename(new.scratch.data_dir(), &spec.data_dir)?;
         }
+        let migrations_dir =
+            ProjectLayout::detect(&self.directory)?.find_migrations_dir(&self.directory);
+        let spec = LocalNodeSpec { migrations_dir, ..spec };
         let url = self.node.insert(RunningNode::start(&spec, Some(port)).await?).url.clone();
         let keys = spec.keys.context("a started project has local keys")?;
         Ok((RunningProject { url, service_key: spec.service_key, keys }, applied))

@@ -5,12 +5,14 @@
 //! the migration's progress, on the condition that the progress has not changed, so a step takes
 //! effect once however many clients drive it ([`runner`]). Access that the migration changes stays
 //! closed until its last step ([`definitions`]). After a failure, it is undone if that loses
-//! nothing ([`abandonment`]).
+//! nothing ([`abandonment`]). The [`history`] keeps its SQL, author, duration and error.
 
 mod abandonment;
 mod atomic;
 mod definitions;
 mod diff;
+mod history;
+mod local_files;
 mod planning;
 mod records;
 mod runner;
@@ -31,12 +33,13 @@ use super::{run_planner, stored};
 use aerodb_api_core::audit::with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::JsonBody;
-use aerodb_api_core::request::params::NoQuery;
+use aerodb_api_core::request::params::{NoQuery, QueryParams};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::serialized;
 use aerodb_api_http::response::shapes::ProblemResponses;
 use atomic::MigrationAtomicity;
+use history::{HistoryRecorder, MigrationEvent, MigrationRun};
 use records::{AppliedMigration, MigrationLedger, MigrationProgress, compute_checksum};
 use runner::MigrationRunner;
 
@@ -77,6 +80,8 @@ pub(crate) enum SqlMigrationRequest {
     Revert { version: String },
     /// Restores the earlier access, and forgets the migration.
     FinishRevert { version: String },
+    /// Writes an applied file into `directory`. Only a development node has one.
+    Save { file: SqlMigrationFile },
 }
 
 /// The migrations of a cluster.
@@ -100,8 +105,12 @@ pub(crate) struct SqlMigrationStatus {
     buckets: Vec<Value>,
     /// For `revert`, the collections to restore from the snapshot.
     restores: Vec<String>,
-    /// For `diff`, the statements.
+    /// For `diff`, the statements. For a list with `version`, the SQL of that run.
     script: String,
+    /// For a list, the latest run of each recent version, including failed ones, oldest first.
+    runs: Vec<MigrationRun>,
+    /// For a list, the directory in which the caller can `save` migrations.
+    directory: Option<String>,
 }
 
 /// Refuses other definitions during a migration, whose stored steps assume its own.
@@ -121,16 +130,30 @@ fn report_unfinished(progress: &MigrationProgress) -> Problem {
 }
 
 /// Lists the applied SQL migrations, and the progress of the current one.
+///
+/// For read-only API keys and the `support` and `viewer` roles, the SQL has no literals or comments.
 #[utoipa::path(
     get, path = "/admin/sql/migrations", tag = "admin", operation_id = "listSqlMigrations",
+    params(("version" = Option<String>, Query, description = "Also return this version's SQL.")),
     responses((status = 200, body = SqlMigrationStatus), ProblemResponses)
 )]
 pub(in crate::routes::admin) async fn list(
     State(state): State<ApiState>,
     caller: Caller,
-    _: NoQuery,
+    mut params: QueryParams,
 ) -> Result<Response, Problem> {
-    respond(&state, &caller, SqlMigrationStatus::default()).await
+    let version = params.take("version");
+    params.finish()?;
+    let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+    let script = version.map(|it| history::read_sql(&view, &caller, &it)).transpose()?;
+    let directory = state.options().migrations_dir.as_ref().filter(|_| caller.is_developer());
+    let status = SqlMigrationStatus {
+        script: script.unwrap_or_default(),
+        runs: history::list_runs(&view, &caller)?,
+        directory: directory.map(|it| it.display().to_string()),
+        ..SqlMigrationStatus::default()
+    };
+    respond(&view, status)
 }
 
 /// Checks, applies or reverts SQL migrations.
@@ -151,6 +174,7 @@ pub(in crate::routes::admin) async fn change(
     stored::check_feature_level(&view)?;
     let (runner, mut status) =
         (MigrationRunner { state: &state, caller: &caller }, SqlMigrationStatus::default());
+    let history = HistoryRecorder { state: &state, caller: &caller, started_at_ms: state.now_ms() };
     match request {
         SqlMigrationRequest::Check { files } => {
             check_idle(&view)?;
@@ -181,22 +205,45 @@ pub(in crate::routes::admin) async fn change(
             runner
                 .submit(with_audit_entry(write, &caller, "sql_migrations_marked", "sql", detail)?)
                 .await?;
+            for files in files.chunks(history::WRITE_FILES_MAX) {
+                history.record(MigrationEvent::Started(files), None).await;
+            }
         }
         SqlMigrationRequest::Start { file, snapshot } => {
             check_labels(&[&file.version, &file.name, &snapshot])?;
-            status.notices = runner.start(view, file, snapshot).await?;
+            let is_new = records::read_progress(&view)?.is_none()
+                && MigrationLedger::read(&view)?
+                    .applied
+                    .iter()
+                    .all(|it| it.version != file.version);
+            let result = runner.start(view, file.clone(), snapshot).await;
+            if is_new {
+                history.record(MigrationEvent::Started(&[file]), result.as_ref().err()).await;
+            }
+            status.notices = result?;
         }
         SqlMigrationRequest::Advance { version } => {
-            status.buckets = runner.advance(&version).await?
+            let result = runner.advance(&version).await;
+            history.record(MigrationEvent::Continued(&version), result.as_ref().err()).await;
+            status.buckets = result?;
         }
-        SqlMigrationRequest::Finish { version } => runner.finish(&version).await?,
+        SqlMigrationRequest::Finish { version } => {
+            runner.finish(&version).await?;
+            history.record(MigrationEvent::Continued(&version), None).await;
+        }
         SqlMigrationRequest::Abandon { version } => runner.abandon(&version).await?,
         SqlMigrationRequest::Revert { version } => {
             status.restores = runner.revert(&version).await?
         }
         SqlMigrationRequest::FinishRevert { version } => runner.finish_revert(&version).await?,
+        SqlMigrationRequest::Save { file } => {
+            let directory = state.options().migrations_dir.clone();
+            let save = move || local_files::save_file(directory.as_deref(), &view, &file);
+            run_planner(&state, &caller, save).await?;
+        }
     }
-    respond(&state, &caller, status).await
+    let (view, _) = state.read(&caller, ReadConsistency::Linearizable).await?;
+    respond(&view, status)
 }
 
 fn check_labels(labels: &[&str]) -> Result<(), Problem> {
@@ -207,13 +254,7 @@ fn check_labels(labels: &[&str]) -> Result<(), Problem> {
     Err(Problem::parameter("file", message))
 }
 
-async fn respond(
-    state: &ApiState,
-    caller: &Caller,
-    status: SqlMigrationStatus,
-) -> Result<Response, Problem> {
-    let (view, _) = state.read(caller, ReadConsistency::Linearizable).await?;
-    let (applied, current) =
-        (MigrationLedger::read(&view)?.applied, records::read_progress(&view)?);
+fn respond(view: &StateView, status: SqlMigrationStatus) -> Result<Response, Problem> {
+    let (applied, current) = (MigrationLedger::read(view)?.applied, records::read_progress(view)?);
     serialized(StatusCode::OK, &SqlMigrationStatus { applied, current, ..status })
 }

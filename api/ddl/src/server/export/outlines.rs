@@ -8,6 +8,7 @@ use super::super::StoredCatalog;
 use super::super::model::{DefinitionModel, ModelTable, ObjectKey, name_collection};
 use super::super::render::{quote_key, render_index};
 use super::load_model;
+use crate::definitions::names::free_name;
 use crate::{ForeignKey, PolicyStatement};
 
 /// The security, indexes and foreign keys of a table.
@@ -30,6 +31,8 @@ pub struct TableOutline {
 pub struct IndexOutline {
     /// The name.
     pub name: String,
+    /// The name of the collection's index, if one is built.
+    pub native_name: String,
     /// Whether it belongs to a `UNIQUE` or `EXCLUDE` constraint.
     pub is_constraint: bool,
     /// The `CREATE INDEX` statement.
@@ -46,6 +49,7 @@ pub fn outline_tables(stored: &StoredCatalog) -> SqlResult<BTreeMap<String, Tabl
 fn outline_table(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) -> TableOutline {
     let indexes = table.indexes.iter().map(|index| IndexOutline {
         name: index.name.clone(),
+        native_name: free_name(&index.name, |_| false),
         is_constraint: index.is_constraint,
         source: render_index(index, &quote_key(key)),
     });

@@ -35,6 +35,8 @@ struct SqlPolicyDescription {
 #[derive(Serialize, ToSchema)]
 struct SqlIndexDescription {
     name: String,
+    /// The name of the collection's index, if one is built.
+    native_name: String,
     /// Whether it belongs to a `UNIQUE` or `EXCLUDE` constraint.
     is_constraint: bool,
     /// The `CREATE INDEX` statement.
@@ -64,6 +66,7 @@ pub(super) fn describe_outline(outline: TableOutline, show: SourceFormatter) -> 
     });
     let indexes = outline.indexes.into_iter().map(|index| SqlIndexDescription {
         name: index.name,
+        native_name: index.native_name,
         is_constraint: index.is_constraint,
         source: show(&index.source),
     });

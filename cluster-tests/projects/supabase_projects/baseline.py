@@ -9,6 +9,7 @@ import psycopg
 
 from .dumps import write_dumps
 from .exercise import Recording, record_project, recorder_digest
+from .exercise.random_seed import read_loaded_rows
 from .postgres import STAND_INS, PostgresTemplate
 from .project import SupabaseProject, hash_files
 from .table_rows import ExpectedRows, read_expected_rows
@@ -54,10 +55,13 @@ def prepare_baseline(
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
     with template.start_copy() as server:
+        server.load_project(project)
+        other_load = read_loaded_rows(server.make_dsn())
+    with template.start_copy() as server:
         dsn = server.make_dsn()
         (directory / "seed-error").write_text(server.load_project(project) or "")
         write_dumps(server, baseline.initial_dumps)
-        record_project(dsn, project.supabase_dir).save(directory / "recording")
+        record_project(dsn, project.supabase_dir, other_load).save(directory / "recording")
         with psycopg.connect(dsn) as connection:
             # There is no object store from which `move` could copy the contents of files.
             connection.execute("set session_replication_role = replica")

@@ -5,7 +5,7 @@ import json
 from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
 
-from .catalog import quote_name, strip_schema
+from .catalog import quote_name, quote_qualified, strip_schema
 from .requests import (
     AUTH_ACTIONS,
     FILE_ACTIONS,
@@ -71,6 +71,10 @@ class AerodbClient:
         self._keep_session(user, session)
         disabled = self._set_token_hook(None)
         return session if session.code else _drop_body(disabled)
+
+    def empty_table(self, table: str) -> None:
+        body = {"sql": f"delete from {quote_qualified(table)} where true", "read_only": False}
+        self._exchange("service", "POST", "/admin/sql", body)
 
     def inspect_tables(self, tables: list[str]) -> dict[str, list[JsonRow] | RequestOutcome]:
         """Returns the rows of each table, or the error that reading it causes."""

@@ -24,10 +24,10 @@ def parse_time(text: str) -> float:
 
 def find_fresh_values(earlier_runs: list[Any], last_run: Any) -> list[Any]:
     """Returns the scalars of the last run of a request that an earlier run did not produce."""
-    repeated = set.intersection(*(set(_list_scalars(run)) for run in earlier_runs))
+    repeated = set.intersection(*(set(list_scalars(run)) for run in earlier_runs))
     return [
         value
-        for value in set(_list_scalars(last_run))
+        for value in set(list_scalars(last_run))
         if (_is_now(value) if value in repeated else _is_recognizable(value))
     ]
 
@@ -44,7 +44,7 @@ def find_loaded_values(
         for table in catalog.tables.values()
         for row in rows.get(table.name, [])
         for column in table.columns.values()
-        for value in _list_scalars(row[column.name])
+        for value in list_scalars(row[column.name])
         if isinstance(value, str) and _is_generated(column, value) and value.lower() not in literals
     ]
     return user_ids + times + values
@@ -67,11 +67,11 @@ def _is_now(value: Any) -> bool:
     return bool(abs(value - time.time()) < NOW_SECONDS_MAX)
 
 
-def _list_scalars(value: Any) -> Iterator[Any]:
+def list_scalars(value: Any) -> Iterator[Any]:
     if isinstance(value, dict | list):
         for item in value.values() if isinstance(value, dict) else value:
             if isinstance(item, dict | list):
-                yield from _list_scalars(item)
+                yield from list_scalars(item)
             elif item is not None:
                 yield item
     elif value is not None:

@@ -53,6 +53,8 @@ class Recording:
     start_time: float = 0.0
     # The rows of each table before the first step, with referenced tables first.
     tables: dict[str, list[str]] = field(default_factory=dict)
+    # Tables with random seed data, which both sides empty before the first step.
+    emptied_tables: list[str] = field(default_factory=list)
     primary_keys: dict[str, list[str]] = field(default_factory=dict)
     # The columns that a client can assign, for the tables that the API exposes.
     writable_columns: dict[str, list[str]] = field(default_factory=dict)

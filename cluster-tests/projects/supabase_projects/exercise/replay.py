@@ -38,6 +38,10 @@ class RecordingReplay:
 
     def run(self) -> Report:
         self._matcher.step_times[LOAD_STEP] = (time.time(), time.time())
+        for name in self._recording.emptied_tables:
+            # If this fails, the remaining rows are reported as a difference.
+            self._client.empty_table(name)
+            self._report.notes.append(f"the random seed rows of {name} are not compared")
         self._compare_all_tables("after loading")
         for index, step in enumerate(self._recording.steps):
             self._replay_step(index, step)

@@ -6,19 +6,23 @@ from pathlib import Path
 import psycopg
 
 from .calls import call_function, is_destructive
-from .catalog import read_catalog
+from .catalog import quote_qualified, read_catalog
 from .files import exercise_buckets
 from .oracle import PostgresOracle
 from .policy_search import PolicySearch
-from .recording import Recording
+from .random_seed import LoadedRows, find_random_strings, find_random_tables, read_project_tables
+from .recording import LOAD_STEP, Recording
 from .rows import RowBuilder
 from .tables import TableScenario
 from .users import change_user, delete_users, sign_up_users
 
 
-def record_project(dsn: str, supabase_dir: Path, keeps_rows: bool = False) -> Recording:
+def record_project(
+    dsn: str, supabase_dir: Path, other_load: LoadedRows | None = None, keeps_rows: bool = False
+) -> Recording:
     """Exercises the project that is loaded in the database `dsn`, and changes its rows.
 
+    `other_load` has the rows of another load of the project, which reveal random seed data.
     With `keeps_rows`, it stops before the requests that delete rows and users.
     """
     schemas = _read_exposed_schemas(supabase_dir)
@@ -28,7 +32,14 @@ def record_project(dsn: str, supabase_dir: Path, keeps_rows: bool = False) -> Re
     with psycopg.connect(dsn, autocommit=True, prepare_threshold=None) as connection:
         connection.execute("set search_path = public, extensions")
         catalog = read_catalog(connection)
+        loaded = read_project_tables(connection, catalog)
+        emptied = find_random_tables(catalog, loaded, other_load or loaded)
+        for name in emptied:
+            connection.execute(f"delete from {quote_qualified(name)}")
         oracle = PostgresOracle(connection, catalog, sources)
+        oracle.recording.emptied_tables = emptied
+        strings = find_random_strings(loaded, other_load or loaded)
+        oracle.recording.fresh_values.update(dict.fromkeys(strings, LOAD_STEP))
         builder = RowBuilder(oracle)
         exposed = [t for t in catalog.tables.values() if t.name.split(".")[0] in schemas]
         tables = TableScenario(builder, exposed)

@@ -7,6 +7,8 @@ from .translation import quote_literal
 # recognizable as UUIDs, and are paired with AeroDB's in the same way.
 SEQUENCE_START = 7_100_001
 SEQUENCE_RANGE = 10_000
+# The same applies to the IDs of HTTP requests and queued messages, which functions often return.
+MESSAGE_RANGE = 10_000_000
 
 
 def restart_key_sequences(connection: Connection, catalog: ProjectCatalog) -> list[str]:
@@ -20,6 +22,11 @@ def restart_key_sequences(connection: Connection, catalog: ProjectCatalog) -> li
     for position, name in enumerate(restarted):
         start = SEQUENCE_START + position * SEQUENCE_RANGE
         connection.execute("select setval(%s, %s)", [name, start])
+    connection.execute(
+        """select setval(oid, %s * row_number() over (order by oid)) from pg_class
+           where relkind = 'S' and relnamespace::regnamespace::text in ('net', 'pgmq')""",
+        [MESSAGE_RANGE],
+    )
     others = connection.execute(
         """select c.oid::regclass::text from pg_class c join pg_namespace n on n.oid = relnamespace
            where relkind = 'S' and nspname !~ %s and c.oid <> all(%s::regclass[])""",

@@ -25,6 +25,7 @@ mod testing;
 pub use base::limits::Limits;
 pub use base::ranges::RangeSet;
 pub use base::time::rfc3339;
+pub use base::vault_key::VaultKey;
 pub use base::{levels, planted, schedule, work};
 pub use catalog::{API_KEYS_NAME, Catalog};
 pub use catalog::{

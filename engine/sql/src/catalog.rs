@@ -401,7 +401,7 @@ impl SqlCatalog {
     }
 
     /// The functions that `function` names but that are neither built in nor defined, and the
-    /// tables of Vault and the statements that it cannot use.
+    /// tables of pgsodium and the statements that it cannot use.
     pub fn list_missing_calls(&self, function: &SqlFunction) -> Vec<String> {
         let path = function.syntax.options.search_path.as_deref();
         let calls = summarize(&function.syntax).flat_map(|summary| &summary.calls);
@@ -412,7 +412,7 @@ impl SqlCatalog {
         });
         let verbs = function.syntax.program.summary.refused_verbs.iter();
         let statements = verbs.map(|verb| format!("{} in a function", verb.to_uppercase()));
-        let tables = &function.syntax.program.summary.vault_tables;
+        let tables = &function.syntax.program.summary.pgsodium_tables;
         missing.chain(tables).map(ToString::to_string).chain(statements).collect()
     }
 
@@ -452,7 +452,7 @@ impl SqlCatalog {
         if self.find_view(name, path).is_some() {
             refuse!(format!("changing the view \"{name}\""), "Use the table that it reads.");
         }
-        builtins::refuse_vault_object(name)?;
+        builtins::refuse_pgsodium_object(name)?;
         let table = list_keys(name, path).find_map(|key| self.tables.get(&key));
         table.ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
     }

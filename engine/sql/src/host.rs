@@ -339,6 +339,18 @@ pub enum CronChange<'a> {
     Unschedule(CronJobKey<'a>),
 }
 
+/// A call of `vault.create_secret` or `vault.update_secret`. An update keeps the absent parts.
+pub struct SecretChange<'a> {
+    /// The secret to update, or `None` to create one.
+    pub id: Option<String>,
+    /// The plaintext.
+    pub value: Option<&'a str>,
+    /// The unique name.
+    pub name: Option<&'a str>,
+    /// The description.
+    pub description: Option<&'a str>,
+}
+
 fn read_only() -> SqlError {
     error!("25006", "cannot write in a read-only transaction")
 }
@@ -551,6 +563,15 @@ pub trait SqlHost {
         _change: &CronChange<'_>,
         _meter: &mut SqlMeter,
     ) -> SqlResult<i64> {
+        Err(read_only())
+    }
+
+    /// Encrypts and stores a secret, and returns its ID. The interpreter has checked the privilege.
+    fn store_secret(
+        &mut self,
+        _change: SecretChange<'_>,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<SqlValue> {
         Err(read_only())
     }
 

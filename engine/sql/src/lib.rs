@@ -32,7 +32,7 @@ pub use host::{
     CascadeAction, HttpRequest, RowOperation, ScanCondition, ScanOperator, ScanOrder, ScanPage,
     ScanRequest, ScanSearch, SearchKind, SqlCaller, SqlHost, StoredRow, TableField,
 };
-pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse, NewJob};
+pub use host::{ChannelMessage, CronChange, CronJobKey, FieldUse, NewJob, SecretChange};
 pub use host::{ScanCursor, ScanFunction, ScanPath, ScanTest};
 pub use limits::{ConversionCharge, SqlLimits, SqlMeter, limit_conversion};
 pub use memory_pool::{MemoryLease, with_memory_pool};

@@ -1,5 +1,7 @@
 //! The engine's limits (A6). Each name includes its unit, unless it is a count.
 
+use super::vault_key::VaultKey;
+
 /// Limits of a request. A request that exceeds one fails and changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
@@ -103,6 +105,8 @@ pub struct Limits {
     pub snapshot_documents_min: usize,
     /// For this long, the snapshot before a large change also covers later ones.
     pub snapshot_pause_seconds: u64,
+    /// Without it, requests can neither store nor decrypt the secrets of Vault.
+    pub vault_key: Option<VaultKey>,
 }
 
 /// The index entries and reference lookups of a large write, for each document that it can change.
@@ -181,6 +185,7 @@ impl Default for Limits {
             automatic_snapshot_bytes_max: 8 << 30,
             snapshot_documents_min: 100,
             snapshot_pause_seconds: 600,
+            vault_key: None,
         }
     }
 }

@@ -9,4 +9,5 @@ pub mod planted;
 pub(crate) mod ranges;
 pub mod schedule;
 pub(crate) mod time;
+pub(crate) mod vault_key;
 pub mod work;

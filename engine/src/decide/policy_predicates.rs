@@ -12,6 +12,7 @@ use super::overlay::Overlay;
 use super::policy_lookups::StatementLookup;
 use super::refusal;
 use super::sql::source::OverlaySource;
+use crate::base::vault_key::VaultKey;
 use crate::catalog::Catalog;
 use crate::catalog::policy::MembershipLookup;
 use crate::document::filter::MembershipQuery;
@@ -86,6 +87,10 @@ impl MembershipLookup for StatementState<'_> {
 }
 
 impl ScanSource for StatementState<'_> {
+    fn vault_key(&self) -> Option<&VaultKey> {
+        self.overlay().limits().vault_key.as_ref()
+    }
+
     fn index_usage(&self) -> &IndexUsage {
         self.overlay().index_usage()
     }

@@ -77,6 +77,9 @@ pub(crate) struct ServerConfig {
     /// What nodes need to join such a cluster.
     #[serde(skip)]
     pub(crate) join_token: Option<Secret>,
+    /// The file with the key of Vault, unless it is the default one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) vault_key_file: Option<PathBuf>,
     /// Whether it was said that running without TLS is meant.
     pub(crate) insecure: bool,
     /// The failure domain that it is in.
@@ -218,7 +221,13 @@ fn fill(layer: ConfigLayer) -> Result<ServerConfig, UserError> {
     })?;
     let peer_addr = bind("peer_addr", layer.peer_addr.as_deref().unwrap_or("127.0.0.1:7500"))?;
     let node_key = layer.cert_dir.as_ref().map(|folder| folder.join(KEY_FILE));
-    let named = [&node_key, &layer.https_key, &layer.service_key_file, &layer.join_token_file];
+    let named = [
+        &node_key,
+        &layer.https_key,
+        &layer.service_key_file,
+        &layer.join_token_file,
+        &layer.vault_key_file,
+    ];
     let secret_files = named.into_iter().flatten().cloned().collect();
     let service_key = match (layer.service_key, layer.service_key_file) {
         (Some(key), _) => Some(key),
@@ -264,6 +273,7 @@ fn fill(layer: ConfigLayer) -> Result<ServerConfig, UserError> {
             .filter(|name| !name.is_empty())
             .collect(),
         join_token,
+        vault_key_file: layer.vault_key_file,
         insecure: layer.insecure.unwrap_or(false),
         zone: layer.zone.filter(|zone| !zone.is_empty()),
         leader_zone: layer.leader_zone.filter(|zone| !zone.is_empty()),

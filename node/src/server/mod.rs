@@ -22,6 +22,7 @@ mod settings;
 pub(crate) mod supervisor;
 mod traces;
 mod validate;
+mod vault_key;
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use super::admin::{self, FirstAdmin};
 use super::certificates::{Certificates, ClientCertificate};
 use super::freed_memory::return_freed_memory;
+use super::vault_key::load_vault_key;
 use super::{COMPILE, NodeMode, PROVE, ServerConfig, acme, service_key};
 use crate::shared::client::LocalNode;
 use crate::shared::exit::{Exit, UserError};
@@ -126,7 +127,7 @@ pub(super) async fn run(
     let api_options = ApiOptions { telemetry, node_settings, ..api_options(&config) };
     let front = NodeInfo::new(config.node_id, registry.clone(), api_options, stop.clone());
     let front = front.context("registering API metrics")?;
-    let limits = engine_limits(&config);
+    let limits = EngineLimits { vault_key: load_vault_key(&config)?, ..engine_limits(&config) };
     let services = Services {
         // The part of the cache that `engine_limits` leaves.
         env: Arc::new(RocksEnv::new(config.limits.cache_bytes_max as usize / 16 * 5)),

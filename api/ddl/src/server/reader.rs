@@ -45,22 +45,15 @@ const BUILT_IN_EXTENSIONS: &[&str] = &[
     "pg_trgm",
     "pgcrypto",
     "plpgsql",
+    "supabase_vault",
     "unaccent",
     "uuid-ossp",
     "vector",
 ];
 /// Dumps and migrations create these whether or not the app uses them. They do nothing until SQL
 /// names their functions or types, which fails.
-const INERT_EXTENSIONS: [&str; 8] = [
-    "btree_gin",
-    "btree_gist",
-    "http",
-    "pg_graphql",
-    "pg_stat_statements",
-    "pgjwt",
-    "pgsodium",
-    "supabase_vault",
-];
+const INERT_EXTENSIONS: [&str; 7] =
+    ["btree_gin", "btree_gist", "http", "pg_graphql", "pg_stat_statements", "pgjwt", "pgsodium"];
 
 #[derive(Clone)]
 pub(super) struct DefinitionReader {

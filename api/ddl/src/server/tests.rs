@@ -439,8 +439,8 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
         ("create extension pgsodium", "pgsodium is not installed"),
         (
             "create function peek() returns text language plpgsql as $$
-             begin return (select min(name) from vault.secrets); end $$",
-            "peek uses vault.secrets",
+             begin return (select min(name) from pgsodium.key); end $$",
+            "peek uses pgsodium.key",
         ),
         ("revoke all on notes_position_seq from anon", "on sequences is not enforced"),
         ("revoke all on notes from service_role", "service_role is not enforced"),

@@ -433,7 +433,7 @@ impl QueryBinder<'_> {
         {
             refuse!(format!("VARIADIC in a call of {name}"), "List the arguments.");
         }
-        builtins::refuse_vault_object(&call.name)?;
+        builtins::refuse_pgsodium_object(&call.name)?;
         let (types, names) = (list_types(&arguments), &call.argument_names);
         let built_in = builtins::find_function(&call.name)
             .iter()

@@ -33,6 +33,7 @@ mod structured;
 mod templates;
 mod text_search;
 mod text_vectors;
+mod vault;
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -361,6 +362,7 @@ static REGISTRY: LazyLock<FunctionRegistry> = LazyLock::new(|| {
         templates::register,
         text_search::register,
         text_vectors::register,
+        vault::register,
     ];
     modules.iter().for_each(|register| register(&mut registry));
     registry
@@ -404,14 +406,14 @@ pub(crate) fn is_timescale_function(name: &QualifiedName) -> bool {
     NAMES.split(' ').any(|known| known == name.name)
 }
 
-/// Whether a table or function belongs to Vault or pgsodium, which are not installed.
-pub(crate) fn is_vault_object(name: &QualifiedName) -> bool {
-    matches!(name.schema.as_deref(), Some("vault" | "pgsodium"))
+/// Whether a table or function belongs to pgsodium, which is not installed.
+pub(crate) fn is_pgsodium_object(name: &QualifiedName) -> bool {
+    matches!(name.schema.as_deref(), Some("pgsodium"))
 }
 
 /// These exist in Supabase, so an exception block must not take them for unknown names.
-pub(crate) fn refuse_vault_object(name: &QualifiedName) -> SqlResult<()> {
-    if is_vault_object(name) {
+pub(crate) fn refuse_pgsodium_object(name: &QualifiedName) -> SqlResult<()> {
+    if is_pgsodium_object(name) {
         refuse!(name, "Handle secrets in a JavaScript function.");
     }
     Ok(())
@@ -421,7 +423,7 @@ pub(crate) fn refuse_vault_object(name: &QualifiedName) -> SqlResult<()> {
 /// not its first call.
 pub(crate) fn refuse_known_gap(name: &QualifiedName) -> SqlResult<()> {
     let alternative = match (name.schema.as_deref(), name.name.as_str()) {
-        (Some("vault" | "pgsodium"), _) | (_, "pgp_pub_encrypt" | "pgp_pub_decrypt") => {
+        (Some("pgsodium"), _) | (_, "pgp_pub_encrypt" | "pgp_pub_decrypt") => {
             "Handle secrets in a JavaScript function."
         }
         (_, "ts_headline") => "Select _excerpts from the table through the API.",

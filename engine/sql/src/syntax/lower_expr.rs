@@ -148,8 +148,8 @@ impl<'a> TreeLowering<'a> {
 
     pub(super) fn lower_table_name(&mut self, name: &ast::ObjectName) -> SqlResult<QualifiedName> {
         let name = self.lower_name(name)?;
-        if crate::builtins::is_vault_object(&name) {
-            self.summary.vault_tables.insert(name.clone());
+        if crate::builtins::is_pgsodium_object(&name) {
+            self.summary.pgsodium_tables.insert(name.clone());
         }
         Ok(name)
     }
@@ -620,7 +620,7 @@ impl<'a> TreeLowering<'a> {
         use ast::FunctionArgOperator::{Assignment, RightArrow};
         use ast::{FunctionArg::*, FunctionArgExpr as Argument};
         let name = self.lower_name(name)?;
-        if !(self.summary.is_resolved_late && crate::builtins::is_vault_object(&name)) {
+        if !(self.summary.is_resolved_late && crate::builtins::is_pgsodium_object(&name)) {
             crate::builtins::refuse_known_gap(&name)?;
         }
         if arguments.len() > COLUMNS_MAX {

@@ -35,8 +35,8 @@ pub(crate) struct SyntaxSummary {
     pub(crate) has_writes: bool,
     /// The first words of the administrative statements, which fail when they are reached.
     pub(crate) refused_verbs: BTreeSet<&'static str>,
-    /// The tables of Vault that it names, which fail when they are reached.
-    pub(crate) vault_tables: BTreeSet<QualifiedName>,
+    /// The tables of pgsodium that it names, which fail when they are reached.
+    pub(crate) pgsodium_tables: BTreeSet<QualifiedName>,
     /// It is the body of a PL/pgSQL function, whose names are resolved only when it runs.
     pub(crate) is_resolved_late: bool,
 }

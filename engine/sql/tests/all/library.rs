@@ -68,21 +68,21 @@ fn casts_to_object_names_accept_the_quotes_of_a_dump() {
 }
 
 #[test]
-fn a_function_that_uses_vault_fails_only_when_it_reaches_it() {
+fn a_function_that_uses_pgsodium_fails_only_when_it_reaches_it() {
     let db = &mut set_up(
         "create function stash(n int) returns int language plpgsql as $$ begin
-           if n = 1 then perform vault.create_secret('a'); end if;
-           if n = 2 then perform 1 from vault.secrets; end if;
+           if n = 1 then perform pgsodium.create_key('a'); end if;
+           if n = 2 then perform 1 from pgsodium.key; end if;
            return n;
          exception when others then return -1; end $$",
     );
     let function = db.catalog.find_rpc("public", "stash", &["n"]).unwrap();
-    assert_eq!(db.catalog.list_missing_calls(function), ["vault.create_secret", "vault.secrets"]);
+    assert_eq!(db.catalog.list_missing_calls(function), ["pgsodium.create_key", "pgsodium.key"]);
     check(db, "select stash(0)", "(0)");
     check(db, "select stash(1)", "0A000");
     check(db, "select stash(2)", "0A000");
     // A script is still refused before any of it runs.
-    let block = "do $$ begin perform vault.create_secret('a'); end $$";
+    let block = "do $$ begin perform pgsodium.create_key('a'); end $$";
     assert_eq!(aerodb_sql::SqlStatement::parse(block).unwrap_err().code, "0A000");
 }
 

@@ -14,6 +14,7 @@ pub(crate) mod service_views;
 pub(crate) mod tables;
 pub(crate) mod typed_column;
 pub(crate) mod user_rows;
+pub(crate) mod vault;
 
 pub(crate) use cache::SchemaCache;
 pub use cron_jobs::{CRON_JOBS, CRON_JOBS_MAX, CRON_RUNS, CronJob, JobSchedule};
@@ -26,6 +27,7 @@ pub use typed_column::{TypedColumn, translate_like};
 pub(crate) use user_rows::{
     raise_session_epoch, read_identities, refuse_operator, write_identities,
 };
+pub use vault::VAULT_SECRETS;
 
 /// The system collection whose record holds the SQL definitions, and whose documents hold the last
 /// value of each sequence.

@@ -1,6 +1,5 @@
-//! Supabase's relations in the schemas `auth`, `storage`, `cron` and `supabase_migrations`, as
-//! views of system collections. They show only the listed members, and so no password hashes,
-//! tokens or keys.
+//! Supabase's relations in schemas such as `auth` and `storage`, as views of system collections.
+//! They show only the listed members, and so no password hashes, tokens or MFA secrets.
 
 use aerodb_proto::Collection;
 use aerodb_sql::{
@@ -13,6 +12,7 @@ use super::errors::refuse_object_write;
 use super::migration_history::MIGRATIONS;
 use super::rows::is_header;
 use super::tables::{ID_FIELD, MappedTable, TableDraft, TableKind};
+use super::vault::{PLAINTEXT_COLUMN, VAULT_SECRETS};
 use super::{OBJECTS_COLLECTION, user_rows};
 use crate::catalog::credential::USERS;
 use crate::catalog::policy::AUTHENTICATED;
@@ -20,7 +20,7 @@ use crate::document::json::Value;
 use crate::document::sql_values::{StoredForm, read_value, to_sql_json};
 
 /// Each view with its schema, its name and its collection.
-pub(crate) const SERVICE_VIEWS: [(TableKind, &str, &str, &str); 8] = [
+pub(crate) const SERVICE_VIEWS: [(TableKind, &str, &str, &str); 10] = [
     (TableKind::AuthUsers, "auth", "users", USERS.name),
     (TableKind::StorageObjects, "storage", "objects", OBJECTS_COLLECTION),
     (TableKind::AuthIdentities, "auth", "identities", USERS.name),
@@ -29,6 +29,8 @@ pub(crate) const SERVICE_VIEWS: [(TableKind, &str, &str, &str); 8] = [
     (TableKind::CronRuns, "cron", "job_run_details", CRON_RUNS.name),
     (TableKind::MigrationHistory, "supabase_migrations", "schema_migrations", MIGRATIONS.name),
     (TableKind::AuthFactors, "auth", "mfa_factors", USERS.name),
+    (TableKind::VaultSecrets, "vault", "secrets", VAULT_SECRETS.name),
+    (TableKind::DecryptedSecrets, "vault", "decrypted_secrets", VAULT_SECRETS.name),
 ];
 
 /// The end of the year 9999, which is the latest timestamp of SQL.
@@ -126,6 +128,21 @@ fn list_columns(kind: TableKind) -> Vec<ViewColumn> {
             ("allowed_mime_types", Text.to_array(), Some("allowed_mime_types")),
             ("owner_id", Text, Some("owner")),
         ],
+        TableKind::VaultSecrets => vec![
+            ("id", Uuid, Some(ID_FIELD)),
+            ("name", Text, Some("name")),
+            ("description", Text, Some("description")),
+            ("secret", Text, Some("secret")),
+            ("key_id", Uuid, None),
+            ("nonce", SqlType::Bytea, None),
+            ("created_at", TimestampTz, None),
+            ("updated_at", TimestampTz, None),
+        ],
+        TableKind::DecryptedSecrets => {
+            let mut columns = list_columns(TableKind::VaultSecrets);
+            columns.insert(PLAINTEXT_COLUMN, ("decrypted_secret", Text, None));
+            columns
+        }
         TableKind::CronJobs => vec![
             ("jobid", Int8, Some(ID_FIELD)),
             ("schedule", Text, Some("schedule")),
@@ -176,7 +193,14 @@ pub(crate) fn describe_view(position: usize, collection: Option<&Collection>) ->
         };
         draft.add_column(name, column_type, field.unwrap_or_default(), form);
     }
-    if matches!(kind, TableKind::AuthUsers | TableKind::StorageBuckets | TableKind::CronJobs) {
+    if matches!(
+        kind,
+        TableKind::AuthUsers
+            | TableKind::StorageBuckets
+            | TableKind::CronJobs
+            | TableKind::VaultSecrets
+            | TableKind::DecryptedSecrets
+    ) {
         draft.layout.primary_key = vec![0];
     }
     draft.add_indexes(collection.map_or(&[], |collection| &collection.indexes));

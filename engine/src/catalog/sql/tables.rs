@@ -41,6 +41,10 @@ pub enum TableKind {
     CronRuns,
     /// `supabase_migrations.schema_migrations`, a view of the ledger in `_sql_migrations`.
     MigrationHistory,
+    /// `vault.secrets`, a view of `_vault_secrets`.
+    VaultSecrets,
+    /// `vault.decrypted_secrets`, which adds the plaintext.
+    DecryptedSecrets,
 }
 
 impl TableKind {

@@ -299,7 +299,7 @@ impl OverlayHost<'_, '_> {
         Ok(())
     }
 
-    fn check_unique(
+    pub(super) fn check_unique(
         &self,
         (collection, index): (u32, &Arc<CompiledIndex>),
         id: &str,

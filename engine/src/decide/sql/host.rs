@@ -425,6 +425,14 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.attempt(|host| host.stage_cron_change(change, meter))
     }
 
+    fn store_secret(
+        &mut self,
+        change: aerodb_sql::SecretChange<'_>,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<SqlValue> {
+        self.attempt(|host| host.stage_secret(change, meter))
+    }
+
     fn schedule_job(&mut self, job: aerodb_sql::NewJob<'_>, meter: &mut SqlMeter) -> SqlResult<()> {
         self.attempt(|host| host.stage_new_job(job, meter))
     }

@@ -18,6 +18,7 @@ mod shares;
 pub(super) mod source;
 mod statistics;
 mod users;
+mod vault;
 
 use std::cell::{LazyCell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::host::OverlayHost;
+use crate::base::vault_key::VaultKey;
 use crate::catalog::Catalog;
 use crate::decide::overlay::Overlay;
 use crate::document::index::{CompiledIndex, EntryRole};
@@ -30,6 +31,10 @@ impl OverlayHost<'_, '_> {
 }
 
 impl ScanSource for OverlaySource<'_> {
+    fn vault_key(&self) -> Option<&VaultKey> {
+        self.overlay.limits().vault_key.as_ref()
+    }
+
     fn index_usage(&self) -> &IndexUsage {
         self.overlay.index_usage()
     }

@@ -73,7 +73,8 @@ pub(crate) fn decide_access(
 ) -> SqlResult<Option<DocumentAccess>> {
     use AccessOperation::{Delete, Insert, Select};
     use TableKind::{
-        AuthIdentities, AuthUsers, CronJobs, CronRuns, MigrationHistory, StorageBuckets,
+        AuthIdentities, AuthUsers, CronJobs, CronRuns, DecryptedSecrets, MigrationHistory,
+        StorageBuckets, VaultSecrets,
     };
     let is_allowed = match (table.kind, who) {
         _ if is_definer => true,
@@ -89,7 +90,7 @@ pub(crate) fn decide_access(
         }
         // Commands of jobs often contain secrets.
         (CronJobs | CronRuns, _) => who.is_developer(),
-        (MigrationHistory, _) => who.is_developer(),
+        (MigrationHistory | VaultSecrets | DecryptedSecrets, _) => who.is_developer(),
         (AuthUsers | AuthIdentities, _) if operation != Select => who.is_developer(),
         (kind, Principal::Scoped(_)) if kind != TableKind::Collection => false,
         _ => who.may(operation, &table.collection),
@@ -105,6 +106,10 @@ pub(crate) fn decide_access(
                 "Use cron.schedule, cron.alter_job or cron.unschedule.",
             ))
         }
+        (VaultSecrets | DecryptedSecrets, Insert | AccessOperation::Update) => Err(with_hint(
+            SqlError::new("42501", "permission denied for table secrets"),
+            "Use vault.create_secret or vault.update_secret.",
+        )),
         (TableKind::AuthFactors, _) if operation != Select => Err(unsupported(
             "SQL cannot change auth.mfa_factors",
             "Use the admin API at /auth/v1/admin/users.",

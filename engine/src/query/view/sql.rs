@@ -14,6 +14,7 @@ use bytes::Bytes;
 use super::sql_search::add_search;
 use super::{ListQuery, QueryError, StateView};
 use crate::base::packed_keys::PackedKeys;
+use crate::base::vault_key::VaultKey;
 use crate::catalog::Catalog;
 use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{AccessPath, DocumentAccess, PolicySide};
@@ -154,6 +155,10 @@ fn to_storage_error(error: QueryError) -> Error {
 }
 
 impl ScanSource for StateView {
+    fn vault_key(&self) -> Option<&VaultKey> {
+        self.limits.vault_key.as_ref()
+    }
+
     fn index_usage(&self) -> &IndexUsage {
         &self.uses
     }

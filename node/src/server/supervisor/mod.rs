@@ -104,6 +104,7 @@ pub(crate) async fn up(command: UpCommand, output: CommandOutput) -> anyhow::Res
             dir: plan::node_dir(&dir, id),
             plan: plan.clone(),
             service_key: key.secret().cloned(),
+            vault_key_file: super::vault_key::ensure_key_file(&dir),
             restart: !command.no_restart,
             settings: command.settings.clone(),
         };

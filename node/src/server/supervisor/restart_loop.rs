@@ -59,6 +59,8 @@ pub(super) struct Options {
     pub(super) plan: ClusterLayout,
     /// The service key to start with, if it is known.
     pub(super) service_key: Option<Secret>,
+    /// The Vault key that all nodes share, unless the environment names another.
+    pub(super) vault_key_file: Option<PathBuf>,
     /// Whether it is started again when it died.
     pub(super) restart: bool,
     /// What it shares with the others.
@@ -173,6 +175,11 @@ fn command(options: &Options) -> Command {
         .args(["--http-addr", &plan.http_addr(*id), "--peer-addr", &plan.peer_addr(*id)])
         .args(["--peers", &plan.peers(), "--insecure"])
         .args(options.settings.flags());
+    if let Some(path) = &options.vault_key_file
+        && std::env::var_os("AERODB_VAULT_KEY_FILE").is_none()
+    {
+        command.arg("--vault-key-file").arg(path);
+    }
     if let Some(key) = &options.service_key {
         command.env("AERODB_SERVICE_KEY", key.expose());
     }

@@ -68,6 +68,10 @@ pub(crate) struct ConfigLayer {
     /// for other purposes. Must be the same on all nodes
     #[arg(long, env = "AERODB_JOIN_TOKEN_FILE", value_name = "FILE")]
     pub(crate) join_token_file: Option<PathBuf>,
+    /// File with the key that encrypts the secrets of Vault. Must be the same on all nodes, and is
+    /// not part of backups. Defaults to vault-key in the data directory
+    #[arg(long, env = "AERODB_VAULT_KEY_FILE", value_name = "FILE")]
+    pub(crate) vault_key_file: Option<PathBuf>,
     /// PEM file with the server certificate followed by its CA chain. Enables HTTPS on --http-addr
     #[arg(long, env = "AERODB_HTTPS_CERT", value_name = "FILE")]
     pub(crate) https_cert: Option<PathBuf>,
@@ -183,6 +187,7 @@ impl ConfigLayer {
             cert_dir: self.cert_dir.or(lower.cert_dir),
             peer_names: self.peer_names.or(lower.peer_names),
             join_token_file: self.join_token_file.or(lower.join_token_file),
+            vault_key_file: self.vault_key_file.or(lower.vault_key_file),
             https_cert: self.https_cert.or(lower.https_cert),
             https_key: self.https_key.or(lower.https_key),
             https_domain: self.https_domain.or(lower.https_domain),

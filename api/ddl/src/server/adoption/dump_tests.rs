@@ -146,15 +146,15 @@ fn a_function_that_supabase_auth_can_call_is_reported_as_a_hook() {
 }
 
 #[test]
-fn a_function_that_uses_vault_is_installed_and_needs_work() {
+fn a_function_that_uses_pgsodium_is_installed_and_needs_work() {
     let adoption =
         adopt(&["CREATE FUNCTION public.stash(v text) RETURNS void LANGUAGE plpgsql AS $$
-        begin perform vault.create_secret(v); end $$;"]);
+        begin perform pgsodium.create_key(v); end $$;"]);
     assert!(adoption.script.contains("public.stash"));
     assert_eq!(list_subjects(&adoption), ["function stash"]);
     let note = &adoption.plan.notes[0];
     assert!(note.kind == crate::NoteKind::Missing, "{note:?}");
-    assert!(note.text.contains("vault.create_secret"), "{note:?}");
+    assert!(note.text.contains("pgsodium.create_key"), "{note:?}");
 }
 
 #[test]

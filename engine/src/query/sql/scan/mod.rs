@@ -21,11 +21,13 @@ use self::planning::ScannedTable;
 pub(crate) use self::planning::describe_access;
 use self::statistics::MeteredStatistics;
 use crate::base::packed_keys::PackedKeys;
+use crate::base::vault_key::VaultKey;
 use crate::base::work::WorkExceeded;
 use crate::catalog::Catalog;
 use crate::catalog::policy::DocumentAccess;
 use crate::catalog::sql::errors::with_hint;
 use crate::catalog::sql::tables::MappedTable;
+use crate::catalog::sql::{TableKind, vault};
 use crate::document::index::{CompiledIndex, EntryRole};
 use crate::document::query_error::QueryError;
 use crate::query::index_usage::IndexUsage;
@@ -38,10 +40,15 @@ use crate::storage::state::keys;
 const SEEK_STEPS: usize = 40;
 /// The SQL steps for passing one key.
 const KEY_STEPS: usize = 2;
+/// The SQL steps for decrypting a secret, whose bytes are charged when they are read.
+const DECRYPTION_STEPS: usize = 100;
 
 /// The documents that a scan reads: applied state, and what has changed since.
 pub(crate) trait ScanSource {
     fn catalog(&self) -> &Catalog;
+
+    /// The node's key for the secrets of Vault.
+    fn vault_key(&self) -> Option<&VaultKey>;
 
     fn index_usage(&self) -> &IndexUsage;
 
@@ -169,7 +176,15 @@ pub(crate) fn scan_page(
     // A sort of ties needs one more row, to see that the last group has ended.
     let sorts_ties = request.order.is_some_and(|it| (1..it.keys.len()).contains(&ordered_keys));
     let rows_wanted = request.rows_wanted.saturating_add(usize::from(sorts_ties));
-    let (rows, is_complete) = scan.borrow_mut().read_page(scanned, rows_wanted, meter)?;
+    let (mut rows, is_complete) = scan.borrow_mut().read_page(scanned, rows_wanted, meter)?;
+    if table.kind == TableKind::DecryptedSecrets
+        && request.columns.is_none_or(|it| it[vault::PLAINTEXT_COLUMN])
+    {
+        for row in &mut rows {
+            meter.spend(DECRYPTION_STEPS)?;
+            row.values[vault::PLAINTEXT_COLUMN] = vault::decrypt_secret(source.vault_key(), row)?;
+        }
+    }
     Ok(ScanPage { rows, next: (!is_complete).then_some(cursor), ordered_keys })
 }
 

@@ -12,8 +12,9 @@ use super::rows::{OTHER_USERS, RowFindings};
 use aerodb_api_http::error::Problem;
 
 /// System collections, with what their documents are.
-const SERVICE_DATA: [(&str, &str); 7] = [
+const SERVICE_DATA: [(&str, &str); 8] = [
     (OBJECTS, "the contents of files"),
+    (aerodb_engine::sql::VAULT_SECRETS.name, "Vault secrets"),
     ("_functions", "deployed functions"),
     ("_webhooks", "webhooks that SQL did not define"),
     ("_stored_queries", "stored queries"),

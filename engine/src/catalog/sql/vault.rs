@@ -1,0 +1,38 @@
+//! The stored form of Vault's secrets, and their decryption.
+
+use aerodb_sql::{ErrorKind, SqlError, SqlResult, SqlValue, StoredRow};
+
+use super::errors::with_hint;
+use crate::base::vault_key::VaultKey;
+use crate::document::input::SystemCollection;
+
+/// The secrets, by their UUIDs.
+pub const VAULT_SECRETS: SystemCollection = SystemCollection {
+    name: "_vault_secrets",
+    indexes: &[r#"{"name":"secrets_name_idx","fields":["name"],"unique":true}"#],
+    history_seconds: 0,
+};
+/// The position of `secret` in both views.
+const CIPHERTEXT_COLUMN: usize = 3;
+/// The position of `decrypted_secret` in `vault.decrypted_secrets`.
+pub(crate) const PLAINTEXT_COLUMN: usize = 4;
+
+/// An exception block must not take a misconfigured node for a missing secret.
+fn refuse_key(message: &str, hint: &str) -> SqlError {
+    with_hint(SqlError::new("55000", message).with_kind(ErrorKind::Unsupported), hint)
+}
+
+pub(crate) fn require_key(key: Option<&VaultKey>) -> SqlResult<&VaultKey> {
+    key.ok_or_else(|| {
+        refuse_key("this node has no Vault key", "Start every node with the same --vault-key-file.")
+    })
+}
+
+/// The plaintext of a row of either view.
+pub(crate) fn decrypt_secret(key: Option<&VaultKey>, row: &StoredRow) -> SqlResult<SqlValue> {
+    let plaintext = require_key(key)?.decrypt(&row.key, &row.values[CIPHERTEXT_COLUMN].to_string());
+    plaintext.map(SqlValue::text).ok_or_else(|| {
+        let hint = "Start it with the original --vault-key-file, or delete from vault.secrets.";
+        refuse_key("the Vault key of this node does not decrypt the stored secrets", hint)
+    })
+}

@@ -1,0 +1,108 @@
+//! Creates and updates the secrets of Vault. Only their ciphertext reaches the log.
+
+use aerodb_proto::FEATURE_LEVEL_9;
+use aerodb_sql::{ScanRequest, SecretChange, SqlError, SqlHost, SqlMeter, SqlType, SqlValue};
+
+use super::host::{HostError, OverlayHost, stage_system_document};
+use crate::base::vault_key::NONCE_BYTES;
+use crate::catalog::policy::DocumentAccess;
+use crate::catalog::sql::rows::parse_document;
+use crate::catalog::sql::vault::{decrypt_secret, require_key};
+use crate::catalog::sql::{TableKind, VAULT_SECRETS};
+use crate::document::json::Value;
+use crate::query::sql;
+
+/// The size of a secret's value, and of its description.
+const SECRET_BYTES_MAX: usize = 64 << 10;
+/// The size of a secret's name, which must fit an index entry.
+const NAME_BYTES_MAX: usize = 512;
+/// SQL steps for encrypting and staging a secret, and its bytes in each further step.
+const SECRET_STEPS: usize = 300;
+const SECRET_BYTES_PER_STEP: usize = 8;
+
+fn check_change(change: &SecretChange<'_>) -> Result<(), SqlError> {
+    if change.id.is_none() && (change.value.is_none() || change.description.is_none()) {
+        return Err(SqlError::new("23502", "a secret's value and description must not be null"));
+    }
+    for (what, text, bytes_max) in [
+        ("value", change.value, SECRET_BYTES_MAX),
+        ("name", change.name, NAME_BYTES_MAX),
+        ("description", change.description, SECRET_BYTES_MAX),
+    ] {
+        if text.is_some_and(|text| text.len() > bytes_max) {
+            return Err(SqlError::new(
+                "54000",
+                format!("a secret's {what} can have at most {bytes_max} bytes"),
+            ));
+        }
+    }
+    Ok(())
+}
+
+impl OverlayHost<'_, '_> {
+    /// Applies `change`, and returns the ID of its secret if that exists.
+    pub(super) fn stage_secret(
+        &mut self,
+        change: SecretChange<'_>,
+        meter: &mut SqlMeter,
+    ) -> Result<SqlValue, HostError> {
+        self.writer.overlay.require_level(FEATURE_LEVEL_9, "Vault")?;
+        check_change(&change)?;
+        let is_update = change.id.is_some();
+        let id = change.id.unwrap_or_else(|| {
+            let mut random = [0; 16];
+            self.fill_random(&mut random);
+            uuid::Builder::from_random_bytes(random).into_uuid().to_string()
+        });
+        let existing = self.find_system_document(VAULT_SECRETS.name, &id)?;
+        if is_update && existing.is_none() {
+            return Ok(SqlValue::Null);
+        }
+        let old = existing.as_ref().map(|it| parse_document(&it.body)).transpose()?;
+        let secret = change.value.map(|it| self.encrypt_secret(&id, it, meter)).transpose()?;
+        let parts = [
+            ("name", change.name),
+            ("description", change.description),
+            ("secret", secret.as_deref()),
+        ];
+        let members = parts.into_iter().filter_map(|(name, new)| {
+            let value = new.map(Value::from).or_else(|| old.as_ref()?.get(name).cloned())?;
+            Some((name.to_owned(), value))
+        });
+        let fields = Value::Object(members.collect()).to_bytes();
+        meter.spend(SECRET_STEPS + fields.len() / SECRET_BYTES_PER_STEP)?;
+        let to = self.ensure_collection(&VAULT_SECRETS)?;
+        stage_system_document(self.writer, &to, (id.clone(), fields), existing.clone())?;
+        if let Some(now) = self.writer.overlay.document(to.id, &id)? {
+            for index in self.writer.overlay.catalog().indexes(to.id) {
+                self.check_unique((to.id, index), &id, (existing.as_ref(), &now), meter)?;
+            }
+        }
+        Ok(SqlValue::parse(&id, &SqlType::Uuid)?)
+    }
+
+    /// Fails unless the key decrypts a stored secret, so that a misconfigured leader cannot leave
+    /// secrets under two keys.
+    fn encrypt_secret(
+        &mut self,
+        id: &str,
+        plaintext: &str,
+        meter: &mut SqlMeter,
+    ) -> Result<String, HostError> {
+        let mut nonce = [0; NONCE_BYTES];
+        self.fill_random(&mut nonce);
+        let key = self.writer.overlay.limits().vault_key.as_ref();
+        if let Some(table) = self.schema.tables().find(|it| it.kind == TableKind::VaultSecrets) {
+            let request = ScanRequest {
+                limit: Some(1),
+                rows_wanted: 1,
+                ..ScanRequest::new(&table.table, &[])
+            };
+            let page =
+                sql::scan_page(&self.source(), table, &request, &DocumentAccess::Open, meter)?;
+            page.rows.first().map(|row| decrypt_secret(key, row)).transpose()?;
+        }
+        let ciphertext = require_key(key)?.encrypt(id, plaintext, nonce);
+        Ok(ciphertext.ok_or_else(|| SqlError::new("XX000", "cannot encrypt the secret"))?)
+    }
+}

@@ -5,6 +5,7 @@
 
 use std::borrow::Cow;
 
+use aerodb_api_core::request::path::CollectionPath;
 use aerodb_engine::Catalog;
 use aerodb_engine::sql::TableKind;
 use aerodb_proto as proto;
@@ -96,14 +97,27 @@ pub(super) fn build_idempotency_key(
     Ok(key)
 }
 
-/// The unique name of the table or view `name` in `schema`, which is not `public`.
+/// The unique name of the table or view `name` in `schema`.
 fn find_unique_name(catalog: &Catalog, schema: &str, name: &str) -> Option<String> {
     let sql = catalog.sql();
     if sql.catalog().view(schema, name).is_some() || sql.find_view_problem(schema, name).is_some() {
-        return Some(format!("{schema}.{name}"));
+        return (schema != EXPOSED_SCHEMA).then(|| format!("{schema}.{name}"));
     }
     let mapped = sql.mapped(sql.catalog().table(schema, name)?).ok()?;
     (mapped.kind == TableKind::Collection).then(|| mapped.collection.clone())
+}
+
+/// The unique name of a relation in `public` that no collection is named after, as `Order Items`.
+fn find_renamed(catalog: &Catalog, name: &str) -> Option<String> {
+    let is_collection = !name.starts_with('_') && catalog.get(name).is_some();
+    let is_view = || crate::sql_queries::is_view(catalog, name) && !name.contains('.');
+    if is_collection {
+        None
+    } else if is_view() {
+        Some(name.to_owned())
+    } else {
+        find_unique_name(catalog, EXPOSED_SCHEMA, name)
+    }
 }
 
 /// The schema and the SQL name for a unique name. It never leads to a schema that is not exposed.
@@ -112,7 +126,10 @@ pub(super) fn split_name<'a>(catalog: &'a Catalog, name: &'a str) -> (&'a str, &
         Some(found) => found.sql_table.as_ref().map(|it| (it.schema.as_str(), it.name.as_str())),
         None => name.split_once('.'),
     };
-    let exposed = found.filter(|(schema, _)| list_exposed(catalog).any(|it| it == *schema));
+    let is_table = catalog.get(name).is_some();
+    let exposed = found.filter(|(schema, _)| {
+        (is_table && *schema == EXPOSED_SCHEMA) || list_exposed(catalog).any(|it| it == *schema)
+    });
     exposed.unwrap_or((EXPOSED_SCHEMA, name))
 }
 
@@ -161,7 +178,8 @@ async fn find_relation(
     select_schema(state, parts).await?;
     let schema = get_schema(parts);
     if schema == EXPOSED_SCHEMA {
-        return Ok(name);
+        let renamed = find_renamed(&state.catalog(), &name);
+        return Ok(renamed.map_or_else(|| CollectionPath::of(&name).map(|it| it.0), Ok)?);
     }
     let known = find_unique_name(&state.catalog(), schema, &name);
     if let Some(known) = known {
@@ -182,13 +200,14 @@ pub(super) fn resolve_embedded(
     schema: &str,
     items: &mut [SelectItem],
 ) -> Result<(), RestError> {
-    if schema == EXPOSED_SCHEMA {
-        return Ok(());
-    }
     for item in items {
         let SelectItem::Embedded(wanted) = item else { continue };
         let target = wanted.target.as_str();
-        if let Some(name) = find_unique_name(catalog, schema, target) {
+        if schema == EXPOSED_SCHEMA {
+            if let Some(name) = find_renamed(catalog, target) {
+                wanted.target = name;
+            }
+        } else if let Some(name) = find_unique_name(catalog, schema, target) {
             wanted.target = name;
         } else if catalog.get(target).is_some() || crate::sql_queries::is_view(catalog, target) {
             let message =

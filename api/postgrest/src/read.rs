@@ -24,7 +24,7 @@ use aerodb_api_core::caller::{Caller, RouteAccess};
 use aerodb_api_core::postgrest_query::{
     self, SelectItem, TableSchema, has_aggregates, with_own_count,
 };
-use aerodb_api_core::request::path::CollectionPath;
+use aerodb_api_core::request::path::{CollectionPath, RelationPath};
 use aerodb_api_core::request::{as_of, authenticate};
 use aerodb_api_core::state::{ApiState, Freshness};
 use aerodb_api_http::error::{Code, Problem};
@@ -55,7 +55,7 @@ const ANSWER_BYTES_MAX: usize = 32 << 20;
 pub(super) async fn rows(
     State(state): State<ApiState>,
     caller: Caller,
-    path: CollectionPath,
+    path: RelationPath,
     request: Request,
 ) -> Result<Response, RestFailure> {
     answer(&state, &caller, path, request).await
@@ -73,7 +73,7 @@ pub async fn rows_at_once(
         let (headers, extensions) = (request.headers(), request.extensions());
         let (_admitted, caller) =
             authenticate::authorize_request(state, headers, extensions, access).await?;
-        answer(state, &caller, CollectionPath::of(collection)?, request).await
+        answer(state, &caller, RelationPath(collection.to_owned()), request).await
     };
     format_answer(answering.await.into_response())
 }
@@ -81,7 +81,7 @@ pub async fn rows_at_once(
 async fn answer(
     state: &ApiState,
     caller: &Caller,
-    CollectionPath(name): CollectionPath,
+    RelationPath(name): RelationPath,
     request: Request,
 ) -> Result<Response, RestFailure> {
     let (mut parts, _) = request.into_parts();

@@ -37,7 +37,7 @@ use super::sql_queries::{WrittenRowsQuery, write_view};
 use aerodb_api_core::access::WriteScope;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::postgrest_query::TableSchema;
-use aerodb_api_core::request::path::CollectionPath;
+use aerodb_api_core::request::path::{CollectionPath, RelationPath};
 use aerodb_api_core::state::ApiState;
 use aerodb_api_http::error::Problem;
 use aerodb_api_http::response::shapes::{DocumentShape, ProblemResponses};
@@ -63,7 +63,7 @@ const ROUNDS_MAX: usize = 20;
 pub(super) async fn insert(
     State(state): State<ApiState>,
     caller: Caller,
-    CollectionPath(name): CollectionPath,
+    RelationPath(name): RelationPath,
     request: Request,
 ) -> Result<Response, RestFailure> {
     let (mut parts, body) = request.into_parts();
@@ -101,7 +101,7 @@ pub(super) async fn insert(
 pub(super) async fn update(
     State(state): State<ApiState>,
     caller: Caller,
-    CollectionPath(name): CollectionPath,
+    RelationPath(name): RelationPath,
     request: Request,
 ) -> Result<Response, RestFailure> {
     let (mut parts, body) = request.into_parts();
@@ -144,7 +144,7 @@ pub(super) async fn update(
 pub(super) async fn delete(
     State(state): State<ApiState>,
     caller: Caller,
-    CollectionPath(name): CollectionPath,
+    RelationPath(name): RelationPath,
     request: Request,
 ) -> Result<Response, RestFailure> {
     let (mut parts, body) = request.into_parts();
@@ -244,7 +244,7 @@ impl RowWrite<'_> {
             for name in self.query.columns.iter().flatten().filter(|name| wanted(name)) {
                 // An insert completes a document, and an update a row.
                 let is_document = self.action == AccessOperation::Insert;
-                let name = if is_document && name == "id" {
+                let name = if is_document && self.types.stored_path(name) != "id" {
                     self.types.stored_path(name)
                 } else {
                     name.as_str()

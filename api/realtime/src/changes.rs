@@ -306,10 +306,12 @@ fn project_row(
         _ if name == "id" => types.row_name(name).is_some(),
         None => !name.starts_with('_'),
         Some(columns) => {
-            key.contains(name) || name == types.stored_path("id") || columns.contains(name)
+            name == types.stored_path("id")
+                || key.iter().chain(columns).any(|column| name == types.stored_path(column))
         }
     });
     let mut add = |name: &str| {
+        let name = types.stored_path(name);
         if !row.iter().any(|(known, _)| known == name) {
             row.push((name.to_owned(), Value::Null));
         }

@@ -280,6 +280,19 @@ fn write_plain(
         },
         (SqlValue::Json(json), _) => write_json(json, precision, *column_type == SqlType::Json)?,
         (SqlValue::Text(text), _) => Value::from(&**text),
+        (SqlValue::Row(row_type, values), _) => {
+            let members =
+                row_type.fields().iter().zip(values.iter()).map(|((name, field_type), value)| {
+                    // Realtime returns the object as it is stored, so it has the offset of `to_json`.
+                    let stored = if let SqlValue::TimestampTz(_) = value {
+                        from_sql_json(&value.to_json()?)?
+                    } else {
+                        write_plain(value, field_type, precision)?
+                    };
+                    Ok((name.clone(), stored))
+                });
+            Value::Object(members.collect::<SqlResult<_>>()?)
+        }
         (SqlValue::Vector(_), _) => Value::String(value.to_string()),
         (SqlValue::TimestampTz(_), _) => match value.to_json()? {
             JsonValue::String(text) => Value::String(text.replace("+00:00", "Z")),

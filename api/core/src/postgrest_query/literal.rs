@@ -23,9 +23,6 @@ pub(super) enum LiteralType {
     Boolean,
 }
 
-/// The field of a column `id` that is not the whole primary key.
-const ID_COLUMN_FIELD: &str = "id_";
-
 /// The types of a collection's columns.
 #[derive(Clone, Debug, Default)]
 pub struct TableSchema {
@@ -42,8 +39,8 @@ pub struct TableSchema {
     text_indexes: Vec<String>,
     /// The rows are not documents, so `id` is an ordinary column of any type.
     is_untyped: bool,
-    /// It is a SQL table whose column `id` is not the whole primary key.
-    has_id_column: bool,
+    /// The name and the field of each SQL column, besides the ID, that is stored under another name.
+    renamed: Vec<(String, String)>,
     /// It is a SQL table whose primary key is one text column.
     has_text_id: bool,
     /// It is a SQL table in which no column holds the document ID.
@@ -122,7 +119,8 @@ impl TableSchema {
         let text_indexes = names.filter(|name| !is_field(name)).collect();
         let table = collection.name.clone();
         let columns = list_sql_columns(collection);
-        let has_id_column = columns.iter().any(|column| column.field == ID_COLUMN_FIELD);
+        let renamed = columns.iter().filter(|it| !matches!(&*it.field, "" | "id"));
+        let renamed = renamed.map(|it| (it.name.clone(), it.field.clone())).collect();
         let hides_id = !columns.is_empty()
             && collection.sql_table.as_ref().is_some_and(|it| it.primary_key.len() != 1);
         let has_text_id = columns.iter().any(|column| {
@@ -130,15 +128,16 @@ impl TableSchema {
             column.field == "id"
                 && matches!(name, "text" | "character varying" | "varchar" | "citext")
         });
-        let timestamps =
-            columns.iter().filter(|it| it.field.is_empty() && is_timestamp(&it.sql_type));
-        let timestamps = timestamps.map(|column| column.name.clone()).collect();
+        let timestamps = columns.iter().filter(|it| it.field != "id" && is_timestamp(&it.sql_type));
+        let timestamps = timestamps
+            .map(|it| if it.field.is_empty() { &it.name } else { &it.field }.clone())
+            .collect();
         Self {
             table,
             integer_ids,
             id_name,
             text_indexes,
-            has_id_column,
+            renamed,
             has_text_id,
             hides_id,
             timestamps,
@@ -157,17 +156,22 @@ impl TableSchema {
     }
 
     /// Maps a column path to its path in documents.
-    pub fn stored_path<'p>(&self, path: &'p str) -> &'p str {
-        match path {
-            "id" if self.has_id_column => ID_COLUMN_FIELD,
+    pub fn stored_path<'p>(&'p self, path: &'p str) -> &'p str {
+        match self.renamed.iter().find(|(name, _)| name == path) {
+            Some((_, field)) => field,
             _ if self.id_name.as_deref() == Some(path) => "id",
             _ => path,
         }
     }
 
-    /// Whether `select=*` shows the document ID, under the name `id`.
+    /// The column that `field` stores, disregarding the ID.
+    fn name_column<'n>(&'n self, field: &'n str) -> &'n str {
+        self.renamed.iter().find(|it| it.1 == field).map_or(field, |it| &it.0)
+    }
+
+    /// Whether `select=*` shows the document ID and all other fields under their own names.
     pub fn shows_plain_id(&self) -> bool {
-        self.id_name.is_none() && !self.hides_id
+        self.id_name.is_none() && !self.hides_id && self.renamed.is_empty()
     }
 
     /// Maps a document field to its column name in `select=*`. Returns `None` for system fields and
@@ -175,11 +179,10 @@ impl TableSchema {
     pub fn row_name<'n>(&'n self, member: &'n str) -> Option<&'n str> {
         match &self.id_name {
             _ if member.starts_with('_') => None,
-            _ if member == ID_COLUMN_FIELD && self.has_id_column => Some("id"),
             None if member == "id" && self.hides_id => None,
             Some(id) if member == "id" => Some(id),
             Some(id) if member == id => None,
-            _ => Some(member),
+            _ => Some(self.name_column(member)),
         }
     }
 
@@ -192,11 +195,11 @@ impl TableSchema {
         if let Some(name) = &self.id_name {
             row = rename_member(row, "id", name);
         }
-        if self.has_id_column
-            && let Value::Object(members) = &mut row
-        {
-            members.retain(|(name, _)| name != "id");
-            row = rename_member(row, ID_COLUMN_FIELD, "id");
+        for (column, field) in &self.renamed {
+            if let Value::Object(members) = &mut row {
+                members.retain(|(name, _)| name != column);
+            }
+            row = rename_member(row, field, column);
         }
         row
     }
@@ -251,7 +254,8 @@ impl TableSchema {
 
     /// Converts a row to a document, with integer IDs as strings.
     pub fn row_to_document(&self, row: Value) -> Value {
-        let row = if self.has_id_column { rename_member(row, "id", ID_COLUMN_FIELD) } else { row };
+        let row =
+            self.renamed.iter().fold(row, |row, (name, field)| rename_member(row, name, field));
         let row = match &self.id_name {
             Some(name) => rename_member(row, name, "id"),
             None => row,
@@ -383,8 +387,7 @@ impl TableSchema {
             .and_then(|schema| schema.get("properties"))
             .and_then(|all| all.as_object());
         let fields = properties.into_iter().flat_map(|all| all.keys().map(String::as_str));
-        fields
-            .map(|field| if field == ID_COLUMN_FIELD && self.has_id_column { "id" } else { field })
+        fields.map(|field| self.name_column(field))
     }
 
     /// Returns the column `name`, if it has a SQL type. Comparisons on a SQL table's columns are

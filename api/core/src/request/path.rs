@@ -27,6 +27,19 @@ pub struct IndexPath {
     pub index: String,
 }
 
+/// `{collection}` of a path as the name of a SQL relation, which can be any string. It must be
+/// resolved before it is used as the name of a collection.
+#[derive(Clone, Debug)]
+pub struct RelationPath(pub String);
+
+impl<S: Send + Sync> FromRequestParts<S> for RelationPath {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
+        Ok(Self(segment(&params(parts, state).await?, "collection").unwrap_or_default().to_owned()))
+    }
+}
+
 /// `{node}` of a path.
 #[derive(Clone, Copy, Debug)]
 pub struct NodePath(pub u64);

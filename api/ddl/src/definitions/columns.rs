@@ -6,6 +6,9 @@ use super::names::{base_type, fields};
 use super::references::{ReferencePlan, references};
 use crate::{DatabaseSchema, TableSchema};
 
+/// Stands for any composite type, or an array of one. Only the interpreter can compare its values.
+pub(crate) const COMPOSITE_TYPE: &str = "record";
+
 /// A column as documents have it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CollectionColumn {
@@ -99,7 +102,7 @@ pub(super) fn kind_of(sql_type: &str, schema: &DatabaseSchema) -> ColumnKind {
 
         "numeric" | "real" | "double precision" => ColumnKind::Number,
         "boolean" => ColumnKind::Boolean,
-        "json" | "jsonb" => ColumnKind::Json,
+        "json" | "jsonb" | COMPOSITE_TYPE => ColumnKind::Json,
         "timestamp with time zone" => ColumnKind::DateTime,
         "timestamp without time zone" => ColumnKind::LocalDateTime,
         "date" => ColumnKind::Date,

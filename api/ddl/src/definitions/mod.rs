@@ -3,7 +3,7 @@
 
 mod checks;
 mod collection;
-mod columns;
+pub(crate) mod columns;
 mod custom_settings;
 mod defaults;
 mod ids;

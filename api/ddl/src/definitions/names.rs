@@ -137,6 +137,19 @@ pub(crate) fn base_type<'t>(sql_type: &'t str, schema: &'t DatabaseSchema) -> &'
     base
 }
 
+/// The field of a column that is not the document ID. Documents reserve `id`, dots and some first
+/// characters, so `id` becomes `id_`, `a.b` becomes `a_b`, and `_status` becomes `status_`.
+pub(crate) fn name_field(column: &str) -> String {
+    let name = column.replace('.', "_");
+    let stem = name.trim_start_matches(['_', '$', '(']);
+    let suffix = "_".repeat(name.len() - stem.len() + usize::from(name == "id"));
+    if stem.is_empty() && !name.is_empty() {
+        format!("field{suffix}")
+    } else {
+        format!("{stem}{suffix}")
+    }
+}
+
 /// The field that a column becomes.
 pub(crate) fn field_of(table: &TableSchema, column: &str) -> String {
     fields(table)
@@ -158,9 +171,7 @@ pub(crate) fn fields(table: &TableSchema) -> Vec<(&TableColumn, String)> {
             fields.push((column, "id".to_owned()));
             continue;
         }
-        let name = column.name.replace('.', "_");
-        let name = name.trim_start_matches(['_', '$']);
-        let mut name = if name.is_empty() { "field".to_owned() } else { name.to_owned() };
+        let mut name = name_field(&column.name);
         while taken.contains(&name) {
             name.push('_');
         }

@@ -357,7 +357,7 @@ fn list_table_notices(
         }
         if key.0 == "public" && name_collection(key) != key.1 {
             let collection = name_collection(key);
-            notices.push(("warning", format!("the API serves table {name} as {collection}")));
+            notices.push(("notice", format!("/api serves table {name} as {collection}")));
         }
         let roles = roles.join(" and ");
         if !is_exposed {

@@ -8,10 +8,10 @@ use aerodb_proto::{ChangeColumns, ColumnChange, SqlColumn, SqlColumnSource, SqlT
 use aerodb_sql::SqlValue;
 
 use super::model::{DefinitionModel, ModelTable, ObjectKey, name_collection};
-use super::records::ID_COLUMN_FIELD;
 use super::renames::replace_column;
 use super::validate::evaluate_constant;
 use super::{CollectionChange, DefinitionPlan};
+use crate::definitions::names::name_field;
 
 /// The stored size of a default that the catalog holds. A larger one is written to each row.
 const DEFAULT_BYTES_MAX: usize = 8 << 10;
@@ -125,8 +125,7 @@ impl EditedTable<'_> {
                     ("", added.name.as_str(), value)
                 }
             };
-            let [from, to] =
-                [from, to].map(|it| if it == "id" { ID_COLUMN_FIELD } else { it }.to_owned());
+            let [from, to] = [from, to].map(name_field);
             if from != to {
                 changes.push(ColumnChange { from, to, value: value.into(), ..Default::default() });
             }

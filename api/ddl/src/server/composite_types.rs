@@ -11,6 +11,74 @@ use super::reader::DefinitionReader;
 type CompositeField = (String, ColumnType);
 
 impl DefinitionModel {
+    /// Whether values of this type are stored as objects, or as arrays of them.
+    pub(super) fn is_composite(&self, column_type: &ColumnType) -> bool {
+        self.resolve_type(column_type)
+            .named()
+            .is_some_and(|key| self.composite_types.contains_key(key))
+    }
+
+    /// The type `key`, and the named types of its fields at any depth.
+    pub(super) fn list_contained_types<'m>(
+        &'m self,
+        key: &'m ObjectKey,
+    ) -> BTreeSet<&'m ObjectKey> {
+        let (mut found, mut pending) = (BTreeSet::new(), vec![key]);
+        while let Some(key) = pending.pop() {
+            if found.insert(key) {
+                pending.extend(
+                    self.composite_types
+                        .get(key)
+                        .into_iter()
+                        .flatten()
+                        .filter_map(|it| it.1.named()),
+                );
+            }
+        }
+        found
+    }
+
+    /// Whether the composite type of some column is or contains the type `key`.
+    pub(super) fn is_stored_in_composite(&self, key: &ObjectKey) -> bool {
+        let types = self.tables.values().flat_map(|it| &it.columns).map(|it| &it.column_type);
+        let stored: BTreeSet<_> = types
+            .filter(|it| self.is_composite(it))
+            .filter_map(|it| self.resolve_type(it).named())
+            .collect();
+        stored.into_iter().any(|it| self.list_contained_types(it).contains(key))
+    }
+
+    /// Whether the stored values of the type `from` in `old` keep their meaning as values of `to`.
+    /// Types can have been renamed, and can have gained attributes and labels.
+    pub(super) fn extends_type(&self, to: &ColumnType, old: &Self, from: &ColumnType) -> bool {
+        let (mut pending, mut seen) =
+            (vec![(old.resolve_type(from), self.resolve_type(to))], BTreeSet::new());
+        while let Some((from, to)) = pending.pop() {
+            let is_extended = match from.named().zip(to.named()) {
+                None => from == to,
+                Some(keys) if !seen.insert(keys) => true,
+                Some((from, to)) => {
+                    match old.composite_types.get(from).zip(self.composite_types.get(to)) {
+                        Some((before, after)) => {
+                            let mut pairs = before.iter().zip(after);
+                            pending.extend(pairs.clone().map(|(a, b)| (&a.1, &b.1)));
+                            before.len() <= after.len() && pairs.all(|(a, b)| a.0 == b.0)
+                        }
+                        None => old.enums.get(from).zip(self.enums.get(to)).is_some_and(
+                            |(before, after)| {
+                                BTreeSet::from_iter(before).is_subset(&after.iter().collect())
+                            },
+                        ),
+                    }
+                }
+            };
+            if !is_extended || from.is_array != to.is_array {
+                return false;
+            }
+        }
+        true
+    }
+
     /// The composite types, each after those that it contains. One that contains itself is missing.
     pub(super) fn order_composite_types(&self) -> Vec<(&ObjectKey, &Vec<CompositeField>)> {
         let (mut ordered, mut listed) = (Vec::new(), BTreeSet::<&ObjectKey>::new());
@@ -53,15 +121,22 @@ impl DefinitionReader {
         self.store_composite_type(key, fields)
     }
 
-    /// Reads the actions of `ALTER TYPE` on attributes. No row stores such a value, so they change
-    /// only definitions.
+    /// Reads the actions of `ALTER TYPE` on attributes. Stored values are not rewritten, so the
+    /// type of a column can only gain attributes.
     pub(super) fn alter_composite_type(
         &mut self,
         cursor: &mut StatementCursor<'_>,
         key: ObjectKey,
     ) -> SqlResult<()> {
         let mut fields = self.model.composite_types.get(&key).cloned().unwrap_or_default();
-        cursor.read_list(|cursor| self.change_field(cursor, &mut fields))?;
+        let is_stored = self.model.is_stored_in_composite(&key);
+        cursor.read_list(|cursor| {
+            if is_stored && !cursor.is_at("add attribute") {
+                let what = "changing an attribute of a type that a column uses";
+                return Err(refuse(what, "Add a column of a new type, and copy the values."));
+            }
+            self.change_field(cursor, &mut fields)
+        })?;
         self.revalidates_all = true;
         self.store_composite_type(key, fields)
     }

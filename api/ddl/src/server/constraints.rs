@@ -217,7 +217,8 @@ impl DefinitionReader {
             name.get_or_insert_with(|| self.choose_relation_name(key, "", "pkey"));
             self.prepare_primary_key(key, &columns)?;
         }
-        if !is_primary || ignores_case {
+        let lacks_id_name = matches!(&columns[..], [only] if !super::validate::is_id_name(only));
+        if !is_primary || ignores_case || lacks_id_name {
             let keys = columns.into_iter().map(|source| IndexKey { source, ..Default::default() });
             let index = ModelIndex {
                 keys: keys.collect(),

@@ -35,10 +35,12 @@ pub(super) fn apply_files(
     reader: &mut DefinitionReader,
     statements: &[FileStatement<'_>],
 ) -> Result<Vec<usize>, DefinitionError> {
-    let mut order = Vec::new();
+    let (mut order, mut waiting_types, mut type_failure) = (Vec::new(), Vec::new(), None);
     let numbered: Vec<_> = statements.iter().map(|(_, statement)| statement).enumerate().collect();
     for group in numbered.chunk_by(|a, b| rank_statement(a.1) == rank_statement(b.1)) {
         let mut pending = group.to_vec();
+        pending.append(&mut waiting_types);
+        type_failure = None;
         while !pending.is_empty() {
             let (count, mut first_failure) = (pending.len(), None);
             for (index, statement) in std::mem::take(&mut pending) {
@@ -47,8 +49,10 @@ pub(super) fn apply_files(
                     order.push(index);
                     continue;
                 };
-                let can_wait = matches!(&*statement.command, "CREATE VIEW" | "CREATE FUNCTION")
-                    && matches!(&*error.code, "42P01" | "42704" | "42883");
+                let can_wait = matches!(
+                    &*statement.command,
+                    "CREATE VIEW" | "CREATE FUNCTION" | "CREATE TYPE"
+                ) && matches!(&*error.code, "42P01" | "42704" | "42883");
                 let failure = DefinitionError { error, statement: Some(index), file: None };
                 if !can_wait {
                     return Err(failure);
@@ -57,11 +61,15 @@ pub(super) fn apply_files(
                 pending.push((index, statement));
             }
             if let Some(failure) = first_failure.filter(|_| pending.len() == count) {
-                return Err(failure);
+                // A composite type can contain the row type of a table, which comes later.
+                if pending.iter().any(|(_, it)| it.command != "CREATE TYPE") {
+                    return Err(failure);
+                }
+                (waiting_types, type_failure) = (std::mem::take(&mut pending), Some(failure));
             }
         }
     }
-    Ok(order)
+    type_failure.map_or(Ok(order), Err)
 }
 
 /// Refuses a `REVOKE` on all objects of a schema. It would run before every `GRANT` on one object,
@@ -86,8 +94,7 @@ fn is_schema_wide(statement: &ScriptStatement<'_>) -> bool {
 /// Whether a statement about a type cannot be one that a column needs.
 fn can_follow_tables(statement: &ScriptStatement<'_>) -> bool {
     let tokens = tokenize(statement.text);
-    ["as (", "attribute", "owner to"].iter().any(|phrase| TokenCursor(&tokens).contains(phrase))
-        && !TokenCursor(&tokens).contains("as enum")
+    ["attribute", "owner to"].iter().any(|phrase| TokenCursor(&tokens).contains(phrase))
 }
 
 /// Statements about one kind of object keep their order within a file.
@@ -99,7 +106,7 @@ fn rank_statement(statement: &ScriptStatement<'_>) -> usize {
         (_, "DATABASE" | "SCHEMA" | "EXTENSION" | "ROLE") => 0,
         (_, "DEFAULT PRIVILEGES") => 1,
         // A composite type can contain the row type of a table.
-        (_, "TYPE") if can_follow_tables(statement) => 5,
+        ("ALTER", "TYPE") if can_follow_tables(statement) => 5,
         (_, "TYPE") | ("DO", _) => 2,
         (_, "DOMAIN") => 3,
         ("CREATE" | "DROP", "TABLE") => 4,

@@ -82,13 +82,15 @@ pub(super) struct ColumnType {
 pub(super) enum ElementType {
     /// As PostgreSQL prints it.
     BuiltIn(String),
-    /// An enum, a domain or, in a composite type, another one.
+    /// An enum, a domain or a composite type.
     Named(ObjectKey),
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct ModelDomain {
     pub(super) base: ColumnType,
+    /// What stores an array of the domain.
+    pub(super) base_array: ColumnType,
     pub(super) is_not_null: bool,
     pub(super) default: Option<String>,
     pub(super) checks: Vec<ModelCheck>,
@@ -179,7 +181,7 @@ pub(super) struct ModelIndex {
     pub(super) operators: Vec<String>,
     /// It belongs to a `UNIQUE` or `EXCLUDE` constraint.
     pub(super) is_constraint: bool,
-    /// It stands for a primary key that ignores case, which a document ID cannot.
+    /// It stands for a primary key that ignores case, or has a name that a document ID cannot have.
     pub(super) is_primary: bool,
     pub(super) method: String,
     pub(super) condition: Option<String>,
@@ -256,7 +258,9 @@ impl DefinitionModel {
 
     /// A domain's base type, or any other type itself.
     pub(super) fn resolve_type<'m>(&'m self, column_type: &'m ColumnType) -> &'m ColumnType {
-        self.find_domain(column_type).map_or(column_type, |domain| &domain.base)
+        self.find_domain(column_type).map_or(column_type, |domain| {
+            if column_type.is_array { &domain.base_array } else { &domain.base }
+        })
     }
 
     /// The column that is stored as the collection's integer ID.

@@ -14,11 +14,9 @@ use super::model::{
     DefinitionModel, ModelColumn, ModelTable, ObjectKey, ValueSource, name_collection,
 };
 use super::render::{quote_always, render_next_value, render_type};
-use crate::definitions::names::free_name;
+use crate::definitions::names::{free_name, name_field};
 use crate::definitions::tokens::tokenize;
 
-/// The field of a column `id` that is not the whole primary key.
-pub(super) const ID_COLUMN_FIELD: &str = "id_";
 /// The characters of a field in the name of its reference's index.
 const REFERENCE_FIELD_CHARS_MAX: usize = 48;
 
@@ -162,13 +160,7 @@ pub(super) fn describe_table(
         .collect();
     let storage_keys = table.foreign_keys.iter().filter(|it| is_storage_key(it));
     checks.extend(storage_keys.map(describe_storage_key));
-    for column in &table.columns {
-        let domain = model.find_domain(&column.column_type);
-        checks.extend(domain.iter().flat_map(|domain| &domain.checks).map(|check| SqlCheck {
-            name: check.name.clone(),
-            expression: substitute_value(&check.expression, &column.name),
-        }));
-    }
+    checks.extend(table.columns.iter().flat_map(|column| list_domain_checks(model, column)));
     let key_index = (table.primary_key.len() > 1)
         .then(|| (free_name(&format!("{}_pkey", key.1), |_| false), &table.primary_key_name));
     let indexes = table.indexes.iter().map(|it| (free_name(&it.name, |_| false), &it.name));
@@ -176,7 +168,7 @@ pub(super) fn describe_table(
     let references = table.foreign_keys.iter().filter_map(|foreign_key| {
         let column = foreign_key.columns.first().filter(|_| has_reference(model, foreign_key))?;
         targets.insert((column, &foreign_key.table)).then_some(())?;
-        let field = find_own_field(table, column).unwrap_or(column.as_str());
+        let field = find_own_field(table, column).unwrap_or_else(|| column.clone());
         let plain = |it: char| if it.is_ascii_alphanumeric() || it == '-' { it } else { '_' };
         let stem: String = field.chars().take(REFERENCE_FIELD_CHARS_MAX).map(plain).collect();
         // The engine numbers further references whose names would be the same.
@@ -228,8 +220,12 @@ fn is_id(table: &ModelTable, column: &str) -> bool {
 }
 
 /// The field that stores a column, if it does not have the column's name.
-fn find_own_field(table: &ModelTable, column: &str) -> Option<&'static str> {
-    if is_id(table, column) { Some("id") } else { (column == "id").then_some(ID_COLUMN_FIELD) }
+fn find_own_field(table: &ModelTable, column: &str) -> Option<String> {
+    if is_id(table, column) {
+        Some("id".to_owned())
+    } else {
+        Some(name_field(column)).filter(|field| field != column)
+    }
 }
 
 pub(super) fn describe_column(
@@ -237,7 +233,7 @@ pub(super) fn describe_column(
     table: &ModelTable,
     column: &ModelColumn,
 ) -> SqlColumn {
-    let domain = model.find_domain(&column.column_type);
+    let domain = model.find_domain(&column.column_type).filter(|_| !column.column_type.is_array);
     let (base, is_id) = (model.resolve_type(&column.column_type), is_id(table, &column.name));
     let next_value = |sequence: &ObjectKey| {
         let is_native = is_id && is_id_counter(model, sequence);
@@ -268,13 +264,42 @@ pub(super) fn describe_column(
         not_null: column.is_not_null || domain.is_some_and(|domain| domain.is_not_null),
         source: source.into(),
         expression,
-        field: find_own_field(table, &column.name).unwrap_or_default().to_owned(),
+        field: find_own_field(table, &column.name).unwrap_or_default(),
         enum_labels: labels.cloned().unwrap_or_default(),
-        is_exact: holds_decimals(&render_type(base))
+        is_exact: (holds_decimals(&render_type(base)) || model.is_composite(base))
             && !table.inexact_columns.contains(&column.name),
         stores_integer_id: base.is_integer()
             && (is_id || targets.any(|key| has_integer_ids(model, &key.table))),
     }
+}
+
+/// The checks that a column has because its type is a domain, or an array of one.
+fn list_domain_checks(model: &DefinitionModel, column: &ModelColumn) -> Vec<SqlCheck> {
+    const ELEMENT: &str = "aerodb_element";
+    let Some(domain) = model.find_domain(&column.column_type) else { return Vec::new() };
+    let forbid_elements = |condition: String| {
+        let array = quote_always(&column.name);
+        format!("not exists (select from unnest({array}) {ELEMENT}s({ELEMENT}) where {condition})")
+    };
+    let (is_array, mut checks) = (column.column_type.is_array, Vec::new());
+    // A cast raises the domain's own errors. `unnest` would expand a composite element.
+    let is_composite = model.is_composite(&column.column_type);
+    if is_array && (domain.is_not_null || is_composite) {
+        let (array, domain) = (quote_always(&column.name), render_type(&column.column_type));
+        checks.push(SqlCheck {
+            name: format!("{} elements", column.name),
+            expression: format!("cardinality({array}::{domain}) >= 0"),
+        });
+    }
+    for check in domain.checks.iter().filter(|_| !(is_array && is_composite)) {
+        let expression = if is_array {
+            forbid_elements(format!("not ({})", substitute_value(&check.expression, ELEMENT)))
+        } else {
+            substitute_value(&check.expression, &column.name)
+        };
+        checks.push(SqlCheck { name: check.name.clone(), expression });
+    }
+    checks
 }
 
 /// A domain's check as a check of one column.

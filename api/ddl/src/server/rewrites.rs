@@ -163,9 +163,16 @@ fn find_changed_column(
         // Labels are stored as strings, whatever their type is called.
         let is_same_enum = !before.enum_labels.is_empty()
             && before.sql_type.ends_with(']') == after.sql_type.ends_with(']');
+        let is_same_form =
+            match old.table.find_column(stored.unwrap_or(name)).zip(new.table.find_column(name)) {
+                Some((from, to)) if old.model.is_composite(&from.column_type) => {
+                    new.model.extends_type(&to.column_type, old.model, &from.column_type)
+                }
+                _ => is_same_enum || is_widened(&before.sql_type, &after.sql_type),
+            };
         if new.table.rewritten_columns.contains(name)
             || (!maps_columns && new.table.column_edits.iter().any(is_replaced))
-            || !(is_same_enum || is_widened(&before.sql_type, &after.sql_type))
+            || !is_same_form
             || old.find_labels(stored.unwrap_or(name)).iter().any(|label| !labels.contains(label))
         {
             Some((format!("replacing column {name} or changing its type"), REPLACE))

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::model::{DefinitionModel, ModelIndex, ModelTable, ObjectKey, name_collection};
 use super::query_names::{QueryNames, apply_edits};
 use super::render::{quote_always, quote_key, quote_string, render_type};
-use crate::definitions::names::free_name;
+use crate::definitions::names::{free_name, name_field};
 use crate::definitions::tokens::tokenize;
 use crate::{CollectionPlan, NoteKind, ProjectPlan};
 
@@ -38,7 +38,10 @@ pub(super) fn lacks_native_form(
 ) -> bool {
     let mut columns = index.list_columns().filter_map(|name| table.find_column(name));
     !index.operators.is_empty()
-        || index.is_unique && columns.any(|it| model.resolve_type(&it.column_type).is_array)
+        || index.is_unique
+            && columns.any(|it| {
+                model.resolve_type(&it.column_type).is_array || model.is_composite(&it.column_type)
+            })
 }
 
 /// Replaces the notes about constraints without a native form, and completes `NULLS NOT DISTINCT`.
@@ -98,10 +101,10 @@ fn add_lookup_index(
             && TYPES.contains(&name.split('(').next().unwrap_or_default())
             && !name.ends_with("[]")
     });
-    let Some(path) = columns.next().map(|column| &column.name) else { return };
-    let starts = |body: &Value| body["fields"][0]["path"] == *path && body["filter"].is_null();
+    let Some(path) = columns.next().map(|column| name_field(&column.name)) else { return };
+    let starts = |body: &Value| body["fields"][0]["path"] == path && body["filter"].is_null();
     if collection.indexes.iter().any(starts)
-        || collection.references.iter().any(|reference| reference["field"] == *path)
+        || collection.references.iter().any(|reference| reference["field"] == path)
         || collection.indexes.len() + collection.references.len() >= INDEXES_MAX
     {
         return;
@@ -248,6 +251,7 @@ end",
 pub(super) fn list_conflicts(
     key: &ObjectKey,
     table: &ModelTable,
+    composites: &[String],
     known: Option<&ModelTable>,
 ) -> Vec<(&'static str, String, String)> {
     let describe = |table: &ModelTable, index: &ModelIndex| {
@@ -262,7 +266,9 @@ pub(super) fn list_conflicts(
     let known: Vec<_> = known.collect();
     let is_scalar = |name: &str| {
         table.find_column(name).is_some_and(|column| {
-            !column.column_type.is_array && render_type(&column.column_type) != "jsonb"
+            !column.column_type.is_array
+                && !composites.contains(&column.name)
+                && render_type(&column.column_type) != "jsonb"
         })
     };
     let is_plain = |index: &ModelIndex| {

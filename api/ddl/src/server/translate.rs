@@ -16,6 +16,7 @@ use super::model::{
 use super::render::quote_key;
 use super::routines::list_search_path;
 use super::row_constraints::{adapt_constraints, lacks_native_form};
+use crate::definitions::columns::COMPOSITE_TYPE;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::{
     DatabaseSchema, ProjectPlan, Routine, SchemaGrant, SqlStatement, TableColumn, TableGrant,
@@ -170,7 +171,11 @@ fn can_inline(
 fn describe_table(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) -> TableSchema {
     let columns = table.columns.iter().map(|column| TableColumn {
         name: column.name.clone(),
-        sql_type: describe_type(model.resolve_type(&column.column_type)),
+        sql_type: if model.is_composite(&column.column_type) {
+            COMPOSITE_TYPE.to_owned()
+        } else {
+            describe_type(model.resolve_type(&column.column_type))
+        },
         not_null: column.is_not_null,
         is_inexact: table.inexact_columns.contains(&column.name),
         ..TableColumn::default()

@@ -56,7 +56,7 @@ impl DefinitionReader {
         let columns = model.tables.values_mut().flat_map(|table| &mut table.columns);
         let types = columns
             .map(|column| &mut column.column_type)
-            .chain(model.domains.values_mut().map(|domain| &mut domain.base))
+            .chain(model.domains.values_mut().flat_map(|it| [&mut it.base, &mut it.base_array]))
             .chain(model.composite_types.values_mut().flatten().map(|field| &mut field.1));
         for used in types.filter(|it| it.named() == Some(from)) {
             used.element = ElementType::Named(to.clone());
@@ -73,6 +73,10 @@ impl DefinitionReader {
         };
         if labels.iter().any(|label| label == to) {
             return Err(report_duplicate_label(to));
+        }
+        if self.model.is_stored_in_composite(key) {
+            let what = "renaming a label that a column of a composite type can contain";
+            return Err(refuse(what, "Add the new label, and update the rows."));
         }
         let compiled = self.compile()?.clone();
         self.model.enums.entry(key.clone()).or_default().push(to.to_owned());

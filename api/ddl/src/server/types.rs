@@ -35,7 +35,7 @@ impl DefinitionReader {
         self.read_any_type(cursor, false)
     }
 
-    /// Only the field of a composite type can itself be composite.
+    /// Only the field of a composite type can have the row type of a table.
     pub(super) fn read_any_type(
         &self,
         cursor: &mut StatementCursor<'_>,
@@ -75,12 +75,22 @@ impl DefinitionReader {
             Ok(printed) if !printed.contains('.') && is_built_in(&printed) => {
                 ElementType::BuiltIn(printed)
             }
-            _ if self.model.composite_types.contains_key(&key) && !is_field => {
-                let what = "a composite type in a column or a domain";
-                return Err(start.locate(refuse(what, "Use jsonb.")));
+            _ if !is_field
+                && self
+                    .model
+                    .list_contained_types(&key)
+                    .iter()
+                    .any(|it| **it != key && self.model.tables.contains_key(*it)) =>
+            {
+                return Err(start.locate(refuse(
+                    "a table's row type inside a column or a domain",
+                    "Use jsonb.",
+                )));
             }
-            _ if is_array && self.model.domains.contains_key(&key) => {
-                return Err(start.locate(refuse("an array of a domain", "Use its base type.")));
+            _ if is_array && self.model.domains.get(&key).is_some_and(|it| it.base.is_array) => {
+                return Err(
+                    start.locate(refuse("an array of a domain over an array", "Use jsonb."))
+                );
             }
             _ if is_field && self.model.tables.contains_key(&key) => ElementType::Named(key),
             _ if self.model.has_type(&key) || self.is_loading() => ElementType::Named(key),
@@ -167,8 +177,9 @@ impl DefinitionReader {
         if self.model.find_domain(&base).is_some() {
             return Err(refuse("a domain over a domain", "Repeat its base type and its checks."));
         }
+        let base_array = ColumnType { is_array: true, ..base.clone() };
         let mut domain =
-            ModelDomain { base, is_not_null: false, default: None, checks: Vec::new() };
+            ModelDomain { base, base_array, is_not_null: false, default: None, checks: Vec::new() };
         while !cursor.is_done() {
             let name = cursor.eat("constraint").then(|| cursor.read_name()).transpose()?;
             match cursor.eat_any(&["not null", "null", "default", "check"]) {

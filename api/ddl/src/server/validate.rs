@@ -1,5 +1,7 @@
 //! Checks of a table that have to wait for the last statement.
 
+use std::collections::BTreeMap;
+
 use aerodb_engine::sql::SqlSchema;
 use aerodb_proto::{SqlColumnSource, SqlTableSchema};
 use aerodb_sql::{
@@ -10,31 +12,39 @@ use aerodb_sql::{
 use super::cursor::refuse;
 use super::foreign_keys::is_storage_key;
 use super::model::{
-    DefinitionModel, ElementType, ModelTable, ObjectKey, ValueSource, describe_key, is_key,
+    DefinitionModel, ElementType, ModelColumn, ModelTable, ObjectKey, ValueSource, describe_key,
+    is_key,
 };
 use super::reader::report_missing_relation;
-use super::records::{ID_COLUMN_FIELD, has_integer_ids};
+use super::records::has_integer_ids;
 use super::render::quote_key;
+use crate::definitions::names::name_field;
 
 /// The work of one query on a database without rows.
 const PROBE_LIMITS: SqlLimits = SqlLimits { steps_max: 20_000, ..SqlLimits::READING };
 /// The column names that are always valid field names.
 const NAME_RULE: &str = "Use ASCII letters, digits and _, starting with a letter.";
 
+/// Whether rows can show the document ID under this name.
+pub(super) fn is_id_name(name: &str) -> bool {
+    name.starts_with(|first: char| first.is_ascii_alphabetic())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+}
+
 /// Refuses what a collection cannot store as PostgreSQL does.
 pub(super) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {
     if table.columns.is_empty() {
         return Err(refuse("a table without columns", "Drop the table."));
     }
+    let mut fields = BTreeMap::new();
     for column in &table.columns {
         let (name, is_id) = (column.name.as_str(), table.primary_key == [column.name.as_str()]);
-        let is_word = name.starts_with(|first: char| first.is_ascii_alphabetic())
-            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-        if name == "id" && !is_id && table.find_column(ID_COLUMN_FIELD).is_some() {
-            let what = "a column id_ beside a column id that is not the whole primary key";
-            return Err(refuse(what, "Rename one of them."));
+        let field = if is_id { name.to_owned() } else { name_field(name) };
+        if let Some(other) = fields.insert(field.clone(), name) {
+            let what = format!("storing both \"{other}\" and \"{name}\" as the field {field}");
+            return Err(refuse(&what, "Rename one of them."));
         }
-        if name.starts_with(['_', '$', '(']) || name.contains('.') || (is_id && !is_word) {
+        if is_id && !is_id_name(name) {
             return Err(refuse(&format!("the column name \"{name}\""), NAME_RULE));
         }
         let base = super::render::render_type(model.resolve_type(&column.column_type));
@@ -50,6 +60,9 @@ pub(super) fn check_storage(model: &DefinitionModel, table: &ModelTable) -> SqlR
         }
     }
     for column in table.primary_key.iter().filter_map(|name| table.find_column(name)) {
+        if model.is_composite(&column.column_type) {
+            return Err(refuse("a primary key of a composite type", "Use a unique constraint."));
+        }
         if model.resolve_type(&column.column_type).is_array {
             let what = format!("a primary key on the array column \"{}\"", column.name);
             return Err(refuse(&what, "Put the key on a generated text column."));
@@ -65,14 +78,27 @@ pub(super) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
     let mut named = fields.clone().filter_map(|it| it.named());
     let columns = model.tables.values().flat_map(|it| &it.columns).map(|it| &it.column_type);
     let mut types = fields.chain(columns).chain(model.domains.values().map(|it| &it.base));
+    let has_column = |test: &dyn Fn(&ModelColumn) -> bool| {
+        model.tables.values().flat_map(|it| &it.columns).any(test)
+    };
     let what = if named.any(|key| !model.enums.contains_key(key)) {
         "a nested composite type"
+    } else if model.domains.values().any(|it| model.is_composite(&it.base))
+        || has_column(&|it| model.is_composite(&it.column_type))
+    {
+        "a column or domain of a composite type"
+    } else if has_column(&|it| {
+        it.column_type.is_array && model.find_domain(&it.column_type).is_some()
+    }) {
+        "an array of a domain"
+    } else if has_column(&|it| it.name != "id" && name_field(&it.name) != it.name) {
+        "a column name that starts with _ or $, or contains a dot,"
     } else if types.any(|it| matches!(&it.element, ElementType::BuiltIn(name) if name == "oid")) {
         "the type oid"
     } else if model.tables.values().flat_map(|it| &it.foreign_keys).any(is_storage_key) {
         "a foreign key to storage"
     } else if model.tables.values().flat_map(|it| &it.indexes).any(|it| it.is_primary) {
-        "a primary key of type citext"
+        "a primary key of type citext or with a name such as _id"
     } else if model.functions.iter().any(|it| declares_regclass(&it.source)) {
         "the type regclass"
     } else if model.schemas.contains(super::routines::TEMPORARY_SCHEMA) {

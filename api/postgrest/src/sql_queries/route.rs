@@ -57,11 +57,17 @@ fn route_relation(
     let columns = list_sql_columns(collection);
     let mut route = match catalog.sql().table(collection.id).filter(|_| !columns.is_empty()) {
         Some(table) => {
+            // A stored composite value lacks the attributes that its type has gained since.
+            let needs_sql = table.has_composite_columns()
+                || columns
+                    .iter()
+                    .any(|it| !it.field.is_empty() && it.field != "id" && it.name != "id");
+            let least = if needs_sql { QueryRoute::Sql } else { QueryRoute::Either };
             let id_name =
                 if collection.id_name.is_empty() { "id" } else { collection.id_name.as_str() };
             let table = RoutedTable { catalog, name, row_type: &table.table.row_type, id_name };
             let selected = rows.map(|rows| table.route_rows(rows, items));
-            table.route_items(items, is_grouped).max(selected.unwrap_or(QueryRoute::Either))
+            table.route_items(items, is_grouped).max(selected.unwrap_or(least)).max(least)
         }
         // A query on a collection without SQL types keeps the meaning of documents.
         None if rows.is_some() || has_aggregates(items) || items.iter().any(is_system_field) => {

@@ -286,6 +286,18 @@ impl QueryBinder<'_> {
                     vec![value, text(&key.0), text(&key.1)],
                 )
             }
+            SyntaxExpr::Cast(operand, TypeSyntax::Array(element))
+                if let TypeSyntax::Named(name) = &**element
+                    && let Some((key, domain)) = list_keys(name, self.path)
+                        .find_map(|key| catalog.domains.get_key_value(&key)) =>
+            {
+                let text = |it: &str| BoundExpr::constant(SqlValue::text(it), SqlType::Text);
+                let array = self.bind_cast(operand, &domain.field_types[0].to_array())?;
+                self.call_built_in(
+                    "aerodb_guards.check_elements",
+                    vec![array, text(&key.0), text(&key.1)],
+                )
+            }
             SyntaxExpr::Cast(operand, target) => {
                 let target = self.catalog.resolve_type(target, self.path)?;
                 self.bind_cast(operand, &target)

@@ -130,6 +130,12 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let name = QualifiedName { schema: Some(a[1].to_string()), name: a[2].to_string() };
         c.session.check_domain(&TypeSyntax::Named(name), &a[0]).map(|()| a[0].clone())
     });
+    r.add("aerodb_guards.check_elements", "T[], text, text -> T[]", |c, a| {
+        let name = QualifiedName { schema: Some(a[1].to_string()), name: a[2].to_string() };
+        c.session
+            .check_domain(&TypeSyntax::Array(TypeSyntax::Named(name).into()), &a[0])
+            .map(|()| a[0].clone())
+    });
     r.add("pg_trigger_depth", "-> int4", |c, _| Ok(Int(c.session.trigger_depth as i64)));
     // Writes are serial and every lock ends with its call, so a lock is always free.
     r.add(

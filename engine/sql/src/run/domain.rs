@@ -41,12 +41,15 @@ impl SqlCatalog {
         Ok(())
     }
 
-    /// The domain with constraints that `syntax` names.
+    /// The domain with constraints that `syntax` names, also as the element of an array.
     pub(crate) fn find_domain(
         &self,
         syntax: &TypeSyntax,
         path: SearchPath<'_>,
     ) -> Option<&Arc<SqlTable>> {
+        if let TypeSyntax::Array(element) = syntax {
+            return self.find_domain(element, path);
+        }
         let TypeSyntax::Named(name) = syntax else { return None };
         list_keys(name, path).find_map(|key| self.domains.get(&key))
     }
@@ -58,6 +61,9 @@ impl SqlCatalog {
             return Ok(placeholder);
         }
         match self.find_domain(syntax, None) {
+            Some(domain) if matches!(syntax, TypeSyntax::Array(_)) => {
+                Ok(domain.field_types[0].base().to_array())
+            }
             Some(domain) => Ok(domain.field_types[0].base()),
             None => Ok(self.resolve_type(syntax, None)?.base()),
         }
@@ -99,6 +105,14 @@ impl SqlSession<'_> {
         value: &SqlValue,
     ) -> SqlResult<()> {
         let Some(domain) = self.catalog.find_domain(declared, None).cloned() else { return Ok(()) };
+        if let TypeSyntax::Array(element) = declared {
+            return value
+                .clone()
+                .flatten()
+                .items()
+                .iter()
+                .try_for_each(|item| self.check_domain(element, item));
+        }
         let (name, types) = (&domain.definition.name, &domain.field_types);
         if value.is_null() && domain.definition.columns[0].is_not_null {
             bail!("23502", "domain {name} does not allow null values");

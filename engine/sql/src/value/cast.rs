@@ -226,8 +226,10 @@ impl SqlValue {
                 Self::row(to, values.collect::<SqlResult<_>>()?)
             }
             (Text(text), _) => {
-                let is_nested =
-                    matches!(target, To::Json | To::Jsonb | To::Array(_) | To::Vector(_));
+                let is_nested = matches!(
+                    target,
+                    To::Json | To::Jsonb | To::Array(_) | To::Vector(_) | To::Row(_)
+                );
                 // One byte of text can become a whole element.
                 let bytes = text.len() * if is_nested { 32 } else { 1 };
                 meter.check_memory(bytes)?;

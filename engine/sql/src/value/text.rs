@@ -1,12 +1,13 @@
 //! The text form of values, as PostgreSQL reads and writes it.
 
 use std::fmt::{self, Write};
+use std::sync::Arc;
 
 use super::cast::check_integer;
 use super::dimensions::DIMENSIONS_MAX;
 use super::time::{self, DAY, DateTimeInput};
 use crate::{
-    ConversionCharge, ExactDecimal, JsonValue, SqlResult, SqlType, SqlValue, TimeInterval,
+    ConversionCharge, ExactDecimal, JsonValue, RowType, SqlResult, SqlType, SqlValue, TimeInterval,
     limit_conversion,
 };
 
@@ -185,6 +186,44 @@ fn split_element(text: &str) -> Option<(Option<String>, &str)> {
     Some((item, characters.as_str()))
 }
 
+/// Reads a row literal such as `(1,"a b",)`.
+fn parse_row(
+    text: &str,
+    row_type: &Arc<RowType>,
+    charge: ConversionCharge<'_>,
+) -> SqlResult<SqlValue> {
+    let malformed = || error!("22P02", "malformed record literal: \"{text}\"");
+    charge(text.len() + row_type.fields.len() * size_of::<SqlValue>())?;
+    let (mut rest, mut values) = (text.trim_ascii(), Vec::new());
+    for (_, field_type) in &row_type.fields {
+        let start = rest.strip_prefix(if values.is_empty() { '(' } else { ',' });
+        let (field, after) = start.and_then(split_field).ok_or_else(malformed)?;
+        values
+            .push(field.map_or(Ok(SqlValue::Null), |it| {
+                SqlValue::parse_within(&it, field_type, charge)
+            })?);
+        rest = after;
+    }
+    if rest == ")" { Ok(SqlValue::row(row_type, values)) } else { Err(malformed()) }
+}
+
+/// The field at the start of `text`, which is `None` for `NULL`, and the text after it.
+fn split_field(text: &str) -> Option<(Option<String>, &str)> {
+    let (mut field, mut is_quoted, mut characters) = (String::new(), false, text.chars());
+    while is_quoted || !characters.as_str().starts_with([',', ')']) {
+        match characters.next()? {
+            '\\' => field.push(characters.next()?),
+            '"' if is_quoted && characters.as_str().starts_with('"') => {
+                field.extend(characters.next())
+            }
+            '"' => is_quoted = !is_quoted,
+            other => field.push(other),
+        }
+    }
+    let rest = characters.as_str();
+    Some(((rest.len() < text.len()).then_some(field), rest))
+}
+
 pub(crate) fn build_vector(parts: Vec<f32>, dimensions: Option<u32>) -> SqlResult<SqlValue> {
     if !(1..=VECTOR_DIMENSIONS_MAX).contains(&parts.len()) || parts.iter().any(|x| !x.is_finite()) {
         bail!("22000", "a vector must have 1 to {VECTOR_DIMENSIONS_MAX} finite dimensions");
@@ -324,8 +363,9 @@ impl SqlValue {
                 None => bail!("22P02", "invalid input value for enum {target}: \"{text}\""),
             },
             SqlType::Array(element) => return parse_array(text, element, 0, charge),
-            SqlType::Row(_) | SqlType::Record => {
-                refuse!("a row written as a string", "Use ROW(...).")
+            SqlType::Row(row_type) => return parse_row(text, row_type, charge),
+            SqlType::Record => {
+                refuse!("an anonymous row written as a string", "Use ROW(...).")
             }
         };
         charge(value.measure().0).map(|()| value)

@@ -85,6 +85,7 @@ impl SqlSchema {
         let mut schema = Self::default();
         schema.add_types(definitions);
         let late = super::named_types::add_early_composites(&mut schema.catalog, definitions);
+        schema.problems.extend(super::named_types::add_domains(&mut schema.catalog, definitions));
         for (position, (kind, _, _, name)) in SERVICE_VIEWS.into_iter().enumerate() {
             let collection = collections.iter().copied().find(|it| it.name == name);
             // Only an enum can have taken the name, and `add_types` refuses these schemas.
@@ -161,7 +162,6 @@ impl SqlSchema {
                 self.problems.push(DefinitionProblem { object, error });
             }
         }
-        self.problems.extend(super::named_types::add_domains(&mut self.catalog, definitions));
         for sequence in &definitions.sequences {
             self.catalog.add_sequence(&sequence.schema, &sequence.name);
             let name = format!("{}.{}", sequence.schema, sequence.name);

@@ -181,6 +181,11 @@ impl MappedTable {
         Limits { allows_any_nested_names, keeps_digits: true, ..limits.clone() }
     }
 
+    /// Whether a column has a composite type, or is an array of one.
+    pub fn has_composite_columns(&self) -> bool {
+        self.table.definition.columns.iter().any(|column| is_composite(&column.column_type))
+    }
+
     /// The name of the primary key constraint.
     pub fn primary_key_name(&self) -> &str {
         &self.layout.primary_key_name
@@ -434,4 +439,11 @@ fn list_date_times(collection: &Collection) -> Vec<&str> {
         })
     };
     fields.iter().map(String::as_str).filter(is_date_time).collect()
+}
+
+pub(super) fn is_composite(column_type: &SqlType) -> bool {
+    match column_type {
+        SqlType::Array(element) => is_composite(element),
+        other => matches!(other, SqlType::Row(_)),
+    }
 }

@@ -74,6 +74,14 @@ impl<'t> TypedColumn<'t> {
     /// # Errors
     /// As in PostgreSQL, if the literal or the operator does not fit the column's type.
     pub fn build_filter(&self, comparison: ColumnComparison, is_negated: bool) -> SqlResult<Value> {
+        // Stored objects do not compare as rows do, and a row of nulls `IS NULL`.
+        if comparison.steps.is_empty()
+            && super::tables::is_composite(self.column_type)
+            && !(comparison.operator == "is" && matches!(self.column_type, SqlType::Array(_)))
+        {
+            let message = "this request cannot filter by a whole composite value";
+            return Err(super::errors::unsupported(message, "Filter by its fields with ->>."));
+        }
         if comparison.steps.is_empty()
             && let Some(tests) = self.build_native_tests(&comparison, is_negated)?
         {

@@ -10,7 +10,7 @@ use sqlparser::ast::{
 
 use super::lookup::{plain_select, takes_first};
 use super::scope::{CallerClass, Refusal, RuleScope};
-use crate::definitions::columns::{ColumnKind, labels};
+use crate::definitions::columns::{COMPOSITE_TYPE, ColumnKind, labels};
 use crate::definitions::names::base_type;
 use crate::definitions::sql::{bare, name_of, parts_of, text_of, type_text};
 
@@ -70,7 +70,7 @@ impl RuleScope<'_> {
         if let Some(claim) = self.claim(expression) {
             return claim;
         }
-        Ok(match bare(expression) {
+        let operand = match bare(expression) {
             Expr::Value(value) => match &value.value {
                 Literal::Null => PolicyOperand::Null,
                 Literal::Boolean(value) => PolicyOperand::Constant(value.to_string()),
@@ -122,7 +122,11 @@ impl RuleScope<'_> {
                 self.folder(bare(expression)).ok_or_else(unknown)?
             }
             _ => return Err(unknown()),
-        })
+        };
+        if matches!(&operand, PolicyOperand::Column(it) if it.sql_type == COMPOSITE_TYPE) {
+            return Err(unknown());
+        }
+        Ok(operand)
     }
 
     /// The value of a function that tells about the caller or the time.

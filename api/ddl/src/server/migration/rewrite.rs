@@ -35,13 +35,17 @@ pub(super) struct TableState {
     pub(super) key: ObjectKey,
     pub(super) table: ModelTable,
     pub(super) record: SqlTableSchema,
+    /// The columns that have a composite type.
+    composites: Vec<String>,
 }
 
 impl TableState {
     fn find(model: &DefinitionModel, collection: &str) -> Option<Self> {
         let (key, table) = model.tables.iter().find(|(it, _)| name_collection(it) == collection)?;
         let record = describe_table(model, key, table);
-        Some(Self { key: key.clone(), table: table.clone(), record })
+        let composites = table.columns.iter().filter(|it| model.is_composite(&it.column_type));
+        let composites = composites.map(|it| it.name.clone()).collect();
+        Some(Self { key: key.clone(), table: table.clone(), record, composites })
     }
 
     pub(super) fn find_column(&self, name: &str) -> Option<&SqlColumn> {
@@ -104,7 +108,8 @@ impl TableState {
             let filter = render_violation(key, &self.key.1, &declared.table);
             actions.push(self.verify(filter, "23503", message));
         }
-        let conflicts = list_conflicts(&self.key, &self.table, known.map(|it| &it.table));
+        let conflicts =
+            list_conflicts(&self.key, &self.table, &self.composites, known.map(|it| &it.table));
         for (sqlstate, message, filter) in conflicts {
             actions.push(self.verify(filter, sqlstate, message));
         }

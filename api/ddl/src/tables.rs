@@ -271,6 +271,33 @@ pub struct ForeignKey {
     pub on_delete: String,
     /// What a change of the referenced key does, in the same form.
     pub on_update: String,
+    /// The column list of `ON DELETE SET NULL` or `SET DEFAULT`, unless it has all columns.
+    pub assigned_on_delete: Vec<String>,
+    /// When it is checked.
+    pub timing: ConstraintTiming,
+}
+
+/// When a constraint is checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ConstraintTiming {
+    /// After each statement.
+    #[default]
+    Immediate,
+    /// After each statement, unless `SET CONSTRAINTS` defers it.
+    Deferrable,
+    /// When the transaction ends, unless `SET CONSTRAINTS` makes it immediate.
+    Deferred,
+}
+
+impl ConstraintTiming {
+    /// What follows the definition of the constraint.
+    pub(crate) fn clause(self) -> &'static str {
+        match self {
+            Self::Immediate => "",
+            Self::Deferrable => " deferrable",
+            Self::Deferred => " deferrable initially deferred",
+        }
+    }
 }
 
 /// A unique constraint or an index.

@@ -256,6 +256,8 @@ pub struct CascadeAction {
     pub row: StoredRow,
     /// New values by field, or `None` to delete the row.
     pub assignments: Option<Vec<(TableField, SqlValue)>>,
+    /// The assigned fields get their defaults instead.
+    pub assigns_defaults: bool,
 }
 
 /// A request of `net.http_post` or a database webhook.
@@ -542,6 +544,27 @@ pub trait SqlHost {
 
     /// Checks unique indexes (`23505`) and foreign keys (`23503`) for the writes since `mark`.
     fn check_constraints(&mut self, _mark: usize, _meter: &mut SqlMeter) -> SqlResult<()> {
+        Ok(())
+    }
+
+    /// Defers the constraints `names`, or all deferrable ones if there are none. Making them
+    /// immediate runs their pending checks.
+    fn set_constraints(
+        &mut self,
+        _names: &[String],
+        _is_deferred: bool,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        Ok(())
+    }
+
+    /// Whether the last refresh of a materialized view had data. `None` before the first.
+    fn is_populated(&mut self, _view: &SqlTable) -> SqlResult<Option<bool>> {
+        Ok(None)
+    }
+
+    /// Records whether a materialized view can be read.
+    fn set_populated(&mut self, _view: &SqlTable, _is_populated: bool) -> SqlResult<()> {
         Ok(())
     }
 

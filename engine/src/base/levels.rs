@@ -32,8 +32,16 @@ pub fn check_definitions(
             && function.source.to_ascii_lowercase().contains("timezone")
             && aerodb_sql::SqlStatement::parse(&function.source).is_ok_and(|it| it.sets_time_zone())
     };
+    let is_on_user_part = |trigger: &String| {
+        let name = || aerodb_sql::SqlStatement::parse(trigger).ok()?.created_name();
+        level < aerodb_proto::FEATURE_LEVEL_9
+            && name().is_some_and(|it| it.schema == "auth" && it.name != "users")
+    };
     let what = match definitions {
         Some(it) if it.functions.iter().any(sets_time_zone) => "SET timezone on a function",
+        Some(it) if it.service_triggers.iter().any(is_on_user_part) => {
+            "A trigger on auth.identities or auth.mfa_factors"
+        }
         Some(it) if it.api_settings.is_some() => "This API setting",
         Some(it) if it.postgres_rules => "The setting aerodb.postgres_rules",
         Some(it) if !it.roles.is_empty() => "Revoking a role from authenticator",

@@ -12,7 +12,9 @@ use crate::catalog::credential::USERS;
 use crate::catalog::policy::CollectionPolicies;
 use crate::catalog::schema::Schema;
 use crate::catalog::schema::versions::SchemaVersions;
-use crate::catalog::sql::{OBJECTS_COLLECTION, SQL_COLLECTION, SchemaCache, SqlSchema};
+use crate::catalog::sql::{
+    BUCKETS_COLLECTION, OBJECTS_COLLECTION, SQL_COLLECTION, SchemaCache, SqlSchema,
+};
 use crate::document::date_time::InCollection;
 use crate::document::index::CompiledIndex;
 use crate::document::json::{self, MemberNames, Value};
@@ -114,6 +116,15 @@ impl Catalog {
                 }
                 !table.triggers.is_empty()
             }
+            None if operation == RowOperation::Delete
+                && [OBJECTS_COLLECTION, BUCKETS_COLLECTION].contains(&collection.name.as_str())
+                && self
+                    .sql()
+                    .table(collection.id)
+                    .is_some_and(|it| !it.referenced_by().is_empty()) =>
+            {
+                return true;
+            }
             None => {
                 (collection.name == USERS.name || collection.name == OBJECTS_COLLECTION)
                     && self.sql_definitions().is_some_and(|all| !all.service_triggers.is_empty())
@@ -126,7 +137,13 @@ impl Catalog {
                 && collection.name == USERS.name
                 && self.has_postgres_rules()
         };
-        has_triggers && (fires_on(operation) || (may_confirm() && fires_on(RowOperation::Update)))
+        let has_watched_parts = || {
+            collection.name == USERS.name && self.sql().list_watched_user_parts().next().is_some()
+        };
+        has_triggers
+            && (fires_on(operation)
+                || has_watched_parts()
+                || (may_confirm() && fires_on(RowOperation::Update)))
     }
 
     /// The collection called `name`.

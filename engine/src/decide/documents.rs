@@ -16,6 +16,7 @@ use crate::base::limits::Limits;
 use crate::base::work::{WorkExceeded, WorkMeter};
 use crate::catalog::credential::{AccessOperation, Principal, USERS};
 use crate::catalog::is_system;
+use crate::catalog::sql::BUCKETS_COLLECTION;
 use crate::document::body::estimate_parse_steps;
 use crate::document::date_time::InCollection;
 use crate::document::filter::Filter;
@@ -615,7 +616,8 @@ impl TargetCollection {
 impl From<&Collection> for TargetCollection {
     fn from(collection: &Collection) -> Self {
         let (name, integer_ids) = (collection.name.clone(), collection.integer_ids);
-        let may_run_sql = collection.sql_table.is_some() || name == USERS.name || name == OBJECTS;
+        let may_run_sql = collection.sql_table.is_some()
+            || [USERS.name, OBJECTS, BUCKETS_COLLECTION].contains(&name.as_str());
         Self { id: collection.id, name, checked_version: 0, integer_ids, may_run_sql }
     }
 }
@@ -721,6 +723,7 @@ impl OverlayWriter<'_> {
         mut result: outcome::Result,
     ) -> Result<OperationDecision, DecideError> {
         self.fire_after_triggers().map_err(|stop| self.prefer_unique_violation(stop))?;
+        self.check_deferred_constraints()?;
         if let outcome::Result::Documents(written) = &mut result
             && self.overlay.sql.native.has_run
         {

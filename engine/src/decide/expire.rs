@@ -93,6 +93,7 @@ fn delete(
             settlement.delete(writer, vec![(to.id, id.to_owned())])?;
             writer.fire_after_triggers()?;
         }
+        writer.check_deferred_constraints()?;
         Ok(is_removed)
     });
     match deleted {

@@ -52,7 +52,10 @@ pub(super) fn settle(writer: &mut OverlayWriter<'_>) -> Result<(), DecideError> 
     let cascaded = settlement.delete(writer, deleted);
     writer.overlay.sql.native.is_cascading = false;
     cascaded?;
-    settlement.check_new_ids(writer).map_err(|stop| writer.prefer_unique_violation(stop))
+    settlement.postponed = writer.overlay.sql.native.has_run.then(Vec::new);
+    settlement.check_new_ids(writer).map_err(|stop| writer.prefer_unique_violation(stop))?;
+    settlement.postponed.into_iter().flatten().for_each(|document| writer.defer_checks(document));
+    Ok(())
 }
 
 /// Results of one command's reference checks, and its remaining lookups.
@@ -66,6 +69,8 @@ pub(super) struct ReferenceChecks {
     kept: HashMap<(u32, u32, String), ReferencedIds>,
     /// The documents that are known to exist.
     there: HashSet<(u32, String)>,
+    /// The documents that violate a deferred key, if an AFTER trigger can still satisfy it.
+    postponed: Option<Vec<(u32, String)>>,
 }
 
 impl ReferenceChecks {
@@ -117,6 +122,12 @@ impl ReferenceChecks {
                 };
                 for missing in found.ids.difference(&before.ids) {
                     if !self.is_there(writer, reference.collection_id, missing)? {
+                        if let Some(postponed) = &mut self.postponed
+                            && writer.defers_reference(*collection, &index.definition.name)
+                        {
+                            postponed.push((*collection, id.clone()));
+                            continue;
+                        }
                         let message = no_target(missing, reference);
                         return Err(violation(writer, *collection, id, index, message).into());
                     }

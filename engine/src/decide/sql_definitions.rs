@@ -17,9 +17,13 @@ use crate::base::levels;
 use crate::catalog::column_changes::{self, ColumnChangeError};
 use crate::catalog::field_access::name_field;
 use crate::catalog::is_system;
-use crate::catalog::sql::{SQL_COLLECTION, SqlSchema, sql_collection, to_refusal};
+use crate::catalog::sql::{
+    OBJECTS_COLLECTION, SQL_COLLECTION, SqlSchema, sql_collection, to_refusal,
+};
 use crate::document::order::list_sql_columns;
+use crate::prepare::{SystemCollection, SystemWrite};
 use crate::query::engine_state::decode_meta;
+use crate::storage::error::Error;
 use crate::storage::state::{self, META, keys};
 
 /// The size of the definitions that belong to no collection. The leader parses those that change
@@ -29,6 +33,12 @@ const DEFINITIONS_BYTES_MAX: usize = 4 << 20;
 const TABLE_BYTES_MAX: usize = 512 << 10;
 /// The dropped columns that a table remembers. PostgreSQL cannot drop more.
 const DROPPED_FIELDS_MAX: usize = 1_600;
+/// The index that foreign keys to `storage.objects` need. Other clusters do not pay for it.
+const OBJECTS_BY_ID: SystemCollection = SystemCollection {
+    name: OBJECTS_COLLECTION,
+    indexes: &[r#"{"name":"object_id","fields":["object_id"]}"#],
+    history_seconds: 0,
+};
 /// The system collections whose document IDs are names under `/rest/v1/rpc`, with what they hold.
 const RPC_COLLECTIONS: [(&str, &str); 2] =
     [("_stored_queries", "a stored query"), ("_functions", "a JavaScript function")];
@@ -111,6 +121,14 @@ pub(super) fn change_definitions(
     for table in &change.tables {
         effects.extend(change_table(writer.overlay, table, writer.stamp.revision)?);
     }
+    let mut keys = change.tables.iter().flat_map(|it| &it.table).flat_map(|it| &it.foreign_keys);
+    if keys.any(|key| key.collection == OBJECTS_COLLECTION) {
+        let write = SystemWrite::new().create(&OBJECTS_BY_ID);
+        let write = write.map_err(|error| Error::malformed("a system collection", error))?;
+        for wanted in &write.message().collections {
+            effects.extend(system::ensure(writer.overlay, wanted, writer.stamp)?);
+        }
+    }
     if let Some(definitions) = &change.definitions {
         effects.extend(replace_definitions(writer, definitions)?);
     }
@@ -157,6 +175,7 @@ fn change_table(
     if overlay.feature_level() < proto::FEATURE_LEVEL_9 {
         // Older nodes cannot read decimals, so these columns round as theirs do.
         sql_table.iter_mut().flat_map(|it| &mut it.columns).for_each(|it| it.is_exact = false);
+        sql_table.iter_mut().for_each(|it| it.deferrable.clear());
     }
     let mut changed = Collection { sql_table, ..Collection::clone(&collection) };
     if overlay.feature_level() >= proto::FEATURE_LEVEL_9 && has_history(overlay, &collection)? {

@@ -141,7 +141,7 @@ fn reference<'s>(
     let (on_delete, difference) = match key.on_delete.as_str() {
         "cascade" => ("cascade", None),
         "set null" if field != "id" => ("set_null", None),
-        "set default" => (
+        "set default" if !schema.runs_in_server => (
             "restrict",
             Some((
                 format!("a delete in {target} is rejected instead of setting the default"),

@@ -8,6 +8,7 @@ use super::reader::{DefinitionReader, report_duplicate_relation, report_missing_
 use super::tables::{USE_COLLECTION_API, is_linguistic, read_row_expression};
 use crate::ForeignKey;
 use crate::definitions::tokens::{TokenKind, tokenize};
+use crate::tables::ConstraintTiming;
 
 /// The constraints and indexes of one table or domain.
 pub(super) const CONSTRAINTS_MAX: usize = 256;
@@ -32,7 +33,8 @@ impl DefinitionReader {
             return Err(SqlError::new("42710", message));
         }
         let reference = if column.is_some() { "references" } else { "foreign key" };
-        match cursor.eat_any(&["primary key", "unique", "check", "exclude", reference]) {
+        let kind = cursor.eat_any(&["primary key", "unique", "check", "exclude", reference]);
+        match kind {
             Some("check") => self.add_check(cursor, key, name)?,
             Some(kind @ ("primary key" | "unique")) => {
                 self.add_key(cursor, key, (name, column), kind == "primary key")?;
@@ -41,25 +43,20 @@ impl DefinitionReader {
             Some(_) => self.add_foreign_key(cursor, key, (name, column))?,
             None => return Err(cursor.refuse_next("Remove this clause.")),
         }
-        self.read_timing(cursor, key);
-        // Existing rows are always checked against a foreign key.
-        cursor.eat("not valid");
-        Ok(())
-    }
-
-    /// Constraints are checked after each statement, and nothing can defer them.
-    fn read_timing(&mut self, cursor: &mut StatementCursor<'_>, key: &ObjectKey) {
-        let timings = ["not deferrable", "deferrable", "initially immediate", "initially deferred"];
-        while let Some(timing) = cursor.eat_any(&timings) {
-            if timing == "initially deferred" {
-                let message = format!(
-                    "the deferred constraints of table {} are checked after each statement; order \
-                     the writes so that each one is valid",
-                    describe_key(key)
-                );
+        let (timing, table) = (read_timing(cursor), self.edit_table(key, USE_COLLECTION_API)?);
+        match (kind, table.indexes.last_mut(), table.foreign_keys.last_mut()) {
+            (Some("unique" | "exclude"), Some(index), _) => index.timing = timing,
+            (Some("references" | "foreign key"), _, Some(added)) => added.timing = timing,
+            _ if timing == ConstraintTiming::Immediate => {}
+            _ => {
+                let message =
+                    format!("the primary key of table {} cannot be deferred", describe_key(key));
                 self.notify("warning", message);
             }
         }
+        // Existing rows are always checked against a foreign key.
+        cursor.eat("not valid");
+        Ok(())
     }
 
     /// Reads what follows `ALTER` in `ALTER CONSTRAINT`.
@@ -70,10 +67,17 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         cursor.expect("constraint")?;
         let name = cursor.read_name()?;
-        if !self.edit_table(key, USE_COLLECTION_API)?.has_constraint(&name) {
+        let table = self.edit_table(key, USE_COLLECTION_API)?;
+        if !table.has_constraint(&name) {
             return Err(report_missing_constraint(&name, key));
         }
-        self.read_timing(cursor, key);
+        let Some(altered) = table.foreign_keys.iter_mut().find(|it| it.name == name) else {
+            return Err(SqlError::new(
+                "42809",
+                format!("constraint \"{name}\" is not a foreign key"),
+            ));
+        };
+        altered.timing = read_timing(cursor);
         Ok(())
     }
 
@@ -311,15 +315,15 @@ impl DefinitionReader {
         }
         cursor.eat_any(&["match simple", "match full"]);
         let (mut on_delete, mut on_update) = ("no action", "no action");
+        let mut assigned_on_delete = Vec::new();
         while let Some(event) = cursor.eat_any(&["on delete", "on update"]) {
-            let action = cursor.eat_any(&["no action", "restrict", "cascade", "set null"]);
-            let action = action.ok_or_else(|| cursor.refuse_next("Use SET NULL or a trigger."))?;
-            if cursor.is_at("(") {
-                let error =
-                    super::cursor::refuse("SET NULL with a list of columns", "Use a trigger.");
-                return Err(cursor.locate(error));
-            }
+            let action =
+                cursor.eat_any(&["no action", "restrict", "cascade", "set null", "set default"]);
+            let action = action.ok_or_else(|| cursor.reject("a referential action"))?;
             if event == "on delete" {
+                if action.starts_with("set") && cursor.is_at("(") {
+                    assigned_on_delete = read_assigned_columns(cursor, &columns)?;
+                }
                 on_delete = action;
             } else {
                 on_update = action;
@@ -330,17 +334,16 @@ impl DefinitionReader {
         let name = name
             .unwrap_or_else(|| choose_name(&key.1, &stem, "fkey", |it| table.has_constraint(it)));
         let (on_delete, on_update) = (on_delete.to_owned(), on_update.to_owned());
-        let added = ForeignKey { name, columns, table: target, referred, on_delete, on_update };
-        let warning = super::foreign_keys::is_storage_key(&added).then(|| {
-            format!(
-                "foreign key {} to storage allows only null; drop it to store values",
-                added.name
-            )
+        table.foreign_keys.push(ForeignKey {
+            name,
+            columns,
+            table: target,
+            referred,
+            on_delete,
+            on_update,
+            assigned_on_delete,
+            timing: ConstraintTiming::Immediate,
         });
-        table.foreign_keys.push(added);
-        if let Some(message) = warning {
-            self.notify("warning", message);
-        }
         Ok(())
     }
 
@@ -478,4 +481,29 @@ fn read_index_options(cursor: &mut StatementCursor<'_>) -> SqlResult<bool> {
     }
     cursor.eat_any(&["tablespace pg_default", "using index tablespace pg_default"]);
     Ok(has_equal_nulls)
+}
+
+fn read_timing(cursor: &mut StatementCursor<'_>) -> ConstraintTiming {
+    let clauses = ["not deferrable", "deferrable", "initially immediate", "initially deferred"];
+    let clauses: Vec<_> = std::iter::from_fn(|| cursor.eat_any(&clauses)).collect();
+    if clauses.contains(&"initially deferred") {
+        ConstraintTiming::Deferred
+    } else if clauses.contains(&"deferrable") {
+        ConstraintTiming::Deferrable
+    } else {
+        ConstraintTiming::Immediate
+    }
+}
+
+/// Reads the column list of `ON DELETE SET`. The result is empty if it has the whole `key`.
+fn read_assigned_columns(
+    cursor: &mut StatementCursor<'_>,
+    key: &[String],
+) -> SqlResult<Vec<String>> {
+    let names = cursor.read_group(StatementCursor::read_name)?;
+    if let Some(name) = names.iter().find(|name| !key.contains(name)) {
+        let message = format!("column \"{name}\" of ON DELETE SET must be part of the foreign key");
+        return Err(SqlError::new("42P10", message));
+    }
+    Ok(if key.iter().all(|name| names.contains(name)) { Vec::new() } else { names })
 }

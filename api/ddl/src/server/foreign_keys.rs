@@ -1,11 +1,10 @@
-//! The foreign keys that SQL enforces: those of several columns or to unique columns, and the
-//! `ON UPDATE` actions of all others.
+//! The foreign keys that SQL enforces: those of several columns, to unique columns or to the tables
+//! of services, and the `ON UPDATE` and `SET DEFAULT` actions of all others.
 
-use aerodb_proto::{SqlCheck, SqlForeignKey, SqlKeyAction};
+use aerodb_proto::{SqlForeignKey, SqlKeyAction};
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{advise, refuse};
-use super::foreign_tables::render_refusal;
 use super::model::{
     ColumnType, DefinitionModel, ElementType, ModelTable, ObjectKey, ValueSource, describe_key,
     is_key, name_collection,
@@ -13,24 +12,28 @@ use super::model::{
 use super::render::{quote_always, quote_key};
 use crate::ForeignKey;
 
-/// Whether the key references a file or a bucket. The storage service would not check it, so a
-/// check keeps its column null instead.
-pub(super) fn is_storage_key(key: &ForeignKey) -> bool {
-    is_key(&key.table, "storage", "objects") || is_key(&key.table, "storage", "buckets")
+/// The tables of services that a key can reference, besides `auth.users`: the schema, the name, the
+/// collection and the type of `id`.
+const SERVICE_TARGETS: [(&str, &str, &str, &str); 3] = [
+    ("storage", "objects", "_objects", "uuid"),
+    ("storage", "buckets", "_buckets", "text"),
+    ("vault", "secrets", aerodb_engine::sql::VAULT_SECRETS.name, "uuid"),
+];
+
+/// The collection and the ID type of the service's table that the key references.
+fn find_service_target(key: &ForeignKey) -> Option<(&'static str, &'static str)> {
+    SERVICE_TARGETS.iter().find(|it| is_key(&key.table, it.0, it.1)).map(|it| (it.2, it.3))
 }
 
-/// The check that stands for a key to storage.
-pub(super) fn describe_storage_key(key: &ForeignKey) -> SqlCheck {
-    let nulls = key.columns.iter().map(|column| format!("{} is null", quote_always(column)));
-    let nulls = nulls.collect::<Vec<_>>().join(" or ");
-    let refusal = render_refusal(&format!("a value for {}, a foreign key to storage,", key.name));
-    let expression = format!("case when {nulls} then true else {refusal} end");
-    SqlCheck { name: key.name.clone(), expression }
+/// Whether the key references a file, a bucket or a secret.
+pub(super) fn is_service_key(key: &ForeignKey) -> bool {
+    find_service_target(key).is_some()
 }
 
 /// Whether a native reference checks the key.
 pub(super) fn has_reference(model: &DefinitionModel, key: &ForeignKey) -> bool {
-    model.tables.get(&key.table).is_none_or(|target| key.references_id(&target.primary_key))
+    !is_service_key(key)
+        && model.tables.get(&key.table).is_none_or(|target| key.references_id(&target.primary_key))
 }
 
 fn list_referenced<'k>(key: &'k ForeignKey, target: &'k ModelTable) -> &'k [String] {
@@ -41,6 +44,7 @@ fn read_action(action: &str) -> SqlKeyAction {
     match action {
         "cascade" => SqlKeyAction::Cascade,
         "set null" => SqlKeyAction::SetNull,
+        "set default" => SqlKeyAction::SetDefault,
         _ => SqlKeyAction::Restrict,
     }
 }
@@ -51,13 +55,21 @@ pub(super) fn describe_foreign_key(
     model: &DefinitionModel,
     key: &ForeignKey,
 ) -> Option<SqlForeignKey> {
-    let target = model.tables.get(&key.table)?;
+    let (collection, referenced) = match find_service_target(key) {
+        Some((collection, _)) => (collection.to_owned(), vec!["id".to_owned()]),
+        None => (
+            name_collection(&key.table),
+            list_referenced(key, model.tables.get(&key.table)?).to_vec(),
+        ),
+    };
     let (has_reference, on_update) = (has_reference(model, key), read_action(&key.on_update));
-    (!has_reference || on_update != SqlKeyAction::Restrict).then(|| SqlForeignKey {
+    let has_action = on_update != SqlKeyAction::Restrict || key.on_delete == "set default";
+    (!has_reference || has_action).then(|| SqlForeignKey {
         name: key.name.clone(),
         columns: key.columns.clone(),
-        collection: name_collection(&key.table),
-        referenced: list_referenced(key, target).to_vec(),
+        collection,
+        referenced,
+        assigned_on_delete: key.assigned_on_delete.clone(),
         on_delete: read_action(&key.on_delete).into(),
         on_update: on_update.into(),
         has_reference,
@@ -111,7 +123,25 @@ fn check_key_target(
     table: &ModelTable,
     key: &ForeignKey,
 ) -> SqlResult<()> {
+    if let Some((_, id_type)) = find_service_target(key) {
+        if !key.references_id(&["id".to_owned()]) {
+            return Err(refuse("a key to this column", "Reference the column id."));
+        }
+        let own = table
+            .find_column(&key.columns[0])
+            .map(|it| name_family(model.resolve_type(&it.column_type)));
+        if own != Some((id_type.to_owned(), false)) {
+            return Err(SqlError::new("42804", format!("its column must have the type {id_type}")));
+        }
+        return Ok(());
+    }
     let Some(target) = model.tables.get(&key.table) else {
+        if key.on_delete == "set default" {
+            return Err(refuse(
+                "SET DEFAULT for a table that SQL did not create",
+                "Use a trigger.",
+            ));
+        }
         if model.is_native(&key.table) && !key.references_id(&["id".to_owned()]) {
             let what = "a key to a field of a collection that SQL did not create";
             return Err(refuse(what, "Reference its ID."));
@@ -133,7 +163,7 @@ fn check_key_target(
         return Err(advise(error, "Add the unique constraint, or drop the foreign key first."));
     }
     let is_assigned =
-        key.on_delete == "set null" || read_action(&key.on_update) != SqlKeyAction::Restrict;
+        key.on_delete.starts_with("set") || read_action(&key.on_update) != SqlKeyAction::Restrict;
     for (own, other) in key.columns.iter().zip(referenced) {
         let Some((own, other)) = table.find_column(own).zip(target.find_column(other)) else {
             continue;

@@ -24,16 +24,20 @@ pub(super) fn split_creation(text: &str) -> Option<[String; 2]> {
     cursor.expect("create materialized view").ok()?;
     (!cursor.tokens.contains(REFRESH_FOLLOWS)).then_some(())?;
     let mut ahead = cursor;
-    ahead.eat("if not exists");
+    let is_optional = ahead.eat("if not exists");
     let name = quote_key(&ahead.read_key().ok()?);
     let definition = cursor.take_until(&DATA_CLAUSES);
-    cursor.eat_any(&DATA_CLAUSES);
-    cursor.is_done().then(|| {
-        [
-            format!("create materialized view {definition} {REFRESH_FOLLOWS}"),
-            format!("refresh materialized view {name}"),
-        ]
-    })
+    let has_data = cursor.eat_any(&DATA_CLAUSES) != Some("with no data");
+    let refresh = match (is_optional, has_data) {
+        (true, _) => {
+            format!("select aerodb_guards.refresh({}, {has_data}, true)", quote_string(&name))
+        }
+        (false, true) => format!("refresh materialized view {name}"),
+        (false, false) => format!("refresh materialized view {name} with no data"),
+    };
+    cursor
+        .is_done()
+        .then(|| [format!("create materialized view {definition} {REFRESH_FOLLOWS}"), refresh])
 }
 
 impl DefinitionModel {

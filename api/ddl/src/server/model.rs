@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aerodb_proto::{SqlApiSettings, SqlFunctionSource, SqlViewSource};
+use aerodb_proto::{SqlApiSettings, SqlFunctionSource, SqlSequenceBounds, SqlViewSource};
 use aerodb_sql::{SqlError, SqlResult};
 
 use crate::definitions::names::free_name;
 use crate::definitions::tokens::tokenize;
+use crate::tables::ConstraintTiming;
 use crate::{ForeignKey, PolicyStatement, ROW_OPERATIONS};
 
 /// PostgreSQL truncates longer names.
@@ -100,6 +101,7 @@ pub(super) struct ModelDomain {
 pub(super) struct ModelSequence {
     pub(super) start: i64,
     pub(super) increment: i64,
+    pub(super) bounds: Option<SqlSequenceBounds>,
     /// The table and the column with which it is dropped.
     pub(super) owner: Option<(ObjectKey, String)>,
     /// Pairs of a role and a privilege, unless they are Supabase's defaults.
@@ -181,6 +183,7 @@ pub(super) struct ModelIndex {
     pub(super) operators: Vec<String>,
     /// It belongs to a `UNIQUE` or `EXCLUDE` constraint.
     pub(super) is_constraint: bool,
+    pub(super) timing: ConstraintTiming,
     /// It stands for a primary key that ignores case, or has a name that a document ID cannot have.
     pub(super) is_primary: bool,
     pub(super) method: String,

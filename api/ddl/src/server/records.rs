@@ -3,19 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto::{
-    Collection, SqlCheck, SqlColumn, SqlColumnSource, SqlCompositeType, SqlDefinitions, SqlDomain,
-    SqlEnum, SqlSchemaUsage, SqlSequence, SqlTableSchema,
+    Collection, SqlCheck, SqlColumn, SqlColumnSource, SqlCompositeType, SqlDeferral,
+    SqlDefinitions, SqlDomain, SqlEnum, SqlSchemaUsage, SqlSequence, SqlTableSchema,
 };
 
-use super::foreign_keys::{
-    describe_foreign_key, describe_storage_key, has_reference, is_storage_key, list_referrers,
-};
+use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};
 use super::model::{
     DefinitionModel, ModelColumn, ModelTable, ObjectKey, ValueSource, name_collection,
 };
 use super::render::{quote_always, render_next_value, render_type};
 use crate::definitions::names::{free_name, name_field};
 use crate::definitions::tokens::tokenize;
+use crate::tables::ConstraintTiming;
 
 /// The characters of a field in the name of its reference's index.
 const REFERENCE_FIELD_CHARS_MAX: usize = 48;
@@ -60,6 +59,7 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         name: name.clone(),
         start: sequence.start,
         increment: sequence.increment,
+        bounds: sequence.bounds,
     });
     let public = "public".to_owned();
     let is_open = model.schema_usage.contains(&(public.clone(), public.clone()));
@@ -130,7 +130,7 @@ pub(super) fn is_id_counter(model: &DefinitionModel, key: &ObjectKey) -> bool {
     let id = sequence.owner.as_ref().and_then(|(table, column)| {
         model.find_integer_id(model.tables.get(table)?).filter(|id| id.name == *column)
     });
-    (sequence.start, sequence.increment) == (1, 1)
+    (sequence.start, sequence.increment, sequence.bounds) == (1, 1, None)
         && id.is_some_and(|id| id.source.sequence() == Some(key))
         && {
             let columns = model.tables.values().flat_map(|table| &table.columns);
@@ -158,8 +158,6 @@ pub(super) fn describe_table(
     let mut checks: Vec<_> = checks
         .map(|it| SqlCheck { name: it.name.clone(), expression: it.expression.clone() })
         .collect();
-    let storage_keys = table.foreign_keys.iter().filter(|it| is_storage_key(it));
-    checks.extend(storage_keys.map(describe_storage_key));
     checks.extend(table.columns.iter().flat_map(|column| list_domain_checks(model, column)));
     let key_index = (table.primary_key.len() > 1)
         .then(|| (free_name(&format!("{}_pkey", key.1), |_| false), &table.primary_key_name));
@@ -196,8 +194,22 @@ pub(super) fn describe_table(
             .collect(),
         standalone_unique_indexes: standalone.map(|it| it.name.clone()).collect(),
         referenced_by: list_referrers(model, key),
+        deferrable: list_deferrable(table),
         service_denials: list_service_denials(key, table).into_iter().map(str::to_owned).collect(),
     }
+}
+
+fn list_deferrable(table: &ModelTable) -> BTreeMap<String, SqlDeferral> {
+    let indexes = table.indexes.iter().map(|it| (&it.name, it.timing, [false; 2]));
+    let keys = table.foreign_keys.iter().map(|it| {
+        (&it.name, it.timing, [&it.on_delete, &it.on_update].map(|action| action == "restrict"))
+    });
+    let deferrable = indexes.chain(keys).filter(|it| it.1 != ConstraintTiming::Immediate);
+    let described = deferrable.map(|(name, timing, [restricts_delete, restricts_update])| {
+        let is_initially_deferred = timing == ConstraintTiming::Deferred;
+        (name.clone(), SqlDeferral { is_initially_deferred, restricts_delete, restricts_update })
+    });
+    described.collect()
 }
 
 /// The operations that `service_role` has no privilege for. In `public`, it has all of them.

@@ -97,7 +97,11 @@ impl DefinitionReader {
         };
         let substitute = |source: &mut String| *source = replace_column(source, key, &from, &to);
         table.primary_key.iter_mut().for_each(rename);
-        table.foreign_keys.iter_mut().flat_map(|it| &mut it.columns).for_each(rename);
+        table
+            .foreign_keys
+            .iter_mut()
+            .flat_map(|it| it.columns.iter_mut().chain(&mut it.assigned_on_delete))
+            .for_each(rename);
         table.checks.iter_mut().map(|it| &mut it.expression).for_each(substitute);
         table.partitioning.iter_mut().map(|it| &mut it.key).for_each(substitute);
         for column in &mut table.columns {

@@ -189,8 +189,12 @@ fn group_grants<'g>(
 
 pub(super) fn render_steps(sequence: &ModelSequence) -> String {
     let options = [("start with", sequence.start), ("increment by", sequence.increment)];
-    let options = options.into_iter().filter(|(_, value)| *value != 1);
-    options.map(|(option, value)| format!(" {option} {value}")).collect::<Vec<_>>().concat()
+    let options = options.into_iter().filter(|(_, value)| *value != 1 || sequence.bounds.is_some());
+    let bounds = sequence.bounds.map(|it| {
+        let cycle = if it.cycles { " cycle" } else { "" };
+        format!(" minvalue {} maxvalue {}{cycle}", it.minimum, it.maximum)
+    });
+    options.map(|(option, value)| format!(" {option} {value}")).chain(bounds).collect()
 }
 
 pub(super) fn render_column(model: &DefinitionModel, column: &ModelColumn) -> String {
@@ -223,9 +227,12 @@ pub(super) fn render_constraints(table: &ModelTable) -> Vec<String> {
             add(&index.name, format!("primary key ({})", render_keys(&index.keys)));
         } else if index.is_unique {
             let nulls = if index.has_equal_nulls { " nulls not distinct" } else { "" };
-            add(&index.name, format!("unique{nulls} ({})", render_keys(&index.keys)));
+            add(
+                &index.name,
+                format!("unique{nulls} ({})", render_keys(&index.keys)) + index.timing.clause(),
+            );
         } else {
-            add(&index.name, render_exclusion(index));
+            add(&index.name, render_exclusion(index) + index.timing.clause());
         }
     }
     for key in &table.foreign_keys {
@@ -244,10 +251,13 @@ pub(super) fn render_foreign_key(key: &ForeignKey) -> String {
     if key.on_delete != "no action" {
         definition += &format!(" on delete {}", key.on_delete);
     }
+    if !key.assigned_on_delete.is_empty() {
+        definition += &format!(" ({})", list_names(&key.assigned_on_delete));
+    }
     if key.on_update != "no action" {
         definition += &format!(" on update {}", key.on_update);
     }
-    definition
+    definition + key.timing.clause()
 }
 
 fn render_exclusion(index: &ModelIndex) -> String {

@@ -12,6 +12,7 @@ use super::query_names::{QueryNames, apply_edits};
 use super::render::{quote_always, quote_key, quote_string, render_type};
 use crate::definitions::names::{free_name, name_field};
 use crate::definitions::tokens::tokenize;
+use crate::tables::ConstraintTiming;
 use crate::{CollectionPlan, NoteKind, ProjectPlan};
 
 /// The schema of the generated functions. No statement can create an object in it.
@@ -64,6 +65,11 @@ pub(super) fn adapt_constraints(model: &DefinitionModel, plan: &mut ProjectPlan)
             if needs_trigger {
                 let text = "a trigger enforces it by searching the table, and ON CONFLICT cannot \
                             use it";
+                let mut text = text.to_owned();
+                text.extend(
+                    (index.timing != ConstraintTiming::Immediate)
+                        .then_some("; it is never deferred"),
+                );
                 let subject = format!("{TRIGGER_SUBJECT}{}", index.name);
                 collection.notes.push(crate::PlanNote::new(NoteKind::Differs, subject, text));
             }

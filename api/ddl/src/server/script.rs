@@ -88,7 +88,18 @@ pub fn classify_script(script: &str) -> SqlResult<Vec<ScriptStatement<'_>>> {
         let (kind, command) = classify_statement(text);
         ScriptStatement { text, position, kind, command: command.to_uppercase() }
     });
-    Ok(statements.collect())
+    let mut statements: Vec<_> = statements.collect();
+    // `SET CONSTRAINTS` belongs to the writes around it. Among definitions, it has nothing to defer.
+    for at in (0..statements.len()).rev() {
+        let mut neighbors = statements.iter().take(at + 2).skip(at.saturating_sub(1));
+        if statements[at].command == "SET"
+            && neighbors.any(|it| it.kind == StatementKind::Data)
+            && TokenCursor(&tokenize(statements[at].text)).eat("set constraints")
+        {
+            statements[at].kind = StatementKind::Data;
+        }
+    }
+    Ok(statements)
 }
 
 /// The definition and the data statement that stand for a statement which does both.

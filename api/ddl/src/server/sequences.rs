@@ -1,5 +1,6 @@
 //! Sequences, including those of `serial` and identity columns.
 
+use aerodb_proto::SqlSequenceBounds;
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, exceed, refuse};
@@ -10,7 +11,7 @@ use super::tables::USE_COLLECTION_API;
 /// The sequences of a cluster.
 const SEQUENCES_MAX: usize = 2_000;
 const DEFAULT_SEQUENCE: ModelSequence =
-    ModelSequence { start: 1, increment: 1, owner: None, grants: None };
+    ModelSequence { start: 1, increment: 1, bounds: None, owner: None, grants: None };
 
 impl DefinitionReader {
     pub(super) fn create_sequence(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
@@ -104,6 +105,12 @@ impl DefinitionReader {
         sequence: &mut ModelSequence,
     ) -> SqlResult<()> {
         let (mut start, mut minimum) = (None, None);
+        let mut bounds = sequence.bounds.unwrap_or(SqlSequenceBounds {
+            minimum: sequence.start.min(1),
+            maximum: i64::MAX,
+            cycles: false,
+        });
+        let mut type_maximum = i64::MAX;
         while !cursor.is_done() && !cursor.is_at(")") {
             let option = *cursor;
             if cursor.eat_any(&["start with", "start"]).is_some() {
@@ -116,23 +123,39 @@ impl DefinitionReader {
             } else if cursor.eat("minvalue") {
                 minimum = Some(cursor.read_integer()?);
             } else if cursor.eat("maxvalue") {
-                // A column's type enforces its own maximum.
-                if ![i16::MAX.into(), i32::MAX.into(), i64::MAX].contains(&cursor.read_integer()?) {
-                    return Err(option.refuse_next("Limit the column with a check constraint."));
-                }
+                bounds.maximum = cursor.read_integer()?;
+            } else if cursor.eat("no maxvalue") {
+                bounds.maximum = type_maximum;
+            } else if let Some(option) = cursor.eat_any(&["cycle", "no cycle"]) {
+                bounds.cycles = option == "cycle";
             } else if cursor.eat("cache") {
                 cursor.read_integer()?;
             } else if cursor.eat("as") {
-                cursor.read_name()?;
+                type_maximum = match cursor.read_name()?.as_str() {
+                    "smallint" | "int2" => i16::MAX.into(),
+                    "integer" | "int" | "int4" => i32::MAX.into(),
+                    _ => i64::MAX,
+                };
             } else if cursor.eat("owned by") {
                 sequence.owner = self.read_owning_column(cursor)?;
-            } else if cursor.eat_any(&["no minvalue", "no maxvalue", "no cycle"]).is_none() {
+            } else if cursor.eat("no minvalue") {
+                bounds.minimum = 1;
+            } else {
                 return Err(cursor.refuse_next("Remove it. To restart a sequence, call setval."));
             }
         }
         sequence.start = start.unwrap_or(minimum.map_or(sequence.start, |minimum| {
             if sequence.start == 1 { minimum } else { sequence.start }
         }));
+        bounds.minimum = minimum.unwrap_or(bounds.minimum);
+        bounds.maximum = bounds.maximum.min(type_maximum);
+        // A column's type enforces its own maximum.
+        let is_of_type = [i16::MAX.into(), i32::MAX.into(), i64::MAX].contains(&bounds.maximum);
+        sequence.bounds = (bounds.cycles || !is_of_type).then_some(bounds);
+        if sequence.bounds.is_some() && !(bounds.minimum..=bounds.maximum).contains(&sequence.start)
+        {
+            return Err(SqlError::new("22023", "START must be between MINVALUE and MAXVALUE"));
+        }
         Ok(())
     }
 

@@ -96,6 +96,14 @@ impl DefinitionReader {
                 return Err(constraint.refuse_next("Remove this clause."));
             }
         }
+        if !self.is_loading() {
+            // As in PostgreSQL, a unique constraint that repeats the primary key has no effect.
+            let ModelTable { indexes, primary_key, .. } =
+                self.edit_table(&key, USE_COLLECTION_API)?;
+            indexes.retain(|it| {
+                !(it.is_unique && it.is_constraint && it.list_columns().eq(primary_key.iter()))
+            });
+        }
         if cursor.eat("partition by") {
             self.read_partitioning(cursor, &key)?;
         }

@@ -7,7 +7,7 @@ use aerodb_engine::sql::SqlSchema;
 use aerodb_sql::SqlFunction;
 use serde_json::Value;
 
-use super::foreign_keys::is_storage_key;
+use super::foreign_keys::is_service_key;
 use super::index_forms::{apply_forms, note_unused};
 use super::model::{
     ColumnType, DefinitionModel, ElementType, IndexKey, ModelIndex, ModelTable, ObjectKey,
@@ -186,7 +186,7 @@ fn describe_table(model: &DefinitionModel, key: &ObjectKey, table: &ModelTable) 
         name: key.1.clone(),
         columns: columns.collect(),
         primary_key: table.primary_key.clone(),
-        foreign_keys: table.foreign_keys.iter().filter(|it| !is_storage_key(it)).cloned().collect(),
+        foreign_keys: table.foreign_keys.iter().filter(|it| !is_service_key(it)).cloned().collect(),
         indexes: indexes
             .flat_map(|index| apply_forms(model, table, index, describe_index(table, index)))
             .collect(),

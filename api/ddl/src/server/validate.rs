@@ -10,7 +10,7 @@ use aerodb_sql::{
 };
 
 use super::cursor::refuse;
-use super::foreign_keys::is_storage_key;
+use super::foreign_keys::is_service_key;
 use super::model::{
     DefinitionModel, ElementType, ModelColumn, ModelTable, ObjectKey, ValueSource, describe_key,
     is_key,
@@ -95,8 +95,16 @@ pub(super) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
         "a column name that starts with _ or $, or contains a dot,"
     } else if types.any(|it| matches!(&it.element, ElementType::BuiltIn(name) if name == "oid")) {
         "the type oid"
-    } else if model.tables.values().flat_map(|it| &it.foreign_keys).any(is_storage_key) {
-        "a foreign key to storage"
+    } else if model.tables.values().flat_map(|it| &it.foreign_keys).any(is_service_key) {
+        "a foreign key to storage or Vault"
+    } else if model.tables.values().flat_map(|it| &it.foreign_keys).any(|key| {
+        !key.assigned_on_delete.is_empty()
+            || key.on_delete == "set default"
+            || key.on_update == "set default"
+    }) {
+        "SET DEFAULT, or SET NULL with a list of columns,"
+    } else if model.sequences.values().any(|it| it.bounds.is_some()) {
+        "a sequence with CYCLE or MAXVALUE"
     } else if model.tables.values().flat_map(|it| &it.indexes).any(|it| it.is_primary) {
         "a primary key of type citext or with a name such as _id"
     } else if model.functions.iter().any(|it| declares_regclass(&it.source)) {
@@ -124,7 +132,7 @@ fn declares_regclass(source: &str) -> bool {
 fn check_foreign_keys(model: &DefinitionModel, table: &ModelTable) -> SqlResult<()> {
     for key in &table.foreign_keys {
         let target = model.tables.get(&key.table);
-        if is_storage_key(key) {
+        if is_service_key(key) {
             continue;
         }
         if target.is_none() && !model.is_native(&key.table) && !is_key(&key.table, "auth", "users")

@@ -57,8 +57,10 @@ fn route_relation(
     let columns = list_sql_columns(collection);
     let mut route = match catalog.sql().table(collection.id).filter(|_| !columns.is_empty()) {
         Some(table) => {
-            // A stored composite value lacks the attributes that its type has gained since.
+            // A stored composite value lacks the attributes that its type has gained since. Only
+            // SQL knows whether a materialized view is populated, and maps paths in renamed fields.
             let needs_sql = table.has_composite_columns()
+                || table.is_materialized()
                 || columns
                     .iter()
                     .any(|it| !it.field.is_empty() && it.field != "id" && it.name != "id");

@@ -2,6 +2,7 @@
 
 use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, *};
+use crate::run::materialized::RefreshOptions;
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
 use crate::value::time::DAY;
 use crate::{HttpRequest, SqlResult, SqlType};
@@ -72,9 +73,23 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     // What `REFRESH MATERIALIZED VIEW` is parsed as.
     r.register(
         "aerodb_guards.refresh",
-        "text -> void",
-        FunctionBody::Scalar(|c, a| c.session.refresh_view(a[0].str(), c.path).map(|()| Null)),
+        "text, bool, bool, is_concurrent: bool = false -> void",
+        FunctionBody::Scalar(|c, a| {
+            let [has_data, is_initial, is_concurrent] = [1, 2, 3].map(|at| a[at].is_true());
+            let options = RefreshOptions { has_data, is_initial, is_concurrent };
+            c.session.refresh_view(a[0].str(), options, c.path).map(|()| Null)
+        }),
         |it| (it.is_volatile, it.is_writing) = (true, true),
+    );
+    // What `SET CONSTRAINTS` is parsed as.
+    r.register(
+        "aerodb_guards.set_constraints",
+        "text[], bool -> void",
+        FunctionBody::Scalar(|c, a| {
+            let names: Vec<_> = a[0].items().iter().map(ToString::to_string).collect();
+            c.session.set_constraints(&names, a[1].is_true()).map(|()| Null)
+        }),
+        |it| it.is_volatile = true,
     );
     r.add(
         "now current_timestamp transaction_timestamp statement_timestamp clock_timestamp",

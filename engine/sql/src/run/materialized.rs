@@ -9,9 +9,25 @@ fn quote_relation(schema: &str, name: &str) -> String {
     format!("\"{}\".\"{}\"", schema.replace('"', "\"\""), name.replace('"', "\"\""))
 }
 
+/// How a materialized view is refreshed.
+#[derive(Clone, Copy)]
+pub(crate) struct RefreshOptions {
+    /// False for `WITH NO DATA`, after which the view cannot be read.
+    pub(crate) has_data: bool,
+    /// It follows `CREATE ... IF NOT EXISTS`, and must not change a view that existed.
+    pub(crate) is_initial: bool,
+    /// `CONCURRENTLY`, which needs a populated view.
+    pub(crate) is_concurrent: bool,
+}
+
 impl SqlSession<'_> {
     /// Replaces the rows of the materialized view `name` by the result of its query.
-    pub(crate) fn refresh_view(&mut self, name: &str, path: SearchPath<'_>) -> SqlResult<()> {
+    pub(crate) fn refresh_view(
+        &mut self,
+        name: &str,
+        options: RefreshOptions,
+        path: SearchPath<'_>,
+    ) -> SqlResult<()> {
         self.meter.spend(8 * name.len())?;
         let (catalog, name) = (self.catalog, QualifiedName::parse(name)?);
         let is_view = catalog.find_view(&name, path).is_some();
@@ -25,10 +41,23 @@ impl SqlSession<'_> {
         if !self.is_definer && !self.host.caller().is_owner {
             bail!("42501", "must be owner of materialized view {}", name.name);
         }
+        let was_populated = self.host.is_populated(table)?;
+        if options.is_initial && was_populated.is_some() {
+            return Ok(());
+        }
+        if options.is_concurrent && (was_populated == Some(false) || !options.has_data) {
+            bail!("0A000", "CONCURRENTLY cannot be used with a materialized view without data");
+        }
+        if was_populated != Some(options.has_data) {
+            self.host.set_populated(table, options.has_data)?;
+        }
         let table = quote_relation(&table.definition.schema, &table.definition.name);
         let query = quote_relation(MATERIALIZED_SCHEMA, query);
         let was_refreshing = std::mem::replace(&mut self.is_refreshing, true);
         let result = self.run_generated(&format!("delete from {table}")).and_then(|()| {
+            if !options.has_data {
+                return Ok(());
+            }
             self.run_generated(&format!("insert into {table} select * from {query}"))
         });
         self.is_refreshing = was_refreshing;

@@ -8,7 +8,7 @@ mod estimate;
 mod eval;
 mod function;
 mod join;
-mod materialized;
+pub(crate) mod materialized;
 mod program;
 mod rows;
 pub(crate) mod scalar;

@@ -524,7 +524,11 @@ impl<'a> SqlSession<'a> {
             let columns: Vec<_> =
                 action.assignments.iter().flatten().map(|(field, _)| field.clone()).collect();
             let fields = action.assignments.map(|all| {
-                columns.iter().zip(all).map(|(field, (_, value))| (field, Some(value))).collect()
+                columns
+                    .iter()
+                    .zip(all)
+                    .map(|(field, (_, value))| (field, (!action.assigns_defaults).then_some(value)))
+                    .collect()
             });
             let mut read_at = self.write_count;
             let write = PendingWrite {

@@ -519,7 +519,8 @@ impl<'a> ProgramParser<'a> {
     }
 
     fn read_sql(&mut self) -> SqlResult<StatementKind> {
-        let discards_rows = self.cursor.is_at("call") || self.cursor.is_at("refresh");
+        let discards_rows =
+            ["call", "refresh", "set constraints"].iter().any(|it| self.cursor.is_at(it));
         let (mut tokens, mut into, mut is_strict) = (Vec::new(), Vec::new(), false);
         loop {
             tokens.extend_from_slice(self.cursor.take_until(&["into"]));

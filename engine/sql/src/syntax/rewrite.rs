@@ -89,14 +89,36 @@ pub(super) fn rewrite_query(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
 pub(super) fn rewrite_refresh(mut cursor: TokenCursor<'_>) -> crate::SqlResult<Vec<TokenWithSpan>> {
     let origin = cursor.position();
     cursor.expect("refresh materialized view")?;
-    cursor.eat("concurrently");
+    let is_concurrent = cursor.eat("concurrently");
     let name = write_tokens(cursor.take_until(&["with"])).replace('\'', "''");
-    if cursor.is_at("with no data") {
-        return Err(cursor.refuse("REFRESH WITH NO DATA", "Drop the materialized view."));
-    }
-    cursor.eat("with data");
+    let has_data = cursor.eat_any(&["with no data", "with data"]) != Some("with no data");
     cursor.expect_end()?;
-    super::tokens::tokenize_at(&format!("select aerodb_guards.refresh('{name}')"), origin)
+    let call = format!("aerodb_guards.refresh('{name}', {has_data}, false, {is_concurrent})");
+    super::tokens::tokenize_at(&format!("select {call}"), origin)
+}
+
+/// Rewrites `SET CONSTRAINTS` as a call. An empty list of names stands for `ALL`.
+pub(super) fn rewrite_set_constraints(
+    mut cursor: TokenCursor<'_>,
+) -> crate::SqlResult<Vec<TokenWithSpan>> {
+    let origin = cursor.position();
+    cursor.expect("set constraints")?;
+    let mut names = Vec::new();
+    if !cursor.eat("all") {
+        let paths = cursor.read_list(",", |it| it.read_list(".", TokenCursor::read_name))?;
+        names.extend(
+            paths
+                .iter()
+                .filter_map(|it| it.last())
+                .map(|it| format!("'{}'", it.replace('\'', "''"))),
+        );
+    }
+    let mode = cursor.eat_any(&["deferred", "immediate"]);
+    let is_deferred = mode.ok_or_else(|| cursor.reject("DEFERRED or IMMEDIATE"))? == "deferred";
+    cursor.expect_end()?;
+    let names = names.join(", ");
+    let call = format!("aerodb_guards.set_constraints(array[{names}]::text[], {is_deferred})");
+    super::tokens::tokenize_at(&format!("select {call}"), origin)
 }
 
 fn append(output: &mut Vec<TokenWithSpan>, tokens: Vec<Token>, span: Span) {

@@ -163,9 +163,20 @@ fn check_chain_length(tokens: &[TokenWithSpan]) -> SqlResult<()> {
 
 /// Whether a statement is one for [`parse_query`].
 pub(crate) fn starts_query(cursor: &TokenCursor<'_>) -> bool {
-    ["select", "with", "values", "insert", "update", "delete", "call", "refresh", "("]
-        .iter()
-        .any(|it| cursor.is_at(it))
+    [
+        "select",
+        "with",
+        "values",
+        "insert",
+        "update",
+        "delete",
+        "call",
+        "refresh",
+        "set constraints",
+        "(",
+    ]
+    .iter()
+    .any(|it| cursor.is_at(it))
 }
 
 /// Parses `SELECT`, `VALUES`, `INSERT`, `UPDATE` or `DELETE`.
@@ -181,6 +192,8 @@ pub(crate) fn parse_query(
     }
     if cursor.is_at("refresh") {
         tokens = super::rewrite::rewrite_refresh(cursor)?;
+    } else if cursor.is_at("set constraints") {
+        tokens = super::rewrite::rewrite_set_constraints(cursor)?;
     }
     check_chain_length(&tokens)?;
     tokens = super::rewrite::rewrite_query(&tokens);

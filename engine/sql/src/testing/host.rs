@@ -345,7 +345,12 @@ impl SqlHost for MemoryHost {
                 Some((
                     at,
                     number,
-                    CascadeAction { table: key.table.clone(), row: copy_row(row), assignments },
+                    CascadeAction {
+                        table: key.table.clone(),
+                        row: copy_row(row),
+                        assignments,
+                        assigns_defaults: false,
+                    },
                 ))
             })
         };

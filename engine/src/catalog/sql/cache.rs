@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use aerodb_proto::{Collection, Index, IndexState, Schema, SqlDefinitions};
 use parking_lot::Mutex;
 
-use super::{OBJECTS_COLLECTION, SqlSchema};
+use super::{BUCKETS_COLLECTION, OBJECTS_COLLECTION, SqlSchema};
 use crate::catalog::credential::USERS;
 use crate::catalog::is_system;
 
@@ -67,7 +67,7 @@ impl fmt::Debug for SchemaCache {
 /// of an index build leave them equal, so they keep the compiled schema and its cached plans.
 fn extract_inputs(collection: &Collection) -> Option<Collection> {
     let name = collection.name.as_str();
-    if is_system(name) && name != USERS.name && name != OBJECTS_COLLECTION {
+    if is_system(name) && ![USERS.name, OBJECTS_COLLECTION, BUCKETS_COLLECTION].contains(&name) {
         return None;
     }
     let indexes = collection.indexes.iter().filter(|index| index.state() != IndexState::Failed);

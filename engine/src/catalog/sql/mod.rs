@@ -30,7 +30,7 @@ pub(crate) use user_rows::{
 pub use vault::VAULT_SECRETS;
 
 /// The system collection whose record holds the SQL definitions, and whose documents hold the last
-/// value of each sequence.
+/// value of each sequence and the state of each materialized view.
 pub const SQL_COLLECTION: &str = "_sql";
 
 /// The schema and name of the generated function that has the policies of `realtime.messages`. It
@@ -39,6 +39,8 @@ pub const CHANNEL_POLICY_FUNCTION: (&str, &str) = ("pg_constraints", "allows_cha
 
 /// The system collection that `storage.objects` shows.
 pub(crate) const OBJECTS_COLLECTION: &str = "_objects";
+/// The system collection that `storage.buckets` shows.
+pub(crate) const BUCKETS_COLLECTION: &str = "_buckets";
 
 /// The declaration of [`SQL_COLLECTION`].
 pub fn sql_collection() -> aerodb_proto::SystemCollection {

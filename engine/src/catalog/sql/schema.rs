@@ -88,9 +88,10 @@ impl SqlSchema {
         schema.problems.extend(super::named_types::add_domains(&mut schema.catalog, definitions));
         for (position, (kind, _, _, name)) in SERVICE_VIEWS.into_iter().enumerate() {
             let collection = collections.iter().copied().find(|it| it.name == name);
+            let mut view = describe_view(position, collection);
+            view.layout.referenced_by = list_referrers(&collections, name);
             // Only an enum can have taken the name, and `add_types` refuses these schemas.
-            let _ =
-                schema.add_table(describe_view(position, collection), (name, kind), None, previous);
+            let _ = schema.add_table(view, (name, kind), None, previous);
         }
         collections.retain(|collection| !is_system(&collection.name));
         for collection in &collections {
@@ -428,7 +429,12 @@ impl SqlSchema {
             source: function.source().to_owned(),
             grantees: function.grantees().iter().cloned().collect(),
         }));
-        for kind in [TableKind::AuthUsers, TableKind::StorageObjects] {
+        for kind in [
+            TableKind::AuthUsers,
+            TableKind::StorageObjects,
+            TableKind::AuthIdentities,
+            TableKind::AuthFactors,
+        ] {
             let views = self.tables().filter(|table| table.kind == kind);
             definitions.service_triggers.extend(views.flat_map(|view| self.list_triggers(view)));
         }
@@ -500,6 +506,13 @@ impl SqlSchema {
         })
     }
 
+    /// Those of `auth.identities` and `auth.mfa_factors` that have triggers.
+    pub(crate) fn list_watched_user_parts(&self) -> impl Iterator<Item = &Arc<MappedTable>> {
+        // Views without a collection of their own have the highest IDs.
+        let views = self.tables.values().rev().take(SERVICE_VIEWS.len());
+        views.filter(|it| it.kind.is_part_of_user() && !self.catalog.triggers(&it.table).is_empty())
+    }
+
     fn find_broken_function(&self, schema: &str, name: &str) -> Option<&BrokenStatement> {
         let is_wanted = |it: &DefinitionName| {
             it.trigger.is_none() && (it.schema.as_str(), it.name.as_str()) == (schema, name)
@@ -550,4 +563,16 @@ impl SqlSchema {
         }
         Ok(can_write)
     }
+}
+
+/// The tables that have a foreign key to the system collection `target`.
+fn list_referrers(collections: &[&Collection], target: &str) -> Vec<String> {
+    let referrers = collections.iter().filter(|collection| {
+        collection
+            .sql_table
+            .iter()
+            .flat_map(|it| &it.foreign_keys)
+            .any(|key| key.collection == target)
+    });
+    referrers.map(|collection| collection.name.clone()).collect()
 }

@@ -13,7 +13,7 @@ use super::migration_history::MIGRATIONS;
 use super::rows::is_header;
 use super::tables::{ID_FIELD, MappedTable, TableDraft, TableKind};
 use super::vault::{PLAINTEXT_COLUMN, VAULT_SECRETS};
-use super::{OBJECTS_COLLECTION, user_rows};
+use super::{BUCKETS_COLLECTION, OBJECTS_COLLECTION, user_rows};
 use crate::catalog::credential::USERS;
 use crate::catalog::policy::AUTHENTICATED;
 use crate::document::json::Value;
@@ -24,7 +24,7 @@ pub(crate) const SERVICE_VIEWS: [(TableKind, &str, &str, &str); 10] = [
     (TableKind::AuthUsers, "auth", "users", USERS.name),
     (TableKind::StorageObjects, "storage", "objects", OBJECTS_COLLECTION),
     (TableKind::AuthIdentities, "auth", "identities", USERS.name),
-    (TableKind::StorageBuckets, "storage", "buckets", "_buckets"),
+    (TableKind::StorageBuckets, "storage", "buckets", BUCKETS_COLLECTION),
     (TableKind::CronJobs, "cron", "job", CRON_JOBS.name),
     (TableKind::CronRuns, "cron", "job_run_details", CRON_RUNS.name),
     (TableKind::MigrationHistory, "supabase_migrations", "schema_migrations", MIGRATIONS.name),
@@ -178,10 +178,12 @@ fn list_columns(kind: TableKind) -> Vec<ViewColumn> {
 }
 
 /// The table of the view at `position` in [`SERVICE_VIEWS`]. A collection does not exist until its
-/// first write. Only the views that can have triggers take its ID and its indexes.
+/// first write. Only the views whose native writes can run SQL take its ID and its indexes.
 pub(crate) fn describe_view(position: usize, collection: Option<&Collection>) -> TableDraft {
     let (kind, schema, name, _) = SERVICE_VIEWS[position];
-    let collection = collection.filter(|_| kind.can_have_triggers());
+    let collection = collection.filter(|_| {
+        matches!(kind, TableKind::AuthUsers | TableKind::StorageObjects | TableKind::StorageBuckets)
+    });
     let id = collection.map_or(u32::MAX - position as u32, |it| it.id);
     let mut draft = TableDraft::new(id, schema, name);
     for (name, column_type, field) in list_columns(kind) {

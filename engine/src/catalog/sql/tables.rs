@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aerodb_proto::{
-    Collection, Index, IndexState, SqlColumn, SqlColumnSource, SqlForeignKey, SqlTableSchema,
+    Collection, Index, IndexState, SqlColumn, SqlColumnSource, SqlDeferral, SqlForeignKey,
+    SqlTableSchema,
 };
 use aerodb_sql::{
     ColumnDefinition, ColumnSource, ErrorKind, IndexDefinition, IndexKind, SqlCatalog, SqlError,
@@ -51,6 +52,12 @@ impl TableKind {
     /// Whether every write to such a table fires its triggers.
     pub(crate) fn can_have_triggers(self) -> bool {
         matches!(self, Self::Collection | Self::AuthUsers | Self::StorageObjects)
+            || self.is_part_of_user()
+    }
+
+    /// Whether its rows are stored inside the documents of users.
+    pub(crate) fn is_part_of_user(self) -> bool {
+        matches!(self, Self::AuthIdentities | Self::AuthFactors)
     }
 }
 
@@ -76,7 +83,9 @@ pub(crate) struct TableLayout {
     native_indexes: Vec<Option<u32>>,
     constraint_names: BTreeMap<String, String>,
     foreign_keys: Vec<SqlForeignKey>,
-    referenced_by: Vec<String>,
+    pub(super) referenced_by: Vec<String>,
+    pub(crate) deferrable: BTreeMap<String, SqlDeferral>,
+    is_materialized: bool,
 }
 
 /// A table and the collection that stores it.
@@ -186,6 +195,11 @@ impl MappedTable {
         self.table.definition.columns.iter().any(|column| is_composite(&column.column_type))
     }
 
+    /// Whether it has the rows of a materialized view.
+    pub fn is_materialized(&self) -> bool {
+        self.layout.is_materialized
+    }
+
     /// The name of the primary key constraint.
     pub fn primary_key_name(&self) -> &str {
         &self.layout.primary_key_name
@@ -243,6 +257,9 @@ impl TableDraft {
             draft.layout.constraint_names.clone_from(&table.constraint_names);
             draft.layout.foreign_keys.clone_from(&table.foreign_keys);
             draft.layout.referenced_by.clone_from(&table.referenced_by);
+            draft.layout.deferrable.clone_from(&table.deferrable);
+            draft.layout.is_materialized =
+                table.triggers.iter().any(|it| it.contains("aerodb_guards.materialized_view("));
             if !table.primary_key_name.is_empty() {
                 draft.layout.primary_key_name.clone_from(&table.primary_key_name);
             }

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use aerodb_proto::OnDelete;
-use aerodb_sql::{CascadeAction, SqlError, SqlMeter, SqlValue, StoredRow};
+use aerodb_sql::{CascadeAction, RowOperation, SqlError, SqlMeter, SqlValue, StoredRow};
 
 use super::host::{HostError, OverlayHost};
 use crate::catalog::sql::MappedTable;
@@ -50,7 +50,7 @@ struct PendingCascade {
 /// The writes of one statement, without those of the statements inside it.
 #[derive(Default)]
 pub(super) struct StatementWrites {
-    changes: Vec<(u32, String, RowChange)>,
+    pub(super) changes: Vec<(u32, String, RowChange)>,
     /// How many of `changes` were searched for cascades.
     searched: usize,
     cascades: VecDeque<PendingCascade>,
@@ -261,41 +261,71 @@ impl OverlayHost<'_, '_> {
             assignments = Some(table.read_assignments(None, &changed)?);
         }
         let row = meter.convert(0, |charge| table.read_row_within(&document.body, charge))?;
-        Ok(Some(CascadeAction { table: table.table.clone(), row, assignments }))
+        Ok(Some(CascadeAction {
+            table: table.table.clone(),
+            row,
+            assignments,
+            assigns_defaults: false,
+        }))
     }
 
     /// Checks the unique indexes and then the foreign keys for the current statement's writes.
     pub(super) fn check_statement(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
         let writes = std::mem::take(&mut self.statement.writes);
         let overlay = &*self.writer.overlay;
+        let mut postponed = BTreeSet::new();
+        let mut is_due = |at: usize, (collection, index): (u32, &CompiledIndex), removal| {
+            let is_deferred =
+                self.is_deferred(collection, self.name_constraint(collection, index), removal);
+            postponed.extend(is_deferred.then_some(at));
+            !is_deferred
+        };
         let mut written = Vec::new();
-        for (collection, id, change) in &writes.changes {
+        for (at, (collection, id, change)) in writes.changes.iter().enumerate() {
             if let RowChange::Written { before } = change
                 && let Some(now) = overlay.document(*collection, id)?
             {
-                written.push((*collection, id, before.as_ref(), now));
+                written.push((at, *collection, id, before.as_ref(), now));
             }
         }
-        for (collection, id, before, now) in &written {
+        for (at, collection, id, before, now) in &written {
             for index in overlay.catalog().indexes(*collection) {
-                if index.definition.unique && index.is_kept() {
+                if index.definition.unique
+                    && index.is_kept()
+                    && is_due(*at, (*collection, index), None)
+                {
                     self.check_unique((*collection, index), id, (*before, now), meter)?;
                 }
             }
         }
-        for (collection, _, before, now) in &written {
+        for (at, collection, _, before, now) in &written {
             for index in overlay.catalog().indexes(*collection) {
-                self.check_reference((*collection, index), (*before, now), meter)?;
+                if index.reference().is_some() && is_due(*at, (*collection, index), None) {
+                    self.check_reference((*collection, index), (*before, now), meter)?;
+                }
             }
         }
-        for (collection, id, change) in &writes.changes {
+        for (at, (collection, id, change)) in writes.changes.iter().enumerate() {
             if let RowChange::Removed { cascades } = change
                 && overlay.document(*collection, id)?.is_none()
             {
+                let removal = if *cascades { RowOperation::Delete } else { RowOperation::Update };
                 // If no cascade was found, only the references that restrict can be left.
-                self.check_unreferenced(*collection, id, *cascades && !writes.is_cascading, meter)?;
+                let only_restricting = *cascades && !writes.is_cascading;
+                let is_checked = |referrer: u32, index: &CompiledIndex| {
+                    let restricts =
+                        index.reference().is_some_and(|it| it.on_delete() == OnDelete::Restrict);
+                    (restricts || !only_restricting) && is_due(at, (referrer, index), Some(removal))
+                };
+                self.check_unreferenced(*collection, id, is_checked, meter)?;
             }
         }
+        self.writer
+            .overlay
+            .sql
+            .deferred
+            .rows
+            .extend(postponed.into_iter().map(|at| writes.changes[at].clone()));
         Ok(())
     }
 
@@ -361,13 +391,11 @@ impl OverlayHost<'_, '_> {
         &self,
         collection: u32,
         id: &str,
-        only_restricting: bool,
+        mut is_checked: impl FnMut(u32, &CompiledIndex) -> bool,
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
         for (referrer, index) in self.writer.overlay.catalog().referrers(collection) {
-            let restricts =
-                index.reference().is_some_and(|it| it.on_delete() == OnDelete::Restrict);
-            if (restricts || !only_restricting)
+            if is_checked(*referrer, index)
                 && !self.list_referrers((*referrer, index), id, 1, meter)?.is_empty()
             {
                 let (table, other) = (self.name_table(collection), self.name_table(*referrer));

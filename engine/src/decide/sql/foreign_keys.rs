@@ -1,5 +1,5 @@
-//! Foreign keys of several columns or to unique columns, and `ON UPDATE` actions. Native references
-//! enforce everything else.
+//! Foreign keys of several columns, to unique columns or to the tables of services, and the actions
+//! `ON UPDATE` and `SET DEFAULT`. Native references enforce everything else.
 //!
 //! When a statement ends, the actions run first. Then, for each key value that a row gained or that
 //! a referenced row lost, either a referenced row must have it, or no referencing row may. Lookups
@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 use aerodb_proto::{SqlForeignKey, SqlKeyAction};
 use aerodb_sql::{
-    CascadeAction, ScanCondition, ScanRequest, SqlError, SqlMeter, SqlResult, SqlValue, StoredRow,
-    TableField,
+    CascadeAction, RowOperation, ScanCondition, ScanRequest, SqlError, SqlMeter, SqlResult,
+    SqlValue, StoredRow, TableField,
 };
 
 use super::host::{HostError, OverlayHost};
 use crate::catalog::policy::DocumentAccess;
-use crate::catalog::sql::{MappedTable, SqlSchema};
+use crate::catalog::sql::{MappedTable, SqlSchema, TableKind};
 use crate::query::sql;
 
 /// The rows that one page of a lookup asks for.
@@ -25,6 +25,7 @@ const PAGE_ROWS_MAX: usize = 256;
 const KEY_STEPS: usize = 4;
 
 /// A write to a table that has or is referenced by such keys.
+#[derive(Clone)]
 pub(super) struct KeyChange {
     pub(super) table: u32,
     old: Option<Vec<SqlValue>>,
@@ -138,8 +139,9 @@ struct PendingAction {
     id: String,
     /// The values by which the row referenced the changed one.
     key: KeyValues,
-    /// The new values of these columns, or `None` to delete the row.
-    values: Option<Vec<SqlValue>>,
+    /// The new values of its columns, or `None` to delete the row.
+    assignments: Option<Vec<(TableField, SqlValue)>>,
+    assigns_defaults: bool,
 }
 
 /// The key changes of one statement.
@@ -154,7 +156,14 @@ pub(super) struct KeyWrites {
 impl<'h> OverlayHost<'h, '_> {
     fn find_mapped(&self, collection: &str) -> Option<&'h Arc<MappedTable>> {
         let schema: &'h SqlSchema = self.schema;
-        schema.table(self.writer.overlay.catalog().get(collection)?.id)
+        let stored =
+            self.writer.overlay.catalog().get(collection).and_then(|it| schema.table(it.id));
+        // A view of a system collection can have an ID of its own.
+        stored.or_else(|| {
+            schema
+                .tables()
+                .find(|it| it.collection == collection && it.kind != TableKind::DecryptedSecrets)
+        })
     }
 
     fn resolve_key(
@@ -237,12 +246,18 @@ impl<'h> OverlayHost<'h, '_> {
             let Some(lost) = key.find_lost(change) else { continue };
             let action = match change.new {
                 Some(_) => key.definition.on_update(),
-                None if key.definition.has_reference => continue,
+                None if key.definition.has_reference
+                    && key.definition.on_delete() != SqlKeyAction::SetDefault =>
+                {
+                    continue;
+                }
                 None => key.definition.on_delete(),
             };
             let values: Option<Vec<SqlValue>> = match (action, &change.new) {
                 (SqlKeyAction::Restrict, _) => continue,
-                (SqlKeyAction::SetNull, _) => Some(vec![SqlValue::Null; key.columns.len()]),
+                (SqlKeyAction::SetNull | SqlKeyAction::SetDefault, _) => {
+                    Some(vec![SqlValue::Null; key.columns.len()])
+                }
                 (SqlKeyAction::Cascade, None) => None,
                 (SqlKeyAction::Cascade, Some(new)) => {
                     // The referencing columns can be narrower.
@@ -259,10 +274,20 @@ impl<'h> OverlayHost<'h, '_> {
                     )
                 }
             };
+            let listed = find_columns(key.referrer, &key.definition.assigned_on_delete)?;
+            let columns =
+                if listed.is_empty() || change.new.is_some() { &key.columns } else { &listed };
+            let fields = columns.iter().copied().map(TableField::Column);
+            let assignments: Option<Vec<_>> = values.map(|values| fields.zip(values).collect());
             let own = lost.transfer(&key.columns);
             for id in self.find_rows(key.referrer, &own, usize::MAX, meter)? {
-                let (table, values) = (key.referrer.clone(), values.clone());
-                actions.push(PendingAction { table, id, key: own.clone(), values });
+                actions.push(PendingAction {
+                    table: key.referrer.clone(),
+                    id,
+                    key: own.clone(),
+                    assignments: assignments.clone(),
+                    assigns_defaults: action == SqlKeyAction::SetDefault,
+                });
             }
         }
         Ok(actions)
@@ -279,7 +304,7 @@ impl<'h> OverlayHost<'h, '_> {
             self.statement.keys.actions.extend(actions);
             self.statement.keys.searched += 1;
         }
-        while let Some(PendingAction { table, id, key, values }) =
+        while let Some(PendingAction { table, id, key, assignments, assigns_defaults }) =
             self.statement.keys.actions.pop_front()
         {
             // An earlier action or a trigger may have changed the row.
@@ -287,10 +312,13 @@ impl<'h> OverlayHost<'h, '_> {
             let row = meter.convert(steps_min, |charge| self.fetch_row(&table, &id, charge))?;
             let Some(row) = row.filter(|row| key.matches(row)) else { continue };
             meter.count_read(0)?;
-            let fields = key.0.iter().map(|(at, _)| TableField::Column(*at));
-            let assignments = values.map(|values| fields.zip(values).collect());
             self.statement.writes.is_cascading = true;
-            return Ok(Some(CascadeAction { table: table.table.clone(), row, assignments }));
+            return Ok(Some(CascadeAction {
+                table: table.table.clone(),
+                row,
+                assignments,
+                assigns_defaults,
+            }));
         }
         Ok(None)
     }
@@ -300,12 +328,22 @@ impl<'h> OverlayHost<'h, '_> {
         let schema: &'h SqlSchema = self.schema;
         for change in std::mem::take(&mut self.statement.keys).changes {
             let Some(table) = schema.table(change.table) else { continue };
+            let mut is_postponed = false;
+            let mut is_due = |key: &ResolvedKey<'_>, removal| {
+                let is_deferred =
+                    self.is_deferred(key.referrer.id(), &key.definition.name, removal);
+                is_postponed |= is_deferred;
+                !is_deferred
+            };
+            let removal =
+                if change.new.is_some() { RowOperation::Update } else { RowOperation::Delete };
             for definition in table.foreign_keys().iter().filter(|it| !it.has_reference) {
                 meter.spend(KEY_STEPS)?;
                 let key = self.resolve_key(table, definition)?;
                 let gained =
                     find_difference(&key.columns, change.new.as_deref(), change.old.as_deref());
                 if let Some(gained) = gained
+                    && is_due(&key, None)
                     && self.is_dangling(&key, &gained, meter)?
                 {
                     return Err(key.report_violation(false).into());
@@ -313,11 +351,13 @@ impl<'h> OverlayHost<'h, '_> {
             }
             for key in self.list_incoming_keys(&change, meter)? {
                 if let Some(lost) = key.find_lost(&change).filter(|_| !key.definition.has_reference)
+                    && is_due(&key, Some(removal))
                     && self.is_dangling(&key, &lost, meter)?
                 {
                     return Err(key.report_violation(true).into());
                 }
             }
+            self.writer.overlay.sql.deferred.keys.extend(is_postponed.then_some(change));
         }
         Ok(())
     }

@@ -11,17 +11,18 @@ use aerodb_sql::{
 };
 
 use super::constraints::StatementWrites;
+use super::deferred::ConstraintModes;
 use super::shares::ACCESS_STEPS_MAX;
 use super::source::AppliedState;
 use crate::catalog::credential::AccessOperation;
 use crate::catalog::policy::PolicySide;
-use crate::catalog::sql::SqlSchema;
+use crate::catalog::sql::{SQL_COLLECTION, SqlSchema};
 use crate::decide::documents::{DecideError, OverlayWriter, TargetCollection};
 use crate::decide::overlay::OverlaySavepoint;
 use crate::decide::refusal;
 use crate::document::body;
 use crate::prepare::{SystemCollection, SystemWrite};
-use crate::query::sql::{self, NoticeLog, ScanError};
+use crate::query::sql::{self, NoticeLog, ScanError, population};
 use crate::storage::error::Error;
 use crate::storage::state::record::DocumentRecord;
 
@@ -76,6 +77,8 @@ pub(super) struct RunningStatement {
     /// The row being written is returned, so the caller must be allowed to read it.
     pub(super) is_row_returned: bool,
     pub(super) writes: StatementWrites,
+    /// The identities and factors of deleted users, whose triggers have yet to fire.
+    pub(super) orphans: Vec<CascadeAction>,
     pub(super) keys: super::foreign_keys::KeyWrites,
 }
 
@@ -91,8 +94,8 @@ pub(super) struct OverlayHost<'h, 'w> {
     /// The innermost statement, and those that enclose it.
     pub(super) statement: RunningStatement,
     outer_statements: Vec<RunningStatement>,
-    /// Each with the number of requests that were queued before it.
-    savepoints: Vec<(OverlaySavepoint, usize)>,
+    /// Each with the number of requests that were queued before it, and the modes at that time.
+    savepoints: Vec<(OverlaySavepoint, usize, ConstraintModes)>,
     /// The last values of the sequences that the run has changed.
     pub(super) sequences: BTreeMap<String, i64>,
     /// The documents of the outbox jobs that the run has queued.
@@ -392,6 +395,10 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     // Each statement keeps its own writes, so marks are not needed.
     fn next_cascade(&mut self, _: usize, meter: &mut SqlMeter) -> SqlResult<Option<CascadeAction>> {
+        if let Some(orphan) = self.statement.orphans.pop() {
+            self.statement.writes.is_cascading = true;
+            return Ok(Some(orphan));
+        }
         self.attempt(|host| match host.find_key_action(meter)? {
             None => host.find_cascade(meter),
             action => Ok(action),
@@ -402,14 +409,38 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.attempt(|host| host.check_statement(meter).and_then(|()| host.check_keys(meter)))
     }
 
+    fn set_constraints(
+        &mut self,
+        names: &[String],
+        is_deferred: bool,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<()> {
+        self.attempt(|host| host.change_modes(names, is_deferred, meter))
+    }
+
+    fn is_populated(&mut self, view: &SqlTable) -> SqlResult<Option<bool>> {
+        self.attempt(|host| Ok(population::is_populated(&host.source(), view.definition.id)?))
+    }
+
+    fn set_populated(&mut self, view: &SqlTable, is_populated: bool) -> SqlResult<()> {
+        let record = population::describe_record(view.definition.id, is_populated);
+        self.attempt(|host| {
+            let to = TargetCollection::of_any(host.writer.overlay, SQL_COLLECTION, "retry")?;
+            let existing = host.writer.overlay.document(to.id, &record.0)?;
+            Ok(stage_system_document(host.writer, &to, record, existing)?)
+        })
+    }
+
     fn open_savepoint(&mut self) {
-        self.savepoints.push((self.writer.overlay.create_savepoint(), self.requests.len()));
+        let modes = self.writer.overlay.sql.deferred.modes.clone();
+        self.savepoints.push((self.writer.overlay.create_savepoint(), self.requests.len(), modes));
     }
 
     fn close_savepoint(&mut self, is_kept: bool) {
-        if let Some((savepoint, requests)) = self.savepoints.pop().filter(|_| !is_kept) {
+        if let Some((savepoint, requests, modes)) = self.savepoints.pop().filter(|_| !is_kept) {
             self.writer.overlay.roll_back_to(savepoint);
             self.requests.truncate(requests);
+            self.writer.overlay.sql.deferred.modes = modes;
         }
     }
 

@@ -7,6 +7,7 @@
 mod assumed_callers;
 mod constraints;
 mod cron;
+mod deferred;
 mod delayed_jobs;
 mod foreign_keys;
 mod host;
@@ -63,6 +64,7 @@ pub(super) struct SqlState {
     /// The settings that describe the HTTP request of a native write.
     request_settings: BTreeMap<String, String>,
     pub(super) native: native::NativeState,
+    deferred: deferred::DeferredChecks,
     /// The caller as SQL sees it.
     caller: OnceCell<SqlCaller>,
     /// The collections in which SQL inserted or updated rows, for their quotas.

@@ -7,6 +7,7 @@
 mod conflicts;
 mod moves;
 mod rows;
+mod user_parts;
 
 use std::sync::Arc;
 

@@ -29,7 +29,16 @@ impl OverlayHost<'_, '_> {
             let collection = table.ok_or_else(missing)?.collection.clone();
             return self.change_counter(&collection, name, restart);
         };
-        let last = match restart {
+        if let Some(((value, _), bounds)) = restart.zip(sequence.bounds)
+            && !(bounds.minimum..=bounds.maximum).contains(&value)
+        {
+            return Err(SqlError::new(
+                "22003",
+                format!("{value} is out of bounds for sequence {name}"),
+            )
+            .into());
+        }
+        let mut last = match restart {
             Some((value, true)) => Some(value),
             Some((value, false)) => value.checked_sub(sequence.increment),
             None => match self.read_last_value(name)? {
@@ -37,6 +46,11 @@ impl OverlayHost<'_, '_> {
                 None => Some(sequence.start),
             },
         };
+        if let Some(bounds) = sequence.bounds
+            && last.is_none_or(|last| last > bounds.maximum)
+        {
+            last = bounds.cycles.then_some(bounds.minimum);
+        }
         let exhausted = || format!("sequence \"{name}\" has reached the limit of its values");
         let last = last.ok_or_else(|| SqlError::new("2200H", exhausted()))?;
         self.sequences.insert(name.to_owned(), last);

@@ -1,11 +1,14 @@
 //! Writes to `auth.users` and `auth.identities`. A user's password hash and sessions are in other
 //! collections, and its identities are members of its document.
 
-use aerodb_sql::{HIDDEN_PASSWORD_HASH, SqlError, SqlMeter, SqlValue, StoredRow, TableField};
+use aerodb_sql::{
+    CascadeAction, HIDDEN_PASSWORD_HASH, SqlError, SqlMeter, SqlValue, StoredRow, TableField,
+};
 
 use super::constraints::RowChange;
 use super::host::{HostError, OverlayHost, stage_system_document};
 use crate::catalog::credential::{SESSIONS, USER_SECRETS, USERS};
+use crate::catalog::sql::user_rows::read_user_rows;
 use crate::catalog::sql::{
     MappedTable, TableKind, raise_session_epoch, read_identities, refuse_operator, write_identities,
 };
@@ -42,11 +45,18 @@ impl OverlayHost<'_, '_> {
         meter: &mut SqlMeter,
     ) -> Result<(), HostError> {
         match (table.kind, old, new.as_deref_mut()) {
+            // The row was deleted with its user.
+            (kind, _, None) if kind.is_part_of_user() && self.statement.writes.is_cascading => {
+                return Ok(());
+            }
             (TableKind::AuthIdentities, _, new) => return self.stage_identity(old, new, meter),
             (TableKind::AuthUsers, old, Some(values)) => {
                 self.stage_secrets(table, old, values, meter)?
             }
-            (TableKind::AuthUsers, Some(old), None) => self.remove_credentials(&old.key, meter)?,
+            (TableKind::AuthUsers, Some(old), None) => {
+                self.remove_credentials(&old.key, meter)?;
+                self.queue_orphans(&old.key)?;
+            }
             _ => {}
         }
         self.stage_row(table, old, new, meter)
@@ -132,6 +142,23 @@ impl OverlayHost<'_, '_> {
         let to = self.ensure_collection(&USER_SECRETS)?;
         let fields = Value::Object(members).to_bytes();
         Ok(stage_system_document(self.writer, &to, (id, fields), existing)?)
+    }
+
+    /// Queues the identities and factors of a user who is being deleted, if they have triggers.
+    fn queue_orphans(&mut self, id: &str) -> Result<(), HostError> {
+        for part in self.schema.list_watched_user_parts() {
+            let Some(user) = self.find_system_document(USERS.name, id)? else { break };
+            for row in read_user_rows(part, &user.body)? {
+                let table = part.table.clone();
+                self.statement.orphans.push(CascadeAction {
+                    table,
+                    row,
+                    assignments: None,
+                    assigns_defaults: false,
+                });
+            }
+        }
+        Ok(())
     }
 
     /// Deletes the secrets and sessions of a user who is being deleted.

@@ -44,7 +44,7 @@ fn prepare_with_triggers(
     let (schema, name) = ("public".to_owned(), "tickets".to_owned());
     let definitions = proto::SqlDefinitions {
         functions: functions.iter().map(define).collect(),
-        sequences: vec![proto::SqlSequence { schema, name, start: 10, increment: 5 }],
+        sequences: vec![proto::SqlSequence { schema, name, start: 10, increment: 5, bounds: None }],
         ..Default::default()
     };
     let change = proto::catalog_change::Change::ChangeSql(proto::ChangeSql {

@@ -8,6 +8,7 @@ mod execute;
 mod explain;
 mod field_privileges;
 mod narrowing;
+pub(crate) mod population;
 mod random;
 mod render;
 mod scan;

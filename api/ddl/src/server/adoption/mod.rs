@@ -28,7 +28,7 @@ pub use source::{AccessOptions, SourceDatabase, SourceKind, read_source};
 
 use super::changes::StoredState;
 use super::cursor::refuse;
-use super::foreign_keys::is_storage_key;
+use super::foreign_keys::is_service_key;
 use super::lenient::{LenientReader, ObjectKind, StatementSubject};
 use super::load::{apply_files, load_native, order_statements};
 use super::model::{ObjectKey, is_key, name_collection};
@@ -166,7 +166,7 @@ impl AdoptionPlanner<'_> {
         for key in &self.absent {
             self.lenient.remove_table(key);
         }
-        self.skip_storage_keys();
+        self.skip_service_keys();
         self.close_unknown_grants();
         // A move under PostgreSQL's rules implies feature level 9, and some definitions need it.
         let is_below_level_9 = !self.source.schema.fails_closed
@@ -236,17 +236,18 @@ impl AdoptionPlanner<'_> {
     }
 
     /// Leaves out the foreign keys to storage, which allow only null and would refuse the rows.
-    fn skip_storage_keys(&mut self) {
+    fn skip_service_keys(&mut self) {
         let mut skipped = Vec::new();
         for (key, table) in &mut self.lenient.reader.model.tables {
-            let removed = table.foreign_keys.extract_if(.., |it| is_storage_key(it));
+            let removed = table.foreign_keys.extract_if(.., |it| is_service_key(it));
             let name =
                 |it: ForeignKey| StatementSubject::new(ObjectKind::Constraint, key, &it.name);
             skipped.extend(removed.map(name));
         }
         for subject in skipped {
             self.lenient.reader.is_stale = true;
-            let error = refuse("a foreign key to storage", "Check the reference in your app.");
+            let error =
+                refuse("a foreign key to storage or Vault", "Check the reference in your app.");
             self.lenient.skip(subject, "", error);
         }
     }

@@ -165,6 +165,11 @@ impl SqlSession<'_> {
         })
     }
 
+    /// Runs `SET CONSTRAINTS` for `names`, or for all constraints if there are none.
+    pub fn set_constraints(&mut self, names: &[String], is_deferred: bool) -> SqlResult<()> {
+        self.host.set_constraints(names, is_deferred, &mut self.meter)
+    }
+
     /// The row that `values` collides with in the table's unique index at position `index`.
     pub fn find_duplicate(
         &mut self,

@@ -31,8 +31,10 @@ impl OverlayWriter<'_> {
         }
         self.overlay.sql.native.file_move = None;
         let catalog = self.overlay.catalog();
-        if catalog.sql_definitions().is_some_and(|all| !all.service_triggers.is_empty())
-            && let Some(objects) = catalog.get(OBJECTS)
+        let has_triggers =
+            catalog.sql_definitions().is_some_and(|all| !all.service_triggers.is_empty());
+        if let Some(objects) = catalog.get(OBJECTS)
+            && (has_triggers || catalog.has_sql_behavior(objects, aerodb_sql::RowOperation::Delete))
             && let Some(next) = later.iter().find(|next| next.collection == OBJECTS)
             && let Some(Action::Put(fields)) = &next.action
             && let Some(old) = self.overlay.document(objects.id, &operation.id)?

@@ -1,7 +1,7 @@
 //! Takes one document through its table's SQL: defaults, BEFORE triggers, generated columns, the
 //! policy check, checks and the schema, and the write. AFTER triggers are queued.
 
-use aerodb_proto::NewDocument;
+use aerodb_proto::{NewDocument, SqlKeyAction};
 use aerodb_sql::{
     ColumnSource, ConversionCharge, HostWrite, RowVerdict, SqlError, SqlResult, SqlValue,
     StoredRow, TableField, contain_panics, limit_conversion,
@@ -87,6 +87,7 @@ impl OverlayWriter<'_> {
             let documents = (sent, &document);
             return self.resolve_conflict((to, table), &id, documents, has_key, on_conflict);
         }
+        let parts = self.prepare_user_parts(table, existing.as_ref(), Some(&body))?;
         let is_created = existing.is_none();
         let is_moved = !is_created && document.id != sent.id;
         let written = match existing {
@@ -110,14 +111,13 @@ impl OverlayWriter<'_> {
             }
         };
         if table.kind != TableKind::Collection && !is_created && write.assigned.is_empty() {
+            parts.into_iter().for_each(|part| self.queue_after_triggers(part));
             return Ok(written);
         }
         self.queue_key_change(table, &write, is_moved.then_some(sent.id.as_str()))?;
         let confirmation = self.split_confirmation(table, &mut write, &document.id);
         self.queue_after_triggers(write);
-        if let Some(confirmation) = confirmation {
-            self.queue_after_triggers(confirmation);
-        }
+        parts.into_iter().chain(confirmation).for_each(|later| self.queue_after_triggers(later));
         Ok(WrittenDocument { created: is_created, ..written })
     }
 
@@ -160,9 +160,11 @@ impl OverlayWriter<'_> {
         if matches!(self.prepare_row(table, &mut write)?, RowVerdict::Skipped) {
             return Ok(false);
         }
+        let parts = self.prepare_user_parts(table, Some(&existing), None)?;
         self.check_not_rewritten(to, id, &existing)?;
         self.overlay.stage_document(to.id, id, Some(existing), None);
         self.queue_key_change(table, &write, None)?;
+        parts.into_iter().for_each(|part| self.queue_after_triggers(part));
         self.queue_after_triggers(write);
         Ok(true)
     }
@@ -280,7 +282,7 @@ impl OverlayWriter<'_> {
         Ok((write, NewDocument { id: sent.id.clone(), fields: fields.to_bytes().into() }))
     }
 
-    fn prepare_row(
+    pub(super) fn prepare_row(
         &mut self,
         table: &MappedTable,
         write: &mut HostWrite,
@@ -417,6 +419,10 @@ impl OverlayWriter<'_> {
                 change.vacated_id = Some(id.to_owned());
                 self.settle_keys(vec![change])
             }
+            // The native reference of such a key would restrict the delete.
+            (Some(change), None) if write.new.is_none() && self.resets_referrers(table) => {
+                self.settle_keys(vec![change])
+            }
             (None, Some(id)) => {
                 references::ReferenceChecks::default().check_unreferenced(self, table.id(), id)
             }
@@ -425,6 +431,16 @@ impl OverlayWriter<'_> {
                 Ok(())
             }
         }
+    }
+
+    /// Whether a foreign key to `table` has `ON DELETE SET DEFAULT`.
+    fn resets_referrers(&self, table: &MappedTable) -> bool {
+        let referrers =
+            table.referenced_by().iter().filter_map(|it| self.overlay.catalog().get(it));
+        let mut keys = referrers.flat_map(|it| &it.sql_table).flat_map(|it| &it.foreign_keys);
+        keys.any(|it| {
+            it.collection == table.collection && it.on_delete() == SqlKeyAction::SetDefault
+        })
     }
 
     fn queue_after_triggers(&mut self, write: HostWrite) {
@@ -479,7 +495,11 @@ fn read_with_old_times(
 }
 
 /// The fields in which two rows differ.
-fn list_changes(table: &MappedTable, old: &[SqlValue], new: &[SqlValue]) -> Vec<TableField> {
+pub(super) fn list_changes(
+    table: &MappedTable,
+    old: &[SqlValue],
+    new: &[SqlValue],
+) -> Vec<TableField> {
     let columns = table.table.definition.columns.len();
     let mut changes: Vec<_> =
         (0..columns).filter(|at| old[*at] != new[*at]).map(TableField::Column).collect();

@@ -165,6 +165,9 @@ pub(crate) fn scan_page(
         let error = SqlError::new("55006", message).with_kind(ErrorKind::Limit);
         return Err(with_hint(error, "Retry when the restore has finished.").into());
     }
+    if request.cursor.is_none() && request.purpose.is_none() {
+        super::population::check_populated(source, table)?;
+    }
     let cursor: ScanCursor = match &request.cursor {
         Some(cursor) => cursor.clone(),
         None => Rc::new(RefCell::new(TableScan::open(scanned, request, access, meter)?)),

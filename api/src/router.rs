@@ -125,7 +125,11 @@ pub(crate) fn routes(state: &ApiState) -> Router<ApiState> {
     .merge(named(postgrest::open_routes().into()))
     .merge(guarded(documents::offline::routes().into()))
     .merge(named(offline_module::routes().into()))
-    .merge(storage::with_layers(guarded(Router::from(storage::routes()).merge(storage::aliases()))))
+    .merge(storage::with_layers(guarded(
+        Router::from(storage::routes()).merge(storage::aliases()).route_layer(
+            axum::middleware::map_request_with_state(state.clone(), storage::attach_sql_settings),
+        ),
+    )))
     .merge(named(storage::open_routes().into()))
     .merge(functions::with_layers(named(postgrest::with_function_rows(
         state,

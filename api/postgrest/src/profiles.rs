@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 
 use aerodb_api_core::request::path::CollectionPath;
+use aerodb_api_core::request::sql_settings::describe_request;
 use aerodb_engine::Catalog;
 use aerodb_engine::sql::TableKind;
 use aerodb_proto as proto;
@@ -218,4 +219,19 @@ pub(super) fn resolve_embedded(
         resolve_embedded(catalog, schema, &mut wanted.items)?;
     }
     Ok(())
+}
+
+/// Describes a request for `collection` to its policies, triggers and defaults.
+pub(super) fn attach_request(
+    catalog: &Catalog,
+    caller: Caller,
+    parts: &Parts,
+    collection: &str,
+) -> Caller {
+    if !catalog.has_postgres_rules() && !catalog.sql().reads_request() {
+        return caller;
+    }
+    let path = format!("/{}", split_name(catalog, collection).1);
+    let settings = describe_request(catalog, &caller, parts, &path, None);
+    caller.with_request_settings(settings.into_iter().collect())
 }

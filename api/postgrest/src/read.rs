@@ -11,7 +11,7 @@ use super::embedded_order::{SORTED_ROWS_MAX, sorted_by_embedded, too_many_to_sor
 use super::error::{RestError, RestFailure, format_answer};
 use super::grouped_rows::array;
 use super::json_text::JsonText;
-use super::profiles::{get_schema, resolve_embedded, resolve_relation};
+use super::profiles::{attach_request, get_schema, resolve_embedded, resolve_relation};
 use super::relations::no_table;
 use super::request::{ROWS_MAX, RequestPreferences, RowFormat, UrlQuery, freshness};
 use super::row_formats::respond_with_rows;
@@ -87,6 +87,10 @@ async fn answer(
     let (mut parts, _) = request.into_parts();
     as_of::resolve_header(state, &mut parts.headers).await?;
     let name = resolve_relation(state, caller, &mut parts, name).await?;
+    let reads_request = state.catalog().sql().reads_request();
+    let described =
+        reads_request.then(|| attach_request(&state.catalog(), caller.clone(), &parts, &name));
+    let caller = described.as_ref().unwrap_or(caller);
     let parse_query = || -> Result<UrlQuery, RestFailure> {
         let mut asked = UrlQuery::parse(&parts)?;
         resolve_embedded(&state.catalog(), get_schema(&parts), &mut asked.items)?;

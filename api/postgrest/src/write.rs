@@ -29,10 +29,10 @@ use proto::bulk_write::Action;
 
 use self::preparation::is_view_write;
 use super::error::{RestError, RestFailure};
+use super::profiles::attach_request;
 use super::profiles::resolve_relation;
 use super::request::{RequestPreferences, RowFormat, UrlQuery};
 use super::rows::DocumentRow;
-use super::sql_calls::attach_request;
 use super::sql_queries::{WrittenRowsQuery, write_view};
 use aerodb_api_core::access::WriteScope;
 use aerodb_api_core::caller::Caller;
@@ -68,13 +68,13 @@ pub(super) async fn insert(
 ) -> Result<Response, RestFailure> {
     let (mut parts, body) = request.into_parts();
     let name = resolve_relation(&state, &caller, &mut parts, name).await?;
+    let caller = attach_request(&state.catalog(), caller, &parts, &name);
     let action = AccessOperation::Insert;
     if is_view_write(&state, &name, action).await.map_err(|it| it.for_caller(&caller))? {
         let written =
             Box::pin(write_view(&state, &caller, (name.as_str(), action), parts, body)).await;
         return written.map_err(|failure| failure.for_caller(&caller));
     }
-    let caller = attach_request(&state.catalog(), caller, &parts, &name);
     let begun = RowWrite::begin(&state, &caller, &name, action, parts, body).await;
     let mut write = begun.map_err(|failure| failure.for_caller(&caller))?;
     // Moved and not cloned: parsed rows take up to sixteen times the memory of their text.
@@ -106,13 +106,13 @@ pub(super) async fn update(
 ) -> Result<Response, RestFailure> {
     let (mut parts, body) = request.into_parts();
     let name = resolve_relation(&state, &caller, &mut parts, name).await?;
+    let caller = attach_request(&state.catalog(), caller, &parts, &name);
     let action = AccessOperation::Update;
     if is_view_write(&state, &name, action).await.map_err(|it| it.for_caller(&caller))? {
         let written =
             Box::pin(write_view(&state, &caller, (name.as_str(), action), parts, body)).await;
         return written.map_err(|failure| failure.for_caller(&caller));
     }
-    let caller = attach_request(&state.catalog(), caller, &parts, &name);
     let begun = RowWrite::begin(&state, &caller, &name, action, parts, body).await;
     let mut write = begun.map_err(|failure| failure.for_caller(&caller))?;
     let row = write.with_nulls(write.named(write.body.clone()), |_| true);
@@ -149,13 +149,13 @@ pub(super) async fn delete(
 ) -> Result<Response, RestFailure> {
     let (mut parts, body) = request.into_parts();
     let name = resolve_relation(&state, &caller, &mut parts, name).await?;
+    let caller = attach_request(&state.catalog(), caller, &parts, &name);
     let action = AccessOperation::Delete;
     if is_view_write(&state, &name, action).await.map_err(|it| it.for_caller(&caller))? {
         let written =
             Box::pin(write_view(&state, &caller, (name.as_str(), action), parts, body)).await;
         return written.map_err(|failure| failure.for_caller(&caller));
     }
-    let caller = attach_request(&state.catalog(), caller, &parts, &name);
     let begun = RowWrite::begin(&state, &caller, &name, action, parts, body).await;
     let write = begun.map_err(|failure| failure.for_caller(&caller))?;
     let change = |row: &DocumentRow| write.operation("delete", Some(&row.id()), "", Value::Null);

@@ -32,6 +32,7 @@ mod s3;
 mod search;
 mod sign;
 mod signed_urls;
+mod sql_settings;
 mod stores;
 pub mod tus;
 mod upload;
@@ -47,6 +48,7 @@ use aerodb_api_core::outbox::JobHandler;
 use aerodb_api_core::state::ApiState;
 pub use error::form as render_error;
 pub use project::BucketsProject;
+pub use sql_settings::attach_sql_settings;
 
 /// Objects, and those of public buckets. A bucket may be called `public`: then the second is where
 /// clients upload to it.

@@ -94,7 +94,7 @@ impl StorageRights {
             // Scoped keys are for collections of users.
             ObjectPolicies::same(&DocumentAccess::Closed)
         } else {
-            let (view, who, now_ms) = (view.clone(), who.clone(), state.now_ms());
+            let (view, who, now_ms) = (caller.attach_settings(view), who.clone(), state.now_ms());
             let objects = view.system_collection(OBJECTS.name);
             if let Some(objects) = objects.filter(|it| view.policies_look_elsewhere(it)) {
                 let runs_sql = view.policies_run_sql(&objects);

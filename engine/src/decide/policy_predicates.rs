@@ -2,6 +2,7 @@
 //! statement, except in volatile functions, and their work counts against the command's budget.
 
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aerodb_sql::SqlLimits;
@@ -87,6 +88,10 @@ impl MembershipLookup for StatementState<'_> {
 }
 
 impl ScanSource for StatementState<'_> {
+    fn request_settings(&self) -> Option<&BTreeMap<String, String>> {
+        self.overlay().sql.request_settings.as_ref()
+    }
+
     fn vault_key(&self) -> Option<&VaultKey> {
         self.overlay().limits().vault_key.as_ref()
     }

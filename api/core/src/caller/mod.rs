@@ -382,9 +382,15 @@ impl Caller {
         Ok(Self { skips_triggers, ..self })
     }
 
-    /// Sets what `current_setting` returns in the triggers of this caller's writes.
+    /// Sets what `current_setting` returns in policies, and in the triggers of this caller's writes.
     pub fn with_request_settings(self, settings: BTreeMap<String, String>) -> Self {
         Self { request_settings: Some(Arc::new(settings)), ..self }
+    }
+
+    /// `view` with the settings of this caller's request, if policies can read them.
+    pub fn attach_settings(&self, view: &Arc<StateView>) -> Arc<StateView> {
+        let attached = self.request_settings.as_ref().and_then(|it| view.with_request_settings(it));
+        attached.map_or_else(|| view.clone(), Arc::new)
     }
 
     /// Admins and admin routes are never limited, so no rule can lock them out.

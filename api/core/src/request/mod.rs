@@ -11,3 +11,4 @@ pub mod params;
 pub mod path;
 pub mod precondition;
 pub mod prefer;
+pub mod sql_settings;

@@ -580,7 +580,7 @@ impl ApiState {
         let now_ms = self.now_ms();
         if who.is_bound_by_policies() && view.policies_look_elsewhere(collection) {
             let runs_sql = view.policies_run_sql(collection);
-            let (view, collection) = (view.clone(), collection.clone());
+            let (view, collection) = (caller.attach_settings(view), collection.clone());
             let resolve =
                 move || view.access(&collection, &who, operation, PolicySide::Before, now_ms);
             return self.run_policies(Some(caller), runs_sql, resolve).await;

@@ -6,7 +6,6 @@
 mod arguments;
 mod response_settings;
 mod results;
-mod settings;
 
 use aerodb_engine::Catalog;
 use aerodb_engine::sql::{SqlSchema, to_failure};
@@ -20,7 +19,6 @@ use http::request::Parts;
 use self::arguments::CallArguments;
 use self::response_settings::apply_response_settings;
 use self::results::{CallSite, ResultQuery};
-pub(super) use self::settings::{attach_request, describe_request};
 use crate::error::{RestError, RestFailure};
 use crate::profiles::{check_exposed, get_schema, resolve_embedded};
 use crate::request::{RequestPreferences, UrlQuery, find_time_zone, freshness};
@@ -29,6 +27,7 @@ use aerodb_api_core::caller::{Caller, RouteAccess};
 use aerodb_api_core::request::as_of;
 use aerodb_api_core::request::authenticate::authorize_request;
 use aerodb_api_core::request::body::read_body;
+pub(super) use aerodb_api_core::request::sql_settings::describe_request;
 use aerodb_api_core::sql::{EXPOSED_SCHEMA, SqlMode, SqlRequest, run_sql};
 use aerodb_api_core::state::{ApiState, Freshness, FreshnessMode};
 use aerodb_api_http::budget::mark_read_only;
@@ -109,7 +108,12 @@ impl SqlCall<'_> {
             settings: settings.into_iter().collect(),
             ..Default::default()
         };
-        let sql = planned.query.prepare(state, caller, &call).await?;
+        let described = state
+            .catalog()
+            .sql()
+            .reads_request()
+            .then(|| caller.clone().with_request_settings(call.settings.clone()));
+        let sql = planned.query.prepare(state, described.as_ref().unwrap_or(caller), &call).await?;
         let request = SqlRequest {
             mode: if is_post && planned.site != CallSite::Local {
                 SqlMode::Inferred

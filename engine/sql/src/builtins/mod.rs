@@ -44,6 +44,7 @@ pub use identity::is_identity_setting;
 pub(crate) use math::add_values;
 pub(crate) use patterns::RegexCache;
 pub use patterns::translate_regex;
+pub use settings::STORAGE_OPERATION_SETTING;
 pub(crate) use settings::SessionSettings;
 pub(crate) use text_search::{read_text_query, text_query_type};
 

@@ -13,6 +13,9 @@ const SETTINGS_MAX: usize = 64;
 /// The parameters with which a function that `rpc()` calls changes the response.
 const RESPONSE_SETTINGS: [&str; 2] = ["response.headers", "response.status"];
 
+/// The parameter that names the running operation of the storage API.
+pub const STORAGE_OPERATION_SETTING: &str = "storage.operation";
+
 /// The parameters that a session has set, by lowercase name. A savepoint keeps a clone.
 pub(crate) type SessionSettings = Arc<BTreeMap<Arc<str>, Arc<str>>>;
 
@@ -94,7 +97,27 @@ fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
     Ok(Text(value))
 }
 
+fn read_operation(context: &mut CallContext<'_, '_>, _: &[SqlValue]) -> SqlResult<SqlValue> {
+    read_setting(context, &[SqlValue::text(STORAGE_OPERATION_SETTING), Bool(true)])
+}
+
+/// Whether the running operation is among `names`, whose prefix `storage.` is optional.
+fn match_operation(context: &mut CallContext<'_, '_>, names: &[SqlValue]) -> SqlResult<SqlValue> {
+    let shorten = |name: &SqlValue| name.to_string().trim_start_matches("storage.").to_owned();
+    let running = shorten(&read_operation(context, &[])?);
+    Ok(Bool(!running.is_empty() && names.iter().any(|name| shorten(name) == running)))
+}
+
 pub(super) fn register(r: &mut FunctionRegistry) {
+    r.add("storage.operation", "-> text", read_operation);
+    r.add_lenient(
+        "storage.allow_only_operation",
+        "expected_operation: text -> bool",
+        match_operation,
+    );
+    r.add_lenient("storage.allow_any_operation", "expected_operations: text[] -> bool", |c, a| {
+        match_operation(c, a[0].items())
+    });
     r.add("current_setting", "text, missing_ok: bool = false -> text", read_setting);
     r.register(
         "set_config",

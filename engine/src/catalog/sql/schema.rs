@@ -69,6 +69,7 @@ pub struct SqlSchema {
     broken: Vec<BrokenStatement>,
     /// Those of types, tables and views, followed by one for each of `broken`.
     problems: Vec<DefinitionProblem>,
+    reads_request: bool,
 }
 
 impl SqlSchema {
@@ -108,9 +109,20 @@ impl SqlSchema {
         for source in &definitions.service_triggers {
             schema.add_statement(source, StatementOwner::Services, previous);
         }
+        let tables = collections.iter().flat_map(|it| &it.sql_table).map(|it| &it.source);
+        let functions = definitions.functions.iter().map(|it| &it.source);
+        let views = definitions.views.iter().map(|it| &it.query);
+        let mut sources = tables.chain(functions).chain(views).chain([&definitions.source]);
+        schema.reads_request = sources.any(|source| mentions_request(source));
         schema.catalog.reset_default_grantees();
         schema.note_broken_triggers();
         schema
+    }
+
+    /// Whether a definition names a setting of the HTTP request. Only then do reads pay for
+    /// describing it; a policy that computes such a name fails.
+    pub fn reads_request(&self) -> bool {
+        self.reads_request
     }
 
     /// The settings that limit what the API serves.
@@ -575,4 +587,18 @@ fn list_referrers(collections: &[&Collection], target: &str) -> Vec<String> {
             .any(|key| key.collection == target)
     });
     referrers.map(|collection| collection.name.clone()).collect()
+}
+
+fn mentions_request(source: &str) -> bool {
+    const NAMES: [&str; 7] = [
+        "request.headers",
+        "request.method",
+        "request.path",
+        "storage.operation",
+        "\"storage\".\"operation\"",
+        "allow_only_operation",
+        "allow_any_operation",
+    ];
+    let source = source.to_ascii_lowercase();
+    NAMES.iter().any(|name| source.contains(name))
 }

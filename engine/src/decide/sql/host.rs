@@ -301,8 +301,7 @@ impl SqlHost for OverlayHost<'_, '_> {
     }
 
     fn read_setting(&self, name: &str) -> Option<String> {
-        let of_write = &self.writer.overlay.sql.request_settings;
-        self.request.map_or(of_write, |request| &request.settings).get(name).cloned()
+        self.writer.overlay.sql.request_settings.as_ref()?.get(name).cloned()
     }
 
     fn authorize_setting(&mut self, name: &str) -> SqlResult<()> {

@@ -61,8 +61,8 @@ pub(super) struct SqlState {
     trace: Option<Box<SqlTrace>>,
     /// The command migrates or restores data, so no trigger fires.
     pub(super) skips_triggers: bool,
-    /// The settings that describe the HTTP request of a native write.
-    request_settings: BTreeMap<String, String>,
+    /// The settings that describe the HTTP request of the command, if its route has them.
+    pub(super) request_settings: Option<BTreeMap<String, String>>,
     pub(super) native: native::NativeState,
     deferred: deferred::DeferredChecks,
     /// The caller as SQL sees it.
@@ -92,9 +92,11 @@ impl SqlState {
         }
         self.native = native::NativeState::default();
         self.skips_triggers = command.skips_triggers;
-        if !self.request_settings.is_empty() || !command.request_settings.is_empty() {
-            self.request_settings.clone_from(&command.request_settings);
-        }
+        self.request_settings = match &command.op {
+            Some(Op::RunSql(run)) => Some(run.settings.clone()),
+            Some(Op::ApplyMigration(_)) => Some(BTreeMap::new()),
+            _ => (!command.request_settings.is_empty()).then(|| command.request_settings.clone()),
+        };
         // The leader paces expiry itself, and a refusal would keep documents.
         self.budget.is_exempt = matches!(command.op, Some(Op::Expire(_)));
     }

@@ -1,6 +1,7 @@
 //! The overlay as the source of SQL scans: applied, pending and staged documents.
 
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -31,6 +32,10 @@ impl OverlayHost<'_, '_> {
 }
 
 impl ScanSource for OverlaySource<'_> {
+    fn request_settings(&self) -> Option<&BTreeMap<String, String>> {
+        self.overlay.sql.request_settings.as_ref()
+    }
+
     fn vault_key(&self) -> Option<&VaultKey> {
         self.overlay.limits().vault_key.as_ref()
     }

@@ -5,7 +5,8 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 
 use aerodb_sql::{
-    ErrorKind, FieldUse, ScanPage, ScanRequest, SqlCaller, SqlError, SqlHost, SqlMeter, SqlResult,
+    ErrorKind, FieldUse, STORAGE_OPERATION_SETTING, ScanPage, ScanRequest, SqlCaller, SqlError,
+    SqlHost, SqlMeter, SqlResult,
 };
 
 use super::{PredicateRun, PredicateScope, fail_policy};
@@ -25,7 +26,7 @@ const REREAD_STEPS: u64 = 20;
 const FILTER_STEPS_PER_STEP: u64 = 32;
 /// Settings that describe the HTTP request, which a subscription does not have.
 const REQUEST_SETTINGS: [&str; 4] =
-    ["request.headers", "request.cookies", "request.method", "request.path"];
+    ["request.headers", "request.method", "request.path", STORAGE_OPERATION_SETTING];
 
 /// A caller's read access to a table that a predicate looks into.
 pub(super) struct LookupAccess {
@@ -215,12 +216,14 @@ impl SqlHost for LookupHost<'_> {
     }
 
     fn read_setting(&self, name: &str) -> Option<String> {
-        if REQUEST_SETTINGS.contains(&name) {
-            self.refuse(&format!("the setting {name}"));
+        let settings = self.run.scans.request_settings();
+        // Null could admit what the policy hides from `/rest/v1`.
+        if name == "request.cookies" || settings.is_none() && REQUEST_SETTINGS.contains(&name) {
+            self.refuse(&format!("the setting {name} on this route"));
         }
         if let Err(error) = crate::catalog::policy::setting_uses::record_policy_read(name) {
             self.failure.get_or_init(|| fail_policy(&error));
         }
-        None
+        settings.filter(|_| REQUEST_SETTINGS.contains(&name))?.get(name).cloned()
     }
 }

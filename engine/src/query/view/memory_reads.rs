@@ -47,6 +47,7 @@ impl StateView {
             snapshot_index: self.snapshot_index.clone(),
             pins: self.pins.clone(),
             in_memory: Default::default(),
+            request_settings: self.request_settings.clone(),
             _generation: self._generation.clone(),
         }
     }

@@ -24,6 +24,7 @@ mod statistics;
 mod tests;
 mod trials;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use aerodb_proto::{self as proto, Collection, StateMeta};
@@ -90,6 +91,8 @@ pub struct StateView {
     pins: Arc<OnceLock<SnapshotPins>>,
     /// This view, restricted to data in memory.
     in_memory: OnceLock<Arc<Self>>,
+    /// Set only in a copy that serves one request.
+    request_settings: Option<Arc<BTreeMap<String, String>>>,
     /// Declared after the snapshot: the files must outlive it.
     _generation: Arc<SharedDir>,
 }
@@ -146,6 +149,7 @@ impl StateView {
             snapshot_index: current.snapshot_index.clone(),
             pins: Arc::default(),
             in_memory,
+            request_settings: None,
             _generation,
         })
     }

@@ -78,6 +78,14 @@ impl StateView {
         Ok(if let Some(Value::Int(last)) = document.get("last") { Some(*last) } else { None })
     }
 
+    /// A copy in which policies see the `settings` of a request, unless no definition reads them.
+    pub fn with_request_settings(&self, settings: &BTreeMap<String, String>) -> Option<Self> {
+        self.sql_schema().reads_request().then(|| Self {
+            request_settings: Some(Arc::new(settings.clone())),
+            ..self.with_snapshot(self.snapshot.clone())
+        })
+    }
+
     /// Runs a call or statements. A write fails with `25006`.
     ///
     /// # Errors
@@ -106,8 +114,9 @@ impl StateView {
         let who = inspection.assumed.as_ref().filter(|_| requester.is_developer());
         let context = &SqlReadContext { who: who.unwrap_or(requester), ..*context };
         let schema = self.sql_schema();
+        let described = self.with_request_settings(&run.settings);
         let mut host = ReadingHost {
-            view: self,
+            view: described.as_ref().unwrap_or(self),
             schema,
             run,
             context,
@@ -155,6 +164,10 @@ fn to_storage_error(error: QueryError) -> Error {
 }
 
 impl ScanSource for StateView {
+    fn request_settings(&self) -> Option<&BTreeMap<String, String>> {
+        self.request_settings.as_deref()
+    }
+
     fn vault_key(&self) -> Option<&VaultKey> {
         self.limits.vault_key.as_ref()
     }

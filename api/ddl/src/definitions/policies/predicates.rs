@@ -15,9 +15,8 @@ use crate::definitions::tokens::{TokenCursor, tokenize};
 
 /// The key of a predicate in a filter.
 const PREDICATE: &str = "$sql";
-/// Settings that describe the HTTP request, which predicates cannot read.
-const REQUEST_SETTINGS: [&str; 4] =
-    ["request.headers", "request.cookies", "request.method", "request.path"];
+/// The setting of PostgREST that no request has here, because cookies can be credentials.
+const COOKIES_SETTING: &str = "request.cookies";
 
 /// A policy as it applies to one class of callers.
 pub(super) struct PolicyTranslation<'s> {
@@ -118,7 +117,7 @@ impl PolicyTranslation<'_> {
         }
         let mut code = tokenize(source);
         code.extend(called_bodies(schema, &code).into_iter().flatten());
-        if let Some(name) = TokenCursor(&code).literals().find(|it| REQUEST_SETTINGS.contains(it)) {
+        if let Some(name) = TokenCursor(&code).literals().find(|it| *it == COOKIES_SETTING) {
             return Some(format!("a policy cannot read the setting {name}"));
         }
         let Some(catalog) = &schema.interpreter else {

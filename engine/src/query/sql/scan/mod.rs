@@ -9,6 +9,7 @@ mod planning;
 mod statistics;
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -46,6 +47,9 @@ const DECRYPTION_STEPS: usize = 100;
 /// The documents that a scan reads: applied state, and what has changed since.
 pub(crate) trait ScanSource {
     fn catalog(&self) -> &Catalog;
+
+    /// The settings of the HTTP request, if policies can read them on this route.
+    fn request_settings(&self) -> Option<&BTreeMap<String, String>>;
 
     /// The node's key for the secrets of Vault.
     fn vault_key(&self) -> Option<&VaultKey>;

@@ -1,4 +1,4 @@
-//! What `current_setting` tells a function about its request. The engine adds
+//! What `current_setting` tells a function or policy about its request. The engine adds
 //! `request.jwt.claims`.
 
 use aerodb_engine::Catalog;
@@ -7,9 +7,7 @@ use http::header::AUTHORIZATION;
 use http::request::Parts;
 use serde_json::{Map, Value};
 
-use aerodb_api_core::caller::{Caller, Preauthenticated, secret};
-
-use crate::profiles::split_name;
+use crate::caller::{Caller, Preauthenticated, secret};
 
 /// Headers that carry credentials.
 const CREDENTIAL_HEADERS: [&str; 5] =
@@ -19,7 +17,7 @@ const CREDENTIAL_PREFIXES: [&str; 6] =
     ["aero_sk_", "aerodb_service_", "aerodb_scoped_", "aerodb_read_only_", "aerodb_call_", "eyJ"];
 
 /// The names and values of the settings.
-pub(crate) fn describe_request(
+pub fn describe_request(
     catalog: &Catalog,
     caller: &Caller,
     parts: &Parts,
@@ -42,21 +40,6 @@ pub(crate) fn describe_request(
     ];
     let settings = settings.into_iter().chain(time_zone.map(|name| ("timezone", name.to_owned())));
     settings.map(|(name, value)| (name.to_owned(), value)).collect()
-}
-
-/// Under PostgreSQL's rules, describes a write of `collection` to its triggers and defaults.
-pub(crate) fn attach_request(
-    catalog: &Catalog,
-    caller: Caller,
-    parts: &Parts,
-    collection: &str,
-) -> Caller {
-    if !catalog.has_postgres_rules() {
-        return caller;
-    }
-    let path = format!("/{}", split_name(catalog, collection).1);
-    let settings = describe_request(catalog, &caller, parts, &path, None);
-    caller.with_request_settings(settings.into_iter().collect())
 }
 
 /// The headers without credentials. A developer's function could otherwise store the key of an

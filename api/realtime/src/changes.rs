@@ -53,10 +53,14 @@ impl ChangeSubscription {
     pub(super) async fn begin(
         state: &ApiState,
         caller: &Caller,
-        bindings: Vec<ChangeBinding>,
+        mut bindings: Vec<ChangeBinding>,
         since: Option<u64>,
         woken: &Arc<Notify>,
     ) -> Result<Self, Problem> {
+        if bindings.iter().any(|binding| binding.sql_name.is_some()) {
+            aerodb_api_core::sql::wait_for_definitions(state).await?;
+        }
+        bindings.iter_mut().try_for_each(|binding| binding.resolve_table(&state.catalog()))?;
         let mut changes = Self {
             bindings,
             follower: None,
@@ -217,8 +221,7 @@ impl ChangeSubscription {
                     change.ids.push_str(&format!(",{}]", place + 1));
                 }
                 None => {
-                    let data =
-                        event.text(|event| render(event, binding.columns.as_deref(), now_ms));
+                    let data = event.text(|event| render(event, binding, now_ms));
                     shown.push(BindingChange {
                         revision: event.change.revision,
                         ids: format!("[{}]", place + 1),
@@ -234,7 +237,10 @@ impl ChangeSubscription {
 
 /// Serializes an event in the `postgres_changes` format. `revision` and `position` locate it in the
 /// global order of changes.
-fn render(event: &GroupEvent, columns: Option<&[String]>, now_ms: u64) -> Bytes {
+fn render(event: &GroupEvent, binding: &ChangeBinding, now_ms: u64) -> Bytes {
+    let columns = binding.columns.as_deref();
+    let (schema, table) =
+        binding.sql_name.as_ref().map_or(("public", &event.collection.name), |it| (&it.0, &it.1));
     let read =
         |body: &Option<Bytes>| body.as_ref().and_then(|body| json::parse(body, &json::STORED).ok());
     let (after, before) = (read(&event.change.after), read(&event.change.before));
@@ -252,8 +258,9 @@ fn render(event: &GroupEvent, columns: Option<&[String]>, now_ms: u64) -> Bytes 
     };
     let time = written.map_or_else(|| now().to_string(), str::to_owned);
     let head = format!(
-        r#"{{"schema":"public","table":{},"commit_timestamp":{},"type":"{kind}","columns":[]"#,
-        quoted(&event.collection.name),
+        r#"{{"schema":{},"table":{},"commit_timestamp":{},"type":"{kind}","columns":[]"#,
+        quoted(schema),
+        quoted(table),
         quoted(&time),
     );
     let mut out = Vec::with_capacity(head.len() + 256);

@@ -1,5 +1,7 @@
 //! The options in a join message.
 
+use aerodb_engine::Catalog;
+use aerodb_engine::sql::TableKind;
 use aerodb_engine::view::ChangeKind;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
@@ -177,6 +179,8 @@ pub(super) struct ChangeBinding {
     /// `None` means all event types.
     event: Option<ChangeKind>,
     pub(super) interest: ChangeFilter,
+    /// The schema and name of a SQL table that the client did not name by its collection.
+    pub(super) sql_name: Option<(String, String)>,
     /// The selected columns. `None` means all except system fields.
     pub(super) columns: Option<Vec<String>>,
 }
@@ -208,13 +212,14 @@ impl ChangeBinding {
                 )));
             }
         };
-        if let Some(schema) = text("schema")?.filter(|schema| !["public", "*"].contains(schema)) {
-            return Err(invalid(format!(
-                "postgres_changes: unknown schema {schema:?}: all collections are in the \
-                 `public` schema"
-            )));
-        }
         let collection = text("table")?.filter(|table| *table != "*").map(str::to_owned);
+        let schema = text("schema")?.filter(|schema| !["public", "*"].contains(schema));
+        if let Some(schema) = schema
+            && collection.is_none()
+        {
+            return Err(invalid(format!("postgres_changes: schema {schema:?} requires a `table`")));
+        }
+        let sql_name = schema.map(str::to_owned).zip(collection.clone());
         let condition =
             text("filter")?.map(RowCondition::list).transpose().map_err(|malformed| {
                 Problem::new(
@@ -250,9 +255,38 @@ impl ChangeBinding {
         Ok(Self {
             given: given.clone(),
             event,
+            sql_name,
             interest: ChangeFilter { collection, condition, tells_exits, form },
             columns,
         })
+    }
+
+    /// Replaces the SQL name of a table by its collection. Its schema must be exposed.
+    pub(super) fn resolve_table(&mut self, catalog: &Catalog) -> Result<(), Problem> {
+        let Some(name) = self.interest.collection.clone() else { return Ok(()) };
+        let schema = self.sql_name.as_ref().map_or("public", |it| &it.0).to_owned();
+        let is_exposed = schema == "public"
+            || catalog.sql_definitions().is_some_and(|it| it.exposed_schemas.contains(&schema));
+        let table = catalog
+            .sql()
+            .catalog()
+            .table(&schema, &name)
+            .and_then(|it| catalog.sql().mapped(it).ok());
+        match table.filter(|it| is_exposed && it.kind == TableKind::Collection) {
+            Some(table) if table.collection != name => {
+                self.interest.collection = Some(table.collection.clone());
+                // Subscribers with the same form share the serialized events, which name the table.
+                self.interest.form.insert(0, '\0');
+                self.sql_name = Some((schema, name));
+            }
+            None if schema != "public" => {
+                return Err(invalid(format!(
+                    "postgres_changes: no exposed schema {schema:?} has the table {name:?}"
+                )));
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Whether this binding subscribes to events of this kind.
@@ -323,7 +357,7 @@ mod tests {
     fn join_refuses_unsupported_change_bindings() {
         for binding in [
             json!({"event": "TRUNCATE", "schema": "public", "table": "t"}),
-            json!({"event": "*", "schema": "private", "table": "t"}),
+            json!({"event": "*", "schema": "private"}),
             json!({"event": "*", "schema": "public", "filter": "id=eq.1"}),
             json!({"event": "*", "schema": "public", "table": "t", "filter": "id"}),
             json!({"event": "*", "schema": "public", "table": 7}),

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::bodies::read_json;
 use super::bucket::{Bucket, BucketSettings};
+use super::bucket_policies::{filter_buckets, has_bucket_policies};
 use super::error::{StorageFailure, StorageResult};
 use super::files::FileAccess;
 use super::list::ObjectQuery;
@@ -68,7 +69,11 @@ pub(super) async fn list(
     let column = params.take("sortColumn").unwrap_or_else(|| "name".to_owned());
     let descending = params.take("sortOrder").is_some_and(|order| order == "desc");
     params.finish()?;
-    let mut buckets = FileAccess::new(&state, &caller).buckets().await?;
+    let mut buckets = if has_bucket_policies(&state, &caller) {
+        filter_buckets(&state, &caller, FileAccess::trusted(&state, None).buckets().await?).await?
+    } else {
+        FileAccess::new(&state, &caller).buckets().await?
+    };
     buckets.retain(|bucket| bucket.id.to_lowercase().contains(&search));
     match &*column {
         "id" | "name" => {}
@@ -98,10 +103,16 @@ pub(super) async fn get(
     caller: Caller,
     Path(id): Path<String>,
 ) -> StorageResult<Response> {
-    Ok(serialized(
-        StatusCode::OK,
-        &FileAccess::new(&state, &caller).bucket(&id).await?.bucket_json(),
-    )?)
+    let bucket = if has_bucket_policies(&state, &caller) {
+        let found = FileAccess::trusted(&state, None).bucket(&id).await?;
+        filter_buckets(&state, &caller, vec![found])
+            .await?
+            .pop()
+            .ok_or_else(StorageFailure::no_bucket)?
+    } else {
+        FileAccess::new(&state, &caller).bucket(&id).await?
+    };
+    Ok(serialized(StatusCode::OK, &bucket.bucket_json())?)
 }
 
 /// Updates a bucket's settings. Omitted fields are unchanged.

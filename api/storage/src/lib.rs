@@ -10,6 +10,7 @@
 mod admin;
 mod bodies;
 mod bucket;
+mod bucket_policies;
 mod buckets;
 mod conditions;
 mod copies;

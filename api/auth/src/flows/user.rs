@@ -11,9 +11,10 @@ use serde_json::{Map, Value, json};
 
 use super::factors::check_level;
 use super::notices::{AccountNotice, with_notice, with_welcome};
+use super::rate_limits::ProofTarget;
 use super::service::{ATTEMPTS, AuthService, contended, find_account, secrets_of};
 use super::session::find_session;
-use crate::model::account::{SECRETS, invalid_email, normal_email, takes_mails};
+use crate::model::account::{SECRETS, UserAccount, invalid_email, normal_email, takes_mails};
 use crate::model::error::{AuthError, AuthFailure};
 use crate::model::one_time_tokens::PkceChallenge;
 use crate::model::password::PasswordCheck;
@@ -31,6 +32,8 @@ pub(crate) struct UserChange {
     email: Option<String>,
     phone: Option<String>,
     password: Option<String>,
+    /// If it is given with `password`, it must be the user's current password.
+    current_password: Option<String>,
     /// User metadata fields to set. A null value removes the field.
     #[schema(value_type = Option<Object>)]
     data: Option<Map<String, Value>>,
@@ -62,6 +65,28 @@ impl AuthService {
         }
         self.request_phone_change(&phone).await?;
         Ok(self.signed_in(&*self.fresh().await?)?.0.user_json())
+    }
+
+    /// A wrong password counts as a failed sign-in.
+    async fn check_current_password(
+        &self,
+        account: &UserAccount,
+        given: &str,
+        hash: &str,
+    ) -> Result<(), AuthFailure> {
+        let attempt = async {
+            if self.hasher.verify(given, Some(hash)).await? == PasswordCheck::Wrong {
+                return Err(AuthError::new(
+                    400,
+                    "invalid_credentials",
+                    "The current password is incorrect",
+                )
+                .into());
+            }
+            Ok(Value::Null)
+        };
+        let login = account.email.as_ref().unwrap_or(&account.id);
+        self.limit_proofs(ProofTarget::Password(login), attempt).await.map(drop)
     }
 
     /// Changes the email address, password and metadata.
@@ -134,6 +159,9 @@ impl AuthService {
                 if hash.is_none() {
                     settings.password.check(password, account.email.as_deref())?;
                     let former = secrets.password_hash.as_deref();
+                    if let Some((given, hash)) = change.current_password.as_deref().zip(former) {
+                        self.check_current_password(&account, given, hash).await?;
+                    }
                     if former.is_some()
                         && self.hasher.verify(password, former).await? != PasswordCheck::Wrong
                     {

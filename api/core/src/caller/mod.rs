@@ -58,8 +58,8 @@ pub struct Caller {
     network: Option<IpAddr>,
     /// The request has [`SKIP_TRIGGERS`]. The leader checks whether the caller may send it.
     pub(crate) skips_triggers: bool,
-    /// The request settings that are visible to the SQL triggers of this caller's writes.
-    pub(crate) request_settings: Option<Arc<BTreeMap<String, String>>>,
+    /// The request settings that are visible to SQL policies and triggers.
+    pub request_settings: Option<Arc<BTreeMap<String, String>>>,
     meter: RequestMeter,
 }
 

@@ -71,10 +71,15 @@ pub(super) fn plan_changes(
     let plan = translate_model(&reader.model, &wanted.compiled);
     review_notes(&old.plan, &plan, &mut reader)?;
     let channels =
-        super::channel_policies::render_channel_function(&reader.model, &wanted.compiled);
+        super::service_policies::render_channel_function(&reader.model, &wanted.compiled);
     if let Some((function, warning)) = channels {
         wanted.definitions.functions.push(function);
         warning.into_iter().for_each(|message| reader.notify("warning", message));
+    }
+    match super::service_policies::render_bucket_function(&reader.model, &wanted.compiled) {
+        Some(Ok(function)) => wanted.definitions.functions.push(function),
+        Some(Err(message)) => reader.notify("warning", message),
+        None => {}
     }
     let unverified = add_row_constraints(old, &reader.model, &plan, &mut wanted)?;
     wanted.definitions.closed_access.clone_from(&plan.closed_access);

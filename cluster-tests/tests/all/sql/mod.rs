@@ -22,6 +22,7 @@ mod reshaping;
 mod restores;
 mod seats;
 mod seeds;
+mod services;
 mod supabase_projects;
 mod text_search;
 mod views;

@@ -37,6 +37,10 @@ pub const SQL_COLLECTION: &str = "_sql";
 /// takes a topic, an extension and `select` or `insert`, and returns whether they allow that.
 pub const CHANNEL_POLICY_FUNCTION: (&str, &str) = ("pg_constraints", "allows_channel");
 
+/// Likewise for `storage.buckets`. It takes an array of buckets as JSON, and returns the IDs of
+/// those that the select policies admit.
+pub const BUCKET_POLICY_FUNCTION: (&str, &str) = ("pg_constraints", "filter_buckets");
+
 /// The system collection that `storage.objects` shows.
 pub(crate) const OBJECTS_COLLECTION: &str = "_objects";
 /// The system collection that `storage.buckets` shows.

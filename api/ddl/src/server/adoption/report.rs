@@ -11,10 +11,10 @@ use super::{
 use crate::definitions::routines::{raises_error, returns};
 use crate::definitions::tokens::tokenize;
 use crate::definitions::{USE_DUMP, is_app_schema, is_policy_role};
-use crate::server::channel_policies::render_channel_function;
 use crate::server::lenient::{ObjectKind, SkippedPart, StatementAction};
 use crate::server::model::{ObjectKey, is_key, mentions, name_collection};
 use crate::server::render::{quote_key, quote_name};
+use crate::server::service_policies::render_channel_function;
 use crate::server::{
     DefinitionPlan, StoredCatalog, StoredCollection, list_write_targets, translate_stored,
 };

@@ -1,6 +1,7 @@
-//! The policies of `realtime.messages`, as one generated function that the realtime service calls.
+//! The policies of `realtime.messages` and `storage.buckets`, as generated functions that their
+//! services call.
 
-use aerodb_engine::sql::{CHANNEL_POLICY_FUNCTION, SqlSchema};
+use aerodb_engine::sql::{BUCKET_POLICY_FUNCTION, CHANNEL_POLICY_FUNCTION, SqlSchema};
 use aerodb_proto::SqlFunctionSource;
 use aerodb_sql::SqlStatement;
 
@@ -13,12 +14,15 @@ use crate::definitions::tokens::{TokenCursor, tokenize};
 /// The columns of the row that Supabase tests, besides `topic` and `extension`.
 const OTHER_COLUMNS: &str = "null::text as event, null::jsonb as payload, false as private";
 
-/// A condition in which `realtime.messages.column` has lost its schema.
+/// A condition in which `realtime.messages.column` and `storage.buckets.column` have no schema.
 fn remove_schema(condition: &str) -> String {
     let tokens = tokenize(condition);
     let edits = TokenCursor(&tokens).positions().filter_map(|at| {
         let [schema, dot, table, next, ..] = at.0 else { return None };
-        let is_own = schema.name() == Some("realtime") && table.name() == Some("messages");
+        let is_own = matches!(
+            (schema.name()?, table.name()?),
+            ("realtime", "messages") | ("storage", "buckets")
+        );
         (is_own && dot.is(".") && next.is("."))
             .then(|| (schema.offset..table.offset, String::new()))
     });
@@ -78,4 +82,26 @@ pub(super) fn render_channel_function(
         format!("the policies on realtime.messages close all private channels: {}", error.message)
     });
     Some((SqlFunctionSource { source, grantees: vec!["public".to_owned()] }, warning))
+}
+
+/// The function, if policies apply to buckets. If they cannot be evaluated, there is a warning
+/// instead.
+pub(super) fn render_bucket_function(
+    model: &DefinitionModel,
+    compiled: &SqlSchema,
+) -> Option<Result<SqlFunctionSource, String>> {
+    let policies = model.service_policies.get(&("storage".to_owned(), "buckets".to_owned()));
+    let policies = policies.filter(|all| model.postgres_rules && !all.is_empty())?;
+    let (condition, (schema, name)) =
+        (combine_policies(policies, "select"), BUCKET_POLICY_FUNCTION);
+    let select = |buckets: &str| {
+        let rows = format!("jsonb_populate_recordset(null::storage.buckets, {buckets})");
+        format!("select buckets.id from {rows} buckets where {condition}")
+    };
+    let head = format!("create function {schema}.{name}(jsonb) returns text[]");
+    let source = format!("{head} return array({})", select("$1"));
+    Some(match SqlStatement::parse(&source).and_then(|_| run_probe(compiled, &select("'[]'"))) {
+        Ok(_) => Ok(SqlFunctionSource { source, grantees: vec!["public".to_owned()] }),
+        Err(error) => Err(format!("policies on storage.buckets open nothing: {}", error.message)),
+    })
 }

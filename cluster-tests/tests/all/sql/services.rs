@@ -1,0 +1,132 @@
+//! SQL on the tables of the auth, storage and Vault services, with writes through their APIs.
+
+use anyhow::{Result, ensure};
+use cluster_tests::{Cluster, Options, TestClient};
+use serde_json::json;
+
+use super::{PASSWORD, SOON, TestAccount, assert_checks_pass, expect_rows, expect_sqlstate};
+
+const DEFINITIONS: &str = "
+    alter database postgres set aerodb.postgres_rules = on;
+    create table events (id serial primary key, what text);
+    create function note() returns trigger language plpgsql security definer as $$ begin
+      insert into events (what) values (tg_op || ' ' || tg_table_name); return null; end $$;
+    create trigger note after insert or delete on auth.identities
+      for each row execute function note();
+    create trigger note after insert or delete on auth.mfa_factors
+      for each row execute function note();
+    create function forbid() returns trigger language plpgsql as $$ begin raise 'no'; end $$;
+    create trigger forbid before insert on auth.mfa_factors
+      for each row when (new.friendly_name = 'shared') execute function forbid();
+    create table scans (file uuid primary key references storage.objects on delete cascade);
+    create table holds (file uuid references storage.objects,
+      bucket text references storage.buckets);
+    create policy download on storage.objects for select
+      using (storage.allow_only_operation('object.get_authenticated'));
+    create policy listed on storage.buckets for select to authenticated using (id <> 'private');";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn services_honor_triggers_keys_and_policies_on_their_tables() {
+    let cluster = Cluster::start(1, Options::unproxied()).await.unwrap();
+    cluster.define_sql(DEFINITIONS).await.unwrap();
+    let service = cluster.client(1);
+    assert_checks_pass(&[
+        ("triggers on identities and factors", check_user_triggers(&service).await),
+        ("keys to files and buckets", check_storage_keys(&service).await),
+        ("policies on operations and buckets", check_storage_policies(&service).await),
+        ("the current password", check_current_password(&service).await),
+    ]);
+}
+
+async fn check_user_triggers(service: &TestClient) -> Result<()> {
+    let ann = TestAccount::sign_up(service, "ann").await?;
+    for (name, is_allowed) in [("shared", false), ("phone", true)] {
+        let factor = json!({ "factor_type": "totp", "friendly_name": name });
+        let response = ann.client.post("/auth/v1/factors", &factor).await?;
+        ensure!(response.status.is_success() == is_allowed, "{response}");
+    }
+    service.query_rows("delete from auth.users").await?;
+    let bob = TestAccount::sign_up(service, "bob").await?;
+    service.delete(&format!("/auth/v1/admin/users/{}", bob.id)).await?.ok()?;
+    let counts = json!([
+        ["DELETE identities", 2],
+        ["DELETE mfa_factors", 1],
+        ["INSERT identities", 2],
+        ["INSERT mfa_factors", 1]
+    ]);
+    expect_rows(service, "select what, count(*) from events group by 1 order by 1", counts).await
+}
+
+async fn check_storage_keys(service: &TestClient) -> Result<()> {
+    let (bucket, file) = ("/storage/v1/bucket/inbox", "/storage/v1/object/inbox/b");
+    service.post("/storage/v1/bucket", &json!({ "name": "inbox" })).await?.ok()?;
+    service.post("/storage/v1/object/inbox/a", &json!(1)).await?.ok()?;
+    service.query_rows("insert into scans select id from storage.objects").await?;
+    service.query_rows("insert into holds select id, bucket_id from storage.objects").await?;
+    let moved = json!({ "bucketId": "inbox", "sourceKey": "a", "destinationKey": "b" });
+    service.post("/storage/v1/object/move", &moved).await?.ok()?;
+    service.put(file, &json!(2)).await?.ok()?;
+    ensure!(!service.delete(file).await?.status.is_success(), "a referenced file was deleted");
+    let joined = "select name from scans left join storage.objects on id = file";
+    expect_rows(service, joined, json!([["b"]])).await?;
+    service.query_rows("update holds set file = null").await?;
+    service.delete(file).await?.ok()?;
+    expect_rows(service, joined, json!([])).await?;
+    ensure!(!service.delete(bucket).await?.status.is_success(), "a referenced bucket was deleted");
+    service.query_rows("delete from holds").await?;
+    service.delete(bucket).await?.ok()?;
+    Ok(())
+}
+
+async fn check_storage_policies(service: &TestClient) -> Result<()> {
+    let cat = TestAccount::sign_up(service, "cat").await?.client;
+    for name in ["photos", "private"] {
+        service.post("/storage/v1/bucket", &json!({ "name": name })).await?.ok()?;
+    }
+    service.post("/storage/v1/object/photos/a", &json!(1)).await?.ok()?;
+    cat.get("/storage/v1/object/photos/a").await?.ok()?;
+    let files = cat.post("/storage/v1/object/list/photos", &json!({ "prefix": "" })).await?;
+    ensure!(files.body == json!([]), "{files}");
+    let buckets = cat.get("/storage/v1/bucket").await?;
+    ensure!(buckets.body[0]["id"] == "photos" && buckets.body[1].is_null(), "{buckets}");
+    cat.get("/storage/v1/bucket/photos").await?.ok()?;
+    ensure!(cat.get("/storage/v1/bucket/private").await?.status.is_client_error());
+    ensure!(service.with_token(None).get("/storage/v1/bucket").await?.body == json!([]));
+    Ok(())
+}
+
+async fn check_current_password(service: &TestClient) -> Result<()> {
+    let dan = TestAccount::sign_up(service, "dan").await?.client;
+    for (current, status) in [("wrong", 400), (PASSWORD, 200)] {
+        let change = json!({ "password": "a new long passphrase", "current_password": current });
+        let response = dan.put("/auth/v1/user", &change).await?;
+        ensure!(response.status == status, "{response}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_nodes_with_the_vault_key_decrypt_secrets() -> Result<()> {
+    let mut cluster = Cluster::start(1, Options::unproxied()).await?;
+    cluster.define_sql("select 1").await?;
+    cluster.client(1).query_rows("select vault.create_secret('sesame', 'door')").await?;
+    let (right, wrong) =
+        (cluster.node(1).data_dir().join("vault-key"), cluster.folder().join("key"));
+    std::fs::write(&wrong, "x".repeat(32))?;
+    cluster.add(2, &[&format!("--vault-key-file={}", right.display())])?;
+    cluster.add(3, &[&format!("--vault-key-file={}", wrong.display())])?;
+    cluster.add(4, &[])?;
+    (2..=4).try_for_each(|id| cluster.node(id).start())?;
+    cluster.wait_ready(SOON * 4).await?;
+    let read = "select decrypted_secret from vault.decrypted_secrets";
+    expect_rows(&cluster.client(2), read, json!([["sesame"]])).await?;
+    for node in [3, 4].map(|id| cluster.client(id)) {
+        expect_sqlstate(&node.run_sql(read).await?, "55000")?;
+        expect_rows(&node, "select name from vault.secrets", json!([["door"]])).await?;
+    }
+    for role in ["support", "viewer"] {
+        let operator = TestAccount::create_operator(&cluster.client(1), role).await?;
+        ensure!(operator.client.run_sql(read).await?.status == 403);
+    }
+    Ok(())
+}

@@ -27,6 +27,7 @@ mod load;
 mod materialized_views;
 mod migration;
 mod model;
+mod partition_bounds;
 mod partitions;
 mod policies;
 mod postgres_rules;

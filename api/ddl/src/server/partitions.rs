@@ -10,6 +10,7 @@ use super::foreign_keys::is_unique;
 use super::model::{
     DefinitionModel, ModelCheck, ModelTable, ObjectKey, describe_key, name_collection,
 };
+use super::partition_bounds::{PartitionBound, render_condition};
 use super::reader::{
     DefinitionReader, read_owner, report_duplicate_relation, report_missing_relation,
 };
@@ -18,9 +19,8 @@ use super::tables::USE_COLLECTION_API;
 
 /// The partitions of one table.
 const PARTITIONS_MAX: usize = 1_024;
-/// The check that refuses the rows which no list partition accepts.
+/// The check that refuses the rows which no partition accepts.
 pub(super) const BOUNDS_CHECK: &str = "partition bounds";
-const LIST_BOUND: &str = "for values in ";
 const USE_PARENT: &str = "Use the partitioned table instead.";
 /// The actions of `ALTER TABLE` that concern only the direct use of a partition.
 const INERT_ACTIONS: [&str; 6] = [
@@ -38,8 +38,7 @@ pub(super) struct TablePartitioning {
     method: &'static str,
     /// The source of the columns or expressions.
     pub(super) key: String,
-    /// For each partition, `DEFAULT` or its `FOR VALUES` clause.
-    pub(super) bounds: BTreeMap<ObjectKey, String>,
+    pub(super) bounds: BTreeMap<ObjectKey, PartitionBound>,
     /// The columns that the current statements make unique in a partition.
     unique_keys: Vec<Vec<String>>,
     /// The current statements drop a partition.
@@ -54,31 +53,18 @@ impl TablePartitioning {
 
     /// The statements that create the partitions of the table `parent`.
     pub(super) fn render_partitions(&self, parent: &str) -> Vec<String> {
-        let render = |(key, bound): (&ObjectKey, &String)| {
-            format!("create table {} partition of {parent} {bound}", quote_key(key))
+        let render = |(key, bound): (&ObjectKey, &PartitionBound)| {
+            format!("create table {} partition of {parent} {}", quote_key(key), bound.render())
         };
         self.bounds.iter().map(render).collect()
-    }
-
-    /// The condition that a list partition accepts a row, unless one accepts all rows.
-    fn render_condition(&self) -> Option<String> {
-        (self.method == "list").then_some(())?;
-        let mut tests = vec!["false".to_owned()];
-        for bound in self.bounds.values() {
-            let (key, values) = (&self.key, bound.strip_prefix(LIST_BOUND)?);
-            tests.push(format!("(({key}) in {values}) is true"));
-            if values.split(['(', ',', ')']).any(|it| it.trim().eq_ignore_ascii_case("null")) {
-                tests.push(format!("({key}) is null"));
-            }
-        }
-        Some(tests.join(" or "))
     }
 }
 
 impl ModelTable {
     /// The check keeps its position, so that the table's source reads back in the same order.
     fn update_bounds_check(&mut self) {
-        let Some(expression) = self.partitioning.as_ref().and_then(|it| it.render_condition())
+        let Some(expression) =
+            self.partitioning.as_ref().and_then(|it| render_condition(&it.key, it.bounds.values()))
         else {
             self.checks.retain(|check| check.name != BOUNDS_CHECK);
             return;
@@ -138,7 +124,8 @@ impl DefinitionReader {
             describe_key(table)
         );
         // Ranges are usually added by a scheduled function, which cannot define anything here.
-        message.extend((method != "list").then_some(", and rows outside them are accepted"));
+        let advice = "; functions cannot add any, so give later rows a DEFAULT partition";
+        message.extend((method == "range").then_some(advice));
         self.notify("warning", message);
         Ok(())
     }
@@ -210,24 +197,8 @@ impl DefinitionReader {
         key: ObjectKey,
     ) -> SqlResult<()> {
         let partitioning = self.edit_partitioning(parent)?;
-        let kinds = ["default", "for values in", "for values from", "for values with"];
-        let bound = match (cursor.eat_any(&kinds), partitioning.method) {
-            (Some("default"), "list" | "range") => "default".to_owned(),
-            (Some("for values in"), "list") => format!("{LIST_BOUND}({})", cursor.take_group()?),
-            (Some("for values with"), "hash") => {
-                format!("for values with ({})", cursor.take_group()?)
-            }
-            (Some("for values from"), "range") => {
-                let start = cursor.take_group()?;
-                cursor.expect("to")?;
-                format!("for values from ({start}) to ({})", cursor.take_group()?)
-            }
-            (_, method) => {
-                let message = format!("invalid bound specification for a {method} partition");
-                return Err(SqlError::new("42P16", message));
-            }
-        };
-        if partitioning.bounds.values().any(|known| *known == bound) {
+        let bound = PartitionBound::read(cursor, partitioning.method)?;
+        if partitioning.bounds.values().any(|known| known.overlaps(&bound)) {
             let message = format!("partition \"{}\" would overlap another partition", key.1);
             return Err(SqlError::new("42P17", message));
         }

@@ -18,10 +18,7 @@ pub(crate) fn add_sql_cause(mut record: Record, failure: &SqlFailure, is_stored:
     } else if let Some(description) = describe_code(sqlstate) {
         record = record.with("message", description);
     }
-    // `RAISE ... USING CONSTRAINT` accepts any value. The message of a real violation has the name.
-    let is_violated =
-        !constraint.is_empty() && failure.message.contains(&format!("constraint \"{constraint}\""));
-    if is_stored && sqlstate.starts_with(CONSTRAINT_VIOLATION) && is_violated {
+    if is_stored && sqlstate.starts_with(CONSTRAINT_VIOLATION) && failure.is_constraint_declared {
         record = record.with("constraint", FieldValue::name_of(constraint));
     }
     if *line > 0 {
@@ -86,13 +83,10 @@ mod tests {
 
     #[test]
     fn only_constraints_that_were_violated_are_logged() {
-        for (message, is_logged) in [
-            (r#"duplicate key value violates unique constraint "by_seat""#, true),
-            ("taken", false),
-        ] {
+        for is_logged in [true, false] {
             let failure = SqlFailure {
                 sqlstate: "23505".to_owned(),
-                message: message.to_owned(),
+                is_constraint_declared: is_logged,
                 constraint: "by_seat".to_owned(),
                 ..SqlFailure::default()
             };

@@ -76,9 +76,8 @@ fn is_addressed_to(job: &OutboxJob, receiver: &str) -> bool {
     job.data["receiver"].as_str() == Some(receiver)
 }
 
-/// Reduces a webhook's refusal to its status. The body may repeat the secret URL in any encoding,
-/// and admins who cannot see the URL can read errors and logs.
-pub(super) fn strip_response_body(error: &str) -> String {
+/// Converts the stored error of an earlier version, whose response body can repeat the secret URL.
+fn strip_response_body(error: &str) -> String {
     match error.split_once(": ") {
         Some((status, _)) if status.starts_with(REFUSAL_PREFIX) => status.to_owned(),
         _ => error.to_owned(),
@@ -94,7 +93,6 @@ pub(super) fn send_queued(state: ApiState, job: OutboxJob) -> BoxFuture<'static,
             );
         };
         match attempt_delivery(&state, &message, &job.id).await {
-            Ok(JobOutcome::Failed(error)) => JobOutcome::Failed(strip_response_body(&error)),
             Ok(outcome) => outcome,
             Err(problem) => JobOutcome::Failed(problem.detail().to_owned()),
         }

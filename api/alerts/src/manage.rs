@@ -383,7 +383,6 @@ async fn test_receiver(
     if let JobOutcome::Failed(error) | JobOutcome::Hopeless(error) =
         send_test(&state, receiver).await?
     {
-        let error = delivery::strip_response_body(&error);
         let detail = format!("failed to send a test notification to {name:?}: {error}");
         return Err(Problem::new(Code::DeliveryFailed, detail));
     }

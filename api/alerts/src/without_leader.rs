@@ -9,7 +9,6 @@ use aerodb_engine::prepare::SystemWrite;
 use serde_json::json;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::delivery::strip_response_body;
 use super::evaluate::AlertLabels;
 use super::message::{ALERT, AlertEvent, AlertMessage};
 use super::records::{self, AlertReceiver, AlertRecord, RECEIVERS};
@@ -120,7 +119,6 @@ async fn notify_directly(state: &ApiState, outage: &mut LeaderOutage, led_in: u6
         let id = derive_message_id(state, &message, led_in);
         let outcome = message.send_to(state, &receiver, &id).await;
         if let JobOutcome::Failed(error) | JobOutcome::Hopeless(error) = &outcome {
-            let error = strip_response_body(error);
             tracing::warn!(
                 target: LOG_TARGET, receiver = name, error,
                 "failed to send a no_leader notification"

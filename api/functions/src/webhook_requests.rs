@@ -212,7 +212,11 @@ pub async fn send_webhook(
         Err(problem) => return JobOutcome::Failed(problem.detail().to_owned()),
     };
     let answer = send(&outgoing, request, ANSWER_TIME_MAX, AnswerBody::OfErrors, secret).await;
-    answer.error.map_or(JobOutcome::Done, JobOutcome::Failed)
+    // The body may repeat the secret URL in any encoding, and admins who cannot see the URL can
+    // read errors and logs.
+    let refusal = answer.status.filter(|status| !status.is_success());
+    let error = refusal.map(|status| format!("the receiver returned {status}")).or(answer.error);
+    error.map_or(JobOutcome::Done, JobOutcome::Failed)
 }
 
 fn signed(

@@ -14,6 +14,7 @@ use aerodb_api_core::postgrest_query::QuerySyntaxError;
 use aerodb_api_http::error::{Code, Problem};
 use aerodb_api_http::response;
 use aerodb_api_http::route::record_error_code;
+use aerodb_proto::refusal_reason::Kind as ReasonKind;
 
 /// A refusal that this service gives by itself.
 #[derive(Clone, Debug)]
@@ -195,7 +196,7 @@ pub fn with_code(problem: &Problem) -> Value {
 fn violation(problem: &Problem) -> &'static str {
     match problem.mistakes().first() {
         Some(mistake) if mistake.code == "required" => "23502",
-        Some(mistake) if mistake.code == "type" && mistake.message.starts_with("null ") => "23502",
+        _ if matches!(problem.reason(), Some(ReasonKind::NullValue(_))) => "23502",
         Some(mistake) if mistake.code == "additionalProperties" => "PGRST204",
         _ => "23514",
     }

@@ -220,7 +220,15 @@ fn is_unique(collection: &proto::Collection, column: &str) -> bool {
     let is_of_column =
         |index: &proto::Index| matches!(&index.fields[..], [field] if field.path == column);
     let mut unique = collection.indexes.iter().filter(|index| index.unique && is_whole(index));
-    column == "id" || unique.any(is_of_column)
+    column == "id" || unique.any(|it| is_of_column(it) && is_constraint(collection, &it.name))
+}
+
+/// Whether the unique index with this native or SQL name makes a relationship one-to-one.
+pub(super) fn is_constraint(collection: &proto::Collection, index: &str) -> bool {
+    collection.sql_table.as_ref().is_none_or(|table| {
+        let name = table.constraint_names.get(index).map_or(index, String::as_str);
+        table.standalone_unique_indexes.iter().all(|it| it != name)
+    })
 }
 
 impl RelationCandidate {

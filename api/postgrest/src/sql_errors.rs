@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use aerodb_proto::refusal_reason::Kind as ReasonKind;
 use aerodb_proto::{SQLSTATE_UNAVAILABLE, SqlFailure};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use serde::Deserialize;
@@ -77,8 +78,7 @@ pub(super) fn with_rest_status(problem: Problem, is_anonymous: bool) -> Problem 
 
 /// Whether a field policy refused the request, which PostgreSQL reports as a missing privilege.
 pub(super) fn is_field_denied(problem: &Problem) -> bool {
-    problem.code() == Code::Forbidden
-        && problem.detail().starts_with(aerodb_engine::field_access::DENIAL_PREFIX)
+    matches!(problem.reason(), Some(ReasonKind::DeniedField(_)))
 }
 
 fn choose_status(failure: &SqlFailure, is_anonymous: bool) -> u16 {

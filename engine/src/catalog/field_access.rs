@@ -24,8 +24,6 @@ use crate::document::json::{self, FieldPath, Value};
 pub const ALL_FIELDS: &str = "*";
 /// The maximum number of fields in one list. PostgreSQL allows a table this many columns.
 pub const POLICY_FIELDS_MAX: usize = 1_600;
-/// How the message of a [`FieldDenied`] begins.
-pub const DENIAL_PREFIX: &str = "permission denied for field";
 /// The system fields that say when a document was written.
 const STAMP_FIELDS: [&str; 3] = ["_revision", "_created_at", "_updated_at"];
 /// The characters of a field name that an error quotes.

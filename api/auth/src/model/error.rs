@@ -32,6 +32,8 @@ pub(crate) struct AuthError {
     pub(crate) reasons: Vec<&'static str>,
     /// When to try again.
     retry_after_seconds: Option<u64>,
+    /// A trigger failed. The message then depends on the route.
+    is_trigger_failure: bool,
 }
 
 impl AuthError {
@@ -42,6 +44,7 @@ impl AuthError {
             message: message.into(),
             reasons: Vec::new(),
             retry_after_seconds: None,
+            is_trigger_failure: false,
         }
     }
 
@@ -94,7 +97,10 @@ impl<P: Into<Problem>> From<P> for AuthFailure {
         }
         // As in GoTrue, the client does not learn why a trigger failed.
         tracing::warn!(error = problem.detail(), "a trigger failed a write to auth.users");
-        Self::Refused(AuthError::new(500, "unexpected_failure", SIGN_UP_FAILED))
+        Self::Refused(AuthError {
+            is_trigger_failure: true,
+            ..AuthError::new(500, "unexpected_failure", SIGN_UP_FAILED)
+        })
     }
 }
 
@@ -119,7 +125,7 @@ pub(crate) async fn format_errors(request: Request, next: Next) -> Response {
     let message = describe_trigger_failure(request.method(), request.uri().path());
     let mut answer = next.run(request).await;
     if let Some(error) = answer.extensions_mut().get_mut::<AuthError>()
-        && error.message == SIGN_UP_FAILED
+        && error.is_trigger_failure
     {
         message.clone_into(&mut error.message);
     }

@@ -58,7 +58,7 @@ pub(crate) fn find_readable(
 
 /// The error for a request that uses a field without permission.
 pub fn refuse_field(denied: FieldDenied) -> Problem {
-    Problem::new(Code::Forbidden, denied.to_string())
+    Problem::new(Code::Forbidden, denied.to_string()).with_reason(Some(denied.into_reason()))
 }
 
 /// Removes hidden fields from the page of `query`. Groups have only fields that were checked.

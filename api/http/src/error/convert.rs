@@ -131,7 +131,10 @@ pub fn refusal_problem(refusal: proto::Refusal, revision: u64) -> Problem {
         ));
     };
     let wait = Some(std::time::Duration::from_millis(refusal.retry_after_ms));
+    let reason = refusal.reason.and_then(|it| it.kind);
+    let reason = reason.or_else(|| refusal.violations.first()?.reason.clone()?.kind);
     let mut problem = Problem::new(code, refusal.detail.as_str())
+        .with_reason(reason)
         .with_retry_after(wait.filter(|wait| !wait.is_zero()));
     if let Some(failure) = refusal.sql {
         problem = problem.with_sql(*failure);
@@ -167,6 +170,7 @@ mod tests {
             path: path.into(),
             keyword: keyword.into(),
             message: "no".into(),
+            reason: None,
         };
         let refusal = proto::Refusal {
             code: "schema_violation".into(),

@@ -3,6 +3,7 @@
 pub mod convert;
 mod sql;
 
+use aerodb_proto::refusal_reason::Kind as ReasonKind;
 use std::time::Duration;
 
 use std::borrow::Cow;
@@ -230,6 +231,7 @@ struct ProblemData {
     cause: Option<String>,
     form: Option<ProblemRenderer>,
     sql: Option<aerodb_proto::SqlFailure>,
+    reason: Option<ReasonKind>,
     /// Replaces the status of the code, for services whose clients expect another one.
     status: Option<u16>,
 }
@@ -264,6 +266,7 @@ impl Problem {
             cause: None,
             form: None,
             sql: None,
+            reason: None,
             status: None,
         }))
     }
@@ -395,6 +398,17 @@ impl Problem {
     /// The code.
     pub fn code(&self) -> Code {
         self.0.code
+    }
+
+    /// Sets the facts behind the message.
+    pub fn with_reason(mut self, reason: Option<ReasonKind>) -> Self {
+        self.0.reason = reason;
+        self
+    }
+
+    /// The facts behind the message, or behind the first of several violations.
+    pub fn reason(&self) -> Option<&ReasonKind> {
+        self.0.reason.as_ref()
     }
 
     /// Details of this case.

@@ -61,6 +61,7 @@ fn is_unique_key(catalog: &Catalog, collection: &Collection, columns: &[String])
     let fields: Vec<_> = columns.iter().filter_map(|it| table.table.find_field(it).ok()).collect();
     table.table.definition.indexes.iter().any(|index| {
         index.kind != IndexKind::Plain
+            && crate::relations::is_constraint(collection, &index.name)
             && index.fields.len() == fields.len()
             && index.fields.iter().all(|field| fields.contains(field))
     })

@@ -4,15 +4,13 @@
 use aerodb_engine::credential::AccessOperation;
 use aerodb_engine::json::Value;
 use aerodb_proto as proto;
+use aerodb_proto::refusal_reason::Kind as ReasonKind;
 
 use super::RowWrite;
 use crate::error::{RestError, RestFailure};
 use crate::relations::{constraint_name, no_table};
 use crate::rows::text;
 use aerodb_api_http::error::{Code, Problem};
-
-/// How the message about a column ends that a row lacks.
-const REQUIRED_END: &str = " is a required property";
 
 impl RowWrite<'_> {
     /// `failure` in these words, if there are some for it.
@@ -66,11 +64,9 @@ impl RowWrite<'_> {
             }
             _ => {
                 let catalog = self.state.catalog();
-                let mut unique = catalog.get(self.collection)?.indexes.iter();
-                // Its name stands in the detail.
-                let index = unique.find(|index| {
-                    index.unique && problem.detail().contains(&format!("{:?}", index.name))
-                })?;
+                let ReasonKind::UniqueIndex(name) = problem.reason()? else { return None };
+                let index =
+                    catalog.get(self.collection)?.indexes.iter().find(|it| it.name == *name)?;
                 let columns: Vec<&str> = index.fields.iter().map(|field| &*field.path).collect();
                 (index.name.clone(), self.key(&columns, problem))
             }
@@ -97,16 +93,12 @@ impl RowWrite<'_> {
             );
         }
         // Who may not know what refers to the row is not told.
-        let (referrer, column) = catalog.iter().find_map(|referrer| {
-            let columns = referrer.indexes.iter().filter(|index| index.reference.is_some());
-            let mut columns = columns.filter_map(|index| Some(&index.fields.first()?.path));
-            let stands = |column: &&String| {
-                let place = format!("of {:?} refers to it at {column:?}", referrer.name);
-                problem.detail().contains(&place)
-            };
-            Some((referrer.name.clone(), columns.find(stands)?.clone()))
-        })?;
-        let constraint = constraint_name(&referrer, &column);
+        let ReasonKind::Referrer(proto::ReferringField { collection: referrer, field }) =
+            problem.reason()?
+        else {
+            return None;
+        };
+        let constraint = constraint_name(referrer, field);
         let message = violated("update or delete", &constraint);
         Some(RestError::new(409, "23503", format!("{message} on table \"{referrer}\"")).details(
             format!(
@@ -119,10 +111,11 @@ impl RowWrite<'_> {
     fn unfit(&self, problem: &Problem) -> Option<RestError> {
         let (table, mistake) = (self.collection, problem.mistakes().first()?);
         let column = self.column_at(&mistake.path, problem);
-        let required = mistake.message.strip_suffix(REQUIRED_END);
-        let lacking = match &*mistake.code {
-            "required" => required.map(|name| name.trim_matches('"').to_owned()),
-            "type" if mistake.message.starts_with("null ") => Some(column.clone()),
+        let lacking = match problem.reason() {
+            Some(ReasonKind::MissingProperty(name)) if mistake.code == "required" => {
+                Some(name.clone())
+            }
+            Some(ReasonKind::NullValue(_)) => Some(column.clone()),
             _ => None,
         };
         if let Some(column) = lacking {

@@ -44,6 +44,9 @@ pub(in crate::definitions) struct TranslationCache {
     pub(super) columns: ResultCache<(String, String), Rc<[CollectionColumn]>>,
     /// Also by the caller's role, and whether the filter must be exact.
     pub(super) filters: ResultCache<(ConditionKey, String, bool), Result<Formula, Refusal>>,
+    /// The parts of conditions that have predicates, also by the caller's role.
+    pub(super) parts: ResultCache<(ConditionKey, String), Result<Formula, Refusal>>,
+    pub(super) calls: std::cell::OnceCell<super::volatile::CallGraph>,
     /// Why a predicate does not compile.
     pub(super) problems: ResultCache<ConditionKey, Option<String>>,
 }

@@ -330,7 +330,7 @@ fn translated(
         return Err(Refusal { text: reason.clone(), advice: USE_DUMP.to_owned() });
     }
     let translation = PolicyTranslation { facts, table, caller };
-    if !volatile::sees_own_statement(facts.schema, table, policy) {
+    if !volatile::sees_own_statement(facts, table, policy) {
         return translation.try_translations(|translate| build_rules(policy, translate));
     }
     // A lookup would see the state before the statement, so only reads can use one.

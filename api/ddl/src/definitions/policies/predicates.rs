@@ -93,10 +93,12 @@ impl PolicyTranslation<'_> {
             let is_conjunction = *op == BinaryOperator::And;
             return Ok(if is_conjunction { Formula::all(parts) } else { Formula::any(parts) });
         }
-        match self.decide(expression, true) {
+        let source = expression.to_string();
+        let key = (self.identify(&source), self.caller.role().to_owned());
+        self.facts.cache.parts.find_or(key, || match self.decide(expression, true) {
             Ok(formula) if !formula.may_lack() => Ok(formula),
-            _ => self.build_predicate(&expression.to_string()),
-        }
+            _ => self.build_predicate(&source),
+        })
     }
 
     pub(super) fn build_predicate(&self, source: &str) -> Result<Formula, Refusal> {

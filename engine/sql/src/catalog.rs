@@ -579,7 +579,7 @@ impl SqlCatalog {
                 element => Ok(element.to_array()),
             },
             TypeSyntax::Named(name) if self.find_domain(syntax, path).is_some() => {
-                let what = format!("the domain {name} in a variable or an array");
+                let what = format!("the domain {name} in this position");
                 refuse!(what, "Use its base type.")
             }
             TypeSyntax::Named(name) => {
@@ -622,6 +622,9 @@ impl SqlCatalog {
                     if let Some((other, [])) = program.resolve_path(variable.previous, name) =>
                 {
                     types[other].clone()
+                }
+                Some(declared) if let Some(domain) = self.find_domain(declared, path) => {
+                    domain.field_types[0].clone()
                 }
                 Some(declared) => self.resolve_type(declared, path)?,
             });

@@ -428,6 +428,16 @@ pub trait SqlHost {
         Ok(())
     }
 
+    /// The revision that last wrote a row which a scan has returned.
+    fn read_revision(
+        &mut self,
+        _table: &SqlTable,
+        _key: &str,
+        _meter: &mut SqlMeter,
+    ) -> SqlResult<Option<u64>> {
+        refuse!("xmin in this context", "Keep a version in a column.")
+    }
+
     /// Continues as the caller with these JWT claims, or without any as the original caller.
     fn assume_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
         if claims.is_some() {

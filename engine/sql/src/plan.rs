@@ -557,6 +557,8 @@ pub(crate) struct ModifyPlan {
     pub(crate) view_checks: Vec<BoundExpr>,
     /// Whether `table` is that of a view, whose `INSTEAD OF` triggers replace the write.
     pub(crate) is_replaced: bool,
+    /// A CTE may have changed the input rows since they were read.
+    pub(crate) reads_earlier_rows: bool,
 }
 
 impl ModifyPlan {
@@ -573,6 +575,7 @@ impl ModifyPlan {
             is_returned: modify.returning.is_some(),
             view_checks: Vec::new(),
             is_replaced: false,
+            reads_earlier_rows: false,
         }
     }
 }

@@ -294,7 +294,11 @@ pub(super) fn replace_catalog_names(source: &str) -> String {
         };
         if is_at_buckets(at) {
             parts[index] = PLANNER_SCHEMA.to_owned();
-        } else if is_catalog_call(at) && follows("pg_catalog .", 2) {
+        } else if is_catalog_call(at)
+            && follows(".", 1)
+            && index >= 2
+            && tokens[index - 2].name() == Some("pg_catalog")
+        {
             "public".clone_into(&mut parts[index - 2]);
         } else if is_catalog_call(at) && !follows(".", 1) {
             parts[index].insert_str(0, "public.");

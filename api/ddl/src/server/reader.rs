@@ -44,6 +44,7 @@ const BUILT_IN_EXTENSIONS: &[&str] = &[
     "pg_net",
     "pg_trgm",
     "pgcrypto",
+    "pgjwt",
     "plpgsql",
     "supabase_vault",
     "unaccent",
@@ -52,8 +53,8 @@ const BUILT_IN_EXTENSIONS: &[&str] = &[
 ];
 /// Dumps and migrations create these whether or not the app uses them. They do nothing until SQL
 /// names their functions or types, which fails.
-const INERT_EXTENSIONS: [&str; 7] =
-    ["btree_gin", "btree_gist", "http", "pg_graphql", "pg_stat_statements", "pgjwt", "pgsodium"];
+const INERT_EXTENSIONS: &[&str] =
+    &["btree_gin", "btree_gist", "http", "pg_graphql", "pg_stat_statements", "pgsodium"];
 
 #[derive(Clone)]
 pub(super) struct DefinitionReader {

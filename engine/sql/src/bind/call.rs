@@ -309,6 +309,13 @@ impl QueryBinder<'_> {
             // Patterns see the padding that a cast to `text` removes.
             operands[0] = self.call_built_in("bpcharout", vec![operands[0].clone()])?;
         }
+        if let ("[]", [array, index]) = (symbol, &mut operands[..])
+            && array.result.element().is_some()
+            && !index.result.is_integer()
+            && index.result.category().0 == TypeCategory::Number
+        {
+            *index = convert(index.clone(), &SqlType::Int4)?;
+        }
         let types = list_types(&operands);
         let ignores_case = matches!(&types[..], [SqlType::Citext, _]);
         let symbol = match symbol {
@@ -458,6 +465,19 @@ impl QueryBinder<'_> {
             Err(error) if error.code == "42883" && names_field => {
                 return Ok((read_field(arguments.remove(0), name)?, false));
             }
+            // Nor does `uuid(value)` need one, because it is a cast.
+            Err(error)
+                if error.code == "42883"
+                    && schema.is_none()
+                    && names.is_empty()
+                    && let [source] = &types[..]
+                    && let Some(target) = SqlType::from_name(name)
+                    && !source.is_row()
+                    && source.casts_to(&target, CastContext::Explicit) =>
+            {
+                return Ok((convert(arguments.remove(0), &target)?, false));
+            }
+            Err(_) if name == "pg_sleep" => refuse!("the function pg_sleep", "Wait in the client."),
             Err(error) if error.code == "42883" && builtins::is_timescale_function(&call.name) => {
                 bail!("0A000", "the function {name} of TimescaleDB is not supported")
             }

@@ -195,7 +195,6 @@ impl QueryBinder<'_> {
             return self.bind_view(view, alias);
         }
         let table = self.catalog.find_table(name, self.path)?;
-        self.check_unwritten(table)?;
         let mut relation =
             self.allocate_table(table, alias.map_or(&name.name, |alias| &alias.name))?;
         relation.row_type = rename_fields(relation.row_type, alias)?;
@@ -203,12 +202,12 @@ impl QueryBinder<'_> {
         let is_locked =
             self.locks.iter().any(|of| of.as_ref().is_none_or(|of| *of == relation.name));
         Ok((
-            scan_table(
+            self.hide_cte_writes(scan_table(
                 table,
                 relation.base,
                 is_locked.then_some(RowOperation::Update),
                 self.view.as_owner,
-            ),
+            )),
             NameScope::from_relation(relation),
         ))
     }
@@ -219,11 +218,7 @@ impl QueryBinder<'_> {
         name: &QualifiedName,
         alias: Option<&AliasSyntax>,
     ) -> SqlResult<Option<BoundFrom>> {
-        let variable = self.program.find_variable(self.variable_scope, None, TRANSITION_TABLES);
-        let Some(variable) = variable.filter(|_| name.schema.is_none()) else { return Ok(None) };
-        let Ok(mut call) = read_field(self.bind_variable(variable), &name.name) else {
-            return Ok(None);
-        };
+        let Some(mut call) = self.find_row_array(name)? else { return Ok(None) };
         let Some(SqlType::Row(row_type)) = call.result.element().cloned() else { return Ok(None) };
         call.result = SqlType::Row(row_type.clone());
         let base = self.allocate_slots(row_type.fields.len() + 1)?;
@@ -232,6 +227,28 @@ impl QueryBinder<'_> {
             vec![SetCall { call, returns_set: true, slots: base..ordinal_slot, is_spread: true }];
         let plan = PlanNode::Expand { input: Box::new(PlanNode::Unit), calls, ordinal_slot };
         self.name_relation(plan, row_type, base, &name.name, alias).map(Some)
+    }
+
+    /// The rows of a function's temporary table, or of a transition table.
+    pub(super) fn find_row_array(&mut self, name: &QualifiedName) -> SqlResult<Option<BoundExpr>> {
+        let (program, scope) = (self.program, self.variable_scope);
+        let find =
+            |it: &str| program.find_variable(scope, None, it).filter(|_| name.schema.is_none());
+        let Some(variable) = find(&crate::syntax::program::name_temporary_table(&name.name)) else {
+            return Ok(find(TRANSITION_TABLES)
+                .and_then(|it| read_field(self.bind_variable(it), &name.name).ok()));
+        };
+        // Other functions and dynamic SQL would use the hidden one.
+        if self.catalog.find_table(name, self.path).is_ok()
+            || self.catalog.find_view(name, self.path).is_some()
+        {
+            refuse!("a temporary table that hides another relation", "Rename it.");
+        }
+        let rows = self.bind_variable(variable);
+        if rows.result.element().is_none() {
+            bail!("42P01", "relation \"{name}\" does not exist");
+        }
+        Ok(Some(rows))
     }
 
     fn bind_functions(

@@ -95,6 +95,8 @@ struct QueryBinder<'a> {
     read_slots: Vec<usize>,
     /// The ids of the tables whose writes are bound. They run in this order.
     written_tables: Vec<u32>,
+    /// The scans that must run before those writes, so that they do not see them.
+    early_scans: Vec<Arc<BoundCte>>,
     field_uses: field_uses::FieldUses,
     /// The marker slots that a system column can read.
     system_columns: Vec<(usize, system_columns::SystemColumn)>,
@@ -248,6 +250,7 @@ impl<'a> QueryBinder<'a> {
             pending: PendingCalls::default(),
             read_slots: Vec::new(),
             written_tables: Vec::new(),
+            early_scans: Vec::new(),
             field_uses: field_uses::FieldUses::default(),
             system_columns: Vec::new(),
             calls_writer: false,
@@ -262,12 +265,21 @@ impl<'a> QueryBinder<'a> {
         }
     }
 
-    /// Fails if a CTE has already written `table`. PostgreSQL would hide those changes.
-    fn check_unwritten(&self, table: &SqlTable) -> SqlResult<()> {
-        if self.written_tables.contains(&table.definition.id) {
-            refuse!("using a table after a WITH clause that modifies it", "Use two statements.");
+    fn is_written(&self, table: &SqlTable) -> bool {
+        self.written_tables.contains(&table.definition.id)
+    }
+
+    /// If a CTE writes the table of `plan`, a scan, its rows are buffered before that write.
+    fn hide_cte_writes(&mut self, plan: PlanNode) -> PlanNode {
+        let PlanNode::Scan(scan) = &plan else { return plan };
+        if !self.is_written(&scan.table) {
+            return plan;
         }
-        Ok(())
+        let (base, buffer) = (scan.base, self.allocate_buffer());
+        let slots = (base..=base + scan.table.width()).collect();
+        let cte = Arc::new(BoundCte { plan, slots, buffer, is_write: false });
+        self.early_scans.push(cte.clone());
+        PlanNode::Buffered { buffer, cte: Some(cte), base }
     }
 
     fn count_nodes(&mut self, count: usize) -> SqlResult<()> {

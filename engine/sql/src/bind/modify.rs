@@ -72,12 +72,15 @@ pub(super) fn find_fields<'n>(
 
 impl QueryBinder<'_> {
     pub(super) fn bind_modify(&mut self, modify: &ModifySyntax) -> SqlResult<QueryOutput> {
+        if self.find_row_array(&modify.table)?.is_some() {
+            refuse!("a write to a temporary or transition table in a function", "Use a CTE.");
+        }
         let catalog = self.catalog;
         if let Some(view) = catalog.find_view(&modify.table, self.path) {
             return self.bind_view_write(view, modify);
         }
         let table = catalog.find_table(&modify.table, self.path)?;
-        self.check_unwritten(table)?;
+
         let target =
             self.allocate_table(table, modify.alias.as_ref().unwrap_or(&modify.table.name))?;
         let mut plan = ModifyPlan::new(table, target.base, modify);
@@ -98,7 +101,8 @@ impl QueryBinder<'_> {
             ModifyAction::Change { change, from } => {
                 let first_read = self.read_slots.len();
                 self.system_columns.push((marker, SystemColumn::RowKey));
-                let input = (scan_table(table, plan.base, Some(plan.operation), false), scope);
+                let scan = scan_table(table, plan.base, Some(plan.operation), false);
+                let input = (self.hide_cte_writes(scan), scope);
                 self.bind_change_input(&mut plan, input, change, from.as_ref())?;
                 plan.rows.push(self.bind_assignments(table, change)?);
                 // An update that reads the row must leave it readable.
@@ -106,6 +110,11 @@ impl QueryBinder<'_> {
                     .iter()
                     .any(|slot| (plan.base..=marker).contains(slot));
             }
+        }
+        plan.reads_earlier_rows = self.is_written(table);
+        // Which rows conflict would depend on the order, which PostgreSQL does not define.
+        if plan.reads_earlier_rows && plan.operation == RowOperation::Insert {
+            refuse!("inserting into a table that a WITH clause modifies", "Use two statements.");
         }
         self.check_rules(&plan, modify)?;
         self.record_writes(&plan);

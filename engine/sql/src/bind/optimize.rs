@@ -138,6 +138,25 @@ fn passes_distinct(condition: &BoundExpr, input: &PlanNode, keys: &[usize]) -> b
     !condition.reads(|slot| columns.contains(&slot) && !keys.contains(&slot))
 }
 
+/// What an `OR` over both sides of a join implies for the left one, as PostgreSQL derives it.
+fn restrict_left_side(condition: &BoundExpr, right: &[usize]) -> Option<BoundExpr> {
+    (condition.kind == ExprKind::Or && reads_any(condition, right)).then_some(())?;
+    // These would run twice for each row.
+    let mut is_costly = |kind: &ExprKind| {
+        kind.is_volatile() || matches!(kind, ExprKind::Subquery(it) if !it.0.outer_slots.is_empty())
+    };
+    let branches = condition.operands.iter().map(|branch| {
+        let mut terms = split_conjunction(vec![branch.clone()]);
+        terms.retain(|it| !reads_any(it, right) && !it.any(&mut is_costly));
+        if terms.len() > 1 {
+            Some(BoundExpr::new(ExprKind::And, terms, condition.result.clone()))
+        } else {
+            terms.pop()
+        }
+    });
+    Some(BoundExpr::new(ExprKind::Or, branches.collect::<Option<_>>()?, condition.result.clone()))
+}
+
 /// Returns a plan for the rows of `plan` that meet `conditions`.
 pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNode {
     let descend = |input: Box<PlanNode>, conditions| Box::new(optimize(*input, conditions));
@@ -151,7 +170,13 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
                 stable.append(&mut conditions);
                 filter(optimize(*input, stable), volatile)
             }
-            PlanNode::Join(join) => optimize_join(*join, std::mem::take(&mut conditions)),
+            PlanNode::Join(join) => {
+                let above = conditions.iter().filter(|_| join.kind == JoinKind::Left);
+                let mut all: Vec<_> =
+                    above.filter_map(|it| restrict_left_side(it, &join.slots[1])).collect();
+                all.append(&mut conditions);
+                optimize_join(*join, all)
+            }
             PlanNode::Scan(mut scan) => {
                 scan.conditions = scan.narrow_by(&conditions);
                 scan.search = conditions.iter().find_map(|it| scan.find_text_search(it));

@@ -188,6 +188,9 @@ impl QueryBinder<'_> {
             );
             output.plan = PlanNode::Limit { input: Box::new(output.plan), limit, offset };
         }
+        if ctes.iter().any(|cte| cte.is_write) {
+            ctes.splice(0..0, self.early_scans.drain(..));
+        }
         if !ctes.is_empty() {
             output.plan = PlanNode::With(ctes, Box::new(output.plan));
         }

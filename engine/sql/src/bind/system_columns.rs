@@ -1,9 +1,10 @@
-//! PostgreSQL's system columns, in the two idioms that applications use: `ctid` tells duplicate
-//! rows apart, and `RETURNING xmax = 0` tells whether an upsert inserted its row.
+//! PostgreSQL's system columns, in the idioms that applications use: `ctid` tells duplicate rows
+//! apart, `xmin` changes with each version of a row, and `RETURNING xmax = 0` tells whether an
+//! upsert inserted its row.
 
 use super::QueryBinder;
 use crate::plan::BoundExpr;
-use crate::{SqlResult, SqlType};
+use crate::{SqlResult, SqlType, SqlValue};
 
 /// What the marker slot of a table holds.
 #[derive(Clone, Copy, PartialEq)]
@@ -18,7 +19,9 @@ impl QueryBinder<'_> {
     /// Binds `path` if it names a system column of the nearest table that has it.
     pub(super) fn bind_system_column(&mut self, path: &[String]) -> SqlResult<Option<BoundExpr>> {
         let (column, result, qualifier) = match path {
-            [rest @ .., name] if name == "ctid" => (SystemColumn::RowKey, SqlType::Text, rest),
+            [rest @ .., name] if name == "ctid" || name == "xmin" => {
+                (SystemColumn::RowKey, SqlType::Text, rest)
+            }
             [rest @ .., name] if name == "xmax" => (SystemColumn::WasUpdated, SqlType::Int4, rest),
             _ => return Ok(None),
         };
@@ -30,6 +33,15 @@ impl QueryBinder<'_> {
         let Some(relation) = relation.cloned() else { return Ok(None) };
         // As in PostgreSQL, it needs the privilege to read the whole table.
         self.record_reads(&relation.build_row());
-        self.note_use(BoundExpr::slot(relation.marker, result)).map(Some)
+        let marker = self.note_use(BoundExpr::slot(relation.marker, result))?;
+        if path.last().is_none_or(|name| name != "xmin") {
+            return Ok(Some(marker));
+        }
+        let Some(table) = relation.table.filter(|it| !self.is_written(it)) else {
+            refuse!("xmin of a table that a WITH clause modifies", "Use two statements.")
+        };
+        let text = |it: &str| BoundExpr::constant(SqlValue::text(it), SqlType::Text);
+        let arguments = vec![text(&table.definition.schema), text(&table.definition.name), marker];
+        self.call_built_in("pg_catalog.xmin", arguments).map(Some)
     }
 }

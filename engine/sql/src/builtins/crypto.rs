@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::alphabet::BCRYPT;
-use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD, URL_SAFE_NO_PAD};
 use uuid::Builder;
 
 use super::{CallContext, FunctionBody, FunctionRegistry};
@@ -112,6 +112,21 @@ fn generate_timed_uuid(context: &mut CallContext<'_, '_>, _: &[SqlValue]) -> Sql
     Ok(Uuid(built.into_uuid().into_bytes()))
 }
 
+/// `sign` of the extension `pgjwt`.
+fn sign_token(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+    let algorithm @ ("HS256" | "HS384" | "HS512") = a[2].str() else {
+        bail!("22023", "the algorithm must be HS256, HS384 or HS512")
+    };
+    let payload =
+        a[0].clone().cast(&crate::SqlType::Json, &crate::SqlType::Text, context.meter())?;
+    context.meter().spend(64 + payload.str().len() / 4)?;
+    context.meter().check_memory(payload.str().len() * 6)?;
+    let header = format!(r#"{{"alg":"{algorithm}","typ":"JWT"}}"#);
+    let signed = [&*header, payload.str()].map(|it| URL_SAFE_NO_PAD.encode(it)).join(".");
+    let signature = compute_hmac(signed.as_bytes(), a[1].bytes(), &algorithm.replace("HS", "sha"))?;
+    Ok(SqlValue::text(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))))
+}
+
 pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("md5", "text -> text; bytea -> text", |_, a| {
         Ok(SqlValue::text(encode_hex(&compute_digest(a[0].bytes(), "md5")?)))
@@ -127,6 +142,11 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         c.meter().spend(64)?;
         Ok(Bytes(compute_hmac(a[0].bytes(), a[1].bytes(), a[2].str())?.into()))
     });
+    r.add_extension(
+        "sign",
+        "payload: json, secret: text, algorithm: text = HS256 -> text",
+        sign_token,
+    );
     r.add_extension("crypt", "text, text -> text", hash_password);
     for (names, signatures, body) in [
         ("gen_salt", "text, rounds: int4 = 6 -> text", generate_salt as super::ScalarBody),

@@ -428,8 +428,6 @@ pub(crate) fn refuse_known_gap(name: &QualifiedName) -> SqlResult<()> {
             "Handle secrets in a JavaScript function."
         }
         (_, "ts_headline") => "Select _excerpts from the table through the API.",
-
-        (_, "pg_sleep") => "Wait in the client.",
         (_, other) if other.starts_with("jsonb_path_") && other.ends_with("_tz") => {
             "Use the function without _tz."
         }

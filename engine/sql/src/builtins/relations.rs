@@ -1,4 +1,4 @@
-//! `regclass`, the name of a relation that exists. It has no numeric form.
+//! `regclass`, the name of a relation that exists, and the versions of its rows.
 
 use super::context::charge_name;
 use super::strings::quote_identifier;
@@ -28,6 +28,15 @@ fn find_relation(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
+    // The column `xmin` of a row that a scan has returned. SQL cannot call a function of this name.
+    r.add("pg_catalog.xmin", "text, text, text -> int8", |c, a| {
+        let session = &mut *c.session;
+        let Some(table) = session.catalog.table(a[0].str(), a[1].str()) else {
+            return Ok(SqlValue::Null);
+        };
+        let revision = session.host.read_revision(table, a[2].str(), &mut session.meter)?;
+        Ok(revision.map_or(SqlValue::Null, |it| SqlValue::Int(it as i64)))
+    });
     // While a block is planned, the function of the complete catalog hides this one.
     r.add_extension("to_regclass", "text -> regclass", find_relation);
     r.add("regclass", "text -> regclass", |c, a| match find_relation(c, a)? {

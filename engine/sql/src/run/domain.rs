@@ -104,7 +104,16 @@ impl SqlSession<'_> {
         declared: &TypeSyntax,
         value: &SqlValue,
     ) -> SqlResult<()> {
-        let Some(domain) = self.catalog.find_domain(declared, None).cloned() else { return Ok(()) };
+        self.check_domain_on(declared, None, value)
+    }
+
+    pub(super) fn check_domain_on(
+        &mut self,
+        declared: &TypeSyntax,
+        path: SearchPath<'_>,
+        value: &SqlValue,
+    ) -> SqlResult<()> {
+        let Some(domain) = self.catalog.find_domain(declared, path).cloned() else { return Ok(()) };
         if let TypeSyntax::Array(element) = declared {
             return value
                 .clone()

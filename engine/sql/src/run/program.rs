@@ -279,6 +279,10 @@ impl SqlSession<'_> {
                 for (target, item) in items {
                     let text = match (*item, &run.caught) {
                         ("row_count", _) => run.row_count.to_string(),
+                        ("pg_context", _) => {
+                            let name = run.function.map_or("inline_code_block", |it| it.name().1);
+                            format!("PL/pgSQL function {name} at GET DIAGNOSTICS")
+                        }
                         (_, None) => bail!(
                             "0Z002",
                             "GET STACKED DIAGNOSTICS cannot be used outside an exception handler"
@@ -668,6 +672,9 @@ impl SqlSession<'_> {
             }
             (Some(_), _, _) => bail!("55000", "record \"{}\" is not assigned yet", variable.name),
         };
+        if let Some(declared @ crate::syntax::tree::TypeSyntax::Named(_)) = &variable.declared {
+            self.check_domain_on(declared, run.site().path, &value)?;
+        }
         if variable.is_not_null && value.is_null() {
             bail!(
                 "22004",

@@ -409,6 +409,9 @@ impl<'a> SqlSession<'a> {
             self.begin_writes((table, operation), &assigned, &mut frame.events)?;
         }
         let (mut inputs, mut seen, mut read_at) = (Vec::new(), BTreeSet::new(), self.write_count);
+        if modify.reads_earlier_rows {
+            read_at = 0;
+        }
         // All input is read first, so that the statement does not see its own writes.
         frame.rows_wanted = None;
         self.run_plan(frame, &modify.input, &mut |session, frame| {

@@ -1,6 +1,7 @@
 //! Parses function bodies: PL/pgSQL, and lists of SQL statements.
 
 mod cursors;
+mod temporary_tables;
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -396,6 +397,11 @@ impl<'a> ProgramParser<'a> {
             ));
         }
         if self.is_function
+            && let Some(statement) = self.read_temporary_table()?
+        {
+            return Ok(statement);
+        }
+        if self.is_function
             && let Some(verb) = self.cursor.eat_any(&ADMINISTRATIVE_VERBS)
         {
             self.cursor.take_until(&[]);
@@ -743,7 +749,7 @@ impl<'a> ProgramParser<'a> {
                 "constraint_name",
             ]
         } else {
-            &["row_count"]
+            &["row_count", "pg_context"]
         };
         let mut items = Vec::new();
         self.cursor.expect("diagnostics")?;

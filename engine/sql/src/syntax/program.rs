@@ -211,3 +211,8 @@ pub(crate) struct RaiseSyntax {
     pub(crate) arguments: Vec<QueryId>,
     pub(crate) options: Vec<(&'static str, QueryId)>,
 }
+
+/// The name of the variable that holds the rows of a temporary table.
+pub(crate) fn name_temporary_table(table: &str) -> String {
+    format!("temporary table {table}")
+}

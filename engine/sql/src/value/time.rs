@@ -357,6 +357,11 @@ impl TimeInterval {
         loop {
             is_time |= is_iso && rest.strip_prefix('T').map(|after| rest = after).is_some();
             rest = rest.trim_ascii_start();
+            // A sign can stand apart from its number.
+            let is_negated = rest.starts_with("- ");
+            if is_negated || rest.starts_with("+ ") {
+                rest = rest[1..].trim_ascii_start();
+            }
             let end = rest.find(|c| !matches!(c, '0'..='9' | '.' | ':' | '+' | '-'));
             let (number, after) = rest.split_at(end.unwrap_or(rest.len()));
             rest = after.trim_ascii_start();
@@ -377,7 +382,7 @@ impl TimeInterval {
                 Self::from_unit(amount, &normalize_unit(unit))
                     .ok_or_else(|| invalid_input(text))??
             };
-            sum = sum.add(part, if is_past { -1 } else { 1 })?;
+            sum = sum.add(part, if is_past == is_negated { 1 } else { -1 })?;
             if rest.is_empty() {
                 return Ok(sum);
             }

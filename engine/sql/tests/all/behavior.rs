@@ -292,7 +292,11 @@ fn a_trigger_cannot_cause_a_lost_update() {
     check(db, "update t set n = n + 1 where id = 1; select n from t order by id", "(1) (10)");
     check(db, "drop function touch_other", "2BP01");
     check(db, "drop function touch_other cascade; update t set n = 0 returning n", "(0) (0)");
-    check(db, "with gone as (delete from t returning id) select count(*) from t", "0A000");
+    check(
+        db,
+        "with gone as (delete from t returning id) insert into t (id) select id from gone",
+        "0A000",
+    );
 }
 
 #[test]

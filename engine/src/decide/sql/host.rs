@@ -271,6 +271,18 @@ impl SqlHost for OverlayHost<'_, '_> {
         sql::authorize_fields(self.writer.overlay.catalog(), self.schema, who, uses)
     }
 
+    fn read_revision(
+        &mut self,
+        table: &SqlTable,
+        key: &str,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<u64>> {
+        let name = &self.schema.mapped(table)?.collection;
+        let found = self.attempt(|host| host.find_system_document(name, key))?;
+        meter.count_read(found.as_ref().map_or(0, |it| it.body.len()))?;
+        Ok(found.map(|it| it.revision))
+    }
+
     fn assume_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
         self.switch_caller(claims)
     }

@@ -323,6 +323,19 @@ impl SqlHost for ReadingHost<'_> {
         &self.caller
     }
 
+    fn read_revision(
+        &mut self,
+        table: &aerodb_sql::SqlTable,
+        key: &str,
+        meter: &mut SqlMeter,
+    ) -> SqlResult<Option<u64>> {
+        let name = &self.schema.mapped(table)?.collection;
+        let Some(collection) = self.view.catalog.get(name) else { return Ok(None) };
+        let found = self.view.get(collection, key).map_err(|cause| self.fail(cause))?;
+        meter.count_read(found.as_ref().map_or(0, |it| it.body.len()))?;
+        Ok(found.map(|it| it.revision))
+    }
+
     fn authorize_fields(&self, uses: &[aerodb_sql::FieldUse]) -> SqlResult<()> {
         if self.is_definer {
             return Ok(());

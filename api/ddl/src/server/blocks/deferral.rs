@@ -221,6 +221,7 @@ impl<'t> BlockReader<'t> {
             }
             self.cursor.read_name()?;
             self.cursor.eat("constant");
+            self.cursor.eat("pg_catalog .");
             if let Some(token) = self.cursor.tokens.0.first().filter(|it| is_name_type(it)) {
                 self.edits.push((token.offset..token.end, "text".to_owned()));
             }

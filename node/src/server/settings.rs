@@ -67,13 +67,8 @@ pub(super) fn of_node(
     let list = list(config, arguments, &file)?;
     let config = config.clone();
     Ok(NodeSettings::new(list, move |name, text| {
-        parse_limit(&config, name, text).map_err(|error| one_line(&error))
+        parse_limit(&config, name, text).map_err(|error| error.format_line())
     }))
-}
-
-/// An error for an answer: what, why and what to do in one line.
-fn one_line(error: &UserError) -> String {
-    error.to_string().replace("\n  why: ", ": ").replace("\n  do:  ", "; ")
 }
 
 /// The value of a bound with which the node would start.

@@ -26,6 +26,13 @@ pub(crate) struct UserError {
 }
 
 impl UserError {
+    /// The error on one line, for a response.
+    pub(crate) fn format_line(&self) -> String {
+        let why = self.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+        let remedy = self.remedy.as_ref().map(|it| format!("; {it}")).unwrap_or_default();
+        format!("{}{why}{remedy}", self.what)
+    }
+
     /// The command line or the configuration is wrong.
     pub(crate) fn usage(what: impl Into<String>) -> Self {
         Self::new(Exit::Usage, what)

@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 use super::reference_order::RestoredCollection;
 use crate::shared::client::{ApiRequest, ClusterClient};
 
+const RESTORE_PATH: &str = "/admin/sql/restore";
+
 /// Whether `CREATE TABLE` created the collection.
 pub(super) fn is_sql_table(collection: &Collection) -> bool {
     collection.sql_table.as_ref().is_some_and(|table| !table.columns.is_empty())
@@ -18,9 +20,12 @@ pub(super) fn is_sql_table(collection: &Collection) -> bool {
 
 /// Sends `scripts`. Returns false if the node is too old to check their layouts, and did nothing.
 async fn send_scripts(client: &ClusterClient, scripts: &SqlBackupScripts) -> anyhow::Result<bool> {
-    match client.send(&ApiRequest::post("/admin/sql/restore").json(scripts)?).await {
+    match client.send(&ApiRequest::post(RESTORE_PATH).json(scripts)?).await {
         Ok(_) => Ok(true),
-        Err(error) if error.to_string().contains("unknown field `layouts`") => Ok(false),
+        // Such a node cannot parse the body.
+        Err(error) if error.problem().is_some_and(|it| it.code() == "invalid_parameter") => {
+            Ok(false)
+        }
         Err(error) => Err(error.into()),
     }
 }
@@ -53,7 +58,7 @@ pub(super) async fn restore_definitions(
     if let Some(scripts) = SqlBackupScripts::read(backup, collections)
         && !send_scripts(client, &scripts).await?
     {
-        send_scripts(client, &scripts.without_layouts()).await?;
+        client.send(&ApiRequest::post(RESTORE_PATH).json(&scripts.without_layouts())?).await?;
     }
     Ok(())
 }

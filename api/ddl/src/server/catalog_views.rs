@@ -24,9 +24,9 @@ const FIRST_VIEW_ID: u32 = 1 << 31;
 const VIEWS: [(&str, &str); 39] = [
     ("pg_namespace", "oid nspname"),
     ("pg_roles", "oid rolname"),
-    ("pg_extension", "oid extname"),
+    ("pg_extension", "oid extname extnamespace"),
     ("pg_available_extensions", "name"),
-    // Only for the members of extensions, of which the other views list none.
+    // Only for owned sequences, and the members of extensions, of which the other views list none.
     ("pg_depend", "classid objid objsubid:int refclassid refobjid refobjsubid:int deptype"),
     ("pg_publication", "oid pubname puballtables:bool"),
     ("pg_publication_tables", "pubname schemaname tablename"),
@@ -246,14 +246,20 @@ pub(super) fn uses_catalog(tokens: TokenCursor<'_>) -> bool {
     })
 }
 
-/// Refuses a query of `pg_depend` unless it is about extensions, because other rows are missing.
+/// Refuses a query of `pg_depend` unless it is about extensions or sequences. It has no other rows.
 pub(super) fn check_dependency_query(tokens: TokenCursor<'_>) -> SqlResult<()> {
     let count = |name: &str| tokens.0.iter().filter(|it| it.name() == Some(name)).count();
     let kinds = tokens.after_each("deptype =").filter_map(|rest| rest.0.first());
-    if count("pg_depend") <= count("pg_extension") + kinds.filter(|it| it.text == "e").count() {
+    let mut relation_kinds = tokens.after_each("relkind =").filter_map(|rest| rest.0.first());
+    let is_about_owners = count("deptype") > 0
+        && relation_kinds.any(|it| it.text == "S")
+        && tokens.literals().any(|it| it == "a" || it == "i")
+        && tokens.literals().all(|it| it != "n");
+    let known = count("pg_extension") + kinds.filter(|it| it.text == "e").count();
+    if count("pg_depend") <= known + usize::from(is_about_owners) {
         return Ok(());
     }
-    let alternative = "Use it only to leave out the members of extensions, with deptype = 'e'.";
+    let alternative = "Test deptype = 'e', or relkind = 'S' and deptype in ('a', 'i').";
     Err(super::cursor::refuse("this query of pg_depend", alternative))
 }
 

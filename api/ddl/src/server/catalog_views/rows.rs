@@ -180,7 +180,7 @@ impl ViewRows<'_> {
         let created = model.extensions.iter().map(String::as_str);
         let created = created.chain(model.has_queues().then_some(QUEUE_EXTENSION));
         for name in DEFAULT_EXTENSIONS.split(' ').chain(created).collect::<BTreeSet<_>>() {
-            self.add("pg_extension", &[name, name]);
+            self.add("pg_extension", &[name, name, "extensions"]);
         }
         for name in DEFAULT_EXTENSIONS.split(' ').chain(OPTIONAL_EXTENSIONS.split(' ')) {
             self.add("pg_available_extensions", &[name]);
@@ -267,7 +267,9 @@ impl ViewRows<'_> {
         column: &ModelColumn,
         number: u32,
     ) {
-        if !["columns", "pg_attribute", "pg_attrdef"].contains(&&*self.view.definition.name) {
+        if !["columns", "pg_attribute", "pg_attrdef", "pg_depend"]
+            .contains(&&*self.view.definition.name)
+        {
             return;
         }
         let resolved = model.resolve_type(&column.column_type);
@@ -309,6 +311,14 @@ impl ViewRows<'_> {
             ValueSource::Plain => (null(), "", ""),
         };
         let (oid, number) = (format_oid(key), number.to_string());
+        let owner = Some((key.clone(), column.name.clone()));
+        for (sequence, _) in model.sequences.iter().filter(|it| it.1.owner == owner) {
+            let kind = if identity.is_empty() { "a" } else { "i" };
+            self.add(
+                "pg_depend",
+                &["pg_class", &format_oid(sequence), "0", "pg_class", &oid, &number, kind],
+            );
+        }
         let head = [&*key.0, &key.1, &column.name, &number, format_answer(!column.is_not_null)];
         let types = [&*default, data_type, &udt_name, &length, &precision, &scale];
         let is_generated = if generated.is_empty() { "NEVER" } else { "ALWAYS" };

@@ -171,16 +171,17 @@ impl ForeignKey {
             let name = if is_renamed { &collection.id_name } else { &column }.clone();
             let names = collection.sql_table.as_ref().map(|table| &table.constraint_names);
             let declared_name = names.and_then(|names| names.get(&index.name)).cloned();
-            Some(Self {
-                table: collection.name.clone(),
-                column,
-                name,
-                target,
-                is_unique,
-                declared_name,
-            })
+            // Keys that repeat this one are listed as the name of its index, a space and their own.
+            let repeated = names
+                .into_iter()
+                .flatten()
+                .filter(|(native, _)| native.split_once(' ').is_some_and(|it| it.0 == index.name));
+            let all = std::iter::once(declared_name).chain(repeated.map(|it| Some(it.1.clone())));
+            let table = collection.name.clone();
+            let key = Self { table, column, name, target, is_unique, declared_name: None };
+            Some(all.map(move |declared_name| Self { declared_name, ..key.clone() }))
         });
-        keys.collect()
+        keys.flatten().collect()
     }
 
     /// The name that the constraint has in PostgreSQL.

@@ -10,7 +10,7 @@ from .baseline import ProjectBaseline, prepare_baseline
 from .dump_route import compare_round_trip
 from .exercise import replay_recording
 from .findings import NOT_COMPARED, REFUSED, ProjectResult, RouteFinding, RouteResult
-from .migration_route import apply_migrations, apply_skipping_failures
+from .migration_route import advance_key_sequences, apply_migrations, apply_skipping_failures
 from .move_route import move_project
 from .node import AeroNode, start_node
 from .postgres import PostgresTemplate
@@ -61,6 +61,7 @@ def _compare_migration_up(
     with start_node(binary) as node:
         failure = apply_migrations(node, project, has_seed)
         if failure is None:
+            advance_key_sequences(node)
             _replay_requests(node, baseline, route, is_incomplete=False)
             return
     route.findings.append(failure)

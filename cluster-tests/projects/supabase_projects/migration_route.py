@@ -6,7 +6,7 @@ from pathlib import Path
 
 from .findings import NOT_COMPARED, REFUSED, RouteFinding, generalize_message
 from .move_route import list_exposed_schemas
-from .node import AeroNode, CommandResult
+from .node import AeroNode, CommandResult, NodeError
 from .project import SupabaseProject, read_sql
 from .statements import SqlStatement, split_statements
 
@@ -16,6 +16,26 @@ EXCERPT_CHARACTERS_MAX = 200
 # The SQLSTATEs for undefined and duplicate objects, which skipping a statement causes later on.
 _DEPENDENT_STATES = {"42P01", "42703", "42704", "42883", "42P07", "42710", "42701", "42723"}
 _FOREIGN_KEY_VIOLATION = "23503"
+
+_ADVANCE_KEYS = """do $$ declare part record; begin
+  for part in select c.* from information_schema.table_constraints
+    join information_schema.key_column_usage using (table_schema, table_name, constraint_name)
+    join information_schema.columns c using (table_schema, table_name, column_name)
+    where constraint_type = 'PRIMARY KEY' and udt_name in ('int4', 'int8')
+      and (is_identity = 'YES' or column_default like 'nextval%')
+  loop
+    perform setval(coalesce(substring(part.column_default from $q$'(.*)'$q$),
+      pg_get_serial_sequence(format('%I.%I', part.table_schema, part.table_name), part.column_name)
+    ), 5000000);
+  end loop;
+end $$"""
+
+
+def advance_key_sequences(node: AeroNode) -> None:
+    """Makes generated keys large, as on PostgreSQL, so that no invented number is one of them."""
+    result = node.run_cli("sql", "--batched", "--file", "-", stdin=_ADVANCE_KEYS)
+    if result.exit_code != 0:
+        raise NodeError(f"cannot advance the sequences: {_describe_error(result)}")
 
 
 def apply_migrations(

@@ -3,6 +3,7 @@
 //! Only the ledger decides whether a file is applied. The history is written after each action, so
 //! that it can have the duration of a commit and the error of one that was rolled back.
 
+use aerodb_ddl::classify_script;
 use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::{SystemCollection, SystemWrite};
@@ -13,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::super::redaction::{RedactedValues, redact_literals};
+use super::super::redaction::{RedactedValues, contains_word, redact_literals};
 use super::SqlMigrationFile;
 use super::records::{MigrationLedger, compute_checksum, read_progress};
 use aerodb_api_core::access::TypedCollection;
@@ -126,7 +127,8 @@ impl HistoryRecorder<'_> {
         match event {
             MigrationEvent::Started(files) => {
                 for file in files {
-                    let sql = file.sql[..file.sql.floor_char_boundary(SQL_BYTES_MAX)].to_owned();
+                    let sql =
+                        remove_secrets(&file.sql[..file.sql.floor_char_boundary(SQL_BYTES_MAX)]);
                     let id = compute_checksum(&file.version);
                     write = write.put(&HISTORY, &id, &StoredSql { sql })?;
                     let mut run = self.describe_start(&view, file)?;
@@ -172,6 +174,35 @@ impl HistoryRecorder<'_> {
     }
 }
 
+/// Removes the strings of statements whose values the cluster otherwise encrypts or discards: Vault
+/// secrets, database settings, passwords of roles and the credentials of foreign servers.
+fn remove_secrets(sql: &str) -> String {
+    let markers = [
+        "create_secret",
+        "update_secret",
+        "vault secrets",
+        "alter database",
+        "role password",
+        "user password",
+        "server options",
+    ];
+    let redact = |text: &str| {
+        if markers.iter().any(|words| words.split(' ').all(|word| contains_word(text, word))) {
+            redact_literals(text, RedactedValues::Strings)
+        } else {
+            text.to_owned()
+        }
+    };
+    let (mut kept, mut rest) = (String::new(), sql);
+    // A script that cannot be split counts as one statement.
+    for statement in classify_script(sql).unwrap_or_default() {
+        let Some((before, after)) = rest.split_once(statement.text) else { break };
+        kept.extend([redact(before), redact(statement.text)]);
+        rest = after;
+    }
+    kept + &redact(rest)
+}
+
 fn describe_failure(problem: &Problem) -> MigrationFailure {
     let planned_line = problem.sql().map(|it| it.line).filter(|line| *line > 0);
     MigrationFailure {
@@ -209,4 +240,20 @@ pub(super) fn read_sql(
         redacted.replace_range(start.., "stdin;\n-- The rest of the file is hidden.");
     }
     Ok(redacted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_are_not_kept() {
+        for sql in [
+            "select 'a';\nselect vault.create_secret('hush');\nselect 'b';\n",
+            "do $$ declare s text := 'hush'; begin perform vault.create_secret(s); end $$",
+            "ALTER DATABASE postgres SET app.key = 'hush'",
+        ] {
+            assert_eq!(remove_secrets(sql), sql.replace("hush", "?"));
+        }
+    }
 }

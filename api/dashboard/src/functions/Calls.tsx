@@ -69,8 +69,6 @@ export function Calls({ fn, editable }: { fn: Fn; editable: boolean }) {
                       <Badge size="sm" variant="dot" color="blue" tt="none">
                         cold
                       </Badge>
-                    ) : one.reused ? (
-                      'reused'
                     ) : (
                       'warm'
                     )}

@@ -1,6 +1,5 @@
 import {
   Button,
-  Checkbox,
   Group,
   NumberInput,
   PasswordInput,
@@ -24,7 +23,7 @@ const LIMITS: [string, string, number, string][] = [
   ['memory_bytes_max', 'Memory limit', 1 << 20, ' MiB'],
 ];
 
-/** Who may call a function, its variables, hosts, limits and instance reuse. */
+/** Who may call a function, its variables, hosts and limits. */
 export function Settings({ fn, editable }: { fn: Fn; editable: boolean }) {
   const client = useQueryClient();
   const navigate = useNavigate();
@@ -32,7 +31,6 @@ export function Settings({ fn, editable }: { fn: Fn; editable: boolean }) {
   const [roles, setRoles] = useState(Array.isArray(fn.access) ? fn.access : []);
   const [hosts, setHosts] = useState(fn.allowed_hosts ?? []);
   const [limits, setLimits] = useState(fn.limits);
-  const [reuse, setReuse] = useState(fn.reuse_instances);
 
   const save = (change: JsonObject, message: string) =>
     attempt(
@@ -95,15 +93,6 @@ export function Settings({ fn, editable }: { fn: Fn; editable: boolean }) {
           />
         ))}
       </Group>
-      {fn.kind === 'javascript' && (
-        <Checkbox
-          label="Reuse instances"
-          description="Faster, but global variables persist between invocations, so data that your code or its packages keep there can reach another caller."
-          checked={reuse}
-          onChange={(event) => setReuse(event.currentTarget.checked)}
-          disabled={!editable}
-        />
-      )}
       {editable && (
         <Group>
           <Button
@@ -114,7 +103,6 @@ export function Settings({ fn, editable }: { fn: Fn; editable: boolean }) {
                   access: access === 'roles' ? roles : access,
                   allowed_hosts: hosts.length > 0 ? hosts : null,
                   limits,
-                  reuse_instances: reuse,
                 },
                 'Saved',
               )

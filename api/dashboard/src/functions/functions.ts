@@ -37,7 +37,6 @@ export interface Fn {
   env: string[];
   limits: Record<string, number>;
   allowed_hosts: string[] | null;
-  reuse_instances: boolean;
   triggers: Trigger[];
   versions: Version[];
   updated_at: string;
@@ -67,15 +66,13 @@ export interface Invocation {
   cold: boolean;
   /** The memory image that a JavaScript function started from. */
   image?: string | null;
-  /** Whether it ran in the instance of an earlier invocation. */
-  reused?: boolean;
 }
 
 /** Whether an invocation had to load its code, or to compile JavaScript for lack of an image. */
 export function isColdStart(invocation: Invocation, { versions }: Fn): boolean {
-  const { cold, image, reused, version } = invocation;
+  const { cold, image, version } = invocation;
   const kind = versions.find((one) => one.version === version)?.kind;
-  return cold || (kind === 'javascript' && !image && !reused);
+  return cold || (kind === 'javascript' && !image);
 }
 
 export interface FailedCall {

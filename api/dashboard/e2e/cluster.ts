@@ -5,11 +5,11 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-const program = process.env.AERODB_BIN ?? '../../target/release/aerodb';
+export const program = process.env.AERODB_BIN ?? '../../target/release/aerodb';
 const cities = '../../deploy/data/cities.jsonl';
 
 /** The first of eight ports in a row that nobody listens on: two for each node, and for one more. */
-async function freePorts(): Promise<number> {
+export async function freePorts(): Promise<number> {
   const free = (port: number) =>
     new Promise<boolean>((resolve) => {
       const server = createServer();

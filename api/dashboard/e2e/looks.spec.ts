@@ -5,23 +5,16 @@
  */
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import AxeBuilder from '@axe-core/playwright';
 import type { Page } from '@playwright/test';
-import { layoutFaults } from './layout';
+import { listFaults, SCREENSHOTS, WIDE, waitUntilReady } from './appearance';
 import { PAGES } from './pages';
 import { fill } from './samples';
-import { ask, expect, pages, test } from './user';
+import { ask, pages, test } from './user';
 
-const folder = process.env.AERODB_PICTURES ?? '';
-/** With AERODB_TIMES_ONLY no pictures are made: they take most of the time. */
-const SCHEMES = process.env.AERODB_TIMES_ONLY ? [] : (['light', 'dark'] as const);
-const WIDE = { width: 1440, height: 900 };
-const NARROW = { width: 390, height: 844 };
 /** What a page may need: requests that wait for one another, bytes, and time after the last answer. */
 const WAITS_MAX = 3;
 const KILOBYTES_MAX = 300;
 const DRAWN_MS_MAX = 300;
-const LONGEST = { timeout: 60_000 };
 
 /** Pages that other journeys have no data for. */
 const MORE = [
@@ -44,11 +37,6 @@ const MORE = [
   ...['providers', 'kept'].map((tab) => `/sign-in?tab=${tab}`),
   ...['channels', 'connections', 'topics', 'past', 'policies'].map((tab) => `/realtime?tab=${tab}`),
 ];
-
-async function ready(page: Page) {
-  await expect(page.getByRole('heading', { level: 1 })).toBeVisible(LONGEST);
-  await expect(page.getByRole('main')).toHaveAttribute('aria-busy', 'false', LONGEST);
-}
 
 declare global {
   interface Window {
@@ -89,7 +77,7 @@ const cost = (page: Page) =>
     return { waits, kilobytes: Math.round(bytes / 1_000), drawn };
   });
 
-const noteTime = (line: string) => appendFileSync(join(folder, 'times.txt'), `${line}\n`);
+const noteTime = (line: string) => appendFileSync(join(SCREENSHOTS, 'times.txt'), `${line}\n`);
 
 async function look(page: Page, path: string): Promise<string[]> {
   const faults: string[] = [];
@@ -97,41 +85,26 @@ async function look(page: Page, path: string): Promise<string[]> {
   await page.setViewportSize(WIDE);
   await page.emulateMedia({ reducedMotion: 'reduce', colorScheme: 'light' });
   await page.goto(pages() + path);
-  await ready(page);
+  await waitUntilReady(page);
   const { waits, kilobytes, drawn } = await cost(page);
   noteTime(`${path}: ${kilobytes} kB, drawn in ${drawn} ms, after ${waits.join(', ')}`);
   if (waits.length > WAITS_MAX) faults.push(`${waits.length} requests, one after the other`);
   if (kilobytes > KILOBYTES_MAX) faults.push(`${kilobytes} kB`);
   if (drawn > DRAWN_MS_MAX) faults.push(`ready ${drawn} ms after the last answer`);
-  for (const colorScheme of SCHEMES) {
-    await page.emulateMedia({ colorScheme });
-    for (const [size, viewport] of Object.entries({ wide: WIDE, narrow: NARROW })) {
-      await page.setViewportSize(viewport);
-      await ready(page);
-      // Charts take their new width a moment later.
-      await expect(async () => expect(await layoutFaults(page)).toEqual([]))
-        .toPass({ timeout: 2_000 })
-        .catch(async () =>
-          faults.push(...(await layoutFaults(page)).map((fault) => `${size}: ${fault}`)),
-        );
-      await page.screenshot({ path: join(folder, `${name}-${size}-${colorScheme}.png`) });
-      const { violations } = await new AxeBuilder({ page }).analyze();
-      for (const { id, nodes } of violations)
-        for (const { html } of nodes) faults.push(`${size}, ${colorScheme}: ${id}: ${html}`);
-    }
-  }
+  // Screenshots take most of the time.
+  if (!process.env.AERODB_TIMES_ONLY) faults.push(...(await listFaults(page, name)));
   return [...new Set(faults)].map((fault) => `${path}: ${fault}`);
 }
 
 test('all pages are looked at', async ({ signedIn: page }) => {
-  test.skip(folder === '', 'only for people who look at the pictures');
+  test.skip(SCREENSHOTS === '', 'only for people who look at the pictures');
   test.setTimeout(3_600_000);
-  writeFileSync(join(folder, 'times.txt'), '');
+  writeFileSync(join(SCREENSHOTS, 'times.txt'), '');
   await fill();
   await page.addInitScript(noteReady);
   const all: string[] = [];
   for (const path of [...PAGES, ...MORE]) all.push(...(await look(page, path)));
-  writeFileSync(join(folder, 'faults.txt'), `${all.join('\n')}\n`);
+  writeFileSync(join(SCREENSHOTS, 'faults.txt'), `${all.join('\n')}\n`);
 });
 
 /** Makes a collection of so many thousand documents. */
@@ -148,14 +121,14 @@ async function openingTime(page: Page, path: string): Promise<number> {
   const times: number[] = [];
   while (times.length < 5) {
     await page.goto(pages() + path);
-    await ready(page);
+    await waitUntilReady(page);
     times.push(await page.evaluate(() => Math.round(window.readyAt ?? performance.now())));
   }
   return times.toSorted((a, b) => a - b)[2] ?? 0;
 }
 
 test('a million documents open like a thousand', async ({ signedIn: page }) => {
-  test.skip(folder === '', 'only for people who look at the times');
+  test.skip(SCREENSHOTS === '', 'only for people who look at the times');
   test.setTimeout(3_600_000);
   await makeCollection('small', 1);
   await makeCollection('large', 1_000);
@@ -165,6 +138,6 @@ test('a million documents open like a thousand', async ({ signedIn: page }) => {
     const large = await openingTime(page, path.replace('NAME', 'large'));
     const line = `${path}: ready after ${small} ms, with a million documents ${large} ms`;
     noteTime(line);
-    if (large > small + DRAWN_MS_MAX) appendFileSync(join(folder, 'faults.txt'), `${line}\n`);
+    if (large > small + DRAWN_MS_MAX) appendFileSync(join(SCREENSHOTS, 'faults.txt'), `${line}\n`);
   }
 });

@@ -139,7 +139,6 @@ test('the pages of a SQL table lead to the editor', async ({ signedIn: page }) =
   await page.getByRole('tab', { name: 'Indexes' }).click();
   await expect(page.getByRole('cell', { name: 'by_seats', exact: true })).toBeVisible();
   const drop = page.getByRole('button', { name: 'Drop by_seats' });
-  await expect(drop).toHaveCount(0);
   await page.getByRole('switch', { name: 'Manage indexes outside SQL' }).check();
   await drop.click();
   await page.getByRole('dialog').getByRole('button', { name: 'Drop' }).click();

@@ -63,6 +63,11 @@ const collectionSearch = texts(
   // The document in the side panel, and the panel's tab.
   'doc',
   'panel',
+  // The rows of a SQL table. With `view`, it shows its stored documents instead.
+  'where',
+  'sort',
+  'page',
+  'view',
 );
 
 /** The former URL of a collection's documents, where `tab` was the tab of the side panel. */
@@ -100,6 +105,32 @@ const collection = createRoute({
     await Promise.all([CollectionPage.preload?.(), content.preload?.()]);
   },
   component: CollectionPage,
+});
+
+const view = createRoute({
+  getParentRoute: () => root,
+  path: '/views',
+  validateSearch: texts('schema', 'name', 'tab', 'where', 'sort', 'page', 'as'),
+  component: lazyRouteComponent(() => import('./tables/ViewPage'), 'ViewPage'),
+});
+
+const enums = createRoute({
+  getParentRoute: () => root,
+  path: '/enums',
+  component: lazyRouteComponent(() => import('./tables/EnumsPage'), 'EnumsPage'),
+});
+
+const migrations = createRoute({
+  getParentRoute: () => root,
+  path: '/migrations',
+  validateSearch: texts('version'),
+  component: lazyRouteComponent(() => import('./migrations/MigrationsPage'), 'MigrationsPage'),
+});
+
+const advisors = createRoute({
+  getParentRoute: () => root,
+  path: '/advisors',
+  component: lazyRouteComponent(() => import('./advisors/AdvisorsPage'), 'AdvisorsPage'),
 });
 
 const queries = createRoute({
@@ -288,6 +319,10 @@ export const router = createRouter({
     documents,
     collections,
     collection,
+    view,
+    enums,
+    migrations,
+    advisors,
     queries,
     sql,
     explorer,

@@ -45,7 +45,7 @@ export const PRESETS: AlertPreset[] = [
     threshold: 500,
     build: (milliseconds) => ({
       summary: 'The p99 latency of app requests is {value} s.',
-      advice: "Check the dashboard's Slow queries and Requests pages.",
+      advice: "Check the dashboard's Query performance and Requests pages.",
       conditions: [
         {
           metric: REQUEST_SECONDS,

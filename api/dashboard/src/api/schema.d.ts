@@ -4,6 +4,26 @@
  */
 
 export interface paths {
+    "/admin/advisors": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Lists security and performance problems, each with the SQL that fixes it.
+         * @description Findings about queries and index usage cover all nodes since they started.
+         */
+        get: operations["listAdvisorFindings"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/admin/alerts": {
         parameters: {
             query?: never;
@@ -1455,8 +1475,8 @@ export interface paths {
         };
         /**
          * Lists slow queries, grouped by shape.
-         * @description A shape is tracked once one of its queries takes at least two milliseconds, and its faster
-         *     queries are then counted too. The statistics cover all nodes since they started.
+         * @description A shape is tracked once one of its queries takes at least two milliseconds or lacks an index,
+         *     and all its queries are then counted. The statistics cover all nodes since they started.
          */
         get: operations["listSlowQueries"];
         put?: never;
@@ -1682,7 +1702,10 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Lists the applied SQL migrations, and the progress of the current one. */
+        /**
+         * Lists the applied SQL migrations, and the progress of the current one.
+         * @description For read-only API keys and the `support` and `viewer` roles, the SQL has no literals or comments.
+         */
         get: operations["listSqlMigrations"];
         put?: never;
         /**
@@ -4048,6 +4071,35 @@ export interface components {
              */
             returned: number;
         };
+        /** @description A problem and its fix. */
+        AdvisorFinding: {
+            collection?: string | null;
+            /** @description The problem, and what to do about it. */
+            detail: string;
+            kind: components["schemas"]["AdvisorKind"];
+            /** @description The table, function, index or query. */
+            object: string;
+            severity: components["schemas"]["AdvisorSeverity"];
+            /** @description The statements that fix it, or null if there are none. */
+            sql?: string | null;
+        };
+        /**
+         * @description The kind of a problem.
+         * @enum {string}
+         */
+        AdvisorKind: "query_near_limit" | "rls_disabled" | "anonymous_definer" | "missing_index" | "unindexed_policy" | "unused_index";
+        /** @description The problems that the advisors have found. */
+        AdvisorReport: {
+            /** @description The problems, most severe first. */
+            items: components["schemas"]["AdvisorFinding"][];
+            /** @description Nodes that did not respond. Their queries are not included, and no index counts as unused. */
+            unanswered: number[];
+        };
+        /**
+         * @description How urgent a problem is.
+         * @enum {string}
+         */
+        AdvisorSeverity: "critical" | "warning" | "info";
         /** @description The result of a bulk update or delete. */
         Affected: {
             /**
@@ -5119,7 +5171,7 @@ export interface components {
             /** @description The effective limits. */
             limits: Record<string, never>;
             name: string;
-            /** @description Whether consecutive invocations can share an instance. */
+            /** @description Has no effect: every invocation gets a new instance. */
             reuse_instances: boolean;
             /**
              * Format: int64
@@ -5155,10 +5207,7 @@ export interface components {
              */
             env?: Record<string, never> | null;
             limits?: null | components["schemas"]["FunctionLimits"];
-            /**
-             * @description Lets consecutive invocations share an instance, including its global variables. Faster, but
-             *     callers are no longer isolated from each other. JavaScript only.
-             */
+            /** @description Has no effect: every invocation gets a new instance. */
             reuse_instances?: boolean | null;
             /** @description The complete list of triggers. Unchanged triggers keep their position. */
             triggers?: components["schemas"]["NewFunctionTrigger"][] | null;
@@ -5186,7 +5235,7 @@ export interface components {
             /** Format: int64 */
             node: number;
             request_id: string;
-            /** @description Whether it ran in the instance of an earlier invocation. `image` is null in that case. */
+            /** @description Always false: every invocation gets a new instance. */
             reused?: boolean;
             /**
              * Format: int32
@@ -5851,6 +5900,17 @@ export interface components {
             remark?: string | null;
             version: string;
         };
+        /** @description Why a migration failed. */
+        MigrationFailure: {
+            /**
+             * Format: int64
+             * @description The line in the file.
+             */
+            line?: number | null;
+            /** @description Only for owners, developers and the service key, because it can quote values. */
+            message?: string | null;
+            sqlstate?: string | null;
+        };
         /**
          * @description The phase of an unfinished migration.
          * @enum {string}
@@ -5877,6 +5937,23 @@ export interface components {
             /** @description The number of finished steps. */
             step: number;
             step_count: number;
+            version: string;
+        };
+        /** @description The latest attempt to apply a migration. */
+        MigrationRun: {
+            /** @description The email address of the admin who started it. Null for a service key. */
+            author?: string | null;
+            /**
+             * Format: int64
+             * @description The time until it was applied, including any interruption.
+             */
+            duration_ms?: number | null;
+            failure?: null | components["schemas"]["MigrationFailure"];
+            /** @description Whether only the start of its SQL was kept. */
+            is_truncated: boolean;
+            name: string;
+            /** Format: int64 */
+            started_at_ms: number;
             version: string;
         };
         /** @description An error at one location in a request. */
@@ -6226,6 +6303,8 @@ export interface components {
             /** @description Whether the binary is fully optimized. False for a development build, which is slower. */
             optimized?: boolean | null;
             peer_addr: string;
+            /** @description Whether it is in the zone that `leader_zone` names, and ready to lead. */
+            preferred_leader?: boolean;
             /** @description Why the node is recovering, and which node it is waiting for. */
             recovery?: string | null;
             /**
@@ -7025,6 +7104,31 @@ export interface components {
             /** Format: double */
             total_ms: number;
         };
+        /**
+         * @description What has run a query.
+         * @enum {string}
+         */
+        QueryKind: "documents" | "rest" | "sql" | "job" | "function" | "write";
+        /** @description The limit that a recent call came closest to. */
+        QueryLimitUse: {
+            /**
+             * Format: int64
+             * @description When the call ended, in milliseconds since the Unix epoch.
+             */
+            at_ms: number;
+            /**
+             * Format: int64
+             * @description The amount above which a call fails.
+             */
+            max: number;
+            /** @description The name of the limit. */
+            name: string;
+            /**
+             * Format: int64
+             * @description The amount used.
+             */
+            used: number;
+        };
         /** @description The state of the quorum. */
         Quorum: {
             /** @description The number of voters that are reachable and able to vote. Recovering nodes do not count. */
@@ -7468,17 +7572,24 @@ export interface components {
         /** @description Statistics for queries with the same shape: fields, operators, sort order and grouping. */
         SlowQuery: components["schemas"]["QueryFigures"] & {
             before?: null | components["schemas"]["FormerFigures"];
+            /** @description For SQL, the collection of the suggested index, or else the one with the most rows read. */
             collection: string;
             /** @description The filter, with each value replaced by `?`. */
             filter: Record<string, never>;
             /** @description The grouping fields. */
             group_by: string[];
+            /** @description The statement that creates that index, if the collection is a SQL table. */
+            index_sql?: string | null;
+            kind: components["schemas"]["QueryKind"];
+            limit?: null | components["schemas"]["QueryLimitUse"];
             /** @description The fields of a suggested index, or null if no index would help. */
             missing_index?: string[] | null;
             /** @description The sort order. Empty for ID order. */
             order: string;
             /** @description The query plan. `scan` is a full collection scan. */
             plan: string;
+            /** @description The SQL without its literals, or the function or write that ran SQL. Null for `documents`. */
+            statement?: string | null;
         };
         /** @description The most expensive queries since the nodes started. */
         SlowQueryList: {
@@ -7692,6 +7803,16 @@ export interface components {
             /** @description The `CREATE FUNCTION` statement. */
             source: string;
         };
+        /** @description An index. */
+        SqlIndexDescription: {
+            /** @description Whether it belongs to a `UNIQUE` or `EXCLUDE` constraint. */
+            is_constraint: boolean;
+            name: string;
+            /** @description The name of the collection's index, if one is built. */
+            native_name: string;
+            /** @description The `CREATE INDEX` statement. */
+            source: string;
+        };
         /** @description A migration file. */
         SqlMigrationFile: {
             name: string;
@@ -7736,6 +7857,10 @@ export interface components {
             /** @enum {string} */
             action: "finish_revert";
             version: string;
+        } | {
+            /** @enum {string} */
+            action: "save";
+            file: components["schemas"]["SqlMigrationFile"];
         };
         /** @description The migrations of a cluster. */
         SqlMigrationStatus: {
@@ -7750,6 +7875,8 @@ export interface components {
              *     deletions.
              */
             dangers: string[];
+            /** @description For a list, the directory in which the caller can `save` migrations. */
+            directory?: string | null;
             /** @description For `check`, whether a file rewrites a table, changes buckets or has a planned block. */
             needs_migration: boolean;
             /**
@@ -7759,8 +7886,31 @@ export interface components {
             notices: string[];
             /** @description For `revert`, the collections to restore from the snapshot. */
             restores: string[];
-            /** @description For `diff`, the statements. */
+            /** @description For a list, the latest run of each recent version, including failed ones, oldest first. */
+            runs: components["schemas"]["MigrationRun"][];
+            /** @description For `diff`, the statements. For a list with `version`, the SQL of that run. */
             script: string;
+        };
+        /** @description A row-level security policy. */
+        SqlPolicyDescription: {
+            /** @description `all`, `select`, `insert`, `update` or `delete`. */
+            command: string;
+            is_restrictive: boolean;
+            name: string;
+            /** @description Empty for all roles. */
+            roles: string[];
+            using?: string | null;
+            with_check?: string | null;
+        };
+        /** @description A foreign key, with the SQL name of its target. */
+        SqlReferenceDescription: {
+            columns: string[];
+            name: string;
+            on_delete: string;
+            on_update: string;
+            referenced_columns: string[];
+            referenced_schema: string;
+            referenced_table: string;
         };
         /** @description A foreign key. */
         SqlRelationshipDescription: {
@@ -7838,8 +7988,19 @@ export interface components {
             /** @description The foreign keys that are not among the `references` of its collection. */
             foreign_keys: components["schemas"]["SqlForeignKeyDescription"][];
             name: string;
+            outline?: null | components["schemas"]["SqlTableOutline"];
             primary_key: string[];
             schema: string;
+        };
+        /** @description What SQL has defined on a table besides its columns and checks. */
+        SqlTableOutline: {
+            has_row_security: boolean;
+            /** @description Without the primary key. */
+            indexes: components["schemas"]["SqlIndexDescription"][];
+            is_materialized_view: boolean;
+            policies: components["schemas"]["SqlPolicyDescription"][];
+            /** @description All foreign keys, including those to `auth.users`. */
+            references: components["schemas"]["SqlReferenceDescription"][];
         };
         /** @description A row trigger. */
         SqlTriggerDescription: {
@@ -8140,6 +8301,8 @@ export interface components {
         UserChange: {
             code_challenge?: string | null;
             code_challenge_method?: string | null;
+            /** @description If it is given with `password`, it must be the user's current password. */
+            current_password?: string | null;
             /** @description User metadata fields to set. A null value removes the field. */
             data?: Record<string, never> | null;
             email?: string | null;
@@ -8254,6 +8417,81 @@ export interface components {
 }
 export type $defs = Record<string, never>;
 export interface operations {
+    listAdvisorFindings: {
+        parameters: {
+            query?: {
+                /** @description How long all nodes must have observed an index before it counts as unused. Defaults to 168; the maximum is 8760 */
+                unused_hours?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            200: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AdvisorReport"];
+                };
+            };
+            /** @description The API key or access token is missing or invalid */
+            401: {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The request was rejected; see `code` for the reason */
+            "4XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The node cannot serve the request; retry after `Retry-After` seconds, if present */
+            "5XX": {
+                headers: {
+                    /** @description The ID of the node that handled the request */
+                    "Aerodb-Node"?: string;
+                    /** @description The revision that the request wrote or read */
+                    "Aerodb-Revision"?: string;
+                    /** @description Seconds to wait before retrying. Sent with every 503 response */
+                    "Retry-After"?: string;
+                    /** @description The request ID supplied by the client, or a generated ID */
+                    "X-Request-Id"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     listAlerts: {
         parameters: {
             query?: never;
@@ -17524,7 +17762,10 @@ export interface operations {
     };
     listSqlMigrations: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Also return this version's SQL. */
+                version?: string;
+            };
             header?: never;
             path?: never;
             cookie?: never;

@@ -76,6 +76,12 @@ function rows(node: Node, cpu: number | undefined): [string, string][] {
     ['Uptime', duration(node.uptime_ms || undefined)],
     ['Last scrub', describeScrub(node, Date.now())],
     ['Repairs', describeRepairs(node, Date.now())],
+    [
+      'Zone',
+      node.zone
+        ? node.zone + (node.preferred_leader ? ' (preferred for the leader)' : '')
+        : undefined,
+    ],
     ['Version', node.version],
     ['Build', node.optimized === false ? 'Development (slower)' : undefined],
     ['Certificate', expires == null ? undefined : `until ${time(expires)}`],

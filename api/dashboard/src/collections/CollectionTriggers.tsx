@@ -62,7 +62,8 @@ export function CollectionTriggers({ collection }: { collection: Collection }) {
   if (rows.length === 0 && !error)
     return (
       <Empty title="No triggers" action={actions}>
-        A trigger runs a function, calls a webhook or runs SQL when a document in {name} changes.
+        A trigger runs a function, calls a webhook or runs SQL when a{' '}
+        {collection.defined_in_sql ? 'row' : 'document'} in {name} changes.
       </Empty>
     );
   return (

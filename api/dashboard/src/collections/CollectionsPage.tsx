@@ -1,8 +1,12 @@
 import { Badge, Group, Stack, Table, Text, Title } from '@mantine/core';
 import { useQueries, useQuery } from '@tanstack/react-query';
-import { lazy, Suspense } from 'react';
+import { lazy, Suspense, useState } from 'react';
 import { type Collection, collections, stats } from '../api/queries';
+import { useOpening } from '../frame/opening';
 import { useEditable } from '../frame/settings';
+import { RelationList } from '../tables/RelationList';
+import { listViews, useDefinitions } from '../tables/relations';
+import { AddButton } from '../ui/AddButton';
 import { ButtonLink } from '../ui/ButtonLink';
 import { Empty } from '../ui/Empty';
 import { Failure } from '../ui/Failure';
@@ -12,27 +16,42 @@ import { PageLink } from '../ui/PageLink';
 import { ImportNew } from './ImportNew';
 import { NewCollection } from './NewCollection';
 
+const NewTable = lazy(() => import('../tables/NewTable'));
 const References = lazy(() => import('./ReferenceDiagram'));
 
 export function CollectionsPage() {
   const { data, error } = useQuery(collections);
-  const figures = useQueries({ queries: (data ?? []).map(({ name }) => stats(name)) });
+  const defined = useDefinitions();
+  const tables = new Set(defined?.tables.map(({ collection }) => collection));
+  const hasSql = tables.size > 0 || listViews(defined).length > 0;
+  const native = data?.filter(({ name }) => !tables.has(name)) ?? [];
+  const [isCreating, setCreating] = useState(false);
+  useOpening('table', () => setCreating(true));
+  const figures = useQueries({ queries: native.map(({ name }) => stats(name)) });
   const editable = useEditable('collections');
   return (
     <Stack maw={1200}>
       <PageHeader
-        title="Collections"
-        description="Select a collection to see its documents, schema and policies."
+        title="Tables and collections"
+        description="SQL tables have typed columns. Collections store documents, with an optional schema."
       >
         {editable && (
           <Group gap="xs">
             <ImportNew />
             <NewCollection />
+            <AddButton onClick={() => setCreating(true)}>New table</AddButton>
           </Group>
         )}
       </PageHeader>
       {error && <Failure error={error} />}
-      {data?.length === 0 && (
+      {editable && isCreating && (
+        <Suspense>
+          <NewTable onClose={() => setCreating(false)} />
+        </Suspense>
+      )}
+      {defined && <RelationList defined={defined} />}
+      {hasSql && native.length > 0 && <Title order={2}>Document collections</Title>}
+      {data?.length === 0 && !hasSql && (
         <Empty
           title="No collections yet"
           action={
@@ -47,7 +66,7 @@ export function CollectionsPage() {
           fields, or drop a CSV or JSON file on this page.
         </Empty>
       )}
-      {data && data.length > 0 && (
+      {native.length > 0 && (
         <Table.ScrollContainer minWidth={600} className="card">
           <Table>
             <Table.Thead>
@@ -61,7 +80,7 @@ export function CollectionsPage() {
               </Table.Tr>
             </Table.Thead>
             <Table.Tbody>
-              {data.map((collection, index) => {
+              {native.map((collection, index) => {
                 const figure = figures[index]?.data;
                 return (
                   <Table.Tr key={collection.name}>

@@ -11,10 +11,10 @@ import { CollectionTriggers } from './CollectionTriggers';
 import { Fields } from './Fields';
 import { Import } from './Import';
 import { Indexes } from './Indexes';
+import { TableDefinition } from './lazyTabs';
 import { References } from './References';
 import { Schema } from './Schema';
 import { Settings } from './Settings';
-import { SqlColumns } from './SqlColumns';
 import { AdditionsSwitch, SqlNotice } from './SqlNotice';
 
 const route = getRouteApi('/collections/$collection');
@@ -34,14 +34,15 @@ export function Configuration({ name, tab }: { name: string; tab: string }) {
   if (!data) return error ? <Failure error={error} /> : <Loader size="sm" />;
   const common = { collection: data, editable };
   const isTable = data.defined_in_sql === true;
-  const canAdd = editable && (!isTable || unlocked === tab);
+  const isNative = !isTable || unlocked === tab;
+  const hasNativeForm = ['indexes', 'references', 'policies'].includes(tab);
+  const definition = <TableDefinition collection={name} tab={tab} />;
   return (
     <Stack maw={1100}>
-      {tab !== 'triggers' && <SqlNotice collection={data} />}
-      {isTable && editable && ['indexes', 'references', 'policies'].includes(tab) && (
+      {isTable && hasNativeForm && (
         <AdditionsSwitch
-          things={tab}
-          checked={canAdd}
+          things={tab === 'references' ? 'foreign keys' : tab}
+          checked={isNative}
           onChange={(isOn) => setUnlocked(isOn ? tab : undefined)}
         />
       )}
@@ -60,16 +61,18 @@ export function Configuration({ name, tab }: { name: string; tab: string }) {
           ]}
         />
       )}
-      {tab === 'fields' &&
-        (isTable ? <SqlColumns collection={name} /> : <Fields {...common} stats={stats} />)}
+      {tab === 'fields' && (isTable ? definition : <Fields {...common} stats={stats} />)}
       {tab === 'schema' && <Schema collection={data} editable={editable && !isTable} />}
-      {tab === 'indexes' && <Indexes collection={data} editable={canAdd} stats={stats} />}
-      {tab === 'references' && <References collection={data} editable={canAdd} />}
-      {tab === 'policies' && <Policies collection={name} editable={canAdd} />}
+      {hasNativeForm && !isNative && definition}
+      {tab === 'indexes' && isNative && <Indexes {...common} stats={stats} />}
+      {tab === 'references' && isNative && <References {...common} />}
+      {tab === 'policies' && isNative && <Policies collection={name} editable={editable} />}
       {tab === 'triggers' && <CollectionTriggers collection={data} />}
       {tab === 'import' && <Import {...common} />}
       {tab === 'api' && <Api collection={name} />}
       {tab === 'settings' && <Settings {...common} />}
+      {tab === 'settings' && isTable && definition}
+      {tab !== 'triggers' && <SqlNotice collection={data} />}
     </Stack>
   );
 }

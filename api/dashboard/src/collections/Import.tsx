@@ -14,7 +14,9 @@ export function Import({ collection, editable }: { collection: Collection; edita
       <Stack gap="xs">
         <Title order={2}>Export</Title>
         <Text size="sm" c="dimmed">
-          Exports all documents. To export a filtered subset, use the documents table.
+          {collection.defined_in_sql
+            ? 'Exports all rows as they are stored. To export the result of a query, use the SQL editor.'
+            : 'Exports all documents. To export a filtered subset, use the documents table.'}
         </Text>
         <Group>
           <Download collection={collection.name} type="text/csv" label="CSV" />

@@ -69,7 +69,7 @@ export function Indexes(props: {
                     {contentOf(index)} <Marks index={index} />
                   </Table.Td>
                   <Table.Td>
-                    <State index={index} />
+                    <IndexState index={index} />
                   </Table.Td>
                   <Table.Td className="number">{count(index.entries)}</Table.Td>
                   <Table.Td className="number">{bytes(index.bytes)}</Table.Td>
@@ -121,7 +121,7 @@ function Marks({ index }: { index: Index }) {
   ));
 }
 
-function State({ index }: { index: Index }) {
+export function IndexState({ index }: { index: Index }) {
   if (index.state === 'failed') return <Text size="sm">failed: {index.failure}</Text>;
   const { replacement } = index;
   if (replacement?.state === 'failed') {

@@ -19,8 +19,9 @@ import {
 import { useMemo, useRef, useState } from 'react';
 import type { Collection } from '../api/queries';
 import { list } from '../documents/store';
+import { findTable, useDefinitions } from '../tables/relations';
 import { PageLink } from '../ui/PageLink';
-import { BOX_WIDTH, type Box, diagram, fieldsOf } from './diagram';
+import { BOX_WIDTH, type Box, diagram, fieldsOf, listColumns } from './diagram';
 import classes from './ReferenceDiagram.module.css';
 
 /** Documents by which fields are found where there is no schema, and bytes of their values. */
@@ -50,24 +51,26 @@ export default function ReferenceDiagram({ collections }: { collections: Collect
 function Diagram({ collections }: { collections: Collection[] }) {
   const scheme = useComputedColorScheme('light');
   const [detailed, setDetailed] = useState(collections.length <= DETAILED_MAX);
+  const defined = useDefinitions();
   const samples = useQueries({
-    queries: collections.map(({ name }) => ({
+    queries: collections.map(({ name, defined_in_sql }) => ({
       queryKey: ['sample', name, SAMPLE],
       queryFn: ({ signal }: { signal: AbortSignal }) => list(name, {}, null, signal, SAMPLE, SHORT),
       staleTime: 60_000,
-      enabled: detailed,
+      enabled: detailed && !defined_in_sql,
     })),
     combine: (results) => results.map(({ data }) => data?.items),
   });
   const { nodes, edges } = useMemo(() => {
     const fields = new Map(
-      collections.map((collection, index) => [
-        collection.name,
-        fieldsOf(collection, samples[index]),
-      ]),
+      collections.map((collection, index) => {
+        const table = findTable(defined, collection.name);
+        const columns = table && listColumns(table, defined?.tables ?? []);
+        return [collection.name, columns ?? fieldsOf(collection, samples[index])];
+      }),
     );
     return flow(diagram(collections, fields, !detailed));
-  }, [collections, samples, detailed]);
+  }, [collections, defined, samples, detailed]);
   const place = useRef<HTMLDivElement>(null);
   const width = Math.max(...nodes.map(({ position }) => position.x + BOX_WIDTH), 0);
   const height = Math.max(...nodes.map(({ position, data }) => position.y + data.box.height), 0);
@@ -91,7 +94,7 @@ function Diagram({ collections }: { collections: Collection[] }) {
       </Group>
       <div ref={place} style={{ height: Math.min(height + 2 * MARGIN + CONTROLS, HEIGHT_MAX) }}>
         <ReactFlow
-          key={`${detailed} ${samples.every(Boolean)}`}
+          key={`${detailed} ${Boolean(defined)} ${collections.every((it, at) => it.defined_in_sql || samples[at])}`}
           nodes={nodes}
           edges={edges}
           nodeTypes={TYPES}

@@ -126,7 +126,7 @@ export function Settings({ collection, editable }: { collection: Collection; edi
       />
       <Select
         label="Audit log"
-        description="Which document operations are recorded, along with the caller"
+        description="Which operations are recorded, along with the caller"
         data={[
           { value: 'none', label: 'None' },
           { value: 'writes', label: 'Writes' },
@@ -165,7 +165,7 @@ export function Settings({ collection, editable }: { collection: Collection; edi
           )}
         </Stack>
       )}
-      {editable && (
+      {editable && !collection.defined_in_sql && (
         <Stack className="card" p="md" gap="sm">
           <Title order={2}>Drop this collection</Title>
           <Text size="sm">

@@ -14,8 +14,7 @@ export function SqlNotice({ collection }: { collection: Collection }) {
       <Stack gap={4} flex="1 1 280px">
         {isTable && (
           <Text size="sm">
-            <b>Defined in SQL.</b> Change this table’s columns, defaults, constraints, indexes and
-            policies with SQL statements.
+            <b>Defined in SQL.</b> The forms for its definition show their SQL before they run it.
           </Text>
         )}
         {triggers.length > 0 && (
@@ -48,7 +47,7 @@ export function SqlNotice({ collection }: { collection: Collection }) {
 }
 
 /**
- * Reveals the controls for what was added to a SQL table through the native API. The API does not
+ * Switches to the controls for what was added to a SQL table through the native API. The API does not
  * say which indexes, references and policies those are, so the controls are hidden by default.
  */
 export function AdditionsSwitch(props: {
@@ -61,7 +60,7 @@ export function AdditionsSwitch(props: {
     <Switch
       size="sm"
       label={`Manage ${props.things} outside SQL`}
-      description="Add and change them here. Only SQL can change those that it created."
+      description="Shows their native form, with those that were added outside SQL. Only SQL can change those that it created."
       checked={props.checked}
       onChange={(event) => props.onChange(event.currentTarget.checked)}
     />

@@ -1,6 +1,8 @@
 /** Collections with their fields and references, as boxes and lines with their places. */
 import { graphlib, layout } from '@dagrejs/dagre';
 import type { Collection } from '../api/queries';
+import { shortenType } from '../tables/columnTypes';
+import { findByName, findReference, formatName, type SqlTable } from '../tables/relations';
 
 /** A field as a box shows it. */
 export interface BoxField {
@@ -8,6 +10,8 @@ export interface BoxField {
   type: string;
   /** The collection that it refers to. */
   target?: string | undefined;
+  /** What deleting the target does. */
+  onDelete?: string | undefined;
 }
 
 export interface Box {
@@ -70,6 +74,15 @@ export function fieldsOf(
   return [...types].map(([name, type]) => ({ name, type, target: targets.get(name) }));
 }
 
+/** The columns of a SQL table. */
+export function listColumns(table: SqlTable, all: SqlTable[]): BoxField[] {
+  return table.columns.map(({ name, type }) => {
+    const parent = findReference(table, name);
+    const target = parent && (findByName(all, parent)?.collection ?? formatName(parent));
+    return { name, type: shortenType(type), target, onDelete: parent?.key.on_delete };
+  });
+}
+
 /** Places collections: what is linked from left to right, the others in rows below. */
 export function diagram(
   collections: Collection[],
@@ -77,8 +90,15 @@ export function diagram(
   compact: boolean,
 ): { boxes: Box[]; lines: Line[] } {
   const known = new Set(collections.map(({ name }) => name));
-  const lines = collections.flatMap(({ name, references }) =>
-    (references ?? [])
+  // Not every foreign key is a native reference.
+  const listForeignKeys = (table: string) =>
+    fields
+      .get(table)
+      ?.flatMap(({ name, target, onDelete = '' }) =>
+        target ? [{ field: name, collection: target, on_delete: onDelete }] : [],
+      );
+  const lines = collections.flatMap(({ name, references, defined_in_sql }) =>
+    ((defined_in_sql ? listForeignKeys(name) : references) ?? [])
       .filter(({ collection }) => known.has(collection))
       .map(
         ({ field, collection, on_delete }): Line => ({
@@ -86,7 +106,7 @@ export function diagram(
           from: name,
           field,
           to: collection,
-          label: on_delete === 'restrict' ? '' : on_delete.replace('_', ' '),
+          label: ['restrict', 'no action'].includes(on_delete) ? '' : on_delete.replace('_', ' '),
         }),
       ),
   );

@@ -26,6 +26,7 @@ export function CellValue(props: { column: Column; named: NamedFields; value: Js
         {String(value)}
       </span>
     );
+  if (column.isSqlInteger && typeof value === 'string') return value.replace(/^0+(?=\d)/, '');
   const field = named.get(column.path);
   if (field && cellText(value) !== '' && !(Array.isArray(value) && value.length === 0)) {
     const Icon =

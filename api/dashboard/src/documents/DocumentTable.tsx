@@ -1,5 +1,13 @@
 import { useVirtualizer } from '@tanstack/react-virtual';
-import { type KeyboardEvent, type RefObject, useEffect, useMemo, useRef, useState } from 'react';
+import {
+  type KeyboardEvent,
+  type ReactNode,
+  type RefObject,
+  useEffect,
+  useMemo,
+  useRef,
+  useState,
+} from 'react';
 import { at, type Json } from '../api/json';
 import type { NamedFields } from '../fields/NamedValue';
 import { CellEditor } from './CellEditor';
@@ -32,6 +40,12 @@ export interface TableProps {
   loading: boolean;
   /** Cells can be edited. */
   editable: boolean;
+  /** Set for the rows of a SQL table or view. */
+  sql?: {
+    renderCell: (row: Document, column: Column) => ReactNode;
+    /** Opens a typed editor, or returns false to edit the cell in place. */
+    openEditor: (row: Document, path: string) => boolean;
+  };
   onEnd: () => void;
   onOpen: (document: Document) => void;
   onOrder: (order: string | undefined) => void;
@@ -155,6 +169,7 @@ export function DocumentTable(props: TableProps) {
   function edit(place: Place) {
     const path = columns[place.column]?.path;
     const found = documents[place.row];
+    if (found && path && props.sql?.openEditor(found, path)) return;
     if (!props.editable || !path || path === 'id' || path.startsWith('_')) return;
     if (!found) return;
     const value = at(found, path);
@@ -186,7 +201,7 @@ export function DocumentTable(props: TableProps) {
       className={classes.scroll}
       role="grid"
       tabIndex={0}
-      aria-label="Documents"
+      aria-label={props.sql ? 'Rows' : 'Documents'}
       aria-multiselectable
       aria-rowcount={(props.count ?? documents.length) + 1}
       aria-activedescendant={`cell-${active.row}-${active.column}`}
@@ -224,6 +239,7 @@ export function DocumentTable(props: TableProps) {
             >
               <MarkCell
                 id={document.id}
+                noun={props.sql ? 'row' : 'document'}
                 isMarked={isMarked(document.id)}
                 onOpen={() => {
                   scroll.current?.focus({ preventScroll: true });
@@ -276,7 +292,7 @@ export function DocumentTable(props: TableProps) {
                           text.current = to;
                           props.onType(editing.document, column.path, to);
                         }}
-                        label={`${column.path} of ${document.id}`}
+                        label={`${column.name ?? column.path} of ${document.id}`}
                         onCancel={close}
                         onSave={async (changed) => {
                           close();
@@ -284,7 +300,9 @@ export function DocumentTable(props: TableProps) {
                         }}
                       />
                     ) : (
-                      <CellValue column={column} named={props.named} value={value} />
+                      (props.sql?.renderCell(document, column) ?? (
+                        <CellValue column={column} named={props.named} value={value} />
+                      ))
                     )}
                   </div>
                 );

@@ -15,6 +15,7 @@ export function cellClass(column: Column, value: Json | undefined, active: boole
 /** The checkbox of a row, where Shift selects a range, and the button that opens the row. */
 export function MarkCell(props: {
   id: string;
+  noun: 'document' | 'row';
   isMarked: boolean;
   onMark: (isRange: boolean) => void;
   onOpen: () => void;
@@ -37,8 +38,8 @@ export function MarkCell(props: {
         type="button"
         tabIndex={-1}
         className={classes.expand}
-        aria-label="Open document"
-        title="Open in the side panel (Enter)"
+        aria-label={`Open ${props.noun}`}
+        title={`Open ${props.noun} (Enter)`}
         onClick={props.onOpen}
       >
         <IconArrowsDiagonal size={14} />

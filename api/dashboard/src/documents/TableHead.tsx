@@ -33,7 +33,7 @@ export function TableHead(props: {
           onChange={props.onMark}
         />
       </div>
-      {columns.map(({ path, width, numeric, label }) => {
+      {columns.map(({ path, width, numeric, label, name = path }) => {
         const place = keys.findIndex((key) => key.path === path);
         const key = keys[place];
         const sorted = !key ? 'none' : key.descending ? 'descending' : 'ascending';
@@ -58,9 +58,9 @@ export function TableHead(props: {
                 event.stopPropagation();
                 onWidth(path, Math.max(WIDTH_MIN, width + step));
               }}
-              title={`Sort by ${path}. Shift-click to add a secondary sort. Press Shift and ← or → to resize.`}
+              title={`Sort by ${name}. Shift-click to add a secondary sort. Press Shift and ← or → to resize.`}
             >
-              {path}
+              {name}
               {key && (key.descending ? ' ↓' : ' ↑')}
               {key && keys.length > 1 && <sub>{place + 1}</sub>}{' '}
               <span className={classes.type}>{label}</span>

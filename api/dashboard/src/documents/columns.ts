@@ -13,10 +13,14 @@ export interface ColumnType {
   label: string;
   /** Whether cells show titles instead of the IDs that they store. */
   isNamed: boolean;
+  /** Whether SQL declares an integer, which keys store with leading zeros. */
+  isSqlInteger?: boolean;
 }
 
 export interface Column extends Partial<ColumnType> {
   path: string;
+  /** The header, if it differs from the path. */
+  name?: string;
   width: number;
   /** Numbers stand to the right. */
   numeric: boolean;

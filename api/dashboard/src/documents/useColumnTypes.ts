@@ -3,6 +3,7 @@ import { useMemo } from 'react';
 import { collection as collectionQuery } from '../api/queries';
 import type { NamedFields } from '../fields/NamedValue';
 import { definitions } from '../sql/sql';
+import { isIntegerType } from '../tables/columnTypes';
 import type { ColumnType } from './columns';
 import { type FieldInfo, KIND_NAMES } from './fieldInfo';
 
@@ -25,6 +26,7 @@ export function useColumnTypes(
         kind,
         label: sqlType ?? (isList ? `${name}[]` : name),
         isNamed: field !== undefined,
+        isSqlInteger: isIntegerType(sqlType ?? ''),
       };
     };
     return new Map(infos?.map((info) => [info.path, describe(info)]));

@@ -11,6 +11,7 @@ import {
 import { useNavigate } from '@tanstack/react-router';
 import { useAccount } from '../api/account';
 import { accessOf } from '../api/rights';
+import { formatName, listViews, useDefinitions } from '../tables/relations';
 import { plural } from '../ui/format';
 import { ACTIONS, fits, IMPORT_ICON } from './actions';
 import { useFinder } from './finder';
@@ -32,6 +33,7 @@ interface Entry {
 export default function PaletteResults({ query }: { query: string }) {
   const collections = useCollections() ?? [];
   const navigate = useNavigate();
+  const views = listViews(useDefinitions());
   const sections = useSections();
   const role = useAccount()?.operator_role;
   const [locked] = useLock();
@@ -70,11 +72,23 @@ export default function PaletteResults({ query }: { query: string }) {
       fitting.map((collection) => ({
         id: `collection ${collection.name}`,
         label: collection.name,
-        description: 'Documents',
+        description: collection.defined_in_sql ? 'Table' : 'Documents',
         icon: IconTable,
         onClick: () =>
           navigate({ to: '/collections/$collection', params: { collection: collection.name } }),
       })),
+    ],
+    [
+      'Views',
+      views
+        .filter((view) => fits(wanted, formatName(view)))
+        .map(({ schema, name }) => ({
+          id: `view ${schema}.${name}`,
+          label: formatName({ schema, name }),
+          description: 'View',
+          icon: IconTable,
+          onClick: () => navigate({ to: '/views', search: { schema, name } }),
+        })),
     ],
     [
       'Actions',

@@ -1,5 +1,13 @@
 import { ActionIcon, Text, TextInput } from '@mantine/core';
-import { IconBolt, IconFolder, IconPlus, IconSearch, IconTable } from '@tabler/icons-react';
+import {
+  IconBolt,
+  IconEye,
+  IconFolder,
+  IconLockOpen,
+  IconPlus,
+  IconSearch,
+  IconTable,
+} from '@tabler/icons-react';
 import { useQuery } from '@tanstack/react-query';
 import { Link, linkOptions, useLocation, useNavigate, useParams } from '@tanstack/react-router';
 import { useEffect, useRef, useState } from 'react';
@@ -7,6 +15,7 @@ import { useAccess } from '../api/account';
 import { collections } from '../api/queries';
 import { buckets } from '../files/files';
 import { functions } from '../functions/functions';
+import { findTable, formatName, listViews, useDefinitions } from '../tables/relations';
 import classes from './Sidebar.module.css';
 import { useEditable } from './settings';
 
@@ -59,13 +68,14 @@ function useNames(kind: ResourceKind | undefined): string[] | undefined {
 
 /** A searchable list of the collections, buckets or functions. */
 export function ResourceList({ kind, onOpen }: { kind: ResourceKind; onOpen: () => void }) {
-  const { title, create, icon: Icon, reads, writes, page, link } = KINDS[kind];
+  const { title, create, icon, reads, writes, page, link } = KINDS[kind];
   const names = useNames(useAccess(reads) === 'none' ? undefined : kind);
+  const defined = useDefinitions(kind === 'collections' && names !== undefined);
   const editable = useEditable(writes);
   const navigate = useNavigate();
   const params = useParams({ strict: false });
   const { search } = useLocation();
-  const current = params.collection ?? params.name ?? search.bucket;
+  const current = params.collection ?? params.name ?? search.bucket ?? search.name;
   const [query, setQuery] = useState('');
   const list = useRef<HTMLDivElement>(null);
   const isLoaded = names !== undefined;
@@ -76,24 +86,47 @@ export function ResourceList({ kind, onOpen }: { kind: ResourceKind; onOpen: () 
   if (!names) return null;
 
   const wanted = query.trim().toLowerCase();
-  const shown = names.filter((name) => name.toLowerCase().includes(wanted));
+  const sql = kind === 'collections' ? defined : undefined;
+  const hasTables = Boolean(sql?.tables.length);
+  const resources = names.map((name) => {
+    const table = findTable(sql, name);
+    return {
+      label: table ? formatName(table) : name,
+      target: link(name),
+      Icon: icon,
+      isCurrent: name === current && search.schema === undefined,
+      isUnprotected: table?.outline?.has_row_security === false,
+    };
+  });
+  const views = listViews(sql).map(({ schema, name }) => ({
+    label: formatName({ schema, name }),
+    target: linkOptions({ to: '/views', search: { schema, name } }),
+    Icon: IconEye,
+    isCurrent: schema === search.schema && name === search.name,
+    isUnprotected: false,
+  }));
+  const shown = [...resources, ...views].filter(({ label }) =>
+    label.toLowerCase().includes(wanted),
+  );
+  const createLabel = hasTables ? 'Create a table' : create;
+  const searchLabel = `Search ${hasTables ? 'tables' : kind}`;
   return (
     <>
       <div className={classes.tools}>
         <div className={classes.group}>
-          {title}
+          {hasTables ? 'Tables and views' : title}
           {editable && (
             <ActionIcon
               size="sm"
               variant="subtle"
               color="gray"
-              aria-label={create}
-              title={create}
+              aria-label={createLabel}
+              title={createLabel}
               renderRoot={(root) => (
                 <Link
                   {...root}
                   to={page}
-                  hash="new"
+                  hash={hasTables ? 'table' : 'new'}
                   activeOptions={{ includeHash: true }}
                   onClick={onOpen}
                 />
@@ -107,27 +140,28 @@ export function ResourceList({ kind, onOpen }: { kind: ResourceKind; onOpen: () 
           <TextInput
             size="xs"
             type="search"
-            aria-label={`Search ${kind}`}
-            placeholder={`Search ${kind}`}
+            aria-label={searchLabel}
+            placeholder={searchLabel}
             leftSection={<IconSearch size={14} />}
             value={query}
             onChange={(event) => setQuery(event.currentTarget.value)}
-            onKeyDown={({ key }) => key === 'Enter' && shown[0] && navigate(link(shown[0]))}
+            onKeyDown={({ key }) => key === 'Enter' && shown[0] && navigate(shown[0].target)}
           />
         )}
       </div>
       <div ref={list} className={classes.resources}>
-        {shown.map((name) => (
+        {shown.map(({ label, target, Icon, isCurrent, isUnprotected }) => (
           <Link
-            key={name}
-            {...link(name)}
-            aria-current={name === current ? 'page' : undefined}
+            key={label}
+            {...target}
+            aria-current={isCurrent ? 'page' : undefined}
             className={classes.link}
-            title={name}
+            title={isUnprotected ? `${label} (RLS disabled)` : label}
             onClick={onOpen}
           >
             <Icon size={15} stroke={1.6} />
-            <span className="cut">{name}</span>
+            <span className="cut">{label}</span>
+            {isUnprotected && <IconLockOpen size={14} color="var(--warning)" aria-hidden />}
           </Link>
         ))}
         {shown.length === 0 && (

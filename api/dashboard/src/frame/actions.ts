@@ -27,11 +27,20 @@ export const ACTIONS: PaletteAction[] = [
   {
     label: 'New collection',
     about: 'Store a new type of document',
-    words: 'create add table',
+    words: 'create add',
     icon: IconDatabasePlus,
     area: 'collections',
     to: '/collections',
     hash: 'new',
+  },
+  {
+    label: 'New table',
+    about: 'Define a SQL table',
+    words: 'create add',
+    icon: IconDatabasePlus,
+    area: 'sql',
+    to: '/collections',
+    hash: 'table',
   },
   {
     label: 'Invite a user',

@@ -67,7 +67,7 @@ export const SECTIONS: Section[] = [
       {
         to: '/collections',
         area: 'collections',
-        label: 'All collections',
+        label: 'Tables and collections',
         about: 'Sizes, references and import',
       },
       {
@@ -77,6 +77,20 @@ export const SECTIONS: Section[] = [
         about: 'Scripts, SQL functions and triggers',
         needs: '/admin/sql/definitions',
         isShortcut: true,
+      },
+      {
+        to: '/enums',
+        area: 'sql',
+        label: 'Enumerated types',
+        about: 'Enums for the columns of SQL tables',
+        needs: '/admin/sql/definitions',
+      },
+      {
+        to: '/migrations',
+        area: 'sql',
+        label: 'Migrations',
+        about: 'History, progress and failures',
+        needs: '/admin/sql/migrations',
       },
       {
         to: '/queries',
@@ -223,10 +237,18 @@ export const SECTIONS: Section[] = [
         needs: '/admin/metrics/query',
       },
       {
+        to: '/advisors',
+        area: 'cluster',
+        label: 'Advisors',
+        about: 'Security and performance problems, with fixes',
+        needs: '/admin/advisors',
+        isShortcut: true,
+      },
+      {
         to: '/slow-queries',
         area: 'cluster',
-        label: 'Slow queries',
-        about: 'Expensive queries and missing indexes',
+        label: 'Query performance',
+        about: 'Slow queries and missing indexes',
         needs: '/admin/slow-queries',
       },
       {
@@ -320,7 +342,7 @@ export function useSections(): Section[] {
 
 /** The label of the section that a path belongs to, even if the admin cannot open its list page. */
 export function findSectionLabel(pathname: string): string | undefined {
-  const root = `/${pathname.split('/')[1] ?? ''}`;
+  const root = pathname === '/views' ? '/collections' : `/${pathname.split('/')[1] ?? ''}`;
   return SECTIONS.find(({ pages }) => pages.some(({ to }) => to === root))?.label;
 }
 

@@ -3,7 +3,7 @@ import { useRouter } from '@tanstack/react-router';
 import { useEffect } from 'react';
 import { hasOthers } from '../api/members';
 import { cluster } from '../api/queries';
-import { Configuration, Documents } from '../collections/lazyTabs';
+import { Configuration, Documents, TableDefinition, TableRows } from '../collections/lazyTabs';
 
 /** The page that is open comes first. */
 const PAUSE_MS = 5_000;
@@ -25,6 +25,9 @@ export function usePreloadedPages(): void {
       const parts = [
         () => Documents.preload?.(),
         () => Configuration.preload?.(),
+        () => TableRows.preload?.(),
+        () => TableDefinition.preload?.(),
+        () => import('../tables/NewTable'),
         () => import('../collections/ImportNew'),
         () => import('../documents/DocumentPanel'),
         () => import('./PaletteResults'),

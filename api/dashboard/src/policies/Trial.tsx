@@ -25,15 +25,19 @@ const OPERATIONS: { value: Operation; label: string }[] = [
   { value: 'delete', label: 'delete' },
 ];
 
+const INTEGER_ID_DIGITS = 16;
+
 /** The documents of a trial: one by its id, those of a filter, or a new one. */
-function documentsOf({ operation, subject }: Refused): JsonObject {
+function documentsOf({ operation, subject }: Refused, hasIntegerKey: boolean): JsonObject {
   const text = subject.trim();
+  if (hasIntegerKey && /^\d+$/.test(text)) return { id: text.padStart(INTEGER_ID_DIGITS, '0') };
   if (!text.startsWith('{')) return text ? { id: text } : { filter: {} };
   return operation === 'insert' ? { document: parse(text) } : { filter: parse(text) };
 }
 
 /** Explains why a request is refused or allowed: which clause of a policy decides. */
-export function Trial({ collection }: { collection: string }) {
+export function Trial(props: { collection: string; noun?: string; hasIntegerKey?: boolean }) {
+  const { collection, noun = 'Document', hasIntegerKey = false } = props;
   const empty: Refused = { collection, caller: '', operation: 'select', subject: '', change: '' };
   const [asked, setAsked] = useState(empty);
   const [pasted, setPasted] = useState('');
@@ -57,7 +61,7 @@ export function Trial({ collection }: { collection: string }) {
         collection: wanted.collection,
         caller: callerOf(wanted.caller),
         operation: wanted.operation,
-        ...documentsOf(wanted),
+        ...documentsOf(wanted, hasIntegerKey && wanted.collection === collection),
         ...(isObject(change) ? { change } : {}),
       };
       const found = await tryPolicies(trial);
@@ -116,7 +120,7 @@ export function Trial({ collection }: { collection: string }) {
           <TextInput
             size="xs"
             w={280}
-            label={operation === 'insert' ? 'New document' : 'Document'}
+            label={operation === 'insert' ? `New ${noun.toLowerCase()}` : noun}
             placeholder={operation === 'insert' ? '{"text":"hello"}' : 'ID or filter'}
             value={asked.subject}
             onChange={(event) => set({ subject: event.currentTarget.value })}
@@ -140,8 +144,8 @@ export function Trial({ collection }: { collection: string }) {
       {result && asked.collection !== collection && (
         <Text size="sm">Evaluated against the policies of {asked.collection}:</Text>
       )}
-      {result?.items.length === 0 && <Text size="sm">Document not found.</Text>}
-      {result && <Verdicts collection={asked.collection} items={result.items} />}
+      {result?.items.length === 0 && <Text size="sm">{noun} not found.</Text>}
+      {result && <Verdicts collection={asked.collection} items={result.items} noun={noun} />}
     </Stack>
   );
 }
@@ -150,7 +154,8 @@ export function Trial({ collection }: { collection: string }) {
 const NAMED_MAX = 3;
 
 /** What would become of each document; those with the same reason together. */
-function Verdicts({ collection, items }: { collection: string; items: Result['items'] }) {
+function Verdicts(props: { collection: string; items: Result['items']; noun: string }) {
+  const { collection, items, noun } = props;
   // Those of services, such as files, have no page of documents.
   const hasTitles = !collection.startsWith('_');
   const groups = new Map<string, Result['items']>();
@@ -167,7 +172,7 @@ function Verdicts({ collection, items }: { collection: string; items: Result['it
         color={first.allowed ? 'green' : 'red'}
         title={
           <>
-            {ids.length === 0 && 'Document'}
+            {ids.length === 0 && noun}
             {ids.slice(0, NAMED_MAX).map((id, index) => (
               <Fragment key={id}>
                 {index > 0 && ', '}

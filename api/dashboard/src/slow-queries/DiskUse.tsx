@@ -23,8 +23,8 @@ export function DiskUse() {
         <Table>
           <Table.Thead>
             <Table.Tr>
-              <Table.Th>Collection</Table.Th>
-              <Table.Th className="number">Documents</Table.Th>
+              <Table.Th>Table or collection</Table.Th>
+              <Table.Th className="number">Rows or documents</Table.Th>
               <Table.Th className="number">Data</Table.Th>
               <Table.Th className="number">History</Table.Th>
               <Table.Th className="number">Indexes</Table.Th>

@@ -1,9 +1,10 @@
-import { Button, Code, Stack, Table, Text } from '@mantine/core';
+import { Badge, Button, Code, Spoiler, Stack, Table, Text } from '@mantine/core';
 import { queryOptions, useQuery, useQueryClient } from '@tanstack/react-query';
 import { useState } from 'react';
 import { read, type Schemas } from '../api/request';
 import { createIndex } from '../collections/createIndex';
 import { useEditable } from '../frame/settings';
+import { type SchemaChangeRequest, useSchemaChange } from '../tables/SchemaChange';
 import { ButtonLink } from '../ui/ButtonLink';
 import { attempt } from '../ui/confirm';
 import { Empty } from '../ui/Empty';
@@ -15,9 +16,21 @@ import { DiskUse } from './DiskUse';
 
 type SlowQuery = Schemas['SlowQuery'];
 
+const KINDS: Record<SlowQuery['kind'], string> = {
+  documents: 'API',
+  rest: 'REST',
+  sql: 'SQL',
+  job: 'Job',
+  function: 'Function',
+  write: 'Write',
+};
+/** The share of a limit from which a query gets a warning. */
+const LIMIT_WARNING_RATIO = 0.5;
+
 const slowQueries = queryOptions({
   queryKey: ['slow-queries'],
-  queryFn: ({ signal }) => read<Schemas['SlowQueryList']>('/admin/slow-queries', signal),
+  // The most that the API returns: a query drops far down the list once it has its index.
+  queryFn: ({ signal }) => read<Schemas['SlowQueryList']>('/admin/slow-queries?limit=500', signal),
   refetchInterval: 5_000,
 });
 
@@ -27,8 +40,8 @@ export function SlowQueriesPage() {
   return (
     <Stack maw={1200}>
       <PageHeader
-        title="Slow queries"
-        description="The most expensive queries, and the indexes that would speed them up."
+        title="Query performance"
+        description="Statements and requests by total time, and the indexes that would speed them up."
       />
       {error && <Failure error={error} />}
       {data?.items.length === 0 && (
@@ -48,52 +61,95 @@ export function SlowQueriesPage() {
 }
 
 function Queries({ items }: { items: SlowQuery[] }) {
+  const [dialog, propose] = useSchemaChange();
   return (
-    <Table.ScrollContainer minWidth={900} className="card">
-      <Table>
-        <Table.Thead>
-          <Table.Tr>
-            <Table.Th>Query</Table.Th>
-            <Table.Th className="number">Calls</Table.Th>
-            <Table.Th className="number">Mean</Table.Th>
-            <Table.Th className="number">p99</Table.Th>
-            <Table.Th className="number">Examined per call</Table.Th>
-            <Table.Th className="number">Returned per call</Table.Th>
-            <Table.Th>Index</Table.Th>
-          </Table.Tr>
-        </Table.Thead>
-        <Table.Tbody>
-          {items.map((query) => (
-            <Row
-              key={JSON.stringify([query.collection, query.filter, query.order, query.group_by])}
-              query={query}
-            />
-          ))}
-        </Table.Tbody>
-      </Table>
-    </Table.ScrollContainer>
+    <>
+      <Table.ScrollContainer minWidth={1000} className="card">
+        <Table>
+          <Table.Thead>
+            <Table.Tr>
+              <Table.Th w="32%">Query</Table.Th>
+              <Table.Th className="number">Total time</Table.Th>
+              <Table.Th className="number">Calls</Table.Th>
+              <Table.Th className="number">Mean</Table.Th>
+              <Table.Th className="number">p99</Table.Th>
+              <Table.Th ta="right">Rows read per call</Table.Th>
+              <Table.Th ta="right">Returned per call</Table.Th>
+              <Table.Th w="24%">Plan</Table.Th>
+            </Table.Tr>
+          </Table.Thead>
+          <Table.Tbody>
+            {items.map((query) => (
+              <Row
+                key={JSON.stringify([
+                  query.kind,
+                  query.statement,
+                  query.collection,
+                  query.filter,
+                  query.order,
+                  query.group_by,
+                ])}
+                query={query}
+                onFix={propose}
+              />
+            ))}
+          </Table.Tbody>
+        </Table>
+      </Table.ScrollContainer>
+      {dialog}
+    </>
   );
 }
 
-function Row({ query }: { query: SlowQuery }) {
-  const { collection, filter, order, group_by, before, missing_index } = query;
+function Row({ query, onFix }: { query: SlowQuery; onFix: (fix: SchemaChangeRequest) => void }) {
+  const {
+    collection,
+    filter,
+    order,
+    group_by,
+    before,
+    missing_index,
+    statement,
+    index_sql,
+    limit,
+  } = query;
+  const editable = useEditable('sql');
   const faster = before && query.mean_ms > 0 ? Math.round(before.mean_ms / query.mean_ms) : 0;
   return (
     <Table.Tr>
-      <Table.Td>
-        <PageLink size="sm" to="/collections/$collection" params={{ collection }}>
-          {collection}
-        </PageLink>{' '}
-        <Code>{JSON.stringify(filter)}</Code>
+      <Table.Td className="wrap">
+        <Spoiler
+          maxHeight={110}
+          showLabel="Show all"
+          hideLabel="Show less"
+          styles={{ control: { fontSize: 12 } }}
+        >
+          <Badge size="sm" variant="default" tt="none">
+            {KINDS[query.kind] ?? 'API'}
+          </Badge>{' '}
+          {!statement && (
+            <PageLink size="sm" to="/collections/$collection" params={{ collection }}>
+              {collection}
+            </PageLink>
+          )}{' '}
+          <Code>{statement ?? JSON.stringify(filter)}</Code>
+        </Spoiler>
         {order && <Text size="xs">ordered by {order}</Text>}
         {group_by.length > 0 && <Text size="xs">grouped by {group_by.join(', ')}</Text>}
+        {limit && limit.used >= limit.max * LIMIT_WARNING_RATIO && (
+          <Text size="xs" className="warning">
+            A call used {count((100 * limit.used) / limit.max)}% of its limit: {count(limit.used)}{' '}
+            of {count(limit.max)} ({limit.name}).
+          </Text>
+        )}
       </Table.Td>
+      <Table.Td className="number">{duration(query.total_ms)}</Table.Td>
       <Table.Td className="number">{count(query.calls)}</Table.Td>
       <Table.Td className="number">{duration(query.mean_ms)}</Table.Td>
       <Table.Td className="number">{duration(query.p99_ms)}</Table.Td>
       <Table.Td className="number">{count(query.examined / query.calls)}</Table.Td>
       <Table.Td className="number">{count(query.returned / query.calls)}</Table.Td>
-      <Table.Td>
+      <Table.Td className="wrap">
         {query.plan === 'scan' ? 'full scan' : query.plan}
         {before && (
           <Text size="xs" c="dimmed">
@@ -101,7 +157,29 @@ function Row({ query }: { query: SlowQuery }) {
             {duration(before.mean_ms)} before
           </Text>
         )}
-        {missing_index && <CreateIndex collection={collection} fields={missing_index} />}
+        {index_sql && (
+          <Text size="xs">
+            Suggested: <code>{index_sql}</code>
+          </Text>
+        )}
+        {index_sql && editable && (
+          <Button
+            size="compact-xs"
+            mt={4}
+            onClick={() =>
+              onFix({
+                title: `Create index on ${collection}`,
+                submit: 'Create index',
+                sql: index_sql,
+              })
+            }
+          >
+            Create index
+          </Button>
+        )}
+        {missing_index && !index_sql && (
+          <CreateIndex collection={collection} fields={missing_index} />
+        )}
       </Table.Td>
     </Table.Tr>
   );

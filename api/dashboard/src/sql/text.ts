@@ -15,6 +15,16 @@ export const quoteName = (name: string): string =>
 export const qualifyName = (schema: string, name: string): string =>
   schema === 'public' ? quoteName(name) : `${quoteName(schema)}.${quoteName(name)}`;
 
+/** With the schema, as migrations name objects. */
+export const quoteQualified = ({ schema, name }: { schema: string; name: string }): string =>
+  `${quoteName(schema)}.${quoteName(name)}`;
+
+export const listNames = (names: string[]): string => names.map(quoteName).join(', ');
+
+/** A standard string literal, in which a backslash has no special meaning. */
+export const quoteValue = (value: string | null): string =>
+  value === null ? 'null' : `'${value.replaceAll("'", "''")}'`;
+
 /** Turns the source of a function or trigger into a statement that replaces it. */
 export function toReplacement(source: string): string {
   const replacing = source.replace(/^(\s*create)\s+(?=function|trigger)/i, '$1 or replace ');

@@ -10,13 +10,16 @@ export const RESERVED_WORDS = split(`
   intersect into is join lateral leading left like limit natural not null offset on only or order
   outer primary references returning right select session_user similar some table then to trailing
   true union unique user using when where window with
+  analyse asymmetric binary collation concurrently current_catalog current_role current_schema
+  deferrable exclude freeze initially isnull localtime localtimestamp notnull overlaps placing
+  symmetric system_user tablesample variadic verbose exists interval trim
 `);
 
 export const KEYWORDS = [
   ...RESERVED_WORDS,
   ...split(`
     add after alter always assert before begin by cascade commit conflict continue declare definer
-    delete diagnostics disable domain drop each elsif enable enum exception execute exists exit
+    delete diagnostics disable domain drop each elsif enable enum exception execute exit
     extension filter first foreach found function generated identity if immutable index insert
     invoker key language last level loop new next nothing notice nulls of old over partition perform
     permissive plpgsql policy query raise recursive replace restrict restrictive return returns

@@ -14,7 +14,13 @@ async function copy(text: string) {
 }
 
 /** Code with a button that copies it. */
-export function Code({ text, label }: { text: string; label: string }) {
+export function Code(props: {
+  text: string;
+  label: string;
+  isWrapped?: boolean;
+  maxHeight?: string;
+}) {
+  const { text, label, maxHeight = 360 } = props;
   const [copied, setCopied] = useState(false);
   return (
     <div className="card" style={{ position: 'relative' }}>
@@ -30,7 +36,8 @@ export function Code({ text, label }: { text: string; label: string }) {
           padding: '8px 10px',
           borderRight: '36px solid var(--surface)',
           overflow: 'auto',
-          maxHeight: 360,
+          maxHeight,
+          ...(props.isWrapped && { whiteSpace: 'pre-wrap', overflowWrap: 'anywhere' }),
         }}
       >
         {text}

@@ -2,10 +2,13 @@ import { Anchor, Group, Text } from '@mantine/core';
 import type { Draft } from '../api/drafts';
 import { moment } from './format';
 
-type Shown = Pick<Draft<unknown>, 'restoredAt' | 'discard' | 'other' | 'takeOther' | 'isUnkept'>;
+export type ShownDraft = Pick<
+  Draft<unknown>,
+  'restoredAt' | 'discard' | 'other' | 'takeOther' | 'isUnkept'
+>;
 
 /** Says that a form shows what was typed before, with the way back. */
-export function DraftNotice({ draft }: { draft: Shown }) {
+export function DraftNotice({ draft }: { draft: ShownDraft }) {
   const { restoredAt, discard, other, takeOther, isUnkept } = draft;
   if (restoredAt === undefined && !other && !isUnkept) return null;
   return (

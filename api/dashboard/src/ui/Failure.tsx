@@ -9,6 +9,9 @@ export function Failure({ error, title }: { error: unknown; title?: string }) {
   const known = error instanceof ApiError ? error : undefined;
   // The detail of a single mistake says it already.
   const mistakes = known?.mistakes.filter(({ message }) => !known.detail.includes(message)) ?? [];
+  const explanations = [known?.sql?.detail, known?.sql?.hint].filter(
+    (text) => text && !known?.detail.includes(text),
+  );
   return (
     <Alert
       color="red"
@@ -17,6 +20,11 @@ export function Failure({ error, title }: { error: unknown; title?: string }) {
       role="alert"
     >
       <Text size="sm">{error instanceof Error ? error.message : String(error)}</Text>
+      {explanations.map((text) => (
+        <Text size="sm" key={text}>
+          {text}
+        </Text>
+      ))}
       {mistakes.map((mistake) => (
         <Text size="sm" key={`${mistake.path} ${mistake.message}`}>
           <code>{mistake.path || '/'}</code> {mistake.message}

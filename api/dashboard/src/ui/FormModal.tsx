@@ -2,7 +2,7 @@ import { Button, Modal, type ModalProps, Stack } from '@mantine/core';
 import { useLocation } from '@tanstack/react-router';
 import { type FormEvent, type ReactNode, useState } from 'react';
 import { DialogActions } from './DialogActions';
-import { DraftNotice } from './DraftNotice';
+import { DraftNotice, type ShownDraft } from './DraftNotice';
 import { type Choices, FormChoices } from './FormChoices';
 import { FormEditorsContext } from './formFields';
 import { askToLeave, useLeaveGuard } from './leaveGuard';
@@ -26,13 +26,20 @@ export function FormModal(props: {
   disabled?: boolean;
   /** Values of lists, which the draft keeps, too. */
   choices?: Choices;
+  /** Replaces the automatic draft, for a form whose fields vary. With `null` there is none. */
+  draft?: ShownDraft | null;
+  isDestructive?: boolean;
   children: ReactNode;
 }) {
   const { opened, title, submit, failed, onSubmit, size = 'md', disabled = false } = props;
   const [error, setError] = useState<unknown>(null);
   const [busy, setBusy] = useState(false);
   const { pathname } = useLocation();
-  const { form, editors, draft, isUnkept, end } = useFormDraft(`form${pathname}/${title}`, opened);
+  const isAutomatic = props.draft === undefined;
+  const automatic = useFormDraft(`form${pathname}/${title}`, opened && isAutomatic);
+  const editors = isAutomatic ? automatic.editors : null;
+  const draft = props.draft ?? automatic.draft;
+  const isUnkept = automatic.isUnkept || draft.isUnkept;
   // Saving may lead to another page.
   useLeaveGuard(opened && isUnkept && !busy);
 
@@ -47,7 +54,8 @@ export function FormModal(props: {
   }
 
   function cancel() {
-    end();
+    automatic.end();
+    props.draft?.discard();
     close();
   }
 
@@ -72,7 +80,7 @@ export function FormModal(props: {
       size={size}
       closeButtonProps={{ 'aria-label': 'Close' }}
     >
-      <form ref={form} onSubmit={send} onChange={editors.onChange}>
+      <form ref={automatic.form} onSubmit={send} onChange={editors?.onChange}>
         <FormEditorsContext value={editors}>
           <Stack>
             <DraftNotice draft={draft} />
@@ -82,7 +90,12 @@ export function FormModal(props: {
               <Button variant="default" onClick={cancel}>
                 Cancel
               </Button>
-              <Button type="submit" loading={busy} disabled={disabled}>
+              <Button
+                type="submit"
+                loading={busy}
+                disabled={disabled}
+                color={props.isDestructive ? 'red.9' : undefined}
+              >
                 {submit}
               </Button>
             </DialogActions>

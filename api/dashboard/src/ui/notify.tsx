@@ -92,6 +92,10 @@ export function done(message: string, undo?: () => Promise<unknown>): void {
   if (undo) history = [...history, { id, message, undo }].slice(-UNDO_HISTORY_MAX);
 }
 
+export function warn(message: string): void {
+  show({ color: 'orange', autoClose: 15_000, message: <Message text={message} /> });
+}
+
 export function failed(error: unknown, title?: string): void {
   const request =
     error instanceof ApiError && error.requestId ? ` (request ${error.requestId})` : '';

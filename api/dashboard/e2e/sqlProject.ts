@@ -1,0 +1,41 @@
+/** Steps that the journeys of a SQL project share. */
+import type { Page } from '@playwright/test';
+import { listFaults, SCREENSHOTS } from './appearance';
+import { ask, expect, pages, test } from './user';
+
+/** Returns the rows of the last statement. */
+export const runSql = async (sql: string): Promise<unknown[][]> =>
+  (await (await ask('POST', '/admin/sql', { sql })).json()).results.at(-1).rows;
+
+export async function open(page: Page, path: string, home = pages()) {
+  test.setTimeout(SCREENSHOTS ? 900_000 : 180_000);
+  await page.emulateMedia({ reducedMotion: 'reduce' });
+  await page.goto(home + path);
+}
+
+/** Notifications can cover the controls of a dialog. */
+const closeNotifications = (page: Page) =>
+  page.getByLabel('Close this notification').evaluateAll((buttons: HTMLElement[]) => {
+    for (const button of buttons) button.click();
+  });
+
+export async function click(page: Page, name: string) {
+  await closeNotifications(page);
+  await page.getByRole('button', { name, exact: true }).click();
+}
+
+export const findField = (page: Page, label: string) =>
+  page.getByRole('dialog').getByLabel(label, { exact: true });
+
+/** Submits the open dialog, and waits until it has succeeded. */
+export async function submit(page: Page) {
+  const dialog = page.getByRole('dialog');
+  await dialog.locator('[type=submit]').click();
+  await expect.poll(() => dialog.allInnerTexts(), { timeout: 30_000 }).toEqual([]);
+}
+
+export async function checkAppearance(page: Page, name: string) {
+  await closeNotifications(page);
+  await expect(page.getByLabel('Close this notification')).toHaveCount(0);
+  expect.soft(await listFaults(page, `sql-${name}`), name).toEqual([]);
+}

@@ -1,0 +1,129 @@
+import { Badge, Button, Group, Stack, Text, Title } from '@mantine/core';
+import { queryOptions, useQuery } from '@tanstack/react-query';
+import { useAccess } from '../api/account';
+import { read, type Schemas } from '../api/request';
+import { useEditable } from '../frame/settings';
+import { useSchemaChange } from '../tables/SchemaChange';
+import { ButtonLink } from '../ui/ButtonLink';
+import { Code } from '../ui/Code';
+import { Empty } from '../ui/Empty';
+import { Failure } from '../ui/Failure';
+import { plural } from '../ui/format';
+import { PageHeader } from '../ui/PageHeader';
+
+type Finding = Schemas['AdvisorFinding'];
+
+const advisors = queryOptions({
+  queryKey: ['advisors'],
+  queryFn: ({ signal }) => read<Schemas['AdvisorReport']>('/admin/advisors', signal),
+  refetchInterval: 30_000,
+});
+
+/** The title of each kind, the tab of its table, and what its fix can break. */
+const KINDS: Record<Finding['kind'], { title: string; tab?: string; danger?: string }> = {
+  query_near_limit: { title: 'Query is approaching a limit', tab: 'indexes' },
+  rls_disabled: {
+    title: 'Table is exposed without row-level security',
+    tab: 'policies',
+    danger: 'Apps lose access to every row that no policy allows.',
+  },
+  anonymous_definer: {
+    title: 'Definer function is open to anonymous callers',
+    danger: 'Apps can no longer call this function before a user signs in.',
+  },
+  missing_index: { title: 'Missing index', tab: 'indexes' },
+  unindexed_policy: { title: 'Policy without an index', tab: 'policies' },
+  unused_index: {
+    title: 'Unused index',
+    tab: 'indexes',
+    danger: 'A query that runs rarely may still need this index.',
+  },
+};
+
+const COLORS: Record<Finding['severity'], string> = {
+  critical: 'red',
+  warning: 'orange',
+  info: 'blue',
+};
+
+export function AdvisorsPage() {
+  const { data, error, refetch } = useQuery(advisors);
+  const editable = useEditable('sql');
+  const canOpen = useAccess('collections') !== 'none';
+  const [dialog, propose] = useSchemaChange();
+  return (
+    <Stack maw={1000}>
+      <PageHeader
+        title="Advisors"
+        meta={data && plural(data.items.length, 'finding')}
+        description="Security and performance problems, with the SQL that fixes them."
+      >
+        <Button size="xs" variant="default" onClick={() => refetch()}>
+          Refresh
+        </Button>
+      </PageHeader>
+      <Failure error={error} />
+      {data && data.unanswered.length > 0 && (
+        <Text size="sm" className="warning">
+          Node {data.unanswered.join(', ')} is not responding, so findings may be missing.
+        </Text>
+      )}
+      {data?.items.length === 0 && (
+        <Empty
+          title="No problems found"
+          action={<ButtonLink to="/slow-queries">View query performance</ButtonLink>}
+        >
+          Findings about indexes and limits depend on the queries that the nodes have served.
+        </Empty>
+      )}
+      {data?.items.map(({ kind, severity, object, collection, detail, sql }) => {
+        // A newer node can report other kinds.
+        const { title, tab, danger } = KINDS[kind] ?? { title: kind };
+        const summary = `Fix ${kind.replaceAll('_', ' ')} ${collection ?? ''}`;
+        return (
+          <Stack
+            key={`${object} ${detail}`}
+            component="article"
+            className="card wrap"
+            p="sm"
+            gap="xs"
+          >
+            <Group justify="space-between" gap="xs">
+              <Group gap="xs">
+                <Badge size="sm" variant="light" tt="capitalize" color={COLORS[severity]}>
+                  {severity}
+                </Badge>
+                <Title order={2}>{title}</Title>
+              </Group>
+              <Group gap="xs">
+                {canOpen && collection && !collection.startsWith('_') && (
+                  <ButtonLink
+                    to="/collections/$collection"
+                    params={{ collection }}
+                    search={{ tab }}
+                  >
+                    Open table
+                  </ButtonLink>
+                )}
+                {editable && sql && (
+                  <Button
+                    size="xs"
+                    onClick={() => propose({ title, submit: 'Apply fix', summary, sql, danger })}
+                  >
+                    Review fix
+                  </Button>
+                )}
+              </Group>
+            </Group>
+            <Text size="sm" fw={600}>
+              <code>{object}</code>
+            </Text>
+            <Text size="sm">{detail}</Text>
+            {sql && <Code text={sql} label={`${title}: ${object}: ${sql}`} isWrapped />}
+          </Stack>
+        );
+      })}
+      {dialog}
+    </Stack>
+  );
+}

@@ -1,0 +1,73 @@
+import { Checkbox, NativeSelect, SimpleGrid, TagsInput } from '@mantine/core';
+import { ExpressionInput, NameInput } from './inputs';
+import { listTemplates, NEW_POLICY } from './policyTemplates';
+import type { SqlPolicy, SqlTable } from './relations';
+import { SchemaChange, useSchemaForm } from './SchemaChange';
+import { savePolicy, takesCheck, takesUsing } from './statements';
+
+const COMMANDS = ['select', 'insert', 'update', 'delete', 'all'];
+
+export function SqlPolicyForm(props: { table: SqlTable; initial: SqlPolicy; onClose: () => void }) {
+  const { table, initial } = props;
+  const { draft, value, update } = useSchemaForm(`${table.collection}/policy`, initial);
+  const stored = initial === NEW_POLICY ? undefined : initial;
+  const templates = listTemplates(table);
+  const findTemplate = (name: string) => templates.find((it) => it.name === name) ?? NEW_POLICY;
+  return (
+    <SchemaChange
+      title={stored ? `Edit policy ${stored.name}` : 'New policy'}
+      submit="Save policy"
+      summary={`${stored ? 'Alter' : 'Create'} policy on ${table.name}`}
+      sql={savePolicy(table, value, stored)}
+      draft={draft}
+      onClose={props.onClose}
+    >
+      {!stored && (
+        <NativeSelect
+          label="Template"
+          data={[{ value: '', label: 'Custom' }, ...templates.map(({ name }) => name)]}
+          value={findTemplate(value.name).name}
+          onChange={(event) => update(findTemplate(event.currentTarget.value))}
+        />
+      )}
+      <NameInput value={value.name} onChange={(name) => update({ name })} />
+      <SimpleGrid cols={{ base: 1, sm: 2 }}>
+        <NativeSelect
+          label="Command"
+          data={COMMANDS.map((command) => ({ value: command, label: command.toUpperCase() }))}
+          value={value.command}
+          onChange={(event) => update({ command: event.currentTarget.value })}
+        />
+        <TagsInput
+          label="Roles"
+          placeholder={value.roles.length === 0 ? 'All roles (public)' : ''}
+          data={['anon', 'authenticated']}
+          value={value.roles}
+          onChange={(roles) => update({ roles })}
+        />
+      </SimpleGrid>
+      {takesUsing(value.command) && (
+        <ExpressionInput
+          label="USING"
+          description="A SQL expression that selects the existing rows that these roles can reach"
+          value={value.using ?? ''}
+          onChange={(using) => update({ using })}
+        />
+      )}
+      {takesCheck(value.command) && (
+        <ExpressionInput
+          label="WITH CHECK"
+          description="A SQL expression that new and changed rows must meet"
+          value={value.with_check ?? ''}
+          onChange={(check) => update({ with_check: check })}
+        />
+      )}
+      <Checkbox
+        label="Restrictive"
+        description="Grants nothing, and narrows what the other policies allow"
+        checked={value.is_restrictive}
+        onChange={(event) => update({ is_restrictive: event.currentTarget.checked })}
+      />
+    </SchemaChange>
+  );
+}

@@ -1,0 +1,111 @@
+import { Alert, Button, Group, Stack, Table, Text, Title } from '@mantine/core';
+import { useState } from 'react';
+import { CallerInput } from '../policies/CallerInput';
+import { Trial } from '../policies/Trial';
+import { AddButton } from '../ui/AddButton';
+import { ButtonLink } from '../ui/ButtonLink';
+import { Empty } from '../ui/Empty';
+import { ListTable, RowActions } from '../ui/ListTable';
+import { isIntegerType } from './columnTypes';
+import { NEW_POLICY } from './policyTemplates';
+import type { SqlPolicy, SqlTable } from './relations';
+import { useSchemaChange } from './SchemaChange';
+import { SqlPolicyForm } from './SqlPolicyForm';
+import { alterTable, dropPolicy } from './statements';
+
+const UNPROTECTED =
+  'Policies have no effect. Every role with privileges on this table can reach all of its rows.';
+
+/** Row-level security as SQL defines it. */
+export function TablePolicies({ table, editable }: { table: SqlTable; editable: boolean }) {
+  const { collection } = table;
+  const { policies = [], has_row_security: isOn } = table.outline ?? {};
+  const [form, setForm] = useState<SqlPolicy>();
+  const [user, setUser] = useState('');
+  const [dialog, propose] = useSchemaChange();
+  const key = table.columns.filter(({ name }) => table.primary_key.includes(name));
+  const toggleLabel = isOn ? 'Disable RLS' : 'Enable RLS';
+  const toggle = () =>
+    propose({
+      title: `${toggleLabel} on ${table.name}`,
+      submit: toggleLabel,
+      danger: isOn ? UNPROTECTED : undefined,
+      sql: alterTable(table, `${isOn ? 'disable' : 'enable'} row level security`),
+    });
+  const drop = ({ name, is_restrictive }: SqlPolicy) =>
+    propose({
+      title: `Drop policy ${name}`,
+      submit: 'Drop',
+      danger: is_restrictive
+        ? 'Access that only this policy restricts is allowed immediately.'
+        : 'Access that only this policy grants is revoked immediately.',
+      sql: dropPolicy(table, name),
+    });
+  return (
+    <Stack>
+      {editable && (
+        <Group gap="xs">
+          <AddButton onClick={() => setForm(NEW_POLICY)}>New policy</AddButton>
+          <Button size="xs" variant="default" onClick={toggle}>
+            {toggleLabel}
+          </Button>
+        </Group>
+      )}
+      {!isOn && (
+        <Alert color="orange" title="Row-level security is disabled">
+          {UNPROTECTED}
+        </Alert>
+      )}
+      {isOn && policies.length === 0 && (
+        <Empty title="No SQL policies yet">
+          Users and anonymous callers reach only the rows that a policy allows.
+        </Empty>
+      )}
+      <ListTable headers={['Policy', 'Command', 'Roles', 'Condition', '']} minWidth={760}>
+        {policies.map((policy) => (
+          <Table.Tr key={policy.name}>
+            <Table.Td>{policy.name}</Table.Td>
+            <Table.Td>
+              {policy.command.toUpperCase()}
+              {policy.is_restrictive && ' (restrictive)'}
+            </Table.Td>
+            <Table.Td>{policy.roles.join(', ') || 'public'}</Table.Td>
+            <Table.Td className="wrap">
+              <div>{policy.using && <code>using ({policy.using})</code>}</div>
+              {policy.with_check && <code>with check ({policy.with_check})</code>}
+            </Table.Td>
+            <RowActions
+              name={policy.name}
+              editable={editable}
+              onEdit={() => setForm(policy)}
+              onDrop={() => drop(policy)}
+            />
+          </Table.Tr>
+        ))}
+      </ListTable>
+      <Stack component="section" aria-label="Test as a user" className="card" p="sm" gap="xs">
+        <Title order={2}>Test as a user</Title>
+        <Text size="sm" c="dimmed">
+          See the rows that a user or an anonymous caller can read.
+        </Text>
+        <Group align="flex-end" gap="sm">
+          <CallerInput value={user} onChange={setUser} />
+          <ButtonLink
+            to="/collections/$collection"
+            params={{ collection }}
+            search={{ as: user.trim() || 'anon' }}
+          >
+            View rows
+          </ButtonLink>
+        </Group>
+      </Stack>
+      <Trial
+        collection={collection}
+        noun="Row"
+        hasIntegerKey={key.length === 1 && key.every(({ type }) => isIntegerType(type))}
+      />
+      {form && <SqlPolicyForm table={table} initial={form} onClose={() => setForm(undefined)} />}
+      {dialog}
+    </Stack>
+  );
+}

@@ -1,0 +1,23 @@
+import { expect, test } from 'vitest';
+import { alterColumn, toColumnInput } from './statements';
+
+const TABLE = { schema: 'public', name: 't' };
+const readColumn = (type: string) =>
+  toColumnInput({ name: 'c', type, not_null: false, source: 'default', expression: 'f()' });
+
+test('only the changed parts of a column are altered', () => {
+  for (const type of ['numeric(10,2)[]', 'timestamp(3) with time zone', 'public."a(1)[]"']) {
+    const column = readColumn(type);
+    expect(alterColumn(TABLE, column, column)).toBe('');
+    expect(alterColumn(TABLE, column, { ...column, name: 'Order' })).toBe(
+      'alter table public.t rename column c to "Order";',
+    );
+  }
+});
+
+test('a shorter string type has no cast that would truncate values', () => {
+  const column = readColumn('character varying(20)');
+  expect(alterColumn(TABLE, column, { ...column, size: '5' })).toBe(
+    'alter table public.t alter column c type varchar(5) using c::varchar;',
+  );
+});

@@ -35,6 +35,7 @@ pub(super) fn apply_files(
     reader: &mut DefinitionReader,
     statements: &[FileStatement<'_>],
 ) -> Result<Vec<usize>, DefinitionError> {
+    reader.is_reading_files = true;
     let (mut order, mut waiting_types, mut type_failure) = (Vec::new(), Vec::new(), None);
     let numbered: Vec<_> = statements.iter().map(|(_, statement)| statement).enumerate().collect();
     for group in numbered.chunk_by(|a, b| rank_statement(a.1) == rank_statement(b.1)) {

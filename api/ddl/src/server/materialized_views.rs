@@ -27,14 +27,9 @@ pub(super) fn split_creation(text: &str) -> Option<[String; 2]> {
     let is_optional = ahead.eat("if not exists");
     let name = quote_key(&ahead.read_key().ok()?);
     let definition = cursor.take_until(&DATA_CLAUSES);
-    let has_data = cursor.eat_any(&DATA_CLAUSES) != Some("with no data");
-    let refresh = match (is_optional, has_data) {
-        (true, _) => {
-            format!("select aerodb_guards.refresh({}, {has_data}, true)", quote_string(&name))
-        }
-        (false, true) => format!("refresh materialized view {name}"),
-        (false, false) => format!("refresh materialized view {name} with no data"),
-    };
+    let data = cursor.eat_any(&DATA_CLAUSES).unwrap_or("with data");
+    let mut refresh = format!("refresh materialized view {name} {data}");
+    refresh.extend(is_optional.then_some(" aerodb if new"));
     cursor
         .is_done()
         .then(|| [format!("create materialized view {definition} {REFRESH_FOLLOWS}"), refresh])

@@ -75,6 +75,8 @@ pub(super) struct DefinitionReader {
     pub(super) renamed_collections: Vec<String>,
     /// `DROP SCHEMA public` has emptied it, and it has not been created again.
     pub(super) is_public_dropped: bool,
+    /// The statements come from project files, which list every constraint inside its table.
+    pub(super) is_reading_files: bool,
     pub(super) steps: usize,
 }
 
@@ -91,6 +93,7 @@ impl DefinitionReader {
             dropped_sequences: Vec::new(),
             renamed_collections: Vec::new(),
             is_public_dropped: false,
+            is_reading_files: false,
             steps: 0,
         }
     }

@@ -186,7 +186,12 @@ pub(super) fn describe_table(
         triggers: model.triggers.get(&name_collection(key)).cloned().unwrap_or_default(),
         source: String::new(),
         constraint_names: names.map(|(native, name)| (native, name.clone())).collect(),
-        primary_key_name: table.primary_key_name.clone(),
+        primary_key_name: table
+            .indexes
+            .iter()
+            .find(|it| it.is_primary)
+            .map_or(&table.primary_key_name, |it| &it.name)
+            .clone(),
         foreign_keys: table
             .foreign_keys
             .iter()

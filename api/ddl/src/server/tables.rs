@@ -96,7 +96,7 @@ impl DefinitionReader {
                 return Err(constraint.refuse_next("Remove this clause."));
             }
         }
-        if !self.is_loading() {
+        if !self.is_loading() && !self.is_reading_files {
             // As in PostgreSQL, a unique constraint that repeats the primary key has no effect.
             let ModelTable { indexes, primary_key, .. } =
                 self.edit_table(&key, USE_COLLECTION_API)?;

@@ -435,7 +435,7 @@ fn what_is_accepted_without_its_effect_gets_a_warning() {
     for (script, expected) in [
         ("grant select on boards to editor", "no effect without row-level security"),
         ("create policy p on storage.buckets using (true)", "open nothing"),
-        ("alter table notes add unique (body) initially deferred", "after each statement"),
+        ("create table t (a int primary key initially deferred)", "cannot be deferred"),
         ("create extension pgsodium", "pgsodium is not installed"),
         (
             "create function peek() returns text language plpgsql as $$

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use aerodb_engine::InCollection;
 use aerodb_engine::json::Value;
 use aerodb_engine::prepare;
+use aerodb_engine::sql::interpreter::TableField;
 use aerodb_proto::OnConflict;
 use axum::response::Response;
 use http::StatusCode;
@@ -40,7 +41,8 @@ impl RowWrite<'_> {
         };
         let columns = self.query.on_conflict.clone().filter(|columns| !columns.is_empty());
         if let Some(primary_key) = &self.sql_key {
-            let columns = columns.unwrap_or_else(|| primary_key.clone());
+            let columns =
+                columns.or_else(|| self.find_key_columns()).unwrap_or_else(|| primary_key.clone());
             return self.upsert_sql_rows(rows, columns, resolution).await;
         }
         let columns = columns.unwrap_or_else(|| vec!["id".to_owned()]);
@@ -94,6 +96,19 @@ impl RowWrite<'_> {
             }
         }
         Err(Problem::internal("the retry loop of an insert exited unexpectedly").into())
+    }
+
+    /// The columns of the primary key, also if a unique index stands for it.
+    fn find_key_columns(&self) -> Option<Vec<String>> {
+        let catalog = self.state.catalog();
+        let stored = catalog.get(self.collection)?;
+        let key_name = &stored.sql_table.as_ref()?.primary_key_name;
+        let table = &catalog.sql().table(stored.id)?.table.definition;
+        let name = |field: &TableField| match field {
+            TableField::Column(at) => Some(table.columns[*at].name.clone()),
+            TableField::Undeclared(_) => None,
+        };
+        table.indexes.iter().find(|it| it.name == *key_name)?.fields.iter().map(name).collect()
     }
 
     /// Upserts into a SQL table. The leader finds the existing rows, because a default or a trigger

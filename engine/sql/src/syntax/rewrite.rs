@@ -92,8 +92,11 @@ pub(super) fn rewrite_refresh(mut cursor: TokenCursor<'_>) -> crate::SqlResult<V
     let is_concurrent = cursor.eat("concurrently");
     let name = write_tokens(cursor.take_until(&["with"])).replace('\'', "''");
     let has_data = cursor.eat_any(&["with no data", "with data"]) != Some("with no data");
+    // Only the expansion of `CREATE ... IF NOT EXISTS` writes this.
+    let is_initial = cursor.eat("aerodb if new");
     cursor.expect_end()?;
-    let call = format!("aerodb_guards.refresh('{name}', {has_data}, false, {is_concurrent})");
+    let call =
+        format!("aerodb_guards.refresh('{name}', {has_data}, {is_initial}, {is_concurrent})");
     super::tokens::tokenize_at(&format!("select {call}"), origin)
 }
 

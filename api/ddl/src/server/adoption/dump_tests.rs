@@ -120,7 +120,7 @@ fn later_statements_change_a_dump() {
 fn statements_without_their_effect_are_reported() {
     let adoption = adopt(&["
         ALTER TABLE ONLY public.boats
-            ADD CONSTRAINT one_each UNIQUE (skipper) DEFERRABLE INITIALLY DEFERRED;
+            ADD CONSTRAINT one_each EXCLUDE (skipper WITH =) DEFERRABLE INITIALLY DEFERRED;
         CREATE POLICY hear ON realtime.messages FOR SELECT TO authenticated USING (true);
         CREATE POLICY speak ON realtime.messages FOR INSERT TO authenticated WITH CHECK (true);"]);
     for subject in ["deferred constraints of public.boats", "policies of realtime.messages"] {

@@ -50,8 +50,9 @@ fn describe_deferral(mut cursor: TokenCursor<'_>) -> Option<PlanNote> {
     cursor.eat("only");
     let (schema, table) = cursor.qualified_name()?.resolve();
     (is_app_schema(&schema) && cursor.contains("initially deferred")).then_some(())?;
+    (cursor.contains("primary key") || cursor.contains("exclude")).then_some(())?;
     let subject = format!("deferred constraints of {schema}.{table}");
-    let text = "they are checked after each statement, and not when the transaction commits";
+    let text = "primary keys and exclusion constraints are checked after each statement";
     let note = PlanNote::new(NoteKind::Differs, subject, text);
     Some(note.advise("order the writes so that each one is valid"))
 }

@@ -195,4 +195,18 @@ mod tests {
         assert!(Limits::parse_pair("body_bytes_max").is_err());
         assert_eq!(Limits::parse_pair("a = 7").unwrap(), ("a".to_owned(), 7));
     }
+
+    #[test]
+    fn manual_lists_every_limit_with_its_default() {
+        let page = include_str!("../../../docs/reference/limits.md");
+        let limits = Limits { cache_bytes_max: choose_cache_bytes(u64::MAX), ..Limits::default() };
+        for (name, default) in limits.by_name().unwrap() {
+            let row = if name == "function_memory_bytes_max" {
+                format!("| `{name}` | 25% of memory |")
+            } else {
+                format!("| `{name}` | {default} |")
+            };
+            assert!(page.contains(&row), "docs/reference/limits.md lacks {row}");
+        }
+    }
 }

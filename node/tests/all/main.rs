@@ -5,6 +5,7 @@
 
 mod cli;
 mod deployment;
+mod manual;
 mod modules;
 mod quickstart;
 // Its function is public because `cluster-tests` exports it.

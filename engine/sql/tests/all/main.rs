@@ -6,6 +6,7 @@ mod behavior;
 mod differential;
 mod library;
 mod limits;
+mod manual;
 #[path = "../../../../cluster-tests/src/skip.rs"]
 #[allow(unreachable_pub)]
 mod skip;

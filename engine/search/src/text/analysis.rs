@@ -17,14 +17,14 @@ const WORD_LETTERS_MAX: usize = 64;
 /// The maximum number of words in a joined spelling. A longer sequence is split.
 pub(super) const JOINED_WORDS_MAX: usize = 8;
 
-/// A word of a text, or a run of letters between which nobody writes spaces.
+/// A word of a text, or a *run*: consecutive letters of a script without spaces, such as Chinese.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Word {
     /// Whether it is one word.
     pub kind: WordKind,
     /// The word as it is compared: without case and accents.
     pub form: String,
-    /// What its forms have in common. Of a run: the run.
+    /// The stem. Runs are not stemmed.
     pub stem: String,
     /// The stem that the word has when it is typed without accents, if that differs from `stem`. In
     /// a German query, the stem of the spelling with umlauts.
@@ -358,7 +358,7 @@ fn run(word: &str) -> Word {
     Word { kind: WordKind::Run, stem: form.clone(), plain_stem: None, form, joined: Vec::new() }
 }
 
-/// `ä` for `ae`, and so on. In `neue`, `Bauer` and `Quelle` the `u` is one.
+/// Replaces `ae`, `oe` and `ue` with umlauts, except in words such as `neue`, `Bauer` and `Quelle`.
 fn with_umlauts(form: &str) -> String {
     let mut letters: Vec<char> = Vec::with_capacity(form.len());
     for letter in form.chars() {
@@ -377,7 +377,7 @@ fn with_umlauts(form: &str) -> String {
     letters.into_iter().collect()
 }
 
-/// The ends of a long word, each marked as such: any word within it begins one of them.
+/// Emits the marked suffixes of a compound word, so that a prefix search finds the words in it.
 fn each_part(stem: &str, add: &mut dyn FnMut(&str)) {
     let letters: Vec<usize> = stem.char_indices().map(|(at, _)| at).collect();
     if letters.len() < COMPOUND_LETTERS_MIN {
@@ -390,7 +390,7 @@ fn each_part(stem: &str, add: &mut dyn FnMut(&str)) {
     }
 }
 
-/// Each two neighbours of a run, and its last letter: any part of the run is some of them.
+/// Emits the bigrams of a run and its last letter, so that any substring can be found.
 fn each_pair(run: &str, add: &mut dyn FnMut(&str)) {
     let mut letters =
         run.char_indices().map(|(at, letter)| (at, at + letter.len_utf8())).peekable();

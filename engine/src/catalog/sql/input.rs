@@ -1,4 +1,5 @@
-//! The values of a write that their columns do not store as they are given.
+//! Converts and checks values that clients send to SQL columns: relative times such as `now`,
+//! `tsvector` literals, and numbers that could lose digits.
 
 use aerodb_sql::{SqlError, SqlResult, SqlType, SqlValue, StoredRow};
 
@@ -38,7 +39,8 @@ impl MappedTable {
         }
     }
 
-    /// Reads each changed `tsvector` as a literal. Only a stored one can be source text.
+    /// Parses each changed `tsvector` as a literal. Only values that are already stored can be
+    /// unanalyzed text.
     pub(crate) fn parse_sent_vectors(
         &self,
         old: Option<&StoredRow>,
@@ -113,6 +115,7 @@ impl MappedTable {
         let columns = self.table.definition.columns.iter().zip(&self.layout.columns);
         for (at, (column, storage)) in columns.enumerate() {
             let sent = || fields.get(&storage.field).unwrap_or(&Value::Null);
+            // An integer column of 16 or more digits is more precise than a float.
             if matches!(column.column_type, SqlType::Numeric(Some((16.., 0))))
                 && matches!(sent(), Value::Float(float) if float.abs() >= INEXACT_FLOAT_MIN)
                 && old.is_none_or(|old| old.values[at] != new[at])

@@ -5,6 +5,8 @@
 //! functions and triggers run at any rate. A command that exceeds its budget is deferred to a
 //! detached run, which has a larger one and no bucket.
 //!
+//! The budget grows with the job: each row and each scan *adds* steps that the command may spend.
+//!
 //! A command gets its whole budget or, while the bucket is overdrawn, only the free steps. With a
 //! partial budget, early retries would fail and use up each refill, so none would ever succeed.
 
@@ -17,7 +19,7 @@ use crate::catalog::credential::Principal;
 
 /// The steps of a command, without those for its rows: about 10 ms.
 const COMMAND_STEPS_MAX: u64 = SqlLimits::WRITING.steps_max;
-/// The steps that each row of a native write adds.
+/// The steps that each row of a native write adds to the budget.
 const ROW_STEPS: u64 = 2_000;
 /// The steps that each row written by SQL adds, and the most that a scan adds. Unlike `ROW_STEPS`,
 /// they are charged when spent.
@@ -84,7 +86,7 @@ fn measure_wait_ms(full_at_ms: u64, now_ms: u64) -> u64 {
 pub(super) struct CommandBudget {
     /// The command is not charged to any bucket.
     pub(super) is_exempt: bool,
-    /// The time until the caller's bucket was full when the command first ran SQL.
+    /// The caller's debt when the command first ran SQL, as the time until its bucket is full.
     wait_ms: Option<u64>,
     /// The rows of the request that SQL has run for.
     pub(super) rows: u64,
@@ -131,7 +133,7 @@ impl CommandBudget {
         (self.spent.saturating_sub(self.added_steps), limits.steps_max + self.rows * ROW_STEPS)
     }
 
-    /// How many of the `wanted` steps a scan or a written row can add.
+    /// How many of the `wanted` steps a scan or a written row can add to the budget.
     pub(super) fn offer_steps(&self, wanted: u64) -> u64 {
         if self.is_exempt || self.is_overdrawn() {
             return 0;
@@ -141,7 +143,7 @@ impl CommandBudget {
         wanted.min(ACCESS_STEPS_MAX * self.limits().written_rows_max - self.added_steps)
     }
 
-    /// Returns the steps that are left for the next run.
+    /// Returns the steps that are left for the next call of the interpreter.
     pub(super) fn begin_run(&mut self, shares: &SqlShares, caller: &str, now_ms: u64) -> u64 {
         if !self.is_used() {
             self.wait_ms = Some(if self.is_exempt { 0 } else { shares.wait_ms(caller, now_ms) });
@@ -149,7 +151,7 @@ impl CommandBudget {
         self.steps_max().saturating_sub(self.spent)
     }
 
-    /// Charges the steps of one run. Returns a refusal if they exceeded a budget that the caller's
+    /// Charges the steps of one call. Returns a refusal if they exceeded a budget that the caller's
     /// earlier commands had reduced, because a retry can then succeed.
     pub(super) fn charge(
         &mut self,

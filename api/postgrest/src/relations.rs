@@ -168,7 +168,9 @@ impl ForeignKey {
             let target = index.reference.as_ref()?.collection.clone();
             let is_unique = is_unique(collection, &column);
             let is_renamed = column == "id" && !collection.id_name.is_empty();
-            let name = if is_renamed { &collection.id_name } else { &column }.clone();
+            let mut columns = collection.sql_table.iter().flat_map(|table| &table.columns);
+            let declared = columns.find(|it| it.field == column).map_or(&column, |it| &it.name);
+            let name = if is_renamed { &collection.id_name } else { declared }.clone();
             let names = collection.sql_table.as_ref().map(|table| &table.constraint_names);
             let declared_name = names.and_then(|names| names.get(&index.name)).cloned();
             // Keys that repeat this one are listed as the name of its index, a space and their own.

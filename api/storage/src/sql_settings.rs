@@ -14,8 +14,11 @@ fn name_operation(method: &str, route: &str) -> Option<&'static str> {
     let stem = route.strip_prefix(PREFIX)?.split("/{").next()?;
     Some(match (method, stem) {
         ("GET", "/object" | "/object/authenticated") => "object.get_authenticated",
+        ("GET" | "HEAD", "/bucket") if route.ends_with('}') => "bucket.get",
+        ("GET" | "HEAD", "/bucket") => "bucket.list",
+        ("HEAD", "/object/public") => "object.info_public",
         ("GET", "/object/public") => "object.get_public",
-        ("GET", "/object/info") => "object.get_authenticated_info",
+        ("GET" | "HEAD", "/object/info") => "object.get_authenticated_info",
         ("HEAD", "/object" | "/object/authenticated") => "object.head_authenticated_info",
         ("POST", "/object" | "/object/public") => "object.upload",
         ("PUT", "/object" | "/object/public") => "object.upload_update",

@@ -12,9 +12,10 @@ use crate::caller::{Caller, Preauthenticated, secret};
 /// Headers that carry credentials.
 const CREDENTIAL_HEADERS: [&str; 5] =
     ["apikey", "authorization", "cookie", "proxy-authorization", "x-api-key"];
-/// The start of every secret key that a cluster generates, and of every JWT.
-const CREDENTIAL_PREFIXES: [&str; 6] =
-    ["aero_sk_", "aerodb_service_", "aerodb_scoped_", "aerodb_read_only_", "aerodb_call_", "eyJ"];
+/// The start of every secret key that a cluster generates.
+const KEY_PREFIXES: [&str; 5] =
+    ["aero_sk_", "aerodb_service_", "aerodb_scoped_", "aerodb_read_only_", "aerodb_call_"];
+const JWT_PREFIX: &str = "eyJ";
 
 /// The names and values of the settings.
 pub fn describe_request(
@@ -24,7 +25,7 @@ pub fn describe_request(
     path: &str,
     time_zone: Option<&str>,
 ) -> Vec<(String, String)> {
-    let mut headers = describe_headers(&parts.headers);
+    let mut headers = describe_headers(&parts.headers, caller.has_app_credential());
     // Triggers forward it to functions. A preauthenticated request's header was never verified.
     if catalog.has_postgres_rules()
         && caller.has_app_credential()
@@ -43,18 +44,21 @@ pub fn describe_request(
 }
 
 /// The headers without credentials. A developer's function could otherwise store the key of an
-/// owner who calls it.
-fn describe_headers(headers: &HeaderMap) -> Value {
+/// owner who calls it. An app's clients can send the app's own keys and tokens in `x-` headers.
+fn describe_headers(headers: &HeaderMap, is_of_app: bool) -> Value {
     let api_key = headers.get("apikey").and_then(|value| value.to_str().ok());
     let secrets = [secret(headers).unwrap_or_default(), api_key].into_iter().flatten();
     let secrets: Vec<&str> =
-        secrets.filter(|secret| !secret.is_empty()).chain(CREDENTIAL_PREFIXES).collect();
+        secrets.filter(|secret| !secret.is_empty()).chain(KEY_PREFIXES).collect();
     let mut described = Map::new();
-    for name in headers.keys().filter(|name| !CREDENTIAL_HEADERS.contains(&name.as_str())) {
+    for name in headers.keys() {
         let values = headers.get_all(name).iter();
         let values: Vec<_> = values.map(|it| String::from_utf8_lossy(it.as_bytes())).collect();
         let value = values.join(", ");
-        if !secrets.iter().any(|secret| value.contains(secret)) {
+        let is_credential =
+            CREDENTIAL_HEADERS.contains(&name.as_str()) || value.contains(JWT_PREFIX);
+        let is_custom = is_of_app && name.as_str().starts_with("x-");
+        if (is_custom || !is_credential) && !secrets.iter().any(|secret| value.contains(secret)) {
             described.insert(name.as_str().to_owned(), value.into());
         }
     }
@@ -73,9 +77,12 @@ mod tests {
             .header("X-Copy", "key=configured-key")
             .header("Referer", "https://app.example/?token=eyJhbGci")
             .header("X-Other-Key", "aero_sk_0123")
+            .header("X-Api-Key", "eyJ0")
             .header("X-Tenant", "a")
             .header("X-Tenant", "b");
-        let described = describe_headers(request.headers_ref().unwrap());
+        let described = describe_headers(request.headers_ref().unwrap(), false);
         assert_eq!(described, serde_json::json!({ "x-tenant": "a, b" }));
+        let of_app = describe_headers(request.headers_ref().unwrap(), true);
+        assert_eq!(of_app, serde_json::json!({ "x-api-key": "eyJ0", "x-tenant": "a, b" }));
     }
 }

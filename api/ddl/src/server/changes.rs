@@ -24,6 +24,7 @@ use super::table_changes::{
 use super::translate::translate_model;
 use super::validate::{bind_expressions, check_storage, refuse_level_9_forms, run_probe};
 use super::{CollectionChange, DefinitionError, DefinitionPlan, SqlFile, StoredCatalog};
+use crate::tables::ConstraintTiming;
 use crate::{NoteKind, PlanNote, ProjectPlan};
 
 /// The size of all rendered definitions, besides functions and triggers.
@@ -207,6 +208,18 @@ fn describe_wanted(
     if old.stored.is_below_level_9 {
         reader.collect_routines();
         refuse_level_9_forms(&reader.model)?;
+        let mut had_deferral = false;
+        for table in reader.model.tables.values_mut() {
+            let indexes = table.indexes.iter_mut().map(|it| &mut it.timing);
+            for timing in indexes.chain(table.foreign_keys.iter_mut().map(|it| &mut it.timing)) {
+                had_deferral |= std::mem::take(timing) != ConstraintTiming::Immediate;
+            }
+        }
+        if had_deferral {
+            let message = "constraints cannot be deferred below feature level 9; declare them \
+                           again after the upgrade";
+            reader.notify("warning", message.to_owned());
+        }
         // Older nodes would drop these fields. No view can be written without its grants.
         for view in reader.model.views.values_mut() {
             (view.write_grants, view.has_check_option) = (Vec::new(), false);

@@ -36,7 +36,13 @@ impl DefinitionReader {
         if self.is_identity_sequence(&key) && cursor.tokens.contains("owned by") {
             return Err(refuse("a new owner of an identity sequence", "Use DROP IDENTITY."));
         }
+        // The declared bounds of other sequences are not stored.
+        let has_bounds = sequence.bounds.is_some()
+            || ["minvalue", "maxvalue"].iter().all(|it| cursor.tokens.contains(it));
         self.read_sequence_options(cursor, &mut sequence)?;
+        if !has_bounds && sequence.bounds.is_some_and(|it| it.cycles) {
+            return Err(refuse("adding CYCLE without bounds", "State MINVALUE and MAXVALUE too."));
+        }
         if let Some((table, _)) = &sequence.owner {
             self.edit_table(table, USE_COLLECTION_API)?;
         }

@@ -89,7 +89,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             let names: Vec<_> = a[0].items().iter().map(ToString::to_string).collect();
             c.session.set_constraints(&names, a[1].is_true()).map(|()| Null)
         }),
-        |it| it.is_volatile = true,
+        |it| (it.is_volatile, it.is_writing) = (true, true),
     );
     r.add(
         "now current_timestamp transaction_timestamp statement_timestamp clock_timestamp",

@@ -1,4 +1,4 @@
-//! Creates and updates the secrets of Vault. Only their ciphertext reaches the log.
+//! Creates and updates the secrets of Vault. Their documents hold only ciphertext.
 
 use aerodb_proto::FEATURE_LEVEL_9;
 use aerodb_sql::{ScanRequest, SecretChange, SqlError, SqlHost, SqlMeter, SqlType, SqlValue};
@@ -71,6 +71,11 @@ impl OverlayHost<'_, '_> {
         });
         let fields = Value::Object(members.collect()).to_bytes();
         meter.spend(SECRET_STEPS + fields.len() / SECRET_BYTES_PER_STEP)?;
+        if self.writer.overlay.catalog().get(VAULT_SECRETS.name).is_none() {
+            let advice = "backups do not contain the Vault key: keep a copy of --vault-key-file \
+                          (by default vault-key in the data directory), and give it to every node";
+            self.report_notice("warning", advice);
+        }
         let to = self.ensure_collection(&VAULT_SECRETS)?;
         stage_system_document(self.writer, &to, (id.clone(), fields), existing.clone())?;
         if let Some(now) = self.writer.overlay.document(to.id, &id)? {

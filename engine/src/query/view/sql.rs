@@ -114,7 +114,9 @@ impl StateView {
         let who = inspection.assumed.as_ref().filter(|_| requester.is_developer());
         let context = &SqlReadContext { who: who.unwrap_or(requester), ..*context };
         let schema = self.sql_schema();
-        let described = self.with_request_settings(&run.settings);
+        // A service that generates SQL for no HTTP request, as for a channel, has no settings.
+        let has_request = !run.is_generated || run.settings.contains_key("request.headers");
+        let described = has_request.then(|| self.with_request_settings(&run.settings)).flatten();
         let mut host = ReadingHost {
             view: described.as_ref().unwrap_or(self),
             schema,

@@ -26,9 +26,9 @@ use crate::base::vault_key::VaultKey;
 use crate::base::work::WorkExceeded;
 use crate::catalog::Catalog;
 use crate::catalog::policy::DocumentAccess;
-use crate::catalog::sql::errors::with_hint;
+use crate::catalog::sql::errors::{unsupported, with_hint};
 use crate::catalog::sql::tables::MappedTable;
-use crate::catalog::sql::{TableKind, vault};
+use crate::catalog::sql::{BUCKET_POLICY_FUNCTION, TableKind, vault};
 use crate::document::index::{CompiledIndex, EntryRole};
 use crate::document::query_error::QueryError;
 use crate::query::index_usage::IndexUsage;
@@ -161,6 +161,15 @@ pub(crate) fn scan_page(
 ) -> Result<ScanPage, ScanError> {
     table.check_readable()?;
     let Some(scanned) = open_table(source, table, access) else {
+        let (schema, name) = BUCKET_POLICY_FUNCTION;
+        // An empty result would hide buckets that the policies show, which a negation can exploit.
+        if table.kind == TableKind::StorageBuckets
+            && access.is_closed()
+            && source.catalog().sql().has_function(schema, name)
+        {
+            let message = "SQL cannot apply the policies of storage.buckets";
+            return Err(unsupported(message, "Read it in a security definer function.").into());
+        }
         meter.report_path(ScanPath { access: "not read", index: None });
         return Ok(ScanPage::default());
     };

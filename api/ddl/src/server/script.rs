@@ -88,8 +88,13 @@ pub fn classify_script(script: &str) -> SqlResult<Vec<ScriptStatement<'_>>> {
         let (kind, command) = classify_statement(text);
         ScriptStatement { text, position, kind, command: command.to_uppercase() }
     });
-    let mut statements: Vec<_> = statements.collect();
-    // `SET CONSTRAINTS` belongs to the writes around it. Among definitions, it has nothing to defer.
+    Ok(classify_constraint_modes(statements.collect()))
+}
+
+/// `SET CONSTRAINTS` belongs to the writes around it. Among definitions, it has nothing to defer.
+pub(super) fn classify_constraint_modes(
+    mut statements: Vec<ScriptStatement<'_>>,
+) -> Vec<ScriptStatement<'_>> {
     for at in (0..statements.len()).rev() {
         let mut neighbors = statements.iter().take(at + 2).skip(at.saturating_sub(1));
         if statements[at].command == "SET"
@@ -99,7 +104,7 @@ pub fn classify_script(script: &str) -> SqlResult<Vec<ScriptStatement<'_>>> {
             statements[at].kind = StatementKind::Data;
         }
     }
-    Ok(statements)
+    statements
 }
 
 /// The definition and the data statement that stand for a statement which does both.

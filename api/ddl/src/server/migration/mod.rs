@@ -23,7 +23,7 @@ pub use data::list_write_targets;
 
 use super::changes::StoredState;
 use super::cursor::{StatementCursor, refuse};
-use super::script::{START, classify_statement};
+use super::script::{START, classify_constraint_modes, classify_statement};
 use super::{
     BlockContext, DefinitionError, DefinitionPlan, ScriptStatement, StatementKind, StoredCatalog,
     classify_script, plan_statements, run_guarded,
@@ -200,7 +200,7 @@ impl MigrationPlanner<'_, '_> {
             let (kind, command) = classify_statement(text);
             ScriptStatement { text, position: *position, kind, command: command.to_uppercase() }
         });
-        let rest: Vec<_> = rest.collect();
+        let rest = classify_constraint_modes(rest.collect());
         let classify =
             |it: &ScriptStatement<'_>| (it.kind, self.replica_sections.contains(it.position));
         let groups: Vec<_> = rest.chunk_by(|a, b| classify(a) == classify(b)).collect();

@@ -1,6 +1,6 @@
 //! The catalog records from which the engine compiles tables, types and routines.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use aerodb_proto::{
     Collection, SqlCheck, SqlColumn, SqlColumnSource, SqlCompositeType, SqlDeferral,
@@ -162,17 +162,23 @@ pub(super) fn describe_table(
     let key_index = (table.primary_key.len() > 1)
         .then(|| (free_name(&format!("{}_pkey", key.1), |_| false), &table.primary_key_name));
     let indexes = table.indexes.iter().map(|it| (free_name(&it.name, |_| false), &it.name));
-    let (mut targets, mut stems) = (BTreeSet::new(), BTreeMap::<_, usize>::new());
+    let (mut targets, mut stems) = (BTreeMap::new(), BTreeMap::<_, usize>::new());
     let references = table.foreign_keys.iter().filter_map(|foreign_key| {
         let column = foreign_key.columns.first().filter(|_| has_reference(model, foreign_key))?;
-        targets.insert((column, &foreign_key.table)).then_some(())?;
+        // A repeated key shares the reference, but PostgREST takes it for another relationship.
+        if let Some(native) = targets.get(&(column, &foreign_key.table)) {
+            let name = &foreign_key.name;
+            return model.postgres_rules.then(|| (format!("{native} {name}"), name));
+        }
         let field = find_own_field(table, column).unwrap_or_else(|| column.clone());
         let plain = |it: char| if it.is_ascii_alphanumeric() || it == '-' { it } else { '_' };
         let stem: String = field.chars().take(REFERENCE_FIELD_CHARS_MAX).map(plain).collect();
         // The engine numbers further references whose names would be the same.
         let count = *stems.entry(stem.clone()).and_modify(|count| *count += 1).or_insert(1);
         let number = if count > 1 { format!("_{count}") } else { String::new() };
-        Some((format!("_ref_{stem}{number}"), &foreign_key.name))
+        let native = format!("_ref_{stem}{number}");
+        targets.insert((column, &foreign_key.table), native.clone());
+        Some((native, &foreign_key.name))
     });
     let names = indexes.chain(key_index).chain(references).filter(|(native, name)| native != *name);
     let standalone =

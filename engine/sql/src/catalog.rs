@@ -353,7 +353,6 @@ impl SqlCatalog {
         let matching = self.list_overloads(schema, name).iter().filter(|function| {
             !function.syntax.options.is_trigger
                 && !function.syntax.options.is_procedure
-                && !function.is_polymorphic
                 && function
                     .inputs()
                     .all(|(name, _, has_default)| has_default || arguments.contains(&name))
@@ -363,7 +362,9 @@ impl SqlCatalog {
         });
         let mut matching: Vec<_> = matching.collect();
         if arguments.contains(&"") || matching.iter().any(|function| function.has_rpc_inputs()) {
-            matching.retain(|function| function.has_rpc_inputs());
+            // PostgREST cannot call a polymorphic overload, but counts it as a candidate.
+            let is_named = |it: &SqlFunction| it.inputs().all(|input| !input.0.is_empty());
+            matching.retain(|it| it.has_rpc_inputs() || (it.is_polymorphic && is_named(it)));
         }
         matching
     }

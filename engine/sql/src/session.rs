@@ -190,6 +190,9 @@ impl<'a> SqlSession<'a> {
             if !session.catalog.owns_function(function) || function.syntax.options.is_trigger {
                 bail!("42883", "function {} cannot be called", function.syntax.name);
             }
+            if function.is_polymorphic {
+                bail!("42P16", "a parameter of {} has a pseudo-type", function.syntax.name);
+            }
             session.authorize_call(function)?;
             let zone = session.meter.zone.clone();
             let inputs = session.meter.convert(0, |charge| {
@@ -198,6 +201,9 @@ impl<'a> SqlSession<'a> {
                     arguments
                         .get(name)
                         .map(|it| {
+// Inner arrays are dimensions, and an empty one leaves no element.
+let is_empty = |item: &JsonValue| matches!(item, JsonValue::Array(inner) if inner.is_empty());
+if session.catalog.has_postgres_rules && input.element().is_some() && matches!(it, JsonValue::Array(items) if items.iter().all(is_empty)) { return Ok(SqlValue::array(Vec::new())); }
                             SqlValue::from_json_within(
                                 &zone.resolve_json(it, input)?,
                                 input,

@@ -87,12 +87,13 @@ impl QueryBinder<'_> {
         let (marker, scope) = (target.marker, NameScope::from_relation(target));
         match &modify.action {
             ModifyAction::Insert { columns, source, overrides_identity, conflict } => {
+                let named = find_fields(table, columns.iter(), "42701")?;
                 let rows = self.bind_insert_rows(&mut plan, source.as_ref())?;
                 let fields = if columns.is_empty() {
                     let width = rows.first().map_or(0, Vec::len);
                     (0..width.min(table.definition.columns.len())).map(TableField::Column).collect()
                 } else {
-                    find_fields(table, columns.iter(), "42701")?
+                    named
                 };
                 assign_rows(&mut plan, &fields, rows, *overrides_identity)?;
                 self.add_conflict(&mut plan, conflict.as_deref(), &scope)?;

@@ -257,7 +257,7 @@ impl<'a> SqlSession<'a> {
             return Ok(false);
         }
         let Some(row) = &mut write.new else { return Ok(true) };
-        self.generate_columns(table, row)?;
+        self.generate_columns(table, row, write.old.as_ref(), &write.assigned)?;
         if !write.is_cascade {
             self.host.authorize_write(table, operation, row, write.is_returned, &mut self.meter)?;
         }
@@ -297,10 +297,43 @@ impl<'a> SqlSession<'a> {
         Ok(true)
     }
 
-    fn generate_columns(&mut self, table: &SqlTable, row: &mut [SqlValue]) -> SqlResult<()> {
-        for (at, column) in table.definition.columns.iter().enumerate() {
-            if let (ColumnSource::Generated(_), Some(source)) = (&column.source, &table.sources[at])
+    /// As in PostgreSQL, an update without BEFORE triggers keeps a value whose inputs it does not
+    /// assign. That matters once a function in the expression has been replaced.
+    fn generate_columns(
+        &mut self,
+        table: &SqlTable,
+        row: &mut [SqlValue],
+        old: Option<&StoredRow>,
+        assigned: &[&TableField],
+    ) -> SqlResult<()> {
+        let (catalog, columns) = (self.catalog, &table.definition.columns);
+        let can_change_row = |it: &SqlTrigger| {
+            it.syntax.is_before && it.syntax.firing.is_per_row && it.fires_on(RowOperation::Update)
+        };
+        for (at, column) in columns.iter().enumerate() {
+            if let (ColumnSource::Generated(text), Some(source)) =
+                (&column.source, &table.sources[at])
             {
+                // A null can be a value that a migration has yet to fill.
+                if let Some(old) =
+                    old.filter(|it| catalog.has_postgres_rules && !it.values[at].is_null())
+                    && !catalog.triggers(table).iter().any(can_change_row)
+                {
+                    self.meter.spend(columns.len() * (1 + text.len() / 256))?;
+                    let text = text.to_lowercase().replace("\"\"", "\"");
+                    let is_changed = |input: usize| {
+                        assigned.contains(&&TableField::Column(input))
+                            || (!matches!(columns[input].source, ColumnSource::Generated(_))
+                                && row[input] != old.values[input])
+                    };
+                    let is_read = |input: usize| {
+                        input == at || text.contains(&columns[input].name.to_lowercase())
+                    };
+                    if !(0..columns.len()).any(|input| is_read(input) && is_changed(input)) {
+                        row[at] = old.values[at].clone();
+                        continue;
+                    }
+                }
                 row[at] = self.with_zone(Some(crate::SessionZone::default()), |it| {
                     it.evaluate_standalone(source, row, &table.field_types, &column.column_type)
                 })?;

@@ -113,13 +113,20 @@ impl OverlayHost<'_, '_> {
     ) -> Result<(), HostError> {
         let (row_type, hidden) = (&table.table.row_type, SqlValue::text(HIDDEN_PASSWORD_HASH));
         let password = row_type.find("encrypted_password").filter(|at| values[*at] != hidden);
-        let hash = password.map(|at| std::mem::replace(&mut values[at], hidden).to_string());
+        let mut hash = password.map(|at| std::mem::replace(&mut values[at], hidden).to_string());
         let has_new_email =
             old.zip(row_type.find("email")).is_some_and(|(old, at)| old.values[at] != values[at]);
         let Some(id) = table.derive_id(values)?.filter(|_| hash.is_some() || has_new_email) else {
             return Ok(());
         };
         self.begin_account_change(&id, meter)?;
+        // Seeds give new users placeholders, which no password matches on Supabase either.
+        let is_placeholder = |it: &str| old.is_none() && !it.is_empty() && !it.starts_with('$');
+        if let Some(placeholder) = hash.as_mut().filter(|it| is_placeholder(it)) {
+            placeholder.clear();
+            self.notices
+                .push("warning", "encrypted_password is not a hash, so the user has no password");
+        }
         if hash.as_ref().is_some_and(|hash| !hash.is_empty() && !is_bcrypt_hash(hash)) {
             let message = "encrypted_password must be empty or a bcrypt hash, such as \
                            crypt(password, gen_salt('bf'))";

@@ -90,7 +90,7 @@ impl SqlSession<'_> {
                 return Ok(RowVerdict::Skipped);
             }
             let Some(row) = &mut write.new else { return Ok(RowVerdict::Accepted) };
-            session.generate_columns(&write.table, row)?;
+            session.generate_columns(&write.table, row, write.old.as_ref(), &pending.assigned)?;
             match session.check_row(&write.table, row) {
                 Ok(()) => Ok(RowVerdict::Accepted),
                 Err(error) if error.kind == ErrorKind::Ordinary => Ok(RowVerdict::Invalid(error)),

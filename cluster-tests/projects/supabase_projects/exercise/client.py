@@ -53,8 +53,9 @@ class AerodbClient:
         if request.action == "upsert":
             preferences.append("resolution=merge-duplicates")
         headers = {"Prefer": ",".join(preferences)} if preferences else {}
-        if (schema := request.target.split(".")[0]) != "public":
-            headers["Accept-Profile" if method == "GET" else "Content-Profile"] = schema
+        # As in supabase-js, `public` is named too, because it need not be the default schema.
+        profile = "Accept-Profile" if method == "GET" else "Content-Profile"
+        headers[profile] = request.target.split(".")[0]
         has_body = method in ("POST", "PATCH")
         return self._exchange(
             request.caller, method, path, request.body if has_body else None, headers

@@ -2,11 +2,12 @@
 //!
 //! The PikeVM of `regex-automata` runs the same algorithm, but cannot be metered or interrupted.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use regex_automata::nfa::thompson::{NFA, State};
-use regex_automata::util::primitives::StateID;
+use regex_automata::nfa::thompson::{NFA, State, Transition};
+use regex_automata::util::primitives::{PatternID, StateID};
 
 use crate::SqlResult;
 
@@ -15,6 +16,12 @@ pub(crate) type MatchGroups = Vec<Option<Range<usize>>>;
 
 /// The states that can be visited in the time that it takes to copy a few group offsets.
 const COPY_VISITS: usize = 4;
+
+/// A group whose name starts like this is a lookahead, which `regex-syntax` cannot express. It
+/// contains no other capturing group.
+pub(crate) const LOOKAHEAD: &str = "aerodb_lookahead";
+/// How the name of a negative lookahead ends.
+pub(crate) const NEGATED: &str = "not";
 
 /// How much a caller needs to know about a match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,10 +66,16 @@ impl NfaSearch {
     ) -> SqlResult<Option<MatchGroups>> {
         let (nfa, bytes, slot_count) =
             (&self.nfa, text.as_bytes(), self.nfa.group_info().slot_len());
+        let name_lookahead = |group: usize| {
+            nfa.group_info().to_name(PatternID::ZERO, group).filter(|it| it.starts_with(LOOKAHEAD))
+        };
+        // The automaton takes the anchor in `(?!^)` for its own.
+        let is_anchored = nfa.is_always_start_anchored()
+            && (1..slot_count / 2).filter_map(name_lookahead).all(|it| !it.ends_with(NEGATED));
         // Paths are in the order of precedence in `next`, and in the reverse order in `stack`.
         let (mut stack, mut next, mut found) = (Vec::new(), Vec::new(), None);
         for at in from..=bytes.len() {
-            let can_start = found.is_none() && (at == 0 || !nfa.is_always_start_anchored());
+            let can_start = found.is_none() && (at == 0 || !is_anchored);
             if !can_start && next.is_empty() {
                 break;
             }
@@ -104,6 +117,20 @@ impl NfaSearch {
                             stack.extend(alternates.iter().rev().map(fork));
                             break None;
                         }
+                        State::Capture { next, group_index, .. }
+                            if let Some(name) = name_lookahead(group_index.as_usize()) =>
+                        {
+                            let mut end = find_group_end(nfa, *next, Some((bytes, at)), charge)?;
+                            if name.ends_with(NEGATED) {
+                                end = if end.is_some() {
+                                    None
+                                } else {
+                                    find_group_end(nfa, *next, None, charge)?
+                                };
+                            }
+                            let Some(end) = end else { break None };
+                            end
+                        }
                         State::Capture { next, group_index, slot, .. } => {
                             if detail == MatchDetail::Groups && group_index.as_usize() > 0 {
                                 visits += COPY_VISITS + slot_count / 4;
@@ -132,8 +159,60 @@ impl NfaSearch {
         }
         Ok(found.map(|(whole, offsets)| {
             let read = |slot: usize| offsets.as_ref()?[slot];
-            let groups = (2..slot_count).step_by(2).map(|slot| Some(read(slot)?..read(slot + 1)?));
+            let groups = (2..slot_count)
+                .step_by(2)
+                .filter(|slot| name_lookahead(slot / 2).is_none())
+                .map(|slot| Some(read(slot)?..read(slot + 1)?));
             std::iter::once(Some(whole)).chain(groups).collect()
         }))
     }
+}
+
+/// The state after the group that `first` is in, if the rest of the group matches at an offset of
+/// the bytes. Without `input`, every transition is taken.
+fn find_group_end(
+    nfa: &NFA,
+    first: StateID,
+    input: Option<(&[u8], usize)>,
+    charge: &mut dyn FnMut(usize) -> SqlResult<()>,
+) -> SqlResult<Option<StateID>> {
+    let (bytes, mut at) = input.unwrap_or_default();
+    let (mut stack, mut following, mut seen) = (vec![first], Vec::new(), BTreeSet::new());
+    while !stack.is_empty() {
+        let accepts = |range: &Transition| input.is_none() || range.matches(bytes, at);
+        while let Some(state) = stack.pop() {
+            charge(2 * COPY_VISITS)?;
+            if !seen.insert(state) {
+                continue;
+            }
+            match nfa.state(state) {
+                State::Capture { next, .. } => return Ok(Some(*next)),
+                State::ByteRange { trans } => {
+                    following.extend(accepts(trans).then_some(trans.next))
+                }
+                State::Sparse(all) => following
+                    .extend(all.transitions.iter().filter(|it| accepts(it)).map(|it| it.next)),
+                State::Dense(table) if input.is_some() => {
+                    following.extend(table.matches(bytes, at))
+                }
+                State::Dense(table) => {
+                    following.extend((0..=u8::MAX).filter_map(|it| table.matches_byte(it)))
+                }
+                State::Look { look, next }
+                    if input.is_none() || nfa.look_matcher().matches(*look, bytes, at) =>
+                {
+                    stack.push(*next)
+                }
+                State::BinaryUnion { alt1, alt2 } => stack.extend([alt1, alt2]),
+                State::Union { alternates } => stack.extend(alternates),
+                State::Look { .. } | State::Fail | State::Match { .. } => {}
+            }
+        }
+        if input.is_some() {
+            seen.clear();
+        }
+        stack.append(&mut following);
+        at += 1;
+    }
+    Ok(None)
 }

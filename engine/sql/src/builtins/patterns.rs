@@ -13,7 +13,7 @@ use crate::SqlValue::{self, *};
 use crate::limits::{
     CACHED_REGEX_BYTES_MAX, CACHED_REGEXES_MAX, PATTERN_BYTES_MAX, REGEX_BYTES_MAX,
 };
-use crate::nfa_search::MatchGroups;
+use crate::nfa_search::{LOOKAHEAD, MatchGroups, NEGATED};
 use crate::{MatchDetail, NfaSearch, SqlError, SqlResult};
 
 /// About how many letters Unicode has.
@@ -76,7 +76,11 @@ fn match_like(
 /// The pattern of `~` or `~*` in the syntax of the `regex` crate.
 pub fn translate_regex(pattern: &str, ignores_case: bool) -> SqlResult<String> {
     let flags = if ignores_case { "(?is)" } else { "(?s)" };
-    Ok(format!("{flags}{}", translate_pattern(pattern, false)?.0))
+    let translated = translate_pattern(pattern, false)?.0;
+    if translated.contains(&format!("(?<{LOOKAHEAD}")) {
+        refuse!("lookahead in a filter", "Test several patterns.");
+    }
+    Ok(format!("{flags}{translated}"))
 }
 
 /// Rewrites PostgreSQL's syntax as that of `regex-syntax`. For text that `is_ascii`, it avoids the
@@ -91,6 +95,8 @@ fn translate_pattern(pattern: &str, is_ascii: bool) -> SqlResult<(String, usize)
     let mut output = String::from(if is_multiline { "(?m-s)" } else { "" });
     output.extend(options.contains('i').then_some("(?i)"));
     let (mut code_points, mut characters, mut class_start) = (0, pattern.chars(), None);
+    // The groups that are open from the start of a lookahead on.
+    let mut lookahead_depth = 0;
     while let Some(character) = characters.next() {
         let rest = characters.as_str();
         code_points += match (class_start.map(|_| character), rest.chars().next()) {
@@ -127,8 +133,23 @@ fn translate_pattern(pattern: &str, is_ascii: bool) -> SqlResult<(String, usize)
                 }
                 _ => bail!("2201B", "invalid regular expression: invalid escape sequence"),
             },
-            ('(', None) if ["?=", "?!", "?<"].iter().any(|it| rest.starts_with(it)) => {
-                refuse!("lookahead or lookbehind", "Test several patterns.")
+            ('(', None)
+                if lookahead_depth == 0 && (rest.starts_with("?=") || rest.starts_with("?!")) =>
+            {
+                let sign = if rest.starts_with("?!") { NEGATED } else { "" };
+                output += &format!("(?<{LOOKAHEAD}{}{sign}>", rest.len());
+                (characters, lookahead_depth) = (rest[2..].chars(), 1);
+            }
+            ('(', None) if ["?=", "?!", "?<", "?P"].iter().any(|it| rest.starts_with(it)) => {
+                refuse!("lookbehind, nested lookahead or a named group", "Test several patterns.")
+            }
+            ('(', None) if lookahead_depth > 0 => {
+                lookahead_depth += 1;
+                output += if rest.starts_with('?') { "(" } else { "(?:" };
+            }
+            (')', None) if lookahead_depth > 0 => {
+                lookahead_depth -= 1;
+                output.push(')');
             }
             ('{', None) if !rest.starts_with(|it: char| it.is_ascii_digit()) => output += r"\{",
             ('[', None) if rest.starts_with("[:<:]]") || rest.starts_with("[:>:]]") => {

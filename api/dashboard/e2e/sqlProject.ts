@@ -35,6 +35,8 @@ export async function submit(page: Page) {
 }
 
 export async function checkAppearance(page: Page, name: string) {
+  // The pointer may rest on a control that has a tooltip.
+  await page.mouse.move(0, 0);
   await closeNotifications(page);
   await expect(page.getByLabel('Close this notification')).toHaveCount(0);
   expect.soft(await listFaults(page, `sql-${name}`), name).toEqual([]);

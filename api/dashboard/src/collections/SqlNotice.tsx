@@ -60,7 +60,7 @@ export function AdditionsSwitch(props: {
     <Switch
       size="sm"
       label={`Manage ${props.things} outside SQL`}
-      description="Shows their native form, with those that were added outside SQL. Only SQL can change those that it created."
+      description="Also lists those added through the native API. Only SQL can change what SQL created."
       checked={props.checked}
       onChange={(event) => props.onChange(event.currentTarget.checked)}
     />

@@ -43,12 +43,13 @@ export function ColumnFields(props: ColumnFieldsProps) {
   return (
     <Stack gap="xs" flex={1} miw={0}>
       <Group gap="xs" align="flex-start">
-        <Group w={150}>
+        <Group flex="1 1 115px" maw={260}>
           <NameInput size="xs" value={column.name} onChange={(name) => onChange({ name })} />
         </Group>
         <NativeSelect
           size="xs"
-          w={135}
+          flex="1 1 115px"
+          maw={260}
           label="Type"
           data={[...new Set([...COMMON_TYPES, ...enums, column.base])]}
           value={column.base}
@@ -87,7 +88,8 @@ function DefaultFields({ column, mode, onChange }: ColumnFieldsProps) {
     <>
       <NativeSelect
         size="xs"
-        w={135}
+        flex="1 1 115px"
+        maw={260}
         label="Default"
         disabled={isFixed}
         data={[
@@ -128,7 +130,8 @@ function ReferenceFields({ column, onChange }: ColumnFieldsProps) {
     <>
       <NativeSelect
         size="xs"
-        w={150}
+        flex="1 1 115px"
+        maw={260}
         label="References"
         data={[
           { value: '', label: 'No table' },

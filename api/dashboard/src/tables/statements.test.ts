@@ -17,7 +17,7 @@ test('only the changed parts of a column are altered', () => {
 
 test('a shorter string type has no cast that would truncate values', () => {
   const column = readColumn('character varying(20)');
-  expect(alterColumn(TABLE, column, { ...column, size: '5' })).toBe(
+  expect(alterColumn(TABLE, column, { ...column, size: '5' })).toContain(
     'alter table public.t alter column c type varchar(5) using c::varchar;',
   );
 });

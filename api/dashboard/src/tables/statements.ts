@@ -123,8 +123,10 @@ export function alterColumn(table: QualifiedName, before: ColumnInput, after: Co
   const name = quoteName(before.name);
   const [alter, type] = [`alter column ${name}`, renderType(after)];
   const [oldDefault, newDefault] = [renderDefault(before), renderDefault(after)];
-  const hasNewDefault = oldDefault !== newDefault;
   const isRetyped = type !== renderType(before);
+  // PostgreSQL does not apply USING to the default.
+  const hasNewDefault =
+    oldDefault !== newDefault || (isRetyped && before.defaultKind === 'expression');
   // The cast has no size, because an explicit one would silently truncate long strings.
   const cast = `${name}::${renderType({ ...after, size: '' })}`;
   return alterTable(

@@ -237,7 +237,10 @@ test('views are listed and completed', async ({ signedIn: page }) => {
   try {
     await page.goto(`${pages()}/sql`);
     await page.getByRole('tab', { name: 'Tables' }).click();
-    await page.getByRole('link', { name: /^posters/ }).click();
+    await page
+      .getByRole('main')
+      .getByRole('link', { name: /^posters/ })
+      .click();
     await expect(editor(page)).toContainText('select * from posters');
     await editor(page).press('ControlOrMeta+a');
     await editor(page).pressSequentially('select * from posters where head');

@@ -1,4 +1,4 @@
-import { Badge, Button, Code, Spoiler, Stack, Table, Text } from '@mantine/core';
+import { Badge, Button, Code, Stack, Table, Text } from '@mantine/core';
 import { queryOptions, useQuery, useQueryClient } from '@tanstack/react-query';
 import { useState } from 'react';
 import { read, type Schemas } from '../api/request';
@@ -26,6 +26,7 @@ const KINDS: Record<SlowQuery['kind'], string> = {
 };
 /** The share of a limit from which a query gets a warning. */
 const LIMIT_WARNING_RATIO = 0.5;
+const COLLAPSED_CHARACTERS_MAX = 200;
 
 const slowQueries = queryOptions({
   queryKey: ['slow-queries'],
@@ -118,22 +119,15 @@ function Row({ query, onFix }: { query: SlowQuery; onFix: (fix: SchemaChangeRequ
   return (
     <Table.Tr>
       <Table.Td className="wrap">
-        <Spoiler
-          maxHeight={110}
-          showLabel="Show all"
-          hideLabel="Show less"
-          styles={{ control: { fontSize: 12 } }}
-        >
-          <Badge size="sm" variant="default" tt="none">
-            {KINDS[query.kind] ?? 'API'}
-          </Badge>{' '}
-          {!statement && (
-            <PageLink size="sm" to="/collections/$collection" params={{ collection }}>
-              {collection}
-            </PageLink>
-          )}{' '}
-          <Code>{statement ?? JSON.stringify(filter)}</Code>
-        </Spoiler>
+        <Badge size="sm" variant="default" tt="none">
+          {KINDS[query.kind] ?? 'API'}
+        </Badge>{' '}
+        {!statement && (
+          <PageLink size="sm" to="/collections/$collection" params={{ collection }}>
+            {collection}
+          </PageLink>
+        )}{' '}
+        <QueryText text={statement ?? JSON.stringify(filter)} />
         {order && <Text size="xs">ordered by {order}</Text>}
         {group_by.length > 0 && <Text size="xs">grouped by {group_by.join(', ')}</Text>}
         {limit && limit.used >= limit.max * LIMIT_WARNING_RATIO && (
@@ -182,6 +176,19 @@ function Row({ query, onFix }: { query: SlowQuery; onFix: (fix: SchemaChangeRequ
         )}
       </Table.Td>
     </Table.Tr>
+  );
+}
+
+function QueryText({ text }: { text: string }) {
+  const [isExpanded, setExpanded] = useState(false);
+  if (text.length <= COLLAPSED_CHARACTERS_MAX) return <Code>{text}</Code>;
+  return (
+    <>
+      <Code>{isExpanded ? text : `${text.slice(0, COLLAPSED_CHARACTERS_MAX)}…`}</Code>{' '}
+      <Button size="compact-xs" variant="default" onClick={() => setExpanded(!isExpanded)}>
+        {isExpanded ? 'Show less' : 'Show all'}
+      </Button>
+    </>
   );
 }
 

@@ -25,6 +25,8 @@ pub struct DatabaseSchema {
     pub enums: Vec<(String, Vec<String>)>,
     /// Types made with `CREATE DOMAIN`.
     pub domains: Vec<DomainType>,
+    /// The values of each composite type, such as `public.address`.
+    pub composite_types: BTreeMap<String, crate::ColumnKind>,
     /// What roles may do with tables, in the order of the statements.
     pub grants: Vec<TableGrant>,
     /// Who may use schemas, in the order of the statements.

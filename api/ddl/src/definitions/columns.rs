@@ -1,5 +1,8 @@
 //! The fields that a table's columns become, and what their values are.
 
+use std::sync::Arc;
+
+use aerodb_sql::{RowType, SqlType, SqlValue};
 use serde_json::{Value, json};
 
 use super::names::{base_type, fields};
@@ -46,6 +49,19 @@ pub enum ColumnKind {
     DelimitedText(u8),
     /// An array. Its elements may be null, or arrays.
     Array(Box<ColumnKind>),
+    /// A composite value with these fields, which becomes an object.
+    Row(Arc<[CollectionColumn]>),
+}
+
+impl ColumnKind {
+    /// The `count` fields of a row literal such as `(1,"a b",)`, or `None` if it is malformed.
+    pub fn split_row(literal: &str, count: usize) -> Option<Vec<Option<String>>> {
+        let row_type = RowType::new(vec![(String::new(), SqlType::Text); count]).ok()?;
+        let Ok(SqlValue::Row(_, fields)) = SqlValue::parse(literal, &SqlType::Row(row_type)) else {
+            return None;
+        };
+        Some(fields.iter().map(|it| (!it.is_null()).then(|| it.to_string())).collect())
+    }
 }
 
 /// The columns in the table's order, as many as the table has.
@@ -81,7 +97,7 @@ fn id_kind(kind: ColumnKind) -> ColumnKind {
 }
 
 /// What the values of a type are.
-pub(super) fn kind_of(sql_type: &str, schema: &DatabaseSchema) -> ColumnKind {
+pub(crate) fn kind_of(sql_type: &str, schema: &DatabaseSchema) -> ColumnKind {
     let base = base_type(sql_type, schema);
     if let Some(element) = base.strip_suffix("[]") {
         // PostgreSQL does not tell `integer[]` from `integer[][]`.
@@ -107,7 +123,7 @@ pub(super) fn kind_of(sql_type: &str, schema: &DatabaseSchema) -> ColumnKind {
         "timestamp without time zone" => ColumnKind::LocalDateTime,
         "date" => ColumnKind::Date,
         "bytea" => ColumnKind::Bytes,
-        _ => ColumnKind::Text,
+        _ => schema.composite_types.get(base).cloned().unwrap_or(ColumnKind::Text),
     }
 }
 
@@ -129,7 +145,7 @@ pub(super) fn json_schema(
     let length = length.trim_end_matches(')').parse::<u64>().ok();
     let of = |name: &str| if nullable { json!([name, "null"]) } else { json!(name) };
     match kind {
-        ColumnKind::Json => json!({}),
+        ColumnKind::Json | ColumnKind::Row(_) => json!({}),
         ColumnKind::Integer => json!({ "type": of("integer") }),
         ColumnKind::Number => json!({ "type": of("number") }),
         ColumnKind::Boolean => json!({ "type": of("boolean") }),

@@ -6,6 +6,7 @@ use sqlparser::parser::Parser;
 
 use super::report::{describe_closure, describe_part};
 use super::source::{CLIENT_ROLES, SourceDatabase};
+use crate::definitions::columns::{CollectionColumn, ColumnKind, kind_of};
 use crate::definitions::sql::type_text;
 use crate::definitions::tokens::{TokenCursor, tokenize};
 use crate::server::lenient::{
@@ -391,6 +392,14 @@ pub(super) fn describe_model(source: &mut SourceDatabase) {
             not_null: domain.is_not_null,
             checks: checks.collect(),
         });
+    }
+    for (key, fields) in model.order_composite_types() {
+        let fields = fields.iter().map(|(name, field_type)| CollectionColumn {
+            name: name.clone(),
+            kind: kind_of(&describe_type(field_type), &schema),
+        });
+        let kind = ColumnKind::Row(fields.collect());
+        schema.composite_types.insert(qualify(key), kind);
     }
     let grants =
         model.tables.iter().flat_map(|(key, table)| source_ref.describe_grants(key, table));

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use aerodb_ddl::format_integer_id;
+use aerodb_ddl::{CollectionColumn, format_integer_id};
 
 use crate::postgres::ColumnKind;
 use crate::postgres::documents::array::{ArrayItem, split_array};
@@ -60,6 +60,7 @@ pub(super) fn write_value(
             check_date(text)?;
             write_text(text, into);
         }
+        ColumnKind::Row(fields) => return write_row(fields, text, depth, document, into),
         ColumnKind::Array(kind) => return write_array(kind, text, depth, document, into),
     }
     Ok(None)
@@ -122,6 +123,31 @@ fn write_number(text: &str, into: &mut Vec<u8>) -> Result<Option<&'static str>, 
     let zero = if digits.is_empty() || digits.starts_with('.') { "0" } else { "" };
     let _ = write!(into, "{sign}{zero}{digits}{exponent}");
     Ok(None)
+}
+
+fn write_row(
+    fields: &[CollectionColumn],
+    text: &str,
+    depth: usize,
+    document: &mut DocumentConversion<'_>,
+    into: &mut Vec<u8>,
+) -> Result<Option<&'static str>, String> {
+    let values = ColumnKind::split_row(text, fields.len()).ok_or("expected a row")?;
+    let mut change = None;
+    into.push(b'{');
+    for (at, (field, value)) in fields.iter().zip(values).enumerate() {
+        into.extend((at > 0).then_some(b','));
+        write_text(&field.name, into);
+        into.push(b':');
+        match value {
+            Some(value) => {
+                change = write_value(&field.kind, &value, depth + 1, document, into)?.or(change)
+            }
+            None => into.extend_from_slice(b"null"),
+        }
+    }
+    into.push(b'}');
+    Ok(change)
 }
 
 fn write_array(
@@ -207,6 +233,16 @@ mod tests {
             assert_eq!(converted(&kind, text), Ok(wanted), "{text}");
         }
         assert!(converted(&Json, "{a}").unwrap_err().contains("invalid JSON"));
+    }
+
+    #[test]
+    fn rows_become_objects() {
+        let fields = [("n", ColumnKind::Integer), ("s", ColumnKind::Text)];
+        let fields = fields.map(|(name, kind)| CollectionColumn { name: name.to_owned(), kind });
+        let rows = ColumnKind::Array(Box::new(ColumnKind::Row(fields.into())));
+        let objects = json(&rows, r#"{"(1,\"a b\")","(,)"}"#);
+        assert_eq!(objects.as_deref(), Ok(r#"[{"n":1,"s":"a b"},{"n":null,"s":null}]"#));
+        assert!(json(&rows, "{(1)}").is_err());
     }
 
     #[test]

@@ -400,12 +400,12 @@ async fn migration_history_shows_values_only_to_developers() {
     assert_eq!(runs[1]["failure"]["line"], 2);
     assert!(runs[1]["failure"]["message"].as_str().unwrap().contains("hush"), "{runs}");
     let others = [api.sign_up_operator("support").await, api.sign_up_operator("viewer").await];
-    for (version, sql, _) in scripts {
+    for (version, sql, status) in scripts {
         let path = format!("{MIGRATIONS}?version={version}");
         assert_eq!(api.ask("GET", &path, Some(&developer), "").await.json()["script"], sql);
         for token in &others {
             let body = api.ask("GET", &path, Some(token), "").await.json();
-            assert!(body["script"].as_str().unwrap().starts_with(&sql[..6]), "{body}");
+            assert_eq!(body["script"] == "", status != 200, "{body}");
             assert!(!body.to_string().contains("hush"), "{body}");
         }
     }

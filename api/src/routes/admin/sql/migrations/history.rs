@@ -222,7 +222,7 @@ pub(super) fn list_runs(view: &StateView, caller: &Caller) -> Result<Vec<Migrati
     Ok(runs)
 }
 
-/// The SQL of a run as `caller` may see it. Empty if it was not kept.
+/// The SQL of a run as `caller` may see it. Empty if it is hidden or was not kept.
 pub(super) fn read_sql(
     view: &StateView,
     caller: &Caller,
@@ -233,6 +233,10 @@ pub(super) fn read_sql(
     };
     if caller.is_developer() {
         return Ok(sql);
+    }
+    // In a file that is not valid, a value can look like a name, as in `values ("secret")`.
+    if MigrationLedger::read(view)?.applied.iter().all(|it| it.version != version) {
+        return Ok(String::new());
     }
     let mut redacted = redact_literals(&sql, RedactedValues::All);
     // The rows after `COPY ... FROM stdin` are values without quotes.

@@ -31,7 +31,7 @@ test('a failed migration says why, and is reverted or resumed', async ({
 }) => {
   await open(page, '/migrations');
   const create = `create table invoices (id int primary key, total int, note text);
-insert into invoices values (1, null, 'first');`;
+insert into invoices values (1, null, 'sesame');`;
   expect(migrate('20260101000000_invoices.sql', create)).toBe(true);
   const file = '20260102000000_require_totals.sql';
   expect(migrate(file, "-- Fill the totals.\nupdate invoices set total = '<b>sesame';")).toBe(
@@ -52,9 +52,9 @@ insert into invoices values (1, null, 'first');`;
   const viewer = await browser.newPage();
   try {
     await signInAsAdmin(viewer, account.email, account.password);
-    for (const name of ['Data', 'Migrations', '20260102000000'])
+    for (const name of ['Data', 'Migrations', '20260101000000'])
       await viewer.getByRole('link', { name, exact: true }).click();
-    await expect(viewer.getByRole('dialog')).toContainText("set total = '?'");
+    await expect(viewer.getByRole('dialog')).toContainText("values (?, null, '?')");
     await expect(viewer.locator('body')).not.toContainText('sesame');
   } finally {
     await viewer.close();
@@ -70,7 +70,7 @@ insert into invoices values (1, null, 'first');`;
   await click(page, 'Revert');
   await page.getByRole('dialog').getByRole('button', { name: 'Revert' }).click();
   await expect(page.getByText('Reverted 20260102000000')).toBeVisible({ timeout: 30_000 });
-  expect(await runSql('select note from invoices')).toEqual([['first']]);
+  expect(await runSql('select note from invoices')).toEqual([['sesame']]);
 
   expect(migrate(file, stepwise)).toBe(false);
   await runSql('update invoices set total = 5');

@@ -209,7 +209,7 @@ test('each type of cell shows PostgreSQL’s value and is edited', async ({ sign
   await expect(findCell(page, 7)).toHaveText('1.50');
   await edit(2, '2', () => choose(page, 'team_id', 'Platform'));
   await edit(3, 'done', () => findField(page, 'stage').selectOption('done'));
-  await edit(4, '2027-01-02 03:04:05+00', () =>
+  await edit(4, '2027-01-02 03:04:05.123456+00', () =>
     findField(page, 'Pick due in UTC').fill('2027-01-02T03:04:05'),
   );
   await edit(5, '{bug,"a, \\"b\\""}', async () => {

@@ -7,7 +7,7 @@ import { useLeaveGuard } from '../ui/leaveGuard';
 import type { HistoryEntry } from './history';
 import { type MigrationProgress, resumeMigration, revertMigration } from './migrations';
 
-/** The progress of the unfinished migration, and the two ways to end it. */
+/** The progress of the unfinished migration, and the buttons that resume or revert it. */
 export function CurrentMigration(props: { progress: MigrationProgress; run: HistoryEntry['run'] }) {
   const { progress, run } = props;
   const { version, name, phase, step, step_count: steps, batches, affected } = progress;
@@ -54,7 +54,7 @@ export function CurrentMigration(props: { progress: MigrationProgress; run: Hist
       <Progress value={(100 * step) / Math.max(steps, 1)} aria-label="Finished steps" />
       <Text size="sm">
         {step} of {plural(steps, 'step')} finished
-        {batches > 0 && `, and ${plural(batches, 'batch', 'batches')} of the next`}. Until it ends,
+        {batches > 0 && `, and ${plural(batches, 'batch', 'batches')} of the next`}. Meanwhile,
         other schema changes are refused, and tables whose access it changes are unavailable to
         apps.
       </Text>

@@ -112,7 +112,10 @@ function MigrationDetails({ entry }: { entry: HistoryEntry }) {
       {sql === undefined && !error && <Loader size="sm" />}
       {sql && <Code text={sql} label="SQL of the migration" maxHeight="70dvh" />}
       <Text size="sm" c="dimmed">
-        {sql === '' && 'The SQL of this migration was not kept. '}
+        {sql === '' &&
+          (run && isRedacted
+            ? 'Only owners and developers see this SQL. '
+            : 'The SQL of this migration was not kept. ')}
         {run?.is_truncated && 'Only the start of this large file was kept. '}
         {sql && isRedacted && 'Only owners and developers see literals and comments.'}
       </Text>

@@ -15,7 +15,9 @@ export function listHistory({ applied, current, runs = [] }: MigrationStatus): H
   const entries = new Map<string, HistoryEntry>();
   for (const run of runs) {
     const { version, name, started_at_ms: at } = run;
-    entries.set(version, { version, name, at, run, state: run.failure ? 'Failed' : 'Reverted' });
+    // The ledger forgets old scripts, but only an applied run has a duration.
+    const state = run.duration_ms != null ? 'Applied' : run.failure ? 'Failed' : 'Reverted';
+    entries.set(version, { version, name, at, run, state });
   }
   for (const { version, name, applied_at, is_marked } of applied) {
     const state = is_marked ? 'Marked as applied' : 'Applied';

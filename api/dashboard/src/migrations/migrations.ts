@@ -2,6 +2,7 @@
 import { queryOptions } from '@tanstack/react-query';
 import { ApiError, exchange, patiently, read, type Schemas, url } from '../api/request';
 import * as snapshots from '../snapshots/snapshots';
+import { failed } from '../ui/notify';
 
 export type MigrationStatus = Schemas['SqlMigrationStatus'];
 export type MigrationProgress = Schemas['MigrationProgress'];
@@ -62,7 +63,9 @@ export async function applyMigration(file: MigrationFile): Promise<void> {
     await runSteps(version);
   } catch (error) {
     if (error instanceof ApiError && !error.passes)
-      await sendAction({ action: 'abandon', version });
+      await sendAction({ action: 'abandon', version }).catch((failure) =>
+        failed(failure, 'Could not roll back the migration'),
+      );
     throw error;
   } finally {
     await releaseSnapshot(snapshot);
@@ -76,7 +79,8 @@ export async function resumeMigration({ version, snapshot }: MigrationProgress):
 
 export async function revertMigration({ version, snapshot }: MigrationProgress): Promise<void> {
   const { restores, current } = await sendAction({ action: 'revert', version });
-  if (current?.version !== version) throw new Error(`Migration ${version} has already ended.`);
+  if (current?.version !== version)
+    throw new Error(`Migration ${version} is already finished or reverted.`);
   if (restores.length > 0) await snapshots.restore(current.snapshot, restores);
   await sendAction({ action: 'finish_revert', version });
   await releaseSnapshot(snapshot);

@@ -25,8 +25,10 @@ export function ForeignKeyInput(
   const [typed, setTyped] = useState('');
   const [search] = useDebouncedValue(typed, PAUSE_MS);
   const columns = findByName(listTargets(useDefinitions()), target)?.columns ?? [];
-  const texts = columns.filter(({ name, type }) => name !== target.column && isTextType(type));
-  const title = texts.find(({ name }) => /name|title|email/i.test(name)) ?? texts[0];
+  const textColumns = columns.filter(
+    ({ name, type }) => name !== target.column && isTextType(type),
+  );
+  const title = textColumns.find(({ name }) => /name|title|email/i.test(name)) ?? textColumns[0];
   const { data = [], error } = useQuery({
     ...textRows(selectChoices(target, target.column, title?.name ?? target.column, search)),
     placeholderData: keepPreviousData,

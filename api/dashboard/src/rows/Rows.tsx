@@ -84,7 +84,7 @@ export function Rows({ relation }: { relation: Relation }) {
     go({ where: to.length > 0 ? JSON.stringify(to) : undefined });
   const { rows, total, filters, page, hasMore, isFetching, error } = usePage(relation, search);
   const isTable = collection !== undefined && !relation.outline?.is_materialized_view;
-  // A write would have the admin's rights, not those of the user.
+  // A write would have the admin's privileges, not those of the user.
   const canInsert = useEditable('sql') && isTable && !search.as;
   const editable = canInsert && relation.primary_key.length > 0;
   const [marks, setMarks] = useState<Marks>(NO_MARKS);
@@ -97,9 +97,9 @@ export function Rows({ relation }: { relation: Relation }) {
   useUndoKey(editable);
 
   async function deleteSelected() {
-    await writeRows(deleteRows(relation, keys));
+    const { rowCount } = await writeRows(deleteRows(relation, keys));
     setMarks(NO_MARKS);
-    done(`Deleted ${selection}`);
+    done(`Deleted ${plural(rowCount, 'row')}`);
   }
 
   return (

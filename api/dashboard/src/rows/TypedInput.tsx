@@ -56,12 +56,15 @@ export function TypedInput(props: TypedInputProps) {
 }
 
 function PlainInput({ label, type, value, placeholder, onChange }: TypedInputProps) {
+  // A textarea reports every line ending as LF.
+  const lineEnding = value?.includes('\r\n') ? '\r\n' : '\n';
   const common = {
     'aria-label': label,
     'data-autofocus': true,
     value: value ?? '',
     placeholder: value === undefined ? placeholder : 'Empty',
-    onChange: (event: { currentTarget: { value: string } }) => onChange(event.currentTarget.value),
+    onChange: (event: { currentTarget: { value: string } }) =>
+      onChange(event.currentTarget.value.replaceAll('\n', lineEnding)),
   };
   return isTextType(type) ? (
     <Textarea {...common} autosize maxRows={12} />
@@ -74,7 +77,8 @@ function PlainInput({ label, type, value, placeholder, onChange }: TypedInputPro
 function DateInput(props: TypedInputProps) {
   const { label, type, value = '', onChange } = props;
   const hasZone = type === 'timestamptz';
-  const [, picked = ''] = /^(\d{4}-\d\d-\d\d(?: [\d:]{5,8})?)(\.\d+)?(\+00)?$/.exec(value) ?? [];
+  const [, picked = '', fraction = ''] =
+    /^(\d{4}-\d\d-\d\d(?: [\d:]{5,8})?)(\.\d+)?(\+00)?$/.exec(value) ?? [];
   return (
     <Group gap="xs" align="flex-start">
       <div style={{ flex: '1 1 240px' }}>
@@ -89,7 +93,12 @@ function DateInput(props: TypedInputProps) {
         rightSectionWidth={44}
         value={picked.replace(' ', 'T')}
         onChange={({ currentTarget: { value: to } }) =>
-          onChange(to.replace('T', ' ') + (to && hasZone ? '+00' : ''))
+          onChange(
+            to &&
+              to.replace(/T\d\d:\d\d$/, '$&:00').replace('T', ' ') +
+                fraction +
+                (hasZone ? '+00' : ''),
+          )
         }
       />
     </Group>

@@ -24,14 +24,15 @@ export async function refreshRows(): Promise<void> {
 }
 
 /** Runs one transaction of data statements, and fails unless it changes a row. */
-export async function writeRows(sql: string): Promise<CellText[]> {
+export async function writeRows(sql: string) {
   const { results } = (await write<ScriptResults>('POST', '/admin/sql', { sql })).value;
   await refreshRows();
-  if (results.every(({ row_count }) => row_count === 0))
+  const rowCount = results.reduce((sum, { row_count }) => sum + row_count, 0);
+  if (rowCount === 0)
     throw new Error(
       'No row was changed. Someone else has changed or deleted it, or a trigger skipped the write. Open it again to see its current values.',
     );
-  return (results[0]?.rows[0] ?? []) as CellText[];
+  return { rowCount, returned: (results[0]?.rows[0] ?? []) as CellText[] };
 }
 
 /** Changes some columns of a row, and offers to undo that. */
@@ -41,7 +42,7 @@ export async function saveRow(
   before: RowValues,
   after: RowValues,
 ): Promise<void> {
-  const returned = await writeRows(updateRow(table, key, before, after));
+  const { returned } = await writeRows(updateRow(table, key, before, after));
   const stored: RowValues = [...key, ...after].map(([name], at) => [name, returned[at] ?? null]);
   const undo = updateRow(table, stored.slice(0, key.length), stored.slice(key.length), before);
   done(`Saved ${after.map(([column]) => column).join(', ')}`, () => writeRows(undo));

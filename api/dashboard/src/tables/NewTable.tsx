@@ -45,7 +45,7 @@ export default function NewTable({ onClose }: { onClose: () => void }) {
       <Group align="flex-start">
         <Checkbox
           label="Enable row-level security (RLS)"
-          description="Apps reach only the rows that a policy allows"
+          description="Apps access only the rows that a policy allows"
           checked={table.hasRowSecurity}
           onChange={(event) => update({ hasRowSecurity: event.currentTarget.checked })}
         />

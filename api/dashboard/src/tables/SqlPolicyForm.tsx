@@ -49,7 +49,7 @@ export function SqlPolicyForm(props: { table: SqlTable; initial: SqlPolicy; onCl
       {takesUsing(value.command) && (
         <ExpressionInput
           label="USING"
-          description="A SQL expression that selects the existing rows that these roles can reach"
+          description="A SQL expression that selects the existing rows that these roles can access"
           value={value.using ?? ''}
           onChange={(using) => update({ using })}
         />

@@ -1,6 +1,8 @@
 import { Alert, Button, Group, Stack, Table, Text, Title } from '@mantine/core';
+import { useQuery } from '@tanstack/react-query';
 import { useState } from 'react';
 import { CallerInput } from '../policies/CallerInput';
+import { policies as nativePolicies } from '../policies/policies';
 import { Trial } from '../policies/Trial';
 import { AddButton } from '../ui/AddButton';
 import { ButtonLink } from '../ui/ButtonLink';
@@ -14,7 +16,7 @@ import { SqlPolicyForm } from './SqlPolicyForm';
 import { alterTable, dropPolicy } from './statements';
 
 const UNPROTECTED =
-  'Policies have no effect. Every role with privileges on this table can reach all of its rows.';
+  'Policies have no effect. Every role with privileges on this table can access all of its rows.';
 
 /** Row-level security as SQL defines it. */
 export function TablePolicies({ table, editable }: { table: SqlTable; editable: boolean }) {
@@ -24,6 +26,8 @@ export function TablePolicies({ table, editable }: { table: SqlTable; editable: 
   const [user, setUser] = useState('');
   const [dialog, propose] = useSchemaChange();
   const key = table.columns.filter(({ name }) => table.primary_key.includes(name));
+  const enforced = useQuery(nativePolicies(collection)).data ?? [];
+  const granting = enforced.filter(({ kind, enabled }) => enabled && kind === 'permissive');
   const toggleLabel = isOn ? 'Disable RLS' : 'Enable RLS';
   const toggle = () =>
     propose({
@@ -56,9 +60,14 @@ export function TablePolicies({ table, editable }: { table: SqlTable; editable: 
           {UNPROTECTED}
         </Alert>
       )}
+      {isOn && policies.length === 0 && granting.length > 0 && (
+        <Alert color="orange" title="Policies outside SQL grant access" className="wrap">
+          {granting.map(({ name }) => name).join(', ')}
+        </Alert>
+      )}
       {isOn && policies.length === 0 && (
         <Empty title="No SQL policies yet">
-          Users and anonymous callers reach only the rows that a policy allows.
+          Users and anonymous callers access only the rows that a policy allows.
         </Empty>
       )}
       <ListTable headers={['Policy', 'Command', 'Roles', 'Condition', '']} minWidth={760}>
@@ -83,6 +92,9 @@ export function TablePolicies({ table, editable }: { table: SqlTable; editable: 
           </Table.Tr>
         ))}
       </ListTable>
+      <Text size="sm" c="dimmed">
+        Policies that were added outside SQL also apply. Use the switch above to list them.
+      </Text>
       <Stack component="section" aria-label="Test as a user" className="card" p="sm" gap="xs">
         <Title order={2}>Test as a user</Title>
         <Text size="sm" c="dimmed">

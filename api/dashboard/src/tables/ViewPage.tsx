@@ -56,7 +56,7 @@ export function ViewPage() {
             <Text size="sm">
               {view.is_invoker
                 ? 'The policies of its tables apply to each caller.'
-                : 'It runs with its owner’s rights, so the policies of its tables do not apply.'}{' '}
+                : 'It runs with its owner’s privileges, so the policies of its tables do not apply.'}{' '}
               Granted to: {view.grantees.join(', ') || 'no role'}.
             </Text>
             <Code text={view.query} label="Query of the view" maxHeight="70dvh" isWrapped />

@@ -201,9 +201,12 @@ impl<'a> SqlSession<'a> {
                     arguments
                         .get(name)
                         .map(|it| {
-// Inner arrays are dimensions, and an empty one leaves no element.
-let is_empty = |item: &JsonValue| matches!(item, JsonValue::Array(inner) if inner.is_empty());
-if session.catalog.has_postgres_rules && input.element().is_some() && matches!(it, JsonValue::Array(items) if items.iter().all(is_empty)) { return Ok(SqlValue::array(Vec::new())); }
+                            if session.catalog.has_postgres_rules
+                                && matches!(input.element(), Some(SqlType::Json | SqlType::Jsonb))
+                                && matches!(it, JsonValue::Array(_))
+                            {
+                                return SqlValue::read_json_dimensions(it, charge);
+                            }
                             SqlValue::from_json_within(
                                 &zone.resolve_json(it, input)?,
                                 input,

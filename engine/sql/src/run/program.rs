@@ -510,7 +510,10 @@ impl SqlSession<'_> {
                     .ok_or_else(|| error!("42804", "FOREACH expression must yield an array"))?;
                 let element = if *is_sliced { &array_type } else { element };
                 if !is_sliced {
-                    array.require_one_dimension()?;
+                    if array.is_multidimensional() {
+                        self.meter.reserve(array.measure().0)?;
+                        array = array.flatten();
+                    }
                 } else if !array.is_multidimensional() {
                     array = SqlValue::array(vec![array]);
                 }

@@ -18,7 +18,8 @@ _DEPENDENT_STATES = {"42P01", "42703", "42704", "42883", "42P07", "42710", "4270
 _FOREIGN_KEY_VIOLATION = "23503"
 
 _ADVANCE_KEYS = """do $$ declare part record; begin
-  for part in select c.* from information_schema.table_constraints
+  for part in select c.*, row_number() over () as number
+    from information_schema.table_constraints
     join information_schema.key_column_usage using (table_schema, table_name, constraint_name)
     join information_schema.columns c using (table_schema, table_name, column_name)
     where constraint_type = 'PRIMARY KEY' and udt_name in ('int4', 'int8')
@@ -26,7 +27,7 @@ _ADVANCE_KEYS = """do $$ declare part record; begin
   loop
     perform setval(coalesce(substring(part.column_default from $q$'(.*)'$q$),
       pg_get_serial_sequence(format('%I.%I', part.table_schema, part.table_name), part.column_name)
-    ), 5000000);
+    ), 5000000 + part.number * 10000);
   end loop;
 end $$"""
 

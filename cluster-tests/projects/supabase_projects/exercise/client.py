@@ -47,7 +47,13 @@ class AerodbClient:
             return self._send_file(request)
         if request.action == "create_bucket":
             body = {"id": request.target, "name": request.target}
-            return _drop_body(self._exchange("service", "POST", "/storage/v1/bucket", body))
+            outcome = self._exchange("service", "POST", "/storage/v1/bucket", body)
+            if outcome.code == "409":
+                # AeroDB has the buckets of config.toml, which PostgreSQL does not read.
+                plain = {"public": False, "file_size_limit": None, "allowed_mime_types": None}
+                path = f"/storage/v1/bucket/{request.target}"
+                outcome = self._exchange("service", "PUT", path, plain)
+            return _drop_body(outcome)
         method, path = build_rest_call(request)
         preferences = ["return=representation"] if request.returns_rows else []
         if request.action == "upsert":

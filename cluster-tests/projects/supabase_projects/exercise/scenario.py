@@ -83,4 +83,4 @@ def _read_exposed_schemas(supabase_dir: Path) -> list[str]:
         config = tomllib.loads((supabase_dir / "config.toml").read_text(errors="replace"))
     except (FileNotFoundError, tomllib.TOMLDecodeError):
         config = {}
-    return ["public", *config.get("api", {}).get("schemas", [])]
+    return list(config.get("api", {}).get("schemas", ["public"]))

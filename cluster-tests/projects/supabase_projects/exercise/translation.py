@@ -107,6 +107,9 @@ def _translate_call(function: FunctionInfo, request: ApiRequest) -> str:
     names = {quote_name(name): function.parameters[name].sql for name in request.body}
     arguments = ", ".join(f"{name} := body.{name}" for name in names)
     source = f"{quote_qualified(function.name)}({arguments})"
+    if not function.returns_row and not function.returns_void:
+        # As in PostgREST, so that a result of type `record` needs no list of columns.
+        source = f"lateral (select {source} as value offset 0)"
     if names:
         definitions = ", ".join(f"{name} {sql}" for name, sql in names.items())
         source = f"json_to_record({quote_literal(request.body)}) body({definitions}), {source}"
@@ -116,7 +119,7 @@ def _translate_call(function: FunctionInfo, request: ApiRequest) -> str:
         rows = f"(select result.* from {source} result)"
         value = "coalesce(json_agg(r.*), '[]')"
     else:
-        rows = f"(select result from {source} result)"
+        rows = f"(select result.value as result from {source} result)"
         value = "coalesce(json_agg(r.result), '[]')"
     return f"select {value}{'' if function.returns_set else ' -> 0'} from {rows} r"
 

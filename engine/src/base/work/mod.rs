@@ -129,6 +129,7 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use super::*;
+    use crate::document::body::estimate_parse_steps;
 
     #[test]
     fn a_limit_stays_exceeded() {

@@ -109,6 +109,11 @@ pub(super) fn refuse_level_9_forms(model: &DefinitionModel) -> SqlResult<()> {
         "a primary key of type citext or with a name such as _id"
     } else if model.functions.iter().any(|it| declares_regclass(&it.source)) {
         "the type regclass"
+    } else if model.functions.iter().any(|it| {
+        let tokens = super::lenient::flatten_tokens(&it.source);
+        tokens.windows(2).any(|pair| pair[0].is("=") && pair[1].is("pg_context"))
+    }) {
+        "GET DIAGNOSTICS with PG_CONTEXT"
     } else if model.schemas.contains(super::routines::TEMPORARY_SCHEMA) {
         "a temporary function"
     } else if model.tables.values().any(|table| table.partitioning.is_some()) {

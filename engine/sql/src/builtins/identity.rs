@@ -75,6 +75,9 @@ impl SqlSession<'_> {
     }
 
     fn end_local_identity(&mut self) -> SqlResult<()> {
+        if self.is_definer || self.trigger_depth > 0 {
+            bail!("42501", "cannot reset the role within a trigger or security-definer function");
+        }
         self.meter.spend(self.settings.len())?;
         let mut settings = (*self.settings).clone();
         for (name, lasting) in IDENTITY_SETTINGS {

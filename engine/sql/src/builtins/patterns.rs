@@ -253,7 +253,8 @@ fn search_text(
     let mut search = match context.session.regexes.remove(&source) {
         Some(active) => active,
         None => {
-            let sets_flags = pattern.split("(?").skip(1).any(|group| !group.starts_with(':'));
+            let sets_flags =
+                pattern.split("(?").skip(1).any(|group| !group.starts_with([':', '=', '!']));
             let folded = if flags.contains('i') || sets_flags { code_points } else { 0 };
             context.meter().spend(256 + 32 * source.len() + folded / 4)?;
             let nfa = compile(context, &source)?;

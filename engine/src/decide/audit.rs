@@ -1,6 +1,7 @@
 //! Writes the audit log entries and snapshots that accompany a change. They are decided after the
 //! change and in the same command, so they commit together. This includes the entries for document
-//! writes in audited collections. Every entry is linked into the [hash chain](crate::document::audit_chain).
+//! writes in audited collections. Every entry is linked into the [hash
+//! chain](crate::document::audit_chain).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

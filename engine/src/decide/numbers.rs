@@ -1,7 +1,7 @@
 //! Integer IDs, which number the documents of a collection in insertion order.
 //!
-//! [`crate::document::ids`] defines the stored form. The last number of each collection is a document of
-//! [`SEQUENCES`]. Only `setval` lowers it, so otherwise no number is assigned twice.
+//! [`crate::document::ids`] defines the stored form. The last number of each collection is a
+//! document of [`SEQUENCES`]. Only `setval` lowers it, so otherwise no number is assigned twice.
 
 use aerodb_proto as proto;
 use proto::operation::Action;

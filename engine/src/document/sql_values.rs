@@ -283,7 +283,8 @@ fn write_plain(
         (SqlValue::Row(row_type, values), _) => {
             let members =
                 row_type.fields().iter().zip(values.iter()).map(|((name, field_type), value)| {
-                    // Realtime returns the object as it is stored, so it has the offset of `to_json`.
+                    // Realtime returns the object as it is stored, so it has the offset of
+                    // `to_json`.
                     let stored = if let SqlValue::TimestampTz(_) = value {
                         from_sql_json(&value.to_json()?)?
                     } else {

@@ -50,7 +50,8 @@ pub(crate) fn environment(file: &Path) -> Result<Vec<(String, String)>> {
 }
 
 /// The environment of a node whose wall and monotonic clocks drift. The rates differ as much as 0.9
-/// and 1.1 do. None is below 1, because the kernel would end timed waits early and threads would spin.
+/// and 1.1 do. None is below 1, because the kernel would end timed waits early and threads would
+/// spin.
 pub(crate) fn build_drift_environment(node: u64) -> Result<Vec<(String, String)>> {
     let library = packages::faketime_library().context("libfaketime is not installed")?;
     let rate = if node.is_multiple_of(2) { "1.22" } else { "1.0" };

@@ -99,8 +99,8 @@ impl RaftNode {
         }
     }
 
-    /// Returns a linearizable view without waiting, if this node is the sole voter or holds a lease,
-    /// and has applied the read index.
+    /// Returns a linearizable view without waiting, if this node is the sole voter or holds a
+    /// lease, and has applied the read index.
     fn linearizable_at_once(&self) -> Result<Option<Arc<StateView>>, Error> {
         let leased = self.confirm_by_lease();
         let Some(point) = leased.or_else(|| self.consensus.reads.confirm_at_once()) else {

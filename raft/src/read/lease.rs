@@ -5,11 +5,11 @@
 //! majority has promised, it holds a lease that starts when it sent the requests.
 //!
 //! Proof: another leader needs the vote of one of these voters. That voter promised after the lease
-//! began, for at least [`VOTE_HOLD`] / 1.1 of real time, and the lease lasts at most [`LEASE`] / 0.9.
-//! A membership with other majorities would be in this leader's log first, which ends the lease.
-//! So during the lease, only this leader commits entries. A client can have seen an entry only if
-//! this node has applied it or has told another node that it is committed, and a read waits for
-//! both.
+//! began, for at least [`VOTE_HOLD`] / 1.1 of real time, and the lease lasts at most [`LEASE`] /
+//! 0.9. A membership with other majorities would be in this leader's log first, which ends the
+//! lease. So during the lease, only this leader commits entries. A client can have seen an entry
+//! only if this node has applied it or has told another node that it is committed, and a read waits
+//! for both.
 //!
 //! openraft's own lease is not used. A follower forgets it when it restarts or learns of a higher
 //! term, and it depends on settings that can differ between nodes.

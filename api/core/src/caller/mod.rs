@@ -382,7 +382,8 @@ impl Caller {
         Ok(Self { skips_triggers, ..self })
     }
 
-    /// Sets what `current_setting` returns in policies, and in the triggers of this caller's writes.
+    /// Sets what `current_setting` returns in policies, and in the triggers of this caller's
+    /// writes.
     pub fn with_request_settings(self, settings: BTreeMap<String, String>) -> Self {
         Self { request_settings: Some(Arc::new(settings)), ..self }
     }

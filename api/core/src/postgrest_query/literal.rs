@@ -39,7 +39,8 @@ pub struct TableSchema {
     text_indexes: Vec<String>,
     /// The rows are not documents, so `id` is an ordinary column of any type.
     is_untyped: bool,
-    /// The name and the field of each SQL column, besides the ID, that is stored under another name.
+    /// The name and the field of each SQL column, besides the ID, that is stored under another
+    /// name.
     renamed: Vec<(String, String)>,
     /// It is a SQL table whose primary key is one text column.
     has_text_id: bool,

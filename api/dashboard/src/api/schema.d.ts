@@ -1704,7 +1704,7 @@ export interface paths {
         };
         /**
          * Lists the applied SQL migrations, and the progress of the current one.
-         * @description For read-only API keys and the `support` and `viewer` roles, the SQL has no literals or comments.
+         * @description For read-only keys and the `support` and `viewer` roles, the SQL has no literals or comments.
          */
         get: operations["listSqlMigrations"];
         put?: never;

@@ -11,7 +11,7 @@ mod logs;
 mod metric_query;
 mod node_settings;
 mod persisted_settings;
-mod slow_queries;
+pub(crate) mod slow_queries;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

@@ -128,7 +128,7 @@ pub(crate) async fn list(
 }
 
 /// Starts to count this node's SQL, and exports how close its queries are to their limits.
-pub(super) fn start(state: &ApiState) {
+pub(crate) fn start(state: &ApiState) {
     let queries = state.slow_queries().clone();
     state.handle().observe_sql(queries.clone());
     let gauge = PullingGauge::new(

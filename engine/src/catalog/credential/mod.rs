@@ -22,8 +22,8 @@ use crate::storage::error::Error;
 pub const SERVICE_KEYS: SystemCollection =
     SystemCollection { name: API_KEYS_NAME, indexes: &[], history_seconds: 0 };
 
-/// Publishable, scoped and read-only keys, by the digest of the key ([`crate::query::view::api_key_id`]).
-/// They are deleted at `expires_at`.
+/// Publishable, scoped and read-only keys, by the digest of the key
+/// ([`crate::query::view::api_key_id`]). They are deleted at `expires_at`.
 pub const CLIENT_KEYS: SystemCollection = SystemCollection {
     name: "_client_keys",
     indexes: &[r#"{"name":"expiry","fields":["expires_at"],"ttl_seconds":0}"#],

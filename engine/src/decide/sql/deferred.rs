@@ -30,8 +30,8 @@ pub(super) struct DeferredChecks {
 }
 
 impl OverlayHost<'_, '_> {
-    /// Whether the constraint `name` of `table` is deferred. `removal` is the write that has removed
-    /// a referenced key, if that is the reason for the check.
+    /// Whether the constraint `name` of `table` is deferred. `removal` is the write that has
+    /// removed a referenced key, if that is the reason for the check.
     pub(super) fn is_deferred(
         &self,
         table: u32,

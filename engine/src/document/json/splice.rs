@@ -17,8 +17,8 @@ pub(crate) enum SpliceResult {
     Changed(Vec<u8>),
 }
 
-/// Same result as [`merge`](crate::document::patch::merge) with `changes` on the members of `bytes` after
-/// `begin`: 0, or the end of a member before which nothing changes.
+/// Same result as [`merge`](crate::document::patch::merge) with `changes` on the members of `bytes`
+/// after `begin`: 0, or the end of a member before which nothing changes.
 ///
 /// `None` if values must be parsed: there are many changes, some are objects, or the stored text is
 /// not in the usual form.

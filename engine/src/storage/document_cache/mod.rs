@@ -30,8 +30,8 @@ const SHARDS_MAX: usize = 16;
 /// The minimum size of a shard, if there are several.
 const SHARD_BYTES_MIN: usize = 1 << 20;
 
-/// The latest versions of documents, with the same keys and values as in [`crate::storage::state::DOC`]. The
-/// size is bounded, and unread entries are evicted first.
+/// The latest versions of documents, with the same keys and values as in
+/// [`crate::storage::state::DOC`]. The size is bounded, and unread entries are evicted first.
 ///
 /// Writers and readers fill the cache concurrently. A cached version is the latest one, or belongs
 /// to the batch that is being written. A reader uses it unless it is newer than the reader's

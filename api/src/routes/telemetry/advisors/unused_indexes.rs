@@ -1,5 +1,5 @@
-//! Finds the indexes that no node has used. Usage is counted in memory, so an index counts as unused
-//! only once every node has observed it for long enough.
+//! Finds the indexes that no node has used. Usage is counted in memory, so an index counts as
+//! unused only once every node has observed it for long enough.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

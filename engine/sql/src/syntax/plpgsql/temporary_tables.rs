@@ -1,5 +1,5 @@
-//! Temporary tables that a function fills once and then only reads. Each is a variable with an array
-//! of rows, which lasts until the end of its block.
+//! Temporary tables that a function fills once and then only reads. Each is a variable with an
+//! array of rows, which lasts until the end of its block.
 
 use super::super::program::{StatementKind, VariableSyntax, name_temporary_table};
 use super::super::tokens::{TokenCursor, tokenize};

@@ -131,7 +131,7 @@ fn report_unfinished(progress: &MigrationProgress) -> Problem {
 
 /// Lists the applied SQL migrations, and the progress of the current one.
 ///
-/// For read-only API keys and the `support` and `viewer` roles, the SQL has no literals or comments.
+/// For read-only keys and the `support` and `viewer` roles, the SQL has no literals or comments.
 #[utoipa::path(
     get, path = "/admin/sql/migrations", tag = "admin", operation_id = "listSqlMigrations",
     params(("version" = Option<String>, Query, description = "Also return this version's SQL.")),

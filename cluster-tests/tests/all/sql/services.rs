@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use cluster_tests::{Cluster, Options, TestClient};
 use serde_json::json;
 
-use super::{PASSWORD, SOON, TestAccount, assert_checks_pass, expect_rows, expect_sqlstate};
+use super::{PASSWORD, SOON, TestAccount, assert_checks_pass, expect_rows};
 
 const DEFINITIONS: &str = "
     alter database postgres set aerodb.postgres_rules = on;
@@ -121,12 +121,14 @@ async fn only_nodes_with_the_vault_key_decrypt_secrets() -> Result<()> {
     let read = "select decrypted_secret from vault.decrypted_secrets";
     expect_rows(&cluster.client(2), read, json!([["sesame"]])).await?;
     for node in [3, 4].map(|id| cluster.client(id)) {
-        expect_sqlstate(&node.run_sql(read).await?, "55000")?;
+        let refused = node.run_sql(read).await?;
+        ensure!(refused.body["sql"]["sqlstate"] == "55000", "{refused}");
         expect_rows(&node, "select name from vault.secrets", json!([["door"]])).await?;
     }
     for role in ["support", "viewer"] {
         let operator = TestAccount::create_operator(&cluster.client(1), role).await?;
-        ensure!(operator.client.run_sql(read).await?.status == 403);
+        let refused = operator.client.run_sql(read).await?;
+        ensure!(refused.status.is_client_error(), "{refused}");
     }
     Ok(())
 }

@@ -138,15 +138,13 @@ pub(crate) fn base_type<'t>(sql_type: &'t str, schema: &'t DatabaseSchema) -> &'
 }
 
 /// The field of a column that is not the document ID. Documents reserve `id`, dots and some first
-/// characters, so `id` becomes `id_`, `a.b` becomes `a_b`, and `_status` becomes `status_`.
+/// characters, so `id` becomes `id_`, `a.b` becomes `a_b`, and `_status` becomes `status`.
 pub(crate) fn name_field(column: &str) -> String {
     let name = column.replace('.', "_");
-    let stem = name.trim_start_matches(['_', '$', '(']);
-    let suffix = "_".repeat(name.len() - stem.len() + usize::from(name == "id"));
-    if stem.is_empty() && !name.is_empty() {
-        format!("field{suffix}")
-    } else {
-        format!("{stem}{suffix}")
+    match name.trim_start_matches(['_', '$', '(']) {
+        "" if !name.is_empty() => "field".to_owned(),
+        "id" => "id_".to_owned(),
+        stem => stem.to_owned(),
     }
 }
 

@@ -159,9 +159,13 @@ impl UnchangedCluster {
             self.nothing_changed(when).await;
         }
         let path = format!("/cluster/nodes/{}/promotion", self.unfit);
-        let look =
-            self.cluster.client(self.other).get(&path).await.unwrap().expect_status(200).unwrap();
-        assert_eq!(look.body["eligible"], false, "{when}: {look}");
+        // A promotion probes the node, but the report changes only when its heartbeats are overdue.
+        let is_reported = || async {
+            let report = self.cluster.client(self.other).get(&path).await?.expect_status(200)?;
+            ensure!(report.body["eligible"] == false, "{when}: {report}");
+            Ok(())
+        };
+        self.cluster.wait_until(SOON, "the node to be ineligible", is_reported).await.unwrap();
         reasons
     }
 

@@ -98,8 +98,8 @@ impl<'b> BodyHeader<'b> {
     }
 }
 
-/// A stored document with another revision and time of its last write, and with `created_ms` if
-/// that is set.
+/// Rewrites the header of a stored document with a new revision and update time and, if
+/// `created_ms` is set, a new creation time.
 pub(crate) fn restamp(
     body: &[u8],
     created_ms: Option<u64>,

@@ -21,7 +21,7 @@ pub(crate) enum StoredForm {
     TextId,
     /// As an integer ID, which is a string.
     IntegerId,
-    /// Not at all: a view computes them.
+    /// Not stored: a view computes the values.
     Computed,
 }
 
@@ -64,7 +64,7 @@ fn read_json(value: &Value, keeps_order: bool) -> JsonValue {
     }
 }
 
-/// [`to_sql_json`], which is charged for first.
+/// Like [`to_sql_json`], but first charges the estimated size of the result.
 pub(crate) fn to_sql_json_within(
     value: &Value,
     charge: ConversionCharge<'_>,

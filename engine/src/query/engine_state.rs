@@ -33,8 +33,10 @@ pub(crate) struct EngineState {
     pub(crate) view: SharedView,
     pub(crate) document_cache: Arc<DocumentCache>,
     pub(crate) derived_cache: Arc<DerivedCache>,
+    /// How often queries have used each index.
     pub(crate) uses: Arc<IndexUsage>,
     pub(crate) event_revisions: Arc<EventRevisions>,
+    /// The threads that are available for parallel scans.
     pub(crate) helpers: Arc<ThreadBudget>,
     pub(crate) retained: Arc<RetainedVersions>,
     pub(crate) snapshot_index: Arc<SnapshotIndex>,
@@ -114,7 +116,7 @@ impl EngineState {
         Ok(view)
     }
 
-    /// The next reader takes a new snapshot.
+    /// Drops the shared view, so that the next reader takes a new snapshot.
     pub(crate) fn forget_view(&self) {
         let _changing = self.view.changing.lock();
         self.view.view.store(None);
@@ -125,7 +127,7 @@ impl EngineState {
 #[derive(Default)]
 pub(crate) struct SharedView {
     view: ArcSwapOption<StateView>,
-    /// Held while it changes.
+    /// Held while `view` is created or cleared.
     changing: Mutex<()>,
 }
 

@@ -1,4 +1,5 @@
-//! Range conditions on the enum and text columns of a SQL table.
+//! Adapts range conditions (`$gt`, `$lt` and so on) to the column types of a SQL table: text
+//! compares linguistically, and enums in the order of their labels.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;

@@ -1,5 +1,5 @@
-//! The comparison of a column with a literal, as a `/rest/v1` filter states it. Tables, views and
-//! function results all take its meaning from the SQL that is rendered here.
+//! Renders a `/rest/v1` filter, the comparison of a column with a literal, as SQL. Filters on
+//! tables, views and function results all use this SQL, so they have the same meaning.
 
 use aerodb_search::text::{SearchSyntax, TextAnalysis};
 use aerodb_sql::{SqlError, SqlResult, SqlType};

@@ -1,5 +1,8 @@
-//! What a SQL condition implies about a stored value, in the terms that indexes can look up. SQL
-//! scans and `$typed` share this translation, and both still evaluate the condition itself.
+//! Index hints: necessary conditions that are derived from a SQL comparison and that an index can
+//! look up. For example, `name like '%ann%'` implies that the stored string contains `ann`.
+//!
+//! SQL scans and `$typed` tests use hints only to skip documents, and still evaluate the comparison
+//! itself.
 
 use aerodb_sql::{ScanFunction, ScanOperator, SqlType, SqlValue};
 
@@ -60,6 +63,8 @@ fn find_transform(functions: &[ScanFunction]) -> Option<TextTransform> {
     }))
 }
 
+/// The hint for `functions(column)` being one of `values`. Without functions, only `citext` has
+/// one, because it compares in lowercase.
 fn describe_equality(functions: &[ScanFunction], values: &[SqlValue]) -> Option<HintKind> {
     let is_citext = functions.is_empty();
     let read = |value: &SqlValue| match value {
@@ -80,10 +85,10 @@ fn describe_elements(elements: &[SqlValue]) -> Option<HintKind> {
 }
 
 impl KeyHint {
-    /// The elements of `@>` that each get a hint.
+    /// The maximum number of hints for an array operand of `@>` or `=`, one for each element.
     const CONTAINED_ELEMENTS_MAX: usize = 4;
 
-    /// What `functions(column) operator value` implies.
+    /// The hints that `functions(column) operator value` implies.
     pub(crate) fn derive(
         column_type: &SqlType,
         functions: &[ScanFunction],

@@ -1,7 +1,8 @@
 //! `{"$sql": "…"}`: a SQL predicate in a policy's filter.
 //!
-//! It never stands under a negation, and it matches nothing unless a view has bound it. Code that
-//! does not know about predicates therefore returns fewer documents, never more.
+//! A parsed predicate has only its source. The query layer then *binds* it to a caller and a view,
+//! through the traits in this file. A predicate is never negated, and an unbound one matches
+//! nothing. Code that does not know about predicates therefore returns fewer documents, never more.
 
 use std::any::Any;
 use std::convert::Infallible;
@@ -21,7 +22,7 @@ pub const PREDICATE_BYTES_MAX: usize = 16 << 10;
 pub struct RowPredicate {
     /// The expression.
     pub(crate) source: Arc<str>,
-    /// Whom it is evaluated for, once that is known.
+    /// The caller that it is evaluated for, once that is known.
     pub(crate) caller: Option<Arc<dyn CallerIdentity>>,
     /// What remains to be evaluated for each row.
     pub(crate) prepared: Option<Arc<dyn RowTest>>,
@@ -70,7 +71,7 @@ impl RowPredicate {
         self.prepared.as_ref().map(|prepared| prepared.paths()).unwrap_or_default()
     }
 
-    /// Halts `meter` if it is unbound or fails.
+    /// Whether the predicate is true for `document`. Halts `meter` if it is unbound or fails.
     pub(super) fn evaluate(&self, document: &Value, meter: impl Metering) -> bool {
         let bound = self.evaluator.as_deref().zip(self.prepared.as_deref());
         match bound.and_then(|(evaluator, prepared)| evaluator.evaluate(prepared, document)) {
@@ -212,6 +213,7 @@ impl Filter {
         meter: &WorkMeter<'_>,
         test: &dyn Fn(&RowPredicate) -> Result<bool, QueryError>,
     ) -> Result<bool, QueryError> {
+        // Stops at the first filter that fails or evaluates to `wanted`.
         let find = |filters: &[Self], wanted: bool| {
             let mut results = filters.iter().map(|it| it.matches_with(document, meter, test));
             results.find(|it| !matches!(it, Ok(holds) if *holds != wanted)).transpose()

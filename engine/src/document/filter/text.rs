@@ -257,7 +257,8 @@ fn list_search_indexes(collection: &Collection) -> impl Iterator<Item = &Index> 
     })
 }
 
-/// `indexes`: the text indexes of the collection, with their names.
+/// Binds each text search in `filter` to the analyzer of its index. `indexes` are the text indexes
+/// of the collection, with their names.
 fn follow(filter: &mut Filter, indexes: &[(&str, &TextIndex)]) {
     for condition in &mut filter.conditions {
         // An index name used as a field refers to the indexed fields, like a `tsvector` column in

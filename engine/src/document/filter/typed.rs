@@ -1,9 +1,15 @@
-//! `{"span": {"$typed": {"type": "interval", "operator": "<", "value": "1 day"}}}`: a field, read
-//! as a SQL type and compared by the interpreter.
+//! The `$typed` operator, which compares a field by the rules of a SQL type. `/rest/v1` uses it for
+//! column filters that no ordinary operator expresses exactly. For example:
 //!
-//! The test contains its type and reads nothing but the field, so it has the same result in a
-//! query, in a subscription and on the leader. It also contains its negation, because a comparison
-//! with null is neither true nor false.
+//! `{"span": {"$typed": {"type": "interval", "operator": "<", "value": "1 day"}}}`
+//!
+//! [`TypedComparison`] renders the comparison as a SQL expression and binds it once. For each
+//! document, [`TypedTest`] first tries cheap checks on the stored JSON. If they are inconclusive,
+//! it converts the field to the SQL type and runs the interpreter.
+//!
+//! The operand names its type and reads only the field, so the result is the same in a query, in a
+//! subscription and on the leader. It has its own `not` flag, because in SQL a comparison with null
+//! fails even when negated, whereas `$not` would make it pass.
 
 use std::sync::Arc;
 
@@ -19,14 +25,14 @@ use crate::document::filter::comparison::{ColumnComparison, JsonStep};
 use crate::document::json::Value;
 use crate::document::sql_values::read_plain_value;
 
-/// The steps of filter evaluation that one SQL step costs.
+/// The filter steps (units of the work budget) that one step of the interpreter costs.
 const STEPS_PER_SQL_STEP: usize = 32;
-/// The steps for each byte of the SQL value that a field becomes.
+/// The filter steps for each byte that is built when a field is converted to a SQL value.
 const STEPS_PER_BUILT_BYTE: usize = 2;
-/// The SQL steps of the first attempt.
+/// The interpreter's step limit in the first attempt to evaluate a comparison.
 const SQL_STEPS_MIN: usize = 64;
 
-/// A bound comparison.
+/// A comparison that has been type-checked and compiled for a column type.
 #[derive(Debug)]
 pub(crate) struct TypedComparison {
     column_type: SqlType,
@@ -34,12 +40,14 @@ pub(crate) struct TypedComparison {
     has_json_null: bool,
     comparison: ColumnComparison,
     is_negated: bool,
-    /// The condition or, if there is a `pattern`, the string to search.
+    /// The SQL condition, with the field as `$1`. If there is a `pattern`, it yields the string to
+    /// search instead.
     expression: ScalarExpression,
     /// The regular expression of `~` and `~*`, in the syntax of `$regex`.
     pub(super) pattern: Option<String>,
-    /// What every passing field meets.
+    /// Necessary conditions for a match, which an index can look up.
     pub(super) hints: Vec<KeyHint>,
+    /// A fast path that avoids the interpreter, if this comparison has one.
     shortcut: Option<TypedShortcut>,
 }
 
@@ -57,10 +65,12 @@ impl PartialEq for TypedTest {
     }
 }
 
+/// The element type of an array type. Any other type is returned unchanged.
 fn find_element(column_type: &SqlType) -> &SqlType {
     if let SqlType::Array(element) = column_type { element } else { column_type }
 }
 
+/// Whether the operator treats a multidimensional array as a flat set of elements.
 fn ignores_dimensions(comparison: &ColumnComparison) -> bool {
     comparison.steps.is_empty() && matches!(&*comparison.operator, "@>" | "<@" | "&&")
 }
@@ -79,6 +89,7 @@ fn derive_hints(column_type: &SqlType, comparison: &ColumnComparison) -> Vec<Key
 }
 
 impl TypedComparison {
+    /// Compiles `comparison`. Fails if its operator or literal is invalid for `column_type`.
     pub(crate) fn new(
         column_type: &SqlType,
         is_not_null: bool,
@@ -90,11 +101,12 @@ impl TypedComparison {
             _ => column_type.base(),
         };
         let bind = |source: String| ScalarExpression::bind(&source, &column_type);
-        // `and` requires a boolean, which `<<` on integers does not return.
+        // `and true` rejects operators that do not return a boolean, such as `<<` on integers.
         let mut expression =
             bind(format!("({}) and true", comparison.render("$1", &column_type)?))?;
         if matches!(column_type, SqlType::Array(_)) && ignores_dimensions(&comparison) {
-            // The interpreter refuses a multidimensional literal only when it is used.
+            // Evaluate once to fail early: the interpreter rejects a multidimensional literal only
+            // when it is used.
             expression.evaluate(&SqlValue::array(Vec::new()), SqlLimits::READING.steps_max)?;
         }
         let mut pattern = None;
@@ -118,7 +130,7 @@ impl TypedComparison {
         })
     }
 
-    /// Reads what [`Self::to_value`] writes.
+    /// Parses the JSON operand of `$typed`.
     pub(super) fn parse(operand: &Value) -> SqlResult<Self> {
         let malformed = || {
             let message = "$typed requires the strings `type`, `operator` and `value`, and accepts \
@@ -164,6 +176,7 @@ impl TypedComparison {
         Self::new(&column_type, is_not_null, ColumnComparison { literal, ..comparison }, is_negated)
     }
 
+    /// The inverse of [`Self::parse`].
     pub(crate) fn to_value(&self) -> Value {
         let ColumnComparison { steps, as_text, operator, literal } = &self.comparison;
         let element = find_element(&self.column_type);
@@ -221,7 +234,8 @@ impl TypedTest {
             let is_null = stored.is_null() && !bound.has_json_null;
             return (is_null == (literal == "null")) != bound.is_negated;
         }
-        // This also keeps the result independent of indexes if the field has another type.
+        // An index scan skips fields that fail a hint. Rejecting them here too gives the same
+        // result without an index, even for a field of the wrong type.
         if !bound.hints.iter().all(|hint| hint.admits(stored, meter)) {
             return false;
         }
@@ -233,7 +247,8 @@ impl TypedTest {
         }
         let Some(input) = bound.read(stored, meter) else { return false };
         let mut steps = SQL_STEPS_MIN;
-        // The interpreter cannot consult `meter`, so each attempt is paid for in advance.
+        // The interpreter cannot consult `meter`, so its step limit is charged in advance. If it
+        // reaches that limit (`54000`), retry with four times as many steps.
         while meter.allows(steps * STEPS_PER_SQL_STEP) {
             match (bound.expression.evaluate(&input, steps as u64), &self.regex) {
                 (Ok(SqlValue::Bool(result)), _) => return result != bound.is_negated,

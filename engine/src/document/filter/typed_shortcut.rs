@@ -1,5 +1,6 @@
-//! Decides the common `$typed` comparisons of arrays and JSON on the stored value, which is several
-//! times faster than converting it. Every doubtful case is left to the interpreter.
+//! Fast paths for common `$typed` comparisons of arrays and JSON. They work on the stored JSON,
+//! which is several times faster than converting it to a SQL value. Whenever the result is
+//! uncertain, they return `None` and the SQL interpreter decides.
 
 use std::cmp::Ordering;
 use std::mem::discriminant;
@@ -16,7 +17,8 @@ use crate::document::json::{self, Value};
 /// The steps for one linguistic comparison.
 const COLLATION_STEPS: usize = 256;
 
-/// A comparison with its literal in the stored form.
+/// A comparison with its literal in the stored form. The `Array` variants apply to an array column,
+/// the `Json` variants to a JSON value, and the `Text` variants to the result of `->>`.
 #[derive(Debug)]
 pub(super) enum TypedShortcut {
     ArrayContains(ValueSet),
@@ -32,6 +34,7 @@ pub(super) enum TypedShortcut {
     TextIsNull(bool),
 }
 
+/// The test of an [`Ordering`] that a comparison operator stands for.
 fn find_acceptor(operator: &str) -> Option<fn(Ordering) -> bool> {
     let accepts: fn(Ordering) -> bool = match operator {
         "=" => Ordering::is_eq,
@@ -93,6 +96,7 @@ impl TypedShortcut {
         wanted: bool,
         meter: impl Metering,
     ) -> Option<bool> {
+        // With SQL null, every comparison except a null test is neither true nor false.
         let for_null = || matches!(self, Self::TextIsNull(result) if *result == wanted);
         let mut value = stored;
         for step in &comparison.steps {

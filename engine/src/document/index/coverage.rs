@@ -1,4 +1,5 @@
-//! What an index scan decides without documents, and how two scans compare without statistics.
+//! Properties of an index scan that the planner needs: which conditions and columns its entries
+//! cover, and whether it is at least as good as another scan.
 
 use super::scan::covers;
 use super::{IndexScan, IndexedField};

@@ -57,7 +57,8 @@ impl CompiledIndex {
         Some(values)
     }
 
-    /// Whether `key` can be such an extra entry.
+    /// Whether the entry at `key` can be the one that determines when its document expires. If the
+    /// index has extra entries, only canonical timestamps can.
     pub(crate) fn may_lead_to_end(&self, key: &[u8]) -> bool {
         let mut value = Value::Null;
         let is_descending = self.fields.first().is_some_and(|field| field.is_descending());

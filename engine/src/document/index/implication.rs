@@ -40,6 +40,8 @@ impl<'a> FilterPremises<'a> {
         }
     }
 
+    /// Whether the premises include `needed` or a narrower test of `path`, or exclude each value
+    /// that `needed` rejects.
     fn imply_test(self, path: &FieldPath, needed: &FieldTest) -> bool {
         let has_test = |accepts: &dyn Fn(&FieldTest) -> bool| {
             has_condition(self.conditions, &|known| match known {

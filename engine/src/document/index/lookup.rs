@@ -1,5 +1,6 @@
-//! The intervals of one index field that a filter needs, given the field's functions and the hints
-//! of SQL conditions.
+//! Translates the tests of one indexed field into the key intervals to scan. It extends `bounds.rs`
+//! to fields with functions, such as `email.$lower`, and to *hints*, the necessary conditions that
+//! are derived from SQL comparisons.
 
 use super::bounds::{self, IntervalSet, KeyInterval};
 use super::functions::{KeyFunction, TextTransform, shorten};
@@ -63,6 +64,8 @@ impl IndexedField {
         tests
     }
 
+    /// The intervals that contain all values that pass `test`, or `None` if this field cannot serve
+    /// it.
     fn translate(&self, test: &FieldTest, roles: EntryRoles) -> Option<IntervalSet> {
         if let Some(hint) = test.hints().first() {
             return self.translate_hint(&hint.0, roles);

@@ -5,6 +5,9 @@
 //! array, so that a condition means the same with and without an index. A compound index has an
 //! entry for each combination of its fields' values. An array or object that is too long for an
 //! entry is stored as null; no query looks up arrays or objects.
+//!
+//! Each entry has an [`EntryRole`]. One entry of a document is its sort key; the others, such as
+//! those of array elements, are *members*.
 
 pub(crate) mod bounds;
 mod coverage;

@@ -51,6 +51,9 @@ impl IndexScan {
 
     /// The sequence for a prefix of `keys`, whether it runs backwards, and whether it is the total
     /// order, in which IDs break ties. `None` if the index provides no key.
+    ///
+    /// Sort keys that an equality condition fixes are skipped. Each other key must match the next
+    /// index field, and all must need the same scan direction.
     fn match_keys(&self, keys: &[SortKey]) -> Option<(EntrySequence, bool, bool)> {
         let (equal, fields) = self.index.fields.split_at(self.equal_fields);
         let direction = SortDirection::Ascending;
@@ -64,6 +67,7 @@ impl IndexScan {
                 continue;
             }
             let Some(field) = fields.get(sequence.sorted_fields) else {
+                // No index fields are left, and the entry's key continues with the ID.
                 if key.is_id() {
                     ascends_in_ties = key.direction == SortDirection::Ascending;
                     let is_backward = *reverse.get_or_insert(!ascends_in_ties);
@@ -139,6 +143,7 @@ impl IndexScan {
         // This also skips the entry's former versions, which have a 0 after the ID.
         let next = [&entry[..], &[keys::BEHIND_ID]].concat();
         let (ties_start, ties_end) = span_prefix(key);
+        // Drop the segments before the position, and keep the unread part of the current one.
         let rest = match (self.ordered, self.reverse) {
             (false, false) => vec![(ties_start, to)],
             (false, true) => vec![(from, ties_end)],

@@ -1,4 +1,6 @@
-//! Index scan: the key ranges that a filter needs.
+//! Builds an [`IndexScan`]: the key ranges of one index that contain all matches of a filter, and
+//! the properties that the planner compares. `order.rs` adds the sort order, and the query layer
+//! executes the scan.
 
 use std::sync::Arc;
 
@@ -239,6 +241,10 @@ impl IndexScan {
     }
 
     /// The scan of the key ranges that `filter` allows.
+    ///
+    /// Fields are taken in index order. A field that must equal one of some values extends each key
+    /// prefix with each value. The first field with a range, or without a condition, ends the
+    /// bounds.
     fn for_filter(index: &Arc<CompiledIndex>, filter: Option<&Filter>, roles: EntryRoles) -> Self {
         let mut prefixes: Vec<Vec<u8>> = vec![Vec::new()];
         let mut ranges: Option<Vec<EntryRange>> = None;

@@ -104,7 +104,8 @@ impl SubstringSet {
     /// Parts of the substrings, each with the key ranges of all documents that contain it.
     pub(super) fn list_lookups(&self) -> Vec<(Self, Vec<EntryRange>)> {
         let mut windows: Vec<&[u8]> = Vec::new();
-        // The middle comes first, because it tends to span two words.
+        // Take a window from the middle, the end and the start of each substring. The middle comes
+        // first, because it often spans two words.
         for halves in [1, 2, 0] {
             for part in self.0.iter().filter(|part| part.len() >= LOOKUP_CHARS_MIN) {
                 let length = part.len().min(ENTRY_BYTES + 1);

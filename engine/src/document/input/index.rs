@@ -1,4 +1,4 @@
-//! The body of `POST /admin/collections/{c}/indexes`.
+//! Parses and validates an index definition, the body of `POST /admin/collections/{c}/indexes`.
 
 mod search;
 mod text;

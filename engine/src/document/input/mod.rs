@@ -106,7 +106,7 @@ pub fn body(bytes: &[u8], limits: &Limits) -> Result<Value, Error> {
         .map_err(|error| Error::new(InputErrorKind::Malformed, error.code(), "", error.to_string()))
 }
 
-/// The document of `PUT /api/{c}/{id}`.
+/// Parses the body of `PUT /api/{c}/{id}`.
 ///
 /// # Errors
 /// When the id or the body is not acceptable.
@@ -200,7 +200,8 @@ pub fn check_document_count(bytes: &[u8], max: usize) -> Result<(), Error> {
     Err(Error::new(InputErrorKind::TooLarge, "too_many_documents", "", message))
 }
 
-/// The change of `PATCH /api/{c}/{id}`, a merge patch or update operators, canonical.
+/// Validates the body of `PATCH /api/{c}/{id}`, a merge patch or update operators, and returns its
+/// canonical JSON.
 ///
 /// # Errors
 /// When the id or the body is not acceptable.
@@ -209,7 +210,7 @@ pub fn patch(id: &str, bytes: &[u8], limits: &Limits) -> Result<Bytes, Error> {
     change(body(bytes, limits)?, Some(id), limits)
 }
 
-/// The change of `PATCH /api/{c}?filter=`, canonical.
+/// Like [`patch()`], for `PATCH /api/{c}?filter=`.
 ///
 /// # Errors
 /// When the body is not acceptable.
@@ -274,6 +275,7 @@ fn check_update(update: &DocumentUpdate, limits: &Limits) -> Result<(), Error> {
     Ok(())
 }
 
+/// Validates and canonicalizes a document. Its ID is `id`, else the one in `value`, else a new one.
 pub(crate) fn document(
     value: Value,
     id: Option<&str>,

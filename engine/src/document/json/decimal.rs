@@ -54,6 +54,8 @@ fn is_decimal_spelling(text: &str) -> bool {
     }
 }
 
+/// Reads a number as `rounded`, its nearest float, if that preserves its digits, and otherwise as a
+/// decimal.
 fn read_exactly(text: &str, rounded: Option<Value>) -> Option<Value> {
     let text = text.strip_suffix(MARKER).filter(|it| it.contains('.')).unwrap_or(text);
     match (rounded, text.contains(['e', 'E'])) {

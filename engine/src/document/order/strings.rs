@@ -1,8 +1,8 @@
 //! The order of the strings in a SQL table's columns: enums sort in declaration order, and text
 //! sorts linguistically.
 //!
-//! Indexes always sort by code point. A path with a [`StringOrder`] differs from the path of every
-//! index, so no index provides its order or its ranges.
+//! Indexes sort by code point unless a field has `$collate1`. A path with a [`StringOrder`] is not
+//! equal to the same path without one, so the planner never mistakes one order for the other.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;

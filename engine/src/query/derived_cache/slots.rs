@@ -1,4 +1,5 @@
-//! The slots of the cache: each holds a segment and its tail.
+//! The slot table of the derived cache. Each slot holds a *segment* (the cached index entries with
+//! one key prefix) and its *tail* (the changes to those entries since the segment was built).
 
 use std::any::Any;
 use std::collections::BTreeMap;

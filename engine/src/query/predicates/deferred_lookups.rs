@@ -1,7 +1,9 @@
-//! `$from` lookups of a SQL table's policies that are too large to list.
+//! Per-document evaluation of `$from` lookups in the policies of SQL tables.
 //!
-//! A subquery has no such limit in PostgreSQL, so each lookup then becomes a predicate that looks
-//! up only the values of one document. Its source is the JSON of the condition.
+//! A `$from` lookup normally expands to a bounded list of values from another collection. A
+//! PostgreSQL subquery has no such bound, so if a list is too long, the lookup is *deferred*: it
+//! becomes a predicate that looks up only the values of the document being tested. The source of
+//! that predicate is the JSON of the condition instead of SQL.
 
 use std::cell::RefCell;
 use std::sync::Arc;

@@ -30,12 +30,14 @@ const REQUEST_SETTINGS: [&str; 4] =
 
 /// A caller's read access to a table that a predicate looks into.
 pub(super) struct LookupAccess {
-    /// Narrows the scan.
+    /// The table's policies with their SQL predicates taken as true. It narrows the scan.
     widened: DocumentAccess,
-    /// Decides, if the table's policies have predicates too.
+    /// The complete policies, if they have SQL predicates. Each scanned row is checked against
+    /// them.
     exact: Option<Filter>,
 }
 
+/// Gives the interpreter read access to tables while it evaluates a predicate.
 pub(super) struct LookupHost<'a> {
     run: &'a PredicateRun<'a>,
     scope: &'a PredicateScope,
@@ -125,6 +127,7 @@ impl<'a> LookupHost<'a> {
         }
     }
 
+    /// Whether the row with `key` passes `filter`, the complete policies of its table.
     fn is_visible(
         &self,
         (table, key): (&MappedTable, &str),
@@ -217,7 +220,8 @@ impl SqlHost for LookupHost<'_> {
 
     fn read_setting(&self, name: &str) -> Option<String> {
         let settings = self.run.scans.request_settings();
-        // Null could admit what the policy hides from `/rest/v1`.
+        // Fail instead of returning null, with which the policy could admit rows that it hides on
+        // `/rest/v1`.
         if name == "request.cookies" || settings.is_none() && REQUEST_SETTINGS.contains(&name) {
             self.refuse(&format!("the setting {name} on this route"));
         }

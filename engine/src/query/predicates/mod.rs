@@ -55,7 +55,7 @@ const OBJECT_FIELDS: [&str; 9] = [
     "_updated_at",
 ];
 
-/// Whom a predicate is evaluated for, and when.
+/// The caller and the time for which a predicate is evaluated.
 pub(crate) struct PredicateCaller {
     pub(crate) who: Principal,
     pub(crate) now_ms: u64,
@@ -69,7 +69,7 @@ impl CallerIdentity for PredicateCaller {
 }
 
 impl RowPredicate {
-    /// Whom it is evaluated for, once that is known.
+    /// The caller that it was prepared for, if any.
     pub(crate) fn find_caller(&self) -> Option<Arc<PredicateCaller>> {
         let caller: Arc<dyn Any + Send + Sync> = self.caller.clone()?;
         caller.downcast().ok()
@@ -132,6 +132,8 @@ impl CollectionPolicies {
         schema.table(self.collection?)
     }
 
+    /// Binds the SQL expression `source` to this collection's table. The result is cached until the
+    /// schema changes.
     fn bind_predicate(
         &self,
         schema: &Arc<SqlSchema>,
@@ -199,7 +201,7 @@ impl<'a> PredicateRun<'a> {
         run: impl FnOnce(&mut SqlSession<'_>) -> SqlResult<T>,
     ) -> Result<T, QueryError> {
         let steps_max = self.limits.steps_max.saturating_sub(self.spent());
-        // Without an allowance the interpreter would report a limit instead of `25006`.
+        // Allow one row, so that a write fails as read-only (`25006`) instead of exceeding a limit.
         let limits = SqlLimits { steps_max, written_rows_max: 1, ..self.limits };
         let mut host = LookupHost::new(self, scope);
         let mut session = SqlSession::new(scope.schema.catalog(), &mut host, limits);
@@ -280,8 +282,9 @@ impl<'a> PredicateRun<'a> {
         })
     }
 
-    /// Fails as PostgreSQL does if the subqueries of `condition` lead back to a table in `active`,
-    /// whether or not a row would reach them. `checked` are the tables that do not.
+    /// Detects recursive policies by a depth-first search of the tables that `condition` reads. As
+    /// in PostgreSQL, a cycle is an error even if no row would reach it. `active` has the tables on
+    /// the current path, and `checked` those known to be free of cycles.
     fn check_recursion(
         &self,
         scope: &PredicateScope,

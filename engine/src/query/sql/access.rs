@@ -127,7 +127,8 @@ pub(crate) fn decide_access(
     }
 }
 
-/// How PostgreSQL responds to `operation`, if that is known and no policy opens it to `who`.
+/// The recorded PostgreSQL outcome (an error, or no rows) of an `operation` that no policy allows
+/// `who` to perform. `None` if a policy may allow it, or nothing is recorded.
 fn find_closed_access<'c>(
     catalog: &'c Catalog,
     collection: &str,

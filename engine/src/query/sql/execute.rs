@@ -1,4 +1,6 @@
-//! Runs a `RunSql` request against a host.
+//! Runs a `RunSql` request against a host (the interpreter's access to data) and renders the
+//! results as JSON. A request is a function call, queries that a service has generated (possibly
+//! over the result of a call), or an operator's statements.
 
 use std::sync::Arc;
 
@@ -201,7 +203,8 @@ impl RequestExecution<'_> {
         Ok(vec![SqlResultSet { json, row_count, ..SqlResultSet::default() }])
     }
 
-    /// The array of a function's rows, and its type. Calls it unless it has `returned` them before.
+    /// The rows of a function as an array, and the array's type. `returned` is the JSON result of
+    /// an earlier call; if it is empty, the function is called.
     fn load_rows(
         &mut self,
         function: &Arc<SqlFunction>,

@@ -1,5 +1,6 @@
-//! Translates the conditions of a scan into a filter. The filter may match more documents than the
-//! conditions accept, but never fewer: the interpreter checks every row again.
+//! Predicate pushdown: translates the conditions of a SQL scan into a document filter, which
+//! indexes can serve. The filter may match more documents than the conditions accept, but never
+//! fewer: the interpreter checks every row again. A condition without a translation is left out.
 
 use aerodb_proto::Collection;
 use aerodb_sql::{
@@ -130,7 +131,8 @@ impl<'t> StoredField<'t> {
         }
     }
 
-    /// A stored value that is not beyond `value` in the direction of `side`, which is -1 or 1.
+    /// Encodes `value` as an inclusive lower bound (`side` is -1) or upper bound (`side` is 1).
+    /// `None` if stored values do not sort as SQL values do.
     fn encode_bound(&self, value: &SqlValue, side: i64) -> Option<Value> {
         let compares_bytes = matches!(value, SqlValue::Bytes(_)) && self.is_plain_text();
         if !self.preserves_order() && !compares_bytes {
@@ -157,6 +159,7 @@ impl<'t> StoredField<'t> {
         !matches!(self.column_type, Dynamic | Json | Jsonb | Array(_) | Vector(_) | Row(_) | Record)
     }
 
+    /// The filter tests that `field operator value` implies, or `None` if it has no translation.
     fn build_tests(&self, operator: ScanOperator, value: &SqlValue) -> Option<Vec<FieldTest>> {
         use ScanOperator::*;
         let lower = || self.encode_bound(value, -1).map(FieldTest::Gte);

@@ -1,4 +1,5 @@
-//! Whether a materialized view is populated, which a document of `_sql` records.
+//! Tracks whether each materialized view is populated, in a document of the system collection
+//! `_sql`.
 
 use aerodb_sql::SqlError;
 
@@ -10,7 +11,7 @@ use crate::document::json::Value;
 
 const POPULATED: &str = "populated";
 
-/// Unlike the IDs of sequences, it has no dot.
+/// The ID of a view's record. It has no dot, so it cannot collide with the ID of a sequence.
 fn name_record(view: u32) -> String {
     format!("view-{view}")
 }
@@ -23,7 +24,7 @@ pub(crate) fn describe_record(view: u32, is_populated: bool) -> (String, Vec<u8>
     )
 }
 
-/// `None` if the view was never refreshed.
+/// Whether the view is populated, or `None` if it was never refreshed.
 pub(crate) fn is_populated(source: &dyn ScanSource, view: u32) -> Result<Option<bool>, ScanError> {
     let Some(records) = source.catalog().get(SQL_COLLECTION) else { return Ok(None) };
     let Some(body) = source.read_document(records.id, &name_record(view))? else { return Ok(None) };

@@ -69,6 +69,7 @@ impl StateView {
         Ok(Some(ListQuery { filter: Some(filter), ..query.clone() }))
     }
 
+    /// Replaces the misspelled words of `test`, if it is fuzzy and a text index covers `paths`.
     fn correct(
         &self,
         collection: &Collection,
@@ -155,6 +156,7 @@ impl WordCounter<'_> {
         TextSearch::new(text, syntax, self.test.search.analysis().clone()).ok()
     }
 
+    /// Counts the readable documents that contain `word`, up to a limit.
     fn count_word(&self, word: &str) -> Result<usize, QueryError> {
         let Some(search) = self.parse_search(word, SearchSyntax::Plain) else { return Ok(0) };
         let Some(group) = search.words().into_iter().next() else { return Ok(0) };

@@ -53,6 +53,7 @@ impl IndexAdvice {
         self.matches_prefix(index.definition.fields.iter().map(|field| &field.path))
     }
 
+    /// Whether an index on `fields` starts with the required fields of this suggestion.
     fn matches_prefix<'f>(&self, fields: impl Iterator<Item = &'f String>) -> bool {
         let fields: Vec<&str> = fields.map(|field| normalize_field(field)).collect();
         self.fields.iter().take(self.required_count).enumerate().all(|(at, wanted)| {
@@ -200,6 +201,8 @@ impl MeasuredScan<'_> {
             && self.is_wasteful(self.limit)
             && (self.matched >= self.limit || self.filter.conditions.is_empty());
 
+        // In order of preference, suggest an index for array elements or substrings, for the sort
+        // order, for a range, for equalities, or for a branch of an `$or`.
         let advice = match conditions.contained.first() {
             Some(field) if is_selective && (is_narrowed || lookups.is_empty()) => look_up(field),
             _ if can_stop_early => join_fields(name, [&conditions.equal, &self.order, &[]]),
@@ -273,7 +276,8 @@ impl StateView {
         scan.suggest_index(&self.catalog, collection)
     }
 
-    /// Whether the collection of `advice` exists, and no ready or building index follows it.
+    /// Whether the collection of `advice` exists and still lacks the suggested index. An index that
+    /// is being built counts as present.
     pub fn lacks_index(&self, advice: &IndexAdvice) -> bool {
         self.catalog.get(&advice.collection).is_some_and(|collection| {
             let mut indexes = self.catalog.indexes(collection.id).iter();

@@ -1,5 +1,7 @@
-//! Lists: filter, order, page. The first page fixes a revision, and all following pages are read at
-//! it.
+//! List queries: their parameters, their results, and the entry points that plan and run them.
+//!
+//! The first page fixes a revision, and its cursor makes all following pages read at that revision.
+//! `plan` chooses the access path, and `scan` executes it.
 
 use std::borrow::Cow;
 
@@ -274,7 +276,7 @@ pub struct QueryCost {
     pub returned: u64,
     /// Bytes of the documents read; 0 for index-only scans.
     pub examined_bytes: u64,
-    /// The scan switched to its alternative.
+    /// Whether an adaptive scan switched to its alternative access path.
     pub switched: bool,
 }
 
@@ -443,6 +445,7 @@ impl StateView {
         Ok((start, revision))
     }
 
+    /// Runs any kind of list query: grouped, ranked by a search, or ordered by fields.
     pub(super) fn run(
         &self,
         collection: &Collection,
@@ -490,6 +493,7 @@ impl StateView {
         Ok(Some(page))
     }
 
+    /// Executes `plan` from `start` on, and builds the page with its cursor.
     fn take(
         &self,
         collection: &Collection,

@@ -121,7 +121,8 @@ impl StateView {
         if !is_short || !is_plain || self.catalog.indexes(collection.id).len() > INDEXES_MAX {
             return Ok(None);
         }
-        // The deadline is checked after a few hundred documents.
+        // Pass an expired deadline: the scan gives up at its first check, after a few hundred
+        // documents.
         Ok(at_once(self.in_memory().list_in_order(collection, query, &|| true))?.flatten())
     }
 }
@@ -162,7 +163,7 @@ fn is_plain(filter: &Filter) -> bool {
     filter.tests() <= TESTS_MAX && filter.conditions.iter().all(is_plain)
 }
 
-/// The result, unless the disk was needed.
+/// Maps to `None` the errors after which the read is repeated on a thread that can block.
 fn at_once<T>(result: Result<T, QueryError>) -> Result<Option<T>, QueryError> {
     match result {
         Err(QueryError::Storage(Error::Storage(error)))

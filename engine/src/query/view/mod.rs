@@ -1,4 +1,5 @@
-//! Reads. A view is a consistent snapshot of the revision, the catalog and the data.
+//! [`StateView`], a consistent snapshot of the revision, the catalog and the data. This file has
+//! its accessors and the reads by ID; the submodules add queries, history, policies and SQL.
 
 mod aggregate;
 mod corrections;

@@ -1,4 +1,5 @@
-//! Policies evaluated in a view.
+//! Row-level security for reads: resolves a collection's policies for a caller into a
+//! [`DocumentAccess`], and runs their `$from` lookups in this view.
 
 use std::sync::Arc;
 

@@ -73,8 +73,8 @@ impl StateView {
         Ok(outcome)
     }
 
-    /// The read access that `visible` stands for. If it has predicates, which may be detached, the
-    /// policies are evaluated again in this view.
+    /// Turns `visible`, a caller's resolved read policies from an earlier view, into an access for
+    /// this view. SQL predicates are bound to a view, so policies that have any are resolved again.
     ///
     /// # Errors
     /// As [`StateView::access`].
@@ -90,8 +90,8 @@ impl StateView {
         self.access(collection, &caller.who, select, PolicySide::Before, now_ms)
     }
 
-    /// A string that changes whenever the predicates of `visible` can admit other documents
-    /// although those have not changed. It is empty without predicates.
+    /// A fingerprint of what the SQL predicates of `visible` read besides the tested document:
+    /// other collections, the catalog, the time and the caller. Empty without predicates.
     ///
     /// # Errors
     /// When the storage fails.

@@ -131,7 +131,7 @@ impl StateView {
             failure: None,
             report: inspection.explain.map(ScanReport::new),
         };
-        // Without an allowance the interpreter would report a limit instead of `25006`.
+        // Allow one row, so that a write fails as read-only (`25006`) instead of exceeding a limit.
         let limits = SqlLimits { written_rows_max: 1, ..SqlLimits::READING };
         let observer = self.uses.sql_observer().filter(|_| inspection.explain.is_none());
         let mut trace = observer.map(SqlTrace::begin);
@@ -217,6 +217,7 @@ impl ScanSource for StateView {
     }
 }
 
+/// Gives the interpreter read access to a view, under the caller's privileges and policies.
 struct ReadingHost<'a> {
     view: &'a StateView,
     schema: &'a SqlSchema,
@@ -273,8 +274,8 @@ impl ReadingHost<'_> {
         Ok(access)
     }
 
-    /// Reads a collection as direct reads do. These use search indexes, and see a collection as it
-    /// was before the restore that is writing to it.
+    /// Reads a page through a native list query. Unlike a SQL scan, that can use search indexes,
+    /// and sees a collection as it was before a running restore.
     fn scan_by_query(
         &mut self,
         (table, collection): (&MappedTable, &Collection),

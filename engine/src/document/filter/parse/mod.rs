@@ -1,4 +1,6 @@
-//! The filter parser.
+//! Parses a JSON filter into a [`Filter`], within limits on its size and depth. This file handles
+//! logical operators and paths, `operators` the tests of a field, and `policy` the syntax that only
+//! policies allow.
 
 mod error;
 mod operators;
@@ -129,6 +131,7 @@ struct FilterParser<'s> {
     /// The meter that is charged for compiling patterns.
     meter: Option<&'s WorkMeter<'s>>,
     depth: usize,
+    /// The keys that lead to the value being parsed, for the location of an error.
     at: Vec<String>,
     /// The variables, when parsing a policy.
     scope: Option<&'s dyn VariableScope>,

@@ -24,7 +24,8 @@ pub(crate) fn decode_row(
     meter.convert(steps_min, |charge| table.read_row_within(body, charge))
 }
 
-/// Whether the column types restore every value of `index`, whatever the role of an entry says.
+/// Whether the SQL value of every field of `index` follows from its key and its column type. An
+/// index-only scan can then use even entries that are marked as inexact.
 pub(super) fn has_exact_types(table: &MappedTable, index: &CompiledIndex) -> bool {
     use SqlType::*;
     let is_exact = |field: &IndexedField| {
@@ -128,6 +129,7 @@ impl ColumnDecoder {
         Some(StoredRow { key: id.into(), values })
     }
 
+    /// The fast path of [`Self::decode_document`], which parses only the needed members.
     fn read_members(
         &mut self,
         table: &MappedTable,

@@ -1,4 +1,5 @@
-//! A scan between its pages. It is planned once, because another path would skip or repeat rows.
+//! The state of a SQL table scan between its pages. A scan is planned only once, because switching
+//! to another access path would skip or repeat rows.
 
 use std::collections::BTreeSet;
 
@@ -24,8 +25,9 @@ const LIMITED_ROWS_MAX: usize = 255;
 
 /// The unread keys of a scan.
 enum RemainingKeys {
-    /// The next ID is last.
+    /// Collected IDs in reverse order, so that the next one can be popped.
     Ids(Vec<Vec<u8>>),
+    /// Key ranges that are read incrementally.
     Walk(KeyWalk),
 }
 
@@ -48,6 +50,7 @@ pub(super) struct TableScan {
 }
 
 impl TableScan {
+    /// Plans the scan, and positions it before its first row.
     pub(super) fn open(
         scanned: ScannedTable<'_>,
         request: &ScanRequest<'_>,
@@ -67,6 +70,8 @@ impl TableScan {
         let mut access = scanned.choose_access(&query, columns.as_deref(), meter)?;
 
         let (lease, mut path) = (MemoryLease::default(), describe_access(&access));
+        // Ranges are read incrementally; other paths collect their IDs now. If those are too many,
+        // a second iteration falls back to a scan by ID.
         let keys = loop {
             match &access {
                 PlannedAccess::Index(scan) => {
@@ -93,6 +98,7 @@ impl TableScan {
         access.each_index(&mut |index| {
             source.index_usage().record_use(collection.id, index.definition.id)
         });
+        // Determine which conditions and sort keys the access path already satisfies.
         let filter = query.filter.take().unwrap_or_default();
         let by_id_keys = if access.is_ordered() { query.order.keys().len() } else { 0 };
         let (residual, ordered_keys) = match &access {

@@ -1,4 +1,5 @@
-//! Collects the IDs of a union or an intersection, including those of pending and staged documents.
+//! Collects the document IDs of an index union or intersection for a SQL scan. On the leader, they
+//! include documents whose changes are not applied yet.
 
 use aerodb_sql::{MemoryLease, SqlMeter};
 
@@ -34,7 +35,8 @@ impl<'a> IdCollector<'a> {
         Self { source, collection, meter, lease, ids_left, bytes: 0 }
     }
 
-    /// At least the IDs that `access` finds, each once and ascending. `None` if they are too many.
+    /// A sorted, deduplicated superset of the IDs that `access` finds, or `None` if there are too
+    /// many.
     pub(super) fn collect_ids(
         &mut self,
         access: &PlannedAccess,
@@ -57,6 +59,7 @@ impl<'a> IdCollector<'a> {
                         (Some(found), true) => ids.extend(found),
                         (Some(found), false) => ids.retain(|id| found.binary_search(id).is_ok()),
                         (None, true) => return Ok(None),
+                        // Omitting the remaining parts of an intersection still gives a superset.
                         (None, false) => break,
                     }
                 }
@@ -69,6 +72,7 @@ impl<'a> IdCollector<'a> {
         Ok(is_complete.then_some(ids))
     }
 
+    /// Appends the IDs of `walk`. Returns false if it reaches a limit.
     fn append_ids(&mut self, mut walk: KeyWalk, ids: &mut Vec<Vec<u8>>) -> Result<bool, ScanError> {
         let source = self.source;
         let is_complete = walk.visit_keys::<ScanError>(source, |key| {

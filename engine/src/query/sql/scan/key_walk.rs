@@ -1,5 +1,7 @@
-//! Walks the keys of an access path. The applied keys are merged with those of documents that the
-//! leader has changed since.
+//! Iterates over the document keys or index entries of a SQL scan, in key order.
+//!
+//! On the leader, a scan must also see *changed* documents, whose writes are not applied to the
+//! store yet. Their stored keys are skipped, and their new keys are merged in.
 
 use std::sync::Arc;
 
@@ -17,7 +19,7 @@ pub(super) struct WalkedKey<'a> {
     /// The key without the prefix of its collection or index.
     pub(super) position: &'a [u8],
     pub(super) id: &'a str,
-    /// The stored value, or `None` if the document is pending or staged.
+    /// The stored value, or `None` for a changed document.
     pub(super) applied: Option<&'a [u8]>,
 }
 
@@ -63,7 +65,7 @@ impl KeyWalk {
         Ok(true)
     }
 
-    /// Returns the last position if `visit` stopped the walk.
+    /// Visits the keys of one range. Returns the last position if `visit` stopped the walk.
     fn visit_range<E: From<Error>>(
         &mut self,
         source: &dyn ScanSource,

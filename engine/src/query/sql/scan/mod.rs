@@ -1,4 +1,10 @@
 //! Reads a table's rows in pages, for all hosts, along the access path that the planner chooses.
+//!
+//! `planning` turns a request into a query, `cursor` keeps the scan between pages, `key_walk` and
+//! `gather` produce its keys, and `page` and `columns` turn those into rows.
+//!
+//! On the leader, a scan also sees *changed* documents, which are not applied yet: *pending* ones
+//! from earlier commands, and *staged* ones from the running command.
 
 mod columns;
 mod cursor;
@@ -107,7 +113,7 @@ pub(crate) trait ScanSource {
 pub(crate) enum ScanError {
     /// The call fails.
     Sql(SqlError),
-    /// The node cannot vouch for its data.
+    /// The storage failed or is corrupted.
     Storage(Error),
 }
 

@@ -117,10 +117,12 @@ impl<'a> PageReader<'a> {
         let changes = source.catalog().column_changes(self.scanned.collection.id);
         let is_complete = walk.visit_keys::<ScanError>(source, |key| {
             match (key.applied, &mut entries) {
+                // A document with unapplied changes has no stored value, and is fetched once.
                 (None, _) if index.is_some() && !self.changed_ids.insert(key.id.to_owned()) => {
                     self.meter.spend(super::KEY_STEPS)?;
                 }
                 (None, _) => self.fetch_alone(key.id)?,
+                // In a scan by ID, the stored value is the document.
                 (Some(stored), _) if index.is_none() => {
                     self.examined += 1;
                     let (revision, body) = DocumentRecord::split(stored).map_err(Error::from)?;
@@ -128,6 +130,7 @@ impl<'a> PageReader<'a> {
                     self.visit_document(key.id, upgraded.as_deref().unwrap_or(body), false)?;
                 }
                 (Some(_), None) => self.queue_document(key.id.as_bytes())?,
+                // An index-only scan fetches the document only if the entry is inexact.
                 (Some(stored), Some(entries)) => {
                     let role = if is_exact {
                         EntryRole::WHOLE
@@ -150,7 +153,7 @@ impl<'a> PageReader<'a> {
         self.batch.push(keys::doc_parts(&self.scanned.collection.id.to_be_bytes(), id));
     }
 
-    /// A batch never has more documents than the page lacks, so none is read needlessly.
+    /// Adds a document to the batch, and fetches the batch once it is full or could fill the page.
     fn queue_document(&mut self, id: &[u8]) -> Result<(), ScanError> {
         self.push_key(id);
         if self.batch.len() >= self.batch_max.min(self.rows_wanted.saturating_sub(self.rows.len()))
@@ -160,13 +163,15 @@ impl<'a> PageReader<'a> {
         Ok(())
     }
 
-    /// Examines a document whose key proves nothing, after those that are queued.
+    /// Fetches the queued documents and then `id`, which is checked against the whole filter.
     fn fetch_alone(&mut self, id: &str) -> Result<(), ScanError> {
         self.fetch_batch(false)?;
         self.push_key(id.as_bytes());
         self.fetch_batch(true)
     }
 
+    /// Fetches the queued documents and adds the matching ones to the page. They are checked
+    /// against the whole filter if `checks_all`, and otherwise against the residual filter.
     fn fetch_batch(&mut self, checks_all: bool) -> Result<(), ScanError> {
         let count = self.batch.len();
         if count == 0 {

@@ -1,8 +1,9 @@
-//! The planner's counts for a SQL scan, which are charged to the call.
+//! Row estimates for planning a SQL scan. Their cost is charged to the call.
 //!
-//! A view also has the sizes of key ranges. These depend on flushes and compactions, so the leader
-//! does not use them: it counts keys up to a limit, and guesses beyond it. Its plans thus depend
-//! only on the rows, whether they are applied, pending or staged.
+//! A read from a view can use RocksDB's sizes of key ranges. These depend on flushes and
+//! compactions, so SQL that writes on the leader does not use them: it counts keys up to a limit,
+//! and guesses beyond it. Its plans thus depend only on the rows, whether or not they are applied
+//! yet.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use crate::query::view::plan::{
 };
 use crate::storage::state::{self, META, keys};
 
-/// The leader's rounds. They grow, so that counting costs a fraction of the shortest path.
+/// The limits of the leader's successive attempts to count each path's keys. They grow, so that
+/// counting costs only a fraction of reading the shortest path.
 const LEADER_ROUNDS: &[CountRound] = &[
     CountRound { scan_max: 33, branch_max: 33 },
     CountRound { scan_max: 200, branch_max: 200 },
@@ -51,7 +53,8 @@ impl<'a> MeteredStatistics<'a> {
         Self { source, collection: collection.id, view, keys_left, steps: Cell::new(0) }
     }
 
-    /// `takes_any_rows`: the scan stops after some rows in any order, so long counts do not pay.
+    /// The counting limits for the planner. With `takes_any_rows`, the scan has a limit and no
+    /// order, so long counts are not worthwhile.
     pub(super) fn list_rounds(&self, takes_any_rows: bool) -> &'static [CountRound] {
         match self.view {
             _ if takes_any_rows => &LEADER_ROUNDS[..1],

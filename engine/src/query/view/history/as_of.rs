@@ -1,4 +1,8 @@
-//! Earlier versions: a document, or all of a collection, as of a revision.
+//! Reads documents as of a revision (MVCC), by ID or in a scan.
+//!
+//! The column family `DOC` has the latest version of each document. `HISTORY` has the *former*
+//! (replaced or deleted) versions, each with the interval of revisions in which it was current. A
+//! scan at an earlier revision merges both by ID.
 
 use std::cmp::Ordering;
 
@@ -228,7 +232,7 @@ pub(in crate::query::view) struct DocumentsAt<'a> {
     upgraded: Option<Vec<u8>>,
 }
 
-/// Earlier versions in a merge.
+/// The `HISTORY` side of a [`DocumentsAt`] scan.
 struct FormerVersions<'a> {
     view: &'a StateView,
     collection: u32,
@@ -262,6 +266,7 @@ impl<'a> DocumentsAt<'a> {
         Ok(is_found)
     }
 
+    /// Merges both scans up to the next ID that had a version at the revision.
     #[inline]
     fn advance_stored(&mut self) -> Result<bool, QueryError> {
         loop {

@@ -11,8 +11,8 @@ use crate::storage::error::Error;
 use crate::storage::state::record;
 use crate::storage::state::{CHANGE, HISTORY, keys};
 
-/// The lowest mark of a collection that is being restored. Ordinary marks count bytes of history
-/// and never reach it.
+/// The lowest [`StateView::events_mark`] of a collection that is being restored. Ordinary marks
+/// count bytes of history and never reach it.
 const RESTORING_MARK: u64 = 1 << 54;
 
 /// An event of the feed.

@@ -1,4 +1,8 @@
-//! The SQL tables whose history is closed to anonymous callers and users.
+//! Restricts the history of SQL tables for clients (anonymous callers and users).
+//!
+//! With the setting `aerodb.postgres_rules`, clients cannot read earlier versions of a table's rows
+//! unless the table allows it. A pagination cursor names an earlier revision too, so this module
+//! can move one to the current revision.
 
 use std::borrow::Cow;
 

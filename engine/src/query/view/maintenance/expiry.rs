@@ -1,4 +1,4 @@
-//! Finds expired documents.
+//! Finds expired documents through TTL indexes, and builds the command that deletes them.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,7 @@
-//! Retention: history and idempotency keys that have expired.
+//! Finds the history and the idempotency keys that are past their retention.
+//!
+//! A collection's *watermark* is the revision up to which its history can be deleted. This module
+//! only reads; the leader proposes the commands that advance watermarks and remove keys.
 
 use aerodb_proto::{Collection, Watermark};
 

@@ -124,7 +124,8 @@ impl StateView {
         Ok(Some(UnreadChanges { since_ms, room_used: room_used.min(own) }))
     }
 
-    /// When a revision was written, to the second. `now_ms` where that is not known yet.
+    /// When a revision was written, to the second, found by binary search. The result is at most
+    /// `now_ms`.
     fn time_of(&self, revision: u64, now_ms: u64) -> Result<u64, QueryError> {
         let (mut before, mut after) = (0, now_ms / 1_000 + 1);
         while after - before > 1 {

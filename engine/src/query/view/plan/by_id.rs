@@ -42,7 +42,7 @@ impl IdRangeScan {
         Self { ranges, reverse, ordered, bounded, alone }
     }
 
-    /// The ids, if every range is a single one.
+    /// The IDs, if every range contains exactly one ID (point lookups).
     pub(crate) fn points(&self) -> Option<impl Iterator<Item = &[u8]>> {
         let is_point =
             |(from, to): &EntryRange| to.strip_prefix(&from[..]) == Some(&[keys::BEHIND_ID]);

@@ -89,6 +89,7 @@ impl QueryPlanner<'_> {
         if !self.is_relational() {
             return Ok(scans);
         }
+        // Drop each scan for which another is at least as good, whatever the data.
         let mut kept: Vec<IndexScan> = Vec::new();
         for scan in scans {
             let dominated = if kept.iter().any(|other| other.dominates(&scan)) {
@@ -136,7 +137,8 @@ impl QueryPlanner<'_> {
             self.fit_scan(&mut scan, filter);
             if self.is_useful(&scan) { Ok(scan) } else { Err(UNUSABLE_REASON) }
         };
-        // Roles only restrict a scan, so those of a useless index are not read.
+        // First assume that each document has one sortable entry. The actual entry roles can only
+        // make a scan less useful, so they are not read for an index that is useless anyway.
         let mut found = find(EntryRoles::default());
         if let Ok(scan) = &mut found {
             let roles = self.statistics.read_roles(index)?;

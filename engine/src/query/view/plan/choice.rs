@@ -1,4 +1,12 @@
-//! Chooses among the candidates: by rule where the best one is obvious, and otherwise by cost.
+//! Chooses the access path of a query. [`QueryPlanner::choose_plan`] has three steps:
+//!
+//! - List the candidates: the scan by ID and the usable index scans.
+//! - Accept an obviously best one, such as a unique lookup or a very short scan.
+//! - Otherwise estimate the size of each, add unions and an intersection, and take the cheapest
+//!   according to `cost.rs`.
+//!
+//! A path is *narrowed* if its bounds or a partial index exclude some documents. It *covers* the
+//! filter if each of its entries is a match.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -46,9 +54,10 @@ pub(crate) struct QueryPlanner<'a> {
     pub(crate) query: &'a ListQuery,
     pub(crate) reader: PlanReader<'a>,
     pub(crate) statistics: &'a dyn PlanStatistics,
-    /// Estimates are repeated with each of these, until the size of some path is known.
+    /// Growing limits on the entries that an estimate counts. Each is tried in turn, until the size
+    /// of some path is known.
     pub(crate) rounds: &'a [CountRound],
-    /// The plan lists all candidates.
+    /// Whether the plan must list all candidates, for an explain request.
     pub(crate) explains: bool,
 }
 
@@ -153,6 +162,7 @@ impl QueryPlanner<'_> {
         Ok(None)
     }
 
+    /// Builds the plan for a path that was chosen without comparing costs.
     fn accept_path(&self, access: PlannedAccess, entries: f64) -> AccessPlan {
         let (wanted, known) = (AccessRequirements::new(self.query, entries), true);
         let (access, candidate) = match access {
@@ -169,6 +179,7 @@ impl QueryPlanner<'_> {
         AccessPlan { candidates, ..AccessPlan::from_access(access) }
     }
 
+    /// Estimates the size of every path, and builds the plan for the cheapest.
     fn compare_paths(
         &self,
         filter: Option<&Filter>,
@@ -213,7 +224,8 @@ impl QueryPlanner<'_> {
         Ok(EstimatedAccess { access: by_id.clone(), entries, known })
     }
 
-    /// `has_rival`: another path can show that few of the scan's entries match.
+    /// Estimates the entries of `scan`. With `has_rival`, another narrowed path can show that few
+    /// of them match.
     fn estimate_scan(
         &self,
         scan: &IndexScan,
@@ -234,9 +246,10 @@ impl QueryPlanner<'_> {
         Ok(EstimatedAccess { access: scan.clone(), entries, known })
     }
 
+    /// Computes the cost of each path in a collection of `documents`, and chooses the lowest.
     fn choose_cheapest(&self, paths: EstimatedPaths, documents: f64) -> AccessPlan {
         let query = self.query;
-        // The selectivity that one path knows holds for the others too.
+        // Every path finds all matches, so the smallest one bounds the filter's selectivity.
         let is_covered = query.filter.is_none()
             || paths.by_id.access.alone
             || paths.scans.iter().any(|path| path.access.covers_filter);
@@ -246,6 +259,7 @@ impl QueryPlanner<'_> {
         let (needs_bounds, needs_index) = self.restrict_sql_paths(&paths);
         let EstimatedPaths { by_id, scans, unions } = paths;
 
+        // An exact count can come from the smallest index scan that covers the filter.
         let counts = query.count == CountMode::Exact
             && query.filter.is_some()
             && matches!(self.reader, PlanReader::Documents { checks_latest: false });

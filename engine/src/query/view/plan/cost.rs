@@ -1,4 +1,8 @@
 //! The cost model. The unit of cost is one document read by a sequential scan.
+//!
+//! A path costs the documents that it reads, plus any sorting, counting and *gathering* (collecting
+//! and sorting IDs before their documents are fetched). A path that is already in the requested
+//! order stops once the page is full. A forbidden path has an infinite cost.
 
 use super::{EstimatedAccess, IdRangeScan, MergeKind, MergedAccess, PlanCandidate, PlannedAccess};
 use crate::document::index::IndexScan;
@@ -58,6 +62,7 @@ pub(in crate::query::view) fn cost_of_each(access: &PlannedAccess) -> f64 {
     }
 }
 
+/// The multiplier for the cost of unions and intersections: 1, unless a test lowers it.
 fn merge_factor() -> f64 {
     #[cfg(test)]
     if CHEAP.get() == TestCosts::Merges {
@@ -85,7 +90,7 @@ pub(super) fn is_surely_best(scan: &IndexScan, documents: f64, query: &ListQuery
     scan.bounded > 0 && most.is_some_and(|most| most < documents)
 }
 
-/// The requirements on an access path.
+/// The inputs of the cost model that all access paths of a query share.
 pub(super) struct AccessRequirements<'a> {
     pub(super) query: &'a ListQuery,
     /// Documents of the collection.
@@ -134,6 +139,7 @@ impl<'a> AccessRequirements<'a> {
         }
     }
 
+    /// Estimates the cost of a scan by ID.
     pub(super) fn by_id(
         &self,
         EstimatedAccess { access, entries, .. }: EstimatedAccess<IdRangeScan>,
@@ -164,6 +170,8 @@ impl<'a> AccessRequirements<'a> {
         build_candidate(PlannedAccess::Ids(access), rows, cost, reason)
     }
 
+    /// Estimates the cost of an index scan. The returned path gathers the scan's IDs if they must
+    /// be deduplicated or sorted.
     pub(super) fn scan(
         &self,
         EstimatedAccess { access, entries, known }: EstimatedAccess<IndexScan>,
@@ -219,6 +227,7 @@ impl<'a> AccessRequirements<'a> {
         build_candidate(PlannedAccess::Index(scan), rows, cost, reason)
     }
 
+    /// Estimates the cost of a path that gathers IDs.
     pub(super) fn merged(
         &self,
         EstimatedAccess { access, entries, .. }: EstimatedAccess<MergedAccess>,
@@ -246,8 +255,9 @@ impl<'a> AccessRequirements<'a> {
         build_candidate(PlannedAccess::Merged(access), rows, cost, reason)
     }
 
-    /// The intersection of the access paths that each make it cheaper than the best path alone. If
-    /// there is none, returns the two best paths, whose cost explains why.
+    /// Builds an intersection greedily: starts with the smallest path, and adds each further one
+    /// that lowers the cost. If none does, it returns the best pair anyway, so that the explanation
+    /// shows its cost.
     pub(super) fn intersection(
         &self,
         by_id: &EstimatedAccess<IdRangeScan>,

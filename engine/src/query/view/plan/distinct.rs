@@ -32,6 +32,8 @@ impl StateView {
             .collect()
     }
 
+    /// Counts distinct values by seeking from each to the next. Beyond [`COUNTED_MAX`], it
+    /// extrapolates from how often the value changes in evenly spaced samples.
     fn distinct_values_of(
         &self,
         collection: &Collection,

@@ -13,7 +13,7 @@ use crate::query::view::statistics::ScanToEstimate;
 /// The entries that a view counts in one scan, and in one branch of a union.
 pub(crate) const VIEW_ROUND: CountRound = CountRound { scan_max: 1_000, branch_max: 200 };
 
-/// How far one round of estimates counts entries.
+/// The entries that one round of estimates counts at most, in a scan and in a branch of a union.
 #[derive(Clone, Copy)]
 pub(crate) struct CountRound {
     pub(crate) scan_max: u64,
@@ -27,7 +27,8 @@ pub(crate) struct CountLimits {
     pub(crate) entries_max: u64,
     /// Key ranges that are sampled.
     pub(crate) ranges_max: usize,
-    /// The size of a longer scan does not matter.
+    /// Whether a guess suffices for a scan with at least `entries_max` entries. Otherwise such a
+    /// scan is estimated from its size in the store.
     pub(crate) is_enough: bool,
 }
 
@@ -47,6 +48,7 @@ pub(crate) trait PlanStatistics {
     /// The number of documents that estimates are relative to.
     fn count_documents(&self) -> Result<f64, QueryError>;
 
+    /// Which kinds of entries `index` contains, such as those of array elements.
     fn read_roles(&self, index: &Arc<CompiledIndex>) -> Result<EntryRoles, QueryError>;
 
     /// Estimates the documents in ranges of IDs.

@@ -26,8 +26,9 @@ pub(in crate::query::view) struct AlternativePath {
 }
 
 impl AlternativePath {
-    /// The cheapest of the ordered `paths`, if the first one was chosen: a scan by id, which would
-    /// read all `documents` at worst.
+    /// Chooses the cheapest ordered alternative to the first of `paths`, the scan by ID. `None`
+    /// unless that scan is chosen and ordered, and the alternative is cheaper than scanning all its
+    /// `documents`.
     pub(in crate::query::view) fn beside(
         paths: &[(PlannedAccess, PlanCandidate)],
         documents: f64,

@@ -91,6 +91,7 @@ impl RangeCursor<'_> {
     }
 }
 
+/// The state of one search. Ranks are negated scores, so the best document sorts first.
 struct TopSearch<'a> {
     words: &'a [ScoredWord<'a>],
     /// By word and range.

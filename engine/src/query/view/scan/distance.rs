@@ -3,6 +3,8 @@
 //! A geospatial search reads growing circles until it has enough points. A vector search selects
 //! candidates by their quantized vectors, and re-ranks them by the exact vectors in the documents.
 //! Without an index, or if few documents are preselected, each document is compared directly.
+//!
+//! A document's *rank* is its distance as a fixed-point integer.
 
 mod candidates;
 mod lists;

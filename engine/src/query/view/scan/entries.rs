@@ -1,5 +1,8 @@
-//! The entries of an index at a revision: current ones merged with former ones whose interval
-//! contains it.
+//! Scans, counts and estimates the entries of an index at a revision.
+//!
+//! The column family `INDEX` has the current entries. `INDEX_HISTORY` has the *former* (removed)
+//! ones, each with the interval of revisions in which it existed. [`RangeEntries`] merges both for
+//! one key range, and [`IndexWalk`] reads a sequence of ranges in either direction.
 
 use std::collections::VecDeque;
 
@@ -345,7 +348,8 @@ impl<'a> IndexWalk<'a> {
         Self { reverses_ties, ..self }
     }
 
-    /// With `wholes`, returns only sort keys.
+    /// Sets whether to return only the entry that each document is sorted by, and to skip those of
+    /// array elements.
     pub(super) fn of_wholes(self, wholes: bool) -> Self {
         Self { wholes, ..self }
     }

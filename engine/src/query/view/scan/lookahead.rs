@@ -1,5 +1,5 @@
-//! A scan with one pair of look-ahead, for merges. A merge may skip any number of pairs, so this is
-//! where the deadline is checked.
+//! A peekable scan of key-value pairs, for merging two scans. A merge may skip any number of pairs,
+//! so the deadline is checked here.
 
 use super::deadline::{self, DeadlineCheck};
 use crate::document::query_error::QueryError;
@@ -8,7 +8,7 @@ use crate::storage::kv::{KeyValue, KvScan};
 /// Pairs read between two checks of the deadline.
 const PAIRS_PER_CHECK: u64 = 4_096;
 
-/// The current pair, copied into reused memory.
+/// A scan that copies its current pair into reused buffers.
 pub(in crate::query::view) struct LookaheadScan<'a> {
     scan: Box<dyn KvScan + 'a>,
     expired: DeadlineCheck<'a>,

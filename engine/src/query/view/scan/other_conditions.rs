@@ -1,4 +1,5 @@
-//! The conditions of a filter and its policies, other than the search that determines the order.
+//! Separates the search that ranks a query from the other conditions of its filter and policies, so
+//! that those can be checked first.
 
 use super::deadline;
 use crate::base::work::WorkMeter;

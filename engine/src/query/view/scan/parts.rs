@@ -175,6 +175,9 @@ impl StateView {
 
     /// Ascending boundaries between parts of about equal size; fewer than `parts - 1` if the keys
     /// cannot be divided further.
+    ///
+    /// The bytes after the common prefix of all keys are treated as a number. Each boundary is
+    /// found by a binary search on that number, using RocksDB's size estimates.
     pub(in crate::query::view) fn cuts(
         &self,
         DividedRange { cf, prefix, range: (from, to), byte_min }: &DividedRange<'_>,

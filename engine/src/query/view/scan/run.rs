@@ -1,4 +1,8 @@
-//! Running a query: documents come from a source, are checked against the filter, and fill a page.
+//! Executes a planned list query: reads documents from an access path, checks them against the
+//! filter, and fills a page.
+//!
+//! If the path is in the requested order, the scan stops once the page is full. Otherwise a top-k
+//! heap selects the page from the matches.
 
 use aerodb_proto::Collection;
 use bytes::Bytes;
@@ -97,7 +101,7 @@ pub(in crate::query::view) struct ListResult {
 }
 
 impl QueryRun<'_> {
-    /// Pages of an ordered access path: they begin where the last page ended.
+    /// Reads a page from an access path that is in the requested order, starting after the cursor.
     pub(in crate::query::view) fn ordered(
         &self,
         access: &PlannedAccess,
@@ -161,7 +165,8 @@ impl QueryRun<'_> {
         matches_all && self.revision == self.view.revision()
     }
 
-    /// The requested count. `matched` documents were read, which may be all.
+    /// The requested count, given that the scan has found `matched` matches. `met_all` means that
+    /// there are no others.
     fn count(&self, matched: u64, met_all: bool) -> Result<Option<u64>, QueryError> {
         let Self { view, collection, revision, .. } = *self;
         Ok(match (self.query.count, self.counter) {

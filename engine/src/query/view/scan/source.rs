@@ -1,5 +1,9 @@
-//! Sources of documents: a scan by id; ids that are fetched, from the filter or from indexes; or an
-//! index-only scan.
+//! Produces the documents of an access path, which `run.rs` then checks against the filter.
+//!
+//! [`DocumentSource`] reads them in one of three ways:
+//! - [`DocumentScan`] reads ranges of IDs sequentially.
+//! - [`DocumentFetch`] takes IDs from an [`IdSource`], and fetches their documents in batches.
+//! - [`IndexOnlyScan`] decodes fields from index entries, and reads no documents.
 
 use std::ops::Deref;
 
@@ -28,18 +32,18 @@ pub(super) enum DocumentSource<'a> {
     IndexOnly(Box<IndexOnlyScan<'a>>),
 }
 
-/// A document from a source.
+/// The current document of a [`DocumentSource`], valid until the next one is read.
 pub(in crate::query::view) struct SourceDocument<'a> {
-    /// Empty for index-only scans: groups do not need it.
+    /// The ID. It is empty in an index-only scan, which only aggregations use.
     pub(in crate::query::view) id: &'a str,
-    /// 0 for index-only scans.
+    /// The revision that wrote the document, or 0 in an index-only scan.
     pub(in crate::query::view) revision: u64,
     pub(super) body: DocumentBody<'a>,
-    /// The approximate memory of the gathered IDs.
+    /// The memory that the source uses for collected IDs, which counts toward the query's limit.
     pub(in crate::query::view) ids_bytes: usize,
 }
 
-/// The content of a document.
+/// The content of a document. It dereferences to the stored JSON, which is empty for `Fields`.
 #[derive(Clone, Copy)]
 pub(super) enum DocumentBody<'a> {
     /// JSON borrowed from a scan.
@@ -133,7 +137,7 @@ impl<'a> DocumentSource<'a> {
     }
 }
 
-/// A scan of ranges of ids.
+/// A sequential scan of the documents in ranges of IDs.
 pub(super) struct DocumentScan<'a> {
     view: &'a StateView,
     collection: u32,
@@ -194,9 +198,9 @@ pub(super) struct DocumentFetch<'a> {
 
 /// The maximum number of documents in a batch. Larger batches are no faster.
 const FETCHED_MAX: usize = 64;
-/// Documents of the first batch, whose sizes are not known yet.
+/// The maximum number of documents in the first batch, when their sizes are not known yet.
 const FIRST_FETCHED_MAX: usize = 8;
-/// Bytes of a later batch, if its documents are as large as the largest of the batch before it.
+/// The size limit of later batches, assuming documents as large as the largest in the previous one.
 const FETCHED_BYTES_MAX: usize = 2 << 20;
 
 impl<'a> DocumentFetch<'a> {
@@ -219,7 +223,7 @@ impl<'a> DocumentFetch<'a> {
             .map(|document| (keys::doc_id(self.keys.get(place)), document)))
     }
 
-    /// Advances within the batch; false at its end.
+    /// Advances to the next existing document of the batch. Returns false at its end.
     fn advance(&mut self) -> Result<bool, QueryError> {
         while let Some(document) = self.documents.get(self.met) {
             self.met += 1;
@@ -247,10 +251,11 @@ impl<'a> DocumentFetch<'a> {
     }
 }
 
-/// Sources of ids.
+/// Where a [`DocumentFetch`] gets its IDs.
 enum IdSource<'a> {
     /// An index scan with one entry per document.
     Walked(Box<IndexWalk<'a>>),
+    /// Sorted, deduplicated IDs, such as those of a union or an intersection.
     Gathered(Box<GatheredIds<'a>>),
     /// IDs listed in the filter, whose documents may not exist.
     Named(std::vec::IntoIter<&'a [u8]>),

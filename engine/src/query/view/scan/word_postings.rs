@@ -1,4 +1,9 @@
-//! The postings of a search word at a revision, from the derived cache.
+//! Loads the posting lists of a search word from the derived cache, for relevance ranking.
+//!
+//! A *posting* is a document ID with the word's weight in that document. A word can match several
+//! index terms, as in a prefix search; a document then has the highest of their weights. A cached
+//! list can be older than the query, so the documents that have changed since are listed as
+//! *overrides*.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

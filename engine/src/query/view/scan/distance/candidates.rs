@@ -1,5 +1,12 @@
-//! The first stage of a vector search: selects candidates from the nearest IVF lists by their
-//! quantized vectors, without reading documents.
+//! The first stage of a vector search: selects candidates without reading documents.
+//!
+//! A vector index clusters its entries into IVF (inverted file) lists. Each entry has a quantized
+//! vector, which gives an estimate of the distance, and a lower and an upper bound. This stage
+//! reads the lists nearest to the query first, and keeps the best entries. The parent module then
+//! re-ranks them by their exact vectors.
+//!
+//! A *rank* is a distance as a fixed-point integer. `probes` is the number of lists that the
+//! request asks to read. *Preselected* IDs are those that the filter's other conditions allow.
 
 use std::collections::BTreeMap;
 
@@ -42,11 +49,13 @@ impl VectorCandidates {
         self.found.len() >= self.capacity
     }
 
-    /// Rejects most entries cheaply. It truncates, because rounding is a library call on x86-64.
+    /// Whether an entry at `distance` may be within the cutoff. It truncates the rank and allows a
+    /// margin of one, because rounding is a library call on x86-64.
     fn may_accept(&self, distance: f32) -> bool {
         ((f64::from(distance) * VECTOR_STEPS) as i64).saturating_sub(1) <= self.cutoff
     }
 
+    /// Adds a candidate, and evicts the worst one if there are too many.
     fn add(&mut self, rank: i64, least: i64, id: &[u8]) {
         // Several vectors of one document can have the same rank.
         let bound = self.found.entry((rank, id.to_vec())).or_insert(least);
@@ -70,11 +79,14 @@ impl NearVectors<'_> {
     ) -> Result<VectorCandidates, QueryError> {
         let Self { run, index, field, wanted, .. } = *self;
         let reads_all = wanted.is_exact || run.few_preselected().is_some();
-        // Narrower bounds save document reads, and cost far less recall than skipping lists does.
+        // Guaranteed error bounds are wide. An approximate search uses narrower ones, which save
+        // document reads and cost far less recall than skipping lists does.
         let is_exhaustive = reads_all || field.centers.is_empty();
         let is_certain = wanted.is_exact || (is_exhaustive && behind.is_none());
         let query = QuantizedQuery::new(field.distance, &wanted.numbers, is_certain);
         let lists = field.centers.nearest(&wanted.numbers);
+        // The search stops once it has `capacity` candidates and has read these minimum numbers of
+        // lists, entries and preselected entries.
         let (lists_min, entries_min) = match wanted.probes {
             _ if reads_all => (lists.len(), 0),
             Some(probes) => (usize::from(probes), 0),

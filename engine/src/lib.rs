@@ -7,6 +7,9 @@
 //!
 //! Each directory is a layer, which imports only those before it: `base`, `storage`, `document`,
 //! `catalog`, `prepare`, `query`, `apply`, `engine`, `decide`.
+//!
+//! Comments cite the invariants of `ARCHITECTURE.md` as A1 to A10, and the rules of
+//! `docs/design/replication.md` as rule 1 to rule 9.
 
 pub mod apply;
 mod base;

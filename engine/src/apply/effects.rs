@@ -1,4 +1,8 @@
-//! Turns effects into writes.
+//! Translates the effects in log entries into key-value writes: documents, history, change events,
+//! catalog records and counters.
+//!
+//! A *run* is a sequence of entries that is applied as one atomic batch. Nodes split the log into
+//! runs differently, so the resulting state must not depend on the boundaries.
 
 use aerodb_proto as proto;
 use bytes::Bytes;
@@ -104,6 +108,7 @@ impl<'a> EffectWriter<'a> {
         self.batch.put(META, keys::MEMBERSHIP, stored.encode_to_vec());
     }
 
+    /// Applies the commands and acknowledgements of one log entry.
     pub(super) fn batch(&mut self, batch: proto::Batch) -> Result<(), Error> {
         let clock_ms = match batch.clock_ms {
             0 => batch.time_ms,

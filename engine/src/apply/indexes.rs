@@ -1,5 +1,7 @@
 //! Adds and removes index entries as the leader computed them. A removed entry moves to history
 //! with the revision interval in which it was valid.
+//!
+//! Changes are buffered for a *run*: the log entries that are applied as one atomic batch.
 
 use std::collections::{BTreeMap, btree_map};
 
@@ -34,7 +36,7 @@ pub(super) struct IndexWrites {
     counts: BTreeMap<(u32, u32), IndexDelta>,
     /// Whether the current log entry's feature level counts entries by role.
     pub(super) counts_roles: bool,
-    /// Whether an index that disagrees with its documents can be rebuilt.
+    /// Whether an inconsistent index is marked for a rebuild. Otherwise it is a fatal error.
     pub(super) repairs: bool,
     /// The indexes that the last change found to be inconsistent.
     lacking: Vec<u32>,
@@ -57,6 +59,7 @@ struct IndexDelta {
 #[derive(Clone, Copy, Default, PartialEq)]
 struct RoleDelta {
     entries: i64,
+    /// The last revision that removed such an entry.
     gone_revision: u64,
 }
 

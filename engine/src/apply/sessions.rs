@@ -1,4 +1,5 @@
-//! Sessions keep the outcome of each command until it is acknowledged (rule 5).
+//! Stores the outcome of each command until the submitting node acknowledges it, so that a resent
+//! command gets its original outcome and does not run twice (rule 5).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use crate::base::ranges::RangeSet;
 use crate::storage::error::Error;
 use crate::storage::state::{META, keys, record};
 
-/// Outcomes in a run of entries that is not written yet.
+/// The outcomes in the current run, which is the log entries that are applied as one batch.
 #[derive(Default)]
 pub(super) struct SessionOutcomes {
     /// The outcomes of the current entry, by session. Each session gets one record for all of them.

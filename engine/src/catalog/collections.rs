@@ -1,4 +1,5 @@
-//! The collections, as of one revision of the catalog.
+//! The in-memory catalog: every collection's record at one revision, with its compiled indexes,
+//! schemas, policies and references.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -370,7 +371,7 @@ impl Catalog {
         } else {
             self.column_changes.insert(collection.id, changes);
         }
-        // `relate` scans the references of all collections, so avoid it if possible.
+        // `update_referrers` scans the references of all collections, so avoid it if possible.
         if !has_same_references {
             // While a dropped collection is being restored, the targets of its references must
             // remain.

@@ -212,7 +212,8 @@ impl FieldAccess {
         Ok(())
     }
 
-    /// Removes the hidden fields from a stored document. Anything else becomes empty.
+    /// Removes the hidden fields from a stored document. Input that is not a JSON object is
+    /// cleared.
     pub fn mask(&self, document: &mut Bytes) {
         if self.is_all() || document.is_empty() {
             return;

@@ -16,8 +16,8 @@ use crate::document::filter::Filter;
 use crate::document::json;
 use crate::storage::error::Error;
 
-/// Moves `collection` towards its schema at `revision`, as far as its indexes allow. Returns the
-/// IDs of the removed indexes. Calling it again changes nothing.
+/// Advances the index replacements of `collection`: drops obsolete ones, starts missing ones, and
+/// swaps them in once all are ready. Returns the IDs of the removed indexes. It is idempotent.
 pub(crate) fn settle(
     collection: &mut Collection,
     feature_level: u32,

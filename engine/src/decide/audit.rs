@@ -150,7 +150,7 @@ struct DocumentWrites {
     ids: Vec<String>,
 }
 
-/// What SQL that runs in decide has read in one collection.
+/// The documents of one collection that a command's SQL has read.
 #[derive(Default, Serialize)]
 pub(super) struct DocumentReads {
     documents: u64,
@@ -266,7 +266,7 @@ fn entry_id(stamp: CommitStamp, index: usize) -> String {
     uuid::Builder::from_unix_timestamp_millis(stamp.time_ms, &rest).into_uuid().to_string()
 }
 
-/// The caller, as the audit log names it.
+/// The caller's name in the audit log.
 fn describe_actor(writer: &OverlayWriter<'_>) -> String {
     match (writer.who, writer.caller) {
         (Some(Principal::User(user)), _) => format!("user {}", user.id),

@@ -1,4 +1,5 @@
-//! Commands about backups, and the release of a restored cluster.
+//! Decides two commands: recording a completed backup, and resuming external side effects such as
+//! webhooks, which are suspended after a cluster is restored.
 
 use aerodb_proto as proto;
 use proto::effect::Kind;

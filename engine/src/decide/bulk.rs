@@ -17,6 +17,8 @@ use super::overlay::FETCHED_MAX;
 use super::{OperationDecision, references, refusal};
 use crate::catalog::credential::AccessOperation;
 
+/// Patches or deletes all matching documents. The refusal `prepared_too_early` tells the receiving
+/// node that its search is outdated and must be repeated.
 pub(super) fn write(
     writer: &mut OverlayWriter<'_>,
     bulk: &BulkWrite,

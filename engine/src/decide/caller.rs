@@ -1,4 +1,5 @@
-//! Checks the caller's permissions as of the command's position in the order of all writes.
+//! Authenticates and authorizes a command's caller. The check reads the overlay, so it sees every
+//! earlier revocation, even one that is not applied yet.
 
 use aerodb_proto as proto;
 use proto::command::Op;
@@ -11,8 +12,8 @@ use crate::catalog::API_KEYS;
 use crate::catalog::credential::{AccessOperation, Principal, SERVICE_KEYS, identify};
 use crate::storage::error::Error;
 
-/// The caller, or a refusal. If policies apply to the caller, they decide for each document.
-/// `now_ms` is the leader's clock.
+/// Returns the authorized caller (`None` for the nodes' own commands), or a refusal. Row-level
+/// policies are checked later, for each document. `now_ms` is the leader's clock.
 pub(super) fn check(
     overlay: &Overlay,
     command: &Command,

@@ -29,6 +29,8 @@ use super::upkeep::DONE;
 use super::{OperationDecision, refusal, snapshots, sql_definitions, system};
 use changes::CatalogChanges;
 
+/// Decides `command`. If it asks for a snapshot, that first includes every collection at risk. The
+/// command is decided a second time if some of those turn out to be unchanged.
 pub(super) fn change(
     writer: &mut OverlayWriter<'_>,
     command: &ChangeCatalog,
@@ -65,7 +67,7 @@ pub(super) fn change(
     Ok(change_after_snapshot(writer, command, &changed)?.0)
 }
 
-/// Makes changes that were already checked at the start of their restore.
+/// Applies the catalog changes that end a restore. They were checked when the restore began.
 pub(super) fn change_unchecked(
     writer: &mut OverlayWriter<'_>,
     command: &ChangeCatalog,

@@ -44,11 +44,11 @@ pub(super) use read_set::RecordingSnapshot;
 
 /// The steps that each written document adds to the work limit of a run.
 const DOCUMENT_STEPS: u64 = 40_000;
-/// What to do about a write that exceeds the limits of a large one.
+/// Advice in the error for a write that exceeds even the limits of a large write.
 pub(super) const BATCH_ADVICE: &str =
     "To change existing rows in batches, use `aerodb update`, or `aerodb delete` with `--cascade`.";
 
-/// What an overlay on the worker has in place of the engine's current state.
+/// The snapshot and limits of the worker's overlay, which never reads the engine's current state.
 pub(super) struct DetachedState {
     /// The pinned state. Reads through it are not recorded.
     pub(super) view: Arc<StateView>,
@@ -72,6 +72,7 @@ enum RunResult {
     Staged(Box<StagedRun>),
 }
 
+/// A run that has writes to validate and commit.
 struct StagedRun {
     reads: ReadSet,
     /// The stamp that the documents have until they are committed.
@@ -104,8 +105,8 @@ pub(super) fn can_detach(command: &Command) -> bool {
     )
 }
 
-/// Whether the worker gives `who` the size limits of a large write. Older nodes buffer whole
-/// revisions.
+/// Whether the caller gets the size limits of a large write on the worker. This needs feature level
+/// 9, because older nodes buffer whole revisions.
 pub(super) fn may_write_large(who: Option<&Principal>, feature_level: u32) -> bool {
     feature_level >= proto::FEATURE_LEVEL_9 && !matches!(who, Some(Principal::Anonymous))
 }
@@ -161,8 +162,9 @@ impl Decider {
         self.journal = None;
     }
 
-    /// Whether `decision` has to be discarded until the hold ends. Other internal decisions than
-    /// build steps cannot be discarded, and do not conflict with a run.
+    /// Whether `decision` must be discarded and retried after the hold ends. Internal decisions,
+    /// except index build steps, are never held: they cannot be discarded and do not conflict with
+    /// a run.
     pub(super) fn is_held(&self, command: &Command, decision: &OperationDecision) -> bool {
         let Some(journal) = &self.journal else { return false };
         match (decision, &command.op) {
@@ -174,6 +176,7 @@ impl Decider {
         }
     }
 
+    /// Evaluates `command` on the worker, and collects its reads and staged writes for validation.
     fn run_detached(mut self, command: &Command, now_ms: u64) -> Result<RunResult, Error> {
         let time_ms = self.times.command_time_ms(now_ms, self.feature_level());
         let stamp = CommitStamp { revision: self.revision + 1, time_ms };
@@ -351,7 +354,7 @@ impl Overlay {
 }
 
 impl OverlayWriter<'_> {
-    /// On the worker, raises the work limit to that of a write of so many `documents`.
+    /// On the worker, raises the work limit in proportion to the number of written `documents`.
     #[inline]
     pub(super) fn allow_work_for(&self, documents: usize) {
         if self.overlay.detached.is_some() {
@@ -365,7 +368,7 @@ fn measure_effects(effects: &[Effect]) -> usize {
     effects.iter().map(Message::encoded_len).sum()
 }
 
-/// A log entry that exceeds the peers' message size could never be replicated.
+/// Refuses an oversized log entry, which could exceed the peers' message size and never replicate.
 fn check_entry_size(
     effect_bytes: usize,
     result: &outcome::Result,

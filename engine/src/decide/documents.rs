@@ -156,9 +156,9 @@ pub(super) struct OverlayWriter<'a> {
     pub(super) limits: &'a Limits,
     /// The command's work budget. Every other write waits while it is spent.
     pub(super) meter: &'a WorkMeter<'a>,
-    /// The caller as the command names it.
+    /// The credentials in the command.
     pub(super) caller: Option<&'a proto::Caller>,
-    /// The caller; `None` for commands of the nodes themselves.
+    /// The authenticated caller; `None` for the nodes' own commands.
     pub(super) who: Option<&'a Principal>,
     /// The caller's policies, if any apply.
     pub(super) guard: Option<&'a PolicyGuard<'a>>,
@@ -262,6 +262,7 @@ impl OverlayWriter<'_> {
         self.update(to, document, existing, WriteOrigin::Replace)
     }
 
+    /// Stages a new version of `existing`, subject to the table's SQL and the caller's policies.
     fn update(
         &mut self,
         to: &TargetCollection,

@@ -38,7 +38,7 @@ const ADDED_MAX: usize = 1_000;
 /// own.
 const LOOKED_AT_MAX: usize = 20_000;
 
-/// What a command has found about files that its caller does not own.
+/// A command's cached lookups for files that its caller does not own.
 #[derive(Default)]
 pub(super) struct FileNameLookups {
     /// Names in documents that the caller may read, with their collection and field.

@@ -33,10 +33,11 @@ use crate::storage::state::{DOC, HISTORY, keys};
 /// Steps that it costs to resolve one policy for a caller.
 const POLICY_STEPS: usize = 10_000;
 
-/// A collection, how it is reached, an operation, and whether the access is for `check`.
+/// The cache key of resolved access: collection, access path, operation, and whether the policies'
+/// `check` clause applies instead of `using`.
 type AccessKey = (u32, AccessPath, AccessOperation, bool);
 
-/// A caller to whom policies apply.
+/// Evaluates and caches the policies of one caller for the duration of a command.
 pub(super) struct PolicyGuard<'w> {
     who: &'w Principal,
     now_ms: u64,
@@ -50,14 +51,14 @@ pub(super) struct PolicyGuard<'w> {
     pub(super) is_read_back: Cell<bool>,
     /// The lookups that `known` depends on.
     lookups: LookupCache,
-    /// The documents that the caller has named.
+    /// The IDs of the documents that the request addresses. Errors may reveal only these.
     named: RefCell<HashSet<String>>,
     /// Set once the caller's own operations are staged. Later refusals can be about other
     /// documents.
     is_settling: Cell<bool>,
     /// Cached lookups for the files that the caller names.
     pub(super) file_names: FileNameLookups,
-    /// Collects the parameters that the command sets and that its policies read.
+    /// Detects a SQL setting that the command changes and a policy reads, until it is dropped.
     _settings: Option<policy::SettingScope>,
 }
 
@@ -84,12 +85,13 @@ impl<'w> PolicyGuard<'w> {
         }
     }
 
-    /// Records parameters in the enclosing scope, which the guards of one script share.
+    /// Tracks SQL settings in the enclosing scope instead, which all guards of one script share.
     pub(super) fn in_outer_scope(self) -> Self {
         Self { _settings: None, ..self }
     }
 
-    /// Notes that the caller's own operations are done.
+    /// Marks the end of the caller's own operations, and the start of cascades and reference
+    /// checks.
     pub(super) fn begin_settling(&self) {
         self.is_settling.set(true);
     }
@@ -106,7 +108,8 @@ impl<'w> PolicyGuard<'w> {
         self.who
     }
 
-    /// Moves the policy lookups to the start of the current statement.
+    /// Brings cached policy lookups up to the start of the current statement, and discards the
+    /// resolved access if their results may have changed.
     fn follow_statement(&self, overlay: &Overlay) -> Result<(), DecideError> {
         let followed = self.lookups.follow_statement(overlay, self.meter);
         if !matches!(followed, Ok(false)) {

@@ -127,6 +127,7 @@ pub(super) fn changes(
     let (read_base, read_now, entry) = reading.of(collection, members);
     let (base, now) = (read(read_base, base)?, read(read_now, now)?);
     for index in indexes.iter().filter(|index| index.is_kept()) {
+        // Fast path for an insert: there is nothing to compare, and no unique value to claim.
         if let (None, Some(now), false) = (base, now, index.definition.unique) {
             let added = index.new_entries(now, entry).map_err(|unfit| refused(&unfit))?;
             if !added.is_empty() {
@@ -164,6 +165,8 @@ pub(super) fn changes(
         // entry to remove.
         let (before, after) =
             (entries(base).unwrap_or_default(), entries(now).map_err(|unfit| refused(&unfit))?);
+        // An incomplete index may lack the old entries, so all entries are removed and added again.
+        // Otherwise only the differences are logged.
         let building = index.is_incomplete();
         let without = |all: &IndexEntries, other: &IndexEntries| -> Vec<Bytes> {
             let differs = |(values, role): &(&Vec<u8>, &EntryRole)| {

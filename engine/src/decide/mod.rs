@@ -5,6 +5,16 @@
 //! The caller (`raft`) manages epochs. It creates a [`Decider`] when the first entry of its term is
 //! applied, submits every batch to the log in order, and drops the decider when Raft rejects an
 //! entry or an entry is void.
+//!
+//! Terms used throughout this module:
+//!
+//! - The *decide task* is the single task that owns the [`Decider`]. All writes wait for it.
+//! - The *worker* is the thread that executes expensive commands as [detached runs](detached).
+//! - `seq` counts the batches of commands that have taken effect. It is not the Raft log index.
+//! - A *void* entry was decided against a different state, so every node ignores it.
+//! - A *refusal* is an error response to the caller. A refused command writes nothing.
+//! - A *native* write uses the document API, as opposed to SQL.
+//! - *Steps* are the deterministic unit of [work budgets](crate::base::work).
 
 mod answer;
 mod audit;
@@ -127,6 +137,7 @@ struct EntryBuilder {
     effects: Vec<Effects>,
     acks: Vec<proto::SessionAck>,
     bytes: usize,
+    /// An entry can open only one session, because its `seq` is the session's ID.
     opens_session: bool,
 }
 
@@ -232,7 +243,10 @@ impl Decider {
         verdict.map_err(|_| Error::Inconsistent("a command was decided during a hold".into()))
     }
 
-    /// Decides `command` within `grant`, and sets `holder` if its caller has a share.
+    /// Decides `command` within `grant`. It deduplicates the command by its sequence number,
+    /// authorizes the caller, checks the idempotency key, evaluates the operation, and then
+    /// accepts, refuses or defers it. If policies apply to the caller, `holder` receives the
+    /// account to charge.
     fn try_decide(
         &mut self,
         (number, command): (Option<CommandNumber>, &Command),
@@ -322,7 +336,8 @@ impl Decider {
             .map_err(|stop| guard.iter().fold(stop, |stop, guard| guard.hide_other_documents(stop)))
     }
 
-    /// `guard` enforces the caller's policies, if any apply.
+    /// Dispatches the operation to its module, then checks quotas and adds the audit entry. `guard`
+    /// enforces the caller's policies, if any apply.
     fn operation(
         &mut self,
         command: &Command,
@@ -414,6 +429,8 @@ impl Decider {
             .map_err(|stop| catalog_change::with_document_index(stop, command))
     }
 
+    /// Adds an accepted command to the entry under construction, and makes its staged writes
+    /// pending. A no-op without an idempotency key becomes a read instead.
     fn conclude(
         &mut self,
         number: Option<CommandNumber>,

@@ -22,8 +22,8 @@ use crate::query::view::StateView;
 
 /// Steps for skipping an ID that is taken.
 const SKIP_STEPS: usize = 500;
-/// The stride grows slowly, to pass a long run of taken IDs without letting a few chosen ones
-/// exhaust the counter.
+/// The stride grows by one after this many skipped IDs. That passes a long run of taken IDs
+/// quickly, yet a few IDs chosen by a caller cannot exhaust the counter.
 const SKIPS_PER_STRIDE: u64 = 8;
 /// The largest integer that JavaScript represents safely.
 pub const NUMBER_MAX: u64 = (1 << 53) - 1;
@@ -91,7 +91,8 @@ pub fn read_last_id(view: &StateView, collection_id: u32) -> Result<u64, QueryEr
     Ok(last.unwrap_or(0))
 }
 
-/// The IDs that such a write has reserved, or `None` if its response lacks the document.
+/// The IDs that a write from [`take_ids`] has reserved, or `None` if its response lacks the
+/// counter.
 pub fn taken_ids(taken: &Transacted, count: u64) -> Option<Vec<String>> {
     let document = taken.operations.first()?.document.as_ref()?;
     let last = json::parse(&document.body, &json::STORED).ok()?.get(LAST)?.as_u64()?;
@@ -192,7 +193,8 @@ impl OverlayWriter<'_> {
         if has_own_default || number <= self.last_number(to)? {
             return Ok(());
         }
-        // If the counter continued after it, one insert by any user could exhaust the counter.
+        // A caller under policies must not advance the counter, or a single insert could exhaust
+        // it.
         if self.guard.is_some() && !is_callers_choice {
             if is_overridable {
                 return Ok(self.find_field_access(to, AccessOperation::Insert).check("id")?);

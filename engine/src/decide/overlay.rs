@@ -48,12 +48,15 @@ use write_log::{LoggedWrite, WriteLog};
 /// much memory.
 pub(super) const FETCHED_MAX: usize = 64;
 
+/// The leader's view of the state. A read tries staged writes, then pending writes, then storage.
 pub(super) struct Overlay {
     engine: Arc<Engine>,
     /// Set on the worker, which reads a snapshot instead of the engine's current state.
     pub(super) detached: Option<Box<DetachedState>>,
+    /// The pending documents.
     documents: HashMap<DocKey, PendingDocument>,
-    /// In the order of their first writes, which is also the order of their effects.
+    /// The staged documents in the order of their first writes, which is also that of their
+    /// effects.
     staged: IndexMap<DocKey, StagedDocument>,
     /// The collections of the staged documents, and of those that were rolled back.
     staged_collections: Vec<u32>,
@@ -74,6 +77,7 @@ pub(super) struct Overlay {
     decided_collection_id: u32,
     identity_known: bool,
     feature_level: u32,
+    /// Pending idempotency records with their entry's `seq`, by the digest of the key.
     idempotency: HashMap<Vec<u8>, (u64, IdempotencyRecord)>,
     idempotency_bytes: u64,
     /// The outcomes of commands. They are kept encoded, because they can be large and are rarely
@@ -152,6 +156,7 @@ fn describe_write(
 /// Changes to indexes by the command, by document.
 type StagedIndexes = Vec<(String, indexes::IndexChangeSet)>;
 
+/// Identifies a pending item, which is removed once its log entry is applied.
 enum OverlayKey {
     Document(DocKey),
     Owner(Vec<u8>),
@@ -537,7 +542,7 @@ impl Overlay {
         Ok((effects, indexed))
     }
 
-    /// Notes the entries that a document gets by a step of a build.
+    /// Stages the reference entries that an index build step adds for a document.
     pub(super) fn stage_built(
         &mut self,
         collection: u32,
@@ -718,7 +723,7 @@ impl Overlay {
         self.applied().1
     }
 
-    /// The snapshots of the applied state; `collection` is the id of their collection.
+    /// The named snapshots in the applied state. `collection` is the ID of `_snapshots`.
     pub(super) fn applied_snapshots(
         &self,
         collection: u32,

@@ -11,7 +11,8 @@ use super::{OperationDecision, indexes, refusal, system};
 use crate::catalog::is_system;
 use crate::catalog::policy::{self, POLICIES_MAX, SYSTEM_COLLECTIONS};
 
-/// `comes` returns whether the same command later creates a collection with the given name.
+/// Creates, replaces or drops one policy. `comes` returns whether the same command later creates a
+/// collection with the given name.
 pub(super) fn change(
     overlay: &mut Overlay,
     change: &proto::ChangePolicies,

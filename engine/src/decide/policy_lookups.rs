@@ -39,8 +39,8 @@ const CACHED_VALUE_STEPS: usize = 50;
 /// Steps that it costs to move a cached lookup past one write.
 const PASSED_WRITE_STEPS: usize = 2;
 
-/// The lookups that a command has made. They follow the writes of its statements, so a transaction
-/// does not repeat them for each operation.
+/// The cached results of a command's lookups. They are updated incrementally from its writes, so a
+/// transaction does not repeat them for each operation.
 #[derive(Default)]
 pub(super) struct LookupCache {
     lookups: RefCell<Vec<CachedLookup>>,
@@ -58,7 +58,8 @@ struct CachedLookup {
 }
 
 impl LookupCache {
-    /// Moves the lookups to the start of the current statement; true if a result may have changed.
+    /// Updates the results to the start of the current statement, by replaying the command's write
+    /// log forwards or backwards. Returns true if a result may have changed.
     pub(super) fn follow_statement(
         &self,
         overlay: &Overlay,

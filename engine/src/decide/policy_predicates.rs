@@ -39,7 +39,8 @@ struct StatementState<'a> {
 }
 
 impl StatementLookup<'_> {
-    /// Gives `work` a run that reads the state before the statement, and charges for it.
+    /// Calls `work` with a predicate evaluator over the state before the statement, and charges its
+    /// SQL steps to the command.
     pub(super) fn with_predicate_run<T>(
         &self,
         work: impl FnOnce(&PredicateRun<'_>) -> Result<T, QueryError>,
@@ -124,7 +125,8 @@ impl ScanSource for StatementState<'_> {
         self.overlay().is_changed(collection, id)
     }
 
-    /// The overlay has the keys of current versions, so those of staged documents are replaced.
+    /// The overlay lists the keys of current versions. For each staged document, this substitutes
+    /// the keys of its version before the statement.
     fn list_changed_keys(
         &self,
         collection: u32,

@@ -1,4 +1,4 @@
-//! The document that a write would store, for the policy testers.
+//! Computes the document that an insert or update would store, for dry runs of policies.
 
 use super::change::DocumentPatch;
 use super::defaults::add_defaults;

@@ -58,7 +58,7 @@ pub(super) fn settle(writer: &mut OverlayWriter<'_>) -> Result<(), DecideError> 
     Ok(())
 }
 
-/// Results of one command's reference checks, and its remaining lookups.
+/// The caches and the lookup count of one command's reference checks.
 #[derive(Default)]
 pub(super) struct ReferenceChecks {
     /// Created on first use.

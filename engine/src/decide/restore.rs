@@ -39,7 +39,7 @@ const JOB_KEPT_MS: u64 = 24 * 3_600 * 1_000;
 /// periods in which it was dropped. Reads at earlier revisions use them.
 const PAST_RANGES_MAX: usize = 16;
 
-/// What a restore is to do with one collection.
+/// The planned restore of one collection.
 struct RestorePlan {
     target: RestoreTarget,
     /// Its entry in the undo snapshot, which is taken before the restore.
@@ -47,7 +47,7 @@ struct RestorePlan {
     effect: Effect,
 }
 
-/// Begins a restore.
+/// Begins a restore: marks the collections, takes the undo snapshot and stores the job.
 pub(super) fn begin(
     writer: &mut OverlayWriter<'_>,
     begin: &proto::BeginRestore,
@@ -171,6 +171,7 @@ fn plan_restore(
         ..RestoreTarget::default()
     };
     let absent = |name: &str| SnapshotCollection { name: name.to_owned(), ..Default::default() };
+    // The collection did not exist at the snapshot's revision, so the restore drops it.
     if wanted.id == 0 {
         let Some(current) = current else { return Ok(None) };
         let undo = SnapshotCollection::of(&current);
@@ -317,7 +318,7 @@ fn find_running_job(
     Ok(Some((to, job)).filter(|(_, job)| !job.has_ended()))
 }
 
-/// Writes the differences in a range of IDs.
+/// Decides one step, which writes the differences from the snapshot for a range of IDs.
 pub(super) fn step(
     writer: &mut OverlayWriter<'_>,
     step: &proto::RestoreStep,

@@ -2,8 +2,8 @@
 //!
 //! A snapshot saves the shared definitions and the values of sequences. A restore is refused if its
 //! rows do not fit a table's definition. If it brings back or removes a table, the API plans the
-//! catalog change that follows from that. The change waits in a mark of the restore, which blocks
-//! other changes of SQL definitions, and commits together with the end of the restore.
+//! necessary catalog change. That change is stored in the first collection's `CollectionRestore`,
+//! blocks other changes of SQL definitions, and commits when the restore ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +59,7 @@ pub(super) fn save_sql(
     Ok(if packed.len() > bytes_max { String::new() } else { packed })
 }
 
-/// Refuses to write the rows that `snapshot` has of `saved` to `target`, unless they fit it.
+/// Refuses the restore unless the rows of `saved` fit the current definition of `target`.
 pub(super) fn check_rows_fit(
     snapshot: &NamedSnapshot,
     saved: &SnapshotCollection,
@@ -126,7 +126,8 @@ pub(super) fn select_sequences(
     values
 }
 
-/// Advances `values` to the numbers in the columns of `step` that take them from a sequence.
+/// Derives sequence values from restored rows: advances `values` to the furthest number that `step`
+/// writes to a column whose default is `nextval`.
 pub(super) fn derive_sequences(
     overlay: &Overlay,
     table: &Collection,

@@ -7,6 +7,8 @@
 //!
 //! A schema in `warn` mode is active immediately. The same steps check the existing documents, and
 //! the schema records the result.
+//!
+//! Schemas are set through `ChangeSettings`, so this module also decides the other settings.
 
 use std::sync::Arc;
 

@@ -35,7 +35,7 @@ const BEFORE_SCHEMA: &str = "schema";
 const BEFORE_CHANGE: &str = "change";
 /// The maximum number of unneeded hidden collections that are purged when another is dropped.
 const PURGED_MAX: usize = 10;
-/// What a snapshot's document needs for its ID and system fields.
+/// The bytes reserved in a snapshot's document for its ID and system fields.
 const SNAPSHOT_MARGIN_BYTES: usize = 1 << 10;
 
 /// Creates a named snapshot of the revision before the command.
@@ -82,7 +82,8 @@ pub(super) fn create(
     Ok(OperationDecision::Change { effects: created.into_iter().collect(), result: DONE })
 }
 
-/// Adds the other collections of files to `covered` if it has one of them.
+/// Adds all [`FILE_COLLECTIONS`] to `covered` if it contains one, because they are restored
+/// together.
 fn add_file_collections<'c>(catalog: &'c Catalog, covered: &mut Vec<&'c Collection>) {
     if !covered.iter().any(|found| is_of_files(&found.name)) {
         return;

@@ -1,5 +1,5 @@
-//! Decides `ChangeSql`, which replaces stored SQL definitions, and what a restored copy of a table
-//! keeps of them.
+//! Decides `ChangeSql`, which replaces stored SQL definitions. The API has planned the change from
+//! DDL statements; this module checks that the plan is still valid and stores its result.
 
 use std::collections::BTreeSet;
 
@@ -26,14 +26,14 @@ use crate::query::engine_state::decode_meta;
 use crate::storage::error::Error;
 use crate::storage::state::{self, META, keys};
 
-/// The size of the definitions that belong to no collection. The leader parses those that change
-/// while other writes wait, and each change logs all of them.
+/// The maximum size of the definitions that belong to no collection. The leader parses those that
+/// change while other writes wait, and each change logs all of them.
 const DEFINITIONS_BYTES_MAX: usize = 4 << 20;
-/// The size of one table's columns, checks, triggers and source.
+/// The maximum size of one table's columns, checks, triggers and source.
 const TABLE_BYTES_MAX: usize = 512 << 10;
-/// The dropped columns that a table remembers. PostgreSQL cannot drop more.
+/// The maximum number of dropped columns that a table records. PostgreSQL cannot drop more.
 const DROPPED_FIELDS_MAX: usize = 1_600;
-/// The index that foreign keys to `storage.objects` need. Other clusters do not pay for it.
+/// The index that foreign keys to `storage.objects` need. It is created with the first such key.
 const OBJECTS_BY_ID: SystemCollection = SystemCollection {
     name: OBJECTS_COLLECTION,
     indexes: &[r#"{"name":"object_id","fields":["object_id"]}"#],
@@ -110,8 +110,8 @@ pub(super) fn drops_column(collection: &Collection, change: &ChangeSqlTable) -> 
     current.any(|column| wanted().all(|kept| kept.name != column.name))
 }
 
-/// Stores the definitions. `before` is the schema from before the command, and the result must
-/// have no problem that it did not have.
+/// Stores the definitions. Fails if an object no longer compiles, unless it was already broken in
+/// `before`, the schema from before the command.
 pub(super) fn change_definitions(
     writer: &mut OverlayWriter<'_>,
     change: &ChangeSql,
@@ -191,8 +191,9 @@ fn change_table(
     store_record(overlay, changed).map(Some)
 }
 
-/// Clients read only the current columns of earlier versions. That would show the values of a
-/// dropped column once another one takes its name, so their history then starts again.
+/// Records dropped columns. If a column reuses such a name, the history that clients can read
+/// restarts at `revision`, because earlier versions would expose the dropped values under that
+/// name.
 fn track_dropped_fields(before: &Collection, after: &mut Collection, revision: u64) {
     let [old, new]: [BTreeSet<String>; 2] =
         [before, &*after].map(|it| list_sql_columns(it).iter().map(name_field).cloned().collect());
@@ -212,7 +213,7 @@ fn has_history(overlay: &Overlay, collection: &Collection) -> Result<bool, Decid
     Ok(counts.history_bytes_written > 0 || overlay.pending_since(collection.id, 0).next().is_some())
 }
 
-/// A deletion that has not been applied yet does not count, so this errs towards refusing.
+/// Whether `collection` has documents. Pending deletions are ignored, so this errs towards true.
 fn has_documents(overlay: &Overlay, collection: &Collection) -> Result<bool, DecideError> {
     let applied = overlay.snapshot();
     let counts = state::collection_counts(&|key| applied.get(META, key), collection.id)?;

@@ -1,5 +1,8 @@
-//! The timestamps of commands. They come from the leader's clock, which can be corrected backwards,
-//! but the time that nodes check never decreases.
+//! Assigns timestamps to commands from the leader's clock.
+//!
+//! After a small step backwards, the last timestamp is reused until the clock catches up. A large
+//! step is treated as a correction, and timestamps follow it. Log entries also carry the largest
+//! timestamp so far, because apply rejects an entry whose `time_ms` decreases.
 
 use crate::base::time::CLOCK_FALL_MS_MIN;
 use aerodb_proto as proto;
@@ -34,7 +37,7 @@ impl CommandClock {
         self.largest_ms = self.largest_ms.max(time_ms);
     }
 
-    /// The clock value for an entry: 0, unless the clock went backwards.
+    /// The value of `Batch::clock_ms`: the last assigned time, or 0 if that is also the largest.
     pub(super) fn reset_clock_ms(&self) -> u64 {
         if self.clock_ms == self.largest_ms { 0 } else { self.clock_ms }
     }

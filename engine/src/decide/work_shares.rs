@@ -15,7 +15,7 @@ use crate::catalog::credential::Principal;
 use crate::catalog::sql::SQL_ERROR;
 use crate::storage::error::Error;
 
-/// The fractions of the work limit for [`WorkGrant::Minimal`], [`WorkGrant::Small`] and
+/// The work limit is divided by these for [`WorkGrant::Minimal`], [`WorkGrant::Small`] and
 /// [`WorkGrant::Large`].
 const MINIMAL_FRACTION: u64 = 1_000;
 const SMALL_FRACTION: u64 = 100;
@@ -80,7 +80,7 @@ impl DenialReason {
     }
 }
 
-/// How far the leader trusts a caller with its time.
+/// The class of a caller, by which the leader schedules its expensive commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallerKind {
     /// A caller without credentials. All of them have one account.
@@ -96,9 +96,9 @@ pub enum CallerKind {
 pub enum CommandDeferral {
     /// It needs a detached run, which is charged to this account.
     Expensive(String, CallerKind),
-    /// It writes what the journal's hold protects.
+    /// It must wait, because it would conflict with the detached run in progress.
     Held,
-    /// Its run is invalid. This hold would have prevented that.
+    /// Its detached run conflicted with other writes. This hold would have prevented that.
     Conflict(WriteHold),
 }
 
@@ -106,12 +106,12 @@ pub enum CommandDeferral {
 pub struct SharedVerdict {
     /// The verdict, unless the command is deferred.
     pub verdict: Result<CommandVerdict, CommandDeferral>,
-    /// As [`Decider::find_share_holder`].
+    /// The account to charge; see [`Decider::find_share_holder`].
     pub holder: Option<String>,
 }
 
 impl WorkGrant {
-    /// The steps that it allows a caller that has a share.
+    /// The step limit for a caller to whom policies apply.
     pub(super) fn count_steps(&self, steps_max: u64) -> u64 {
         match self {
             Self::Minimal => steps_max / MINIMAL_FRACTION,
@@ -172,8 +172,8 @@ impl Decider {
         self.seq + u64::from(!self.building.effects.is_empty())
     }
 
-    /// Whose share of the decide task `command` uses, or `None` if policies do not apply to its
-    /// caller.
+    /// The account that is charged for the time that `command` takes on the decide task, or `None`
+    /// if policies do not apply to its caller.
     ///
     /// # Errors
     /// When the storage fails.

@@ -44,7 +44,8 @@ pub struct Engine {
     current: ArcSwap<EngineState>,
     /// Held while apply or install changes the state.
     writing: Mutex<()>,
-    /// Shared with every state, so that it outlasts the installation of a snapshot.
+    /// Index usage statistics. They are shared with every state, so they survive a snapshot
+    /// install.
     pub(crate) uses: Arc<IndexUsage>,
 }
 
@@ -55,7 +56,7 @@ pub struct CheckpointContents {
     pub meta: StateMeta,
     /// The membership.
     pub membership: StoredMembership,
-    /// The cluster that the state belongs to; empty before the first leader named it.
+    /// The ID of the state's cluster; empty until the cluster is bootstrapped.
     pub cluster_id: String,
 }
 
@@ -119,7 +120,7 @@ impl Engine {
         read_membership(&*self.current().store)
     }
 
-    /// The cluster's id; empty before the first leader named it.
+    /// The cluster's ID; empty until the cluster is bootstrapped.
     ///
     /// # Errors
     /// When the storage fails.

@@ -1,4 +1,5 @@
-//! The member `fields` of a policy, which makes it a field policy.
+//! Parses and validates a policy's `fields` list, which turns it into a [field-level
+//! permission](crate::catalog::field_access).
 
 use aerodb_proto::{Policy, PolicyOperation};
 

@@ -1,4 +1,5 @@
-//! The body of `POST` and `PUT /admin/collections/{c}/policies`.
+//! Parses and validates policies (`POST` and `PUT /admin/collections/{c}/policies`), and a
+//! collection's default fields, which use the same variables.
 
 use aerodb_proto as proto;
 use proto::PolicyOperation;

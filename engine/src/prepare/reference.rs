@@ -1,4 +1,4 @@
-//! The references in the body of `POST` and `PATCH /admin/collections`.
+//! Parses and validates the references (foreign keys) in `POST` and `PATCH /admin/collections`.
 
 use aerodb_proto as proto;
 

@@ -1,4 +1,4 @@
-//! The schema in the body of `POST` and `PATCH /admin/collections`.
+//! Validates the JSON Schema in the body of `POST` and `PATCH /admin/collections`.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! The body of `POST /transactions`.
+//! Parses and validates the body of `POST /transactions`.
 
 use aerodb_proto as proto;
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The earlier versions that garbage collection keeps for named snapshots.
+//! Tracks how far garbage collection has scanned each collection's history, and how many bytes it
+//! had to keep for named snapshots. A *pin* is the revision of such a snapshot.
 
 use std::collections::{BTreeMap, HashMap};
 

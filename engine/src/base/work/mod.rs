@@ -73,7 +73,7 @@ impl<'a> WorkMeter<'a> {
         self.spent.get()
     }
 
-    /// The steps that are left of a limit.
+    /// The steps left before the limit. Not meaningful for a meter with a deadline.
     pub(crate) fn remaining(&self) -> u64 {
         self.checkpoint.get().saturating_sub(self.spent.get())
     }

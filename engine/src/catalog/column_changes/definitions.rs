@@ -1,4 +1,5 @@
-//! What a column change does to a collection's record: to its list of changes and to its indexes.
+//! Records added, renamed and dropped columns in a collection's catalog record, and renames or
+//! rebuilds the affected indexes.
 
 use aerodb_proto::{ChangeColumns, Collection, ColumnChange, Index, IndexState};
 use prost::Message;

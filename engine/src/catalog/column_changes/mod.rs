@@ -3,6 +3,9 @@
 //! The collection's record lists the changes with their revisions. Every reader passes stored
 //! versions through [`upgrade_body`], so that all other code sees only the current columns.
 //! `docs/design/sql.md` describes the design.
+//!
+//! A [`ColumnChange`] renames the field `from` to `to`. An empty `from` adds a column, and an empty
+//! `to` drops one.
 
 mod definitions;
 
@@ -18,7 +21,7 @@ pub use definitions::{ColumnChangeError, change_columns};
 /// The maximum number of changes in a collection's record. Reading a row that is older than all of
 /// them applies each one.
 pub const COLUMN_CHANGES_MAX: usize = 1_600;
-/// Their size, including the values of added columns.
+/// The maximum total size of those changes, including the values of added columns.
 pub const COLUMN_CHANGES_BYTES_MAX: usize = 256 << 10;
 
 /// Whether `change` alters any version. An added column without a value is simply absent.
@@ -43,7 +46,8 @@ impl<'c> LaterChanges<'c> {
         change.first_revision <= self.revision && alters_rows(change)
     }
 
-    /// `None` if the version loses `field`. Otherwise its new name, if it gets one.
+    /// Returns `None` if `field` was dropped or overwritten, `Some(None)` if it keeps its name, and
+    /// `Some(Some(name))` if it was renamed.
     #[inline]
     fn map_field_name(self, field: &[u8]) -> Option<Option<&'c str>> {
         let mut renamed: Option<&'c str> = None;
@@ -76,7 +80,8 @@ impl<'c> LaterChanges<'c> {
     }
 }
 
-/// The field that now serves what `field` held at `revision`. `None` if its column was dropped.
+/// The current name of the field that was called `field` at `revision`, or `None` if it was
+/// dropped.
 pub fn follow_field<'a>(
     collection: &'a Collection,
     field: &'a str,
@@ -87,8 +92,8 @@ pub fn follow_field<'a>(
     Some(renamed?.unwrap_or(field))
 }
 
-/// The JSON of a version that was written at `revision`, with the columns that `changes` leave.
-/// `None` if no change applies to it.
+/// Converts a version that was written at `revision` to the current columns. Returns `None` if
+/// there are no later `changes`.
 #[inline]
 pub(crate) fn upgrade_body(
     changes: &[ColumnChange],
@@ -133,7 +138,7 @@ fn write_upgraded(later: LaterChanges<'_>, stored: &[u8]) -> Result<Vec<u8>, Err
             return Ok(later.finish(body));
         }
     }
-    // The ID or a name has an escape.
+    // Slow path: the ID or a member name contains a JSON escape, so parse the document.
     let document = json::parse(stored, &json::STORED)
         .map_err(|error| Error::malformed("a document", error))?;
     body.clear();

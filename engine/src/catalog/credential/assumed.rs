@@ -1,5 +1,5 @@
-//! The caller that a database test or an owner's script stands in for. The claims are not verified,
-//! because these can write any row anyway.
+//! Impersonation for database tests and operators' SQL scripts. The claims are not verified,
+//! because the real caller can already write any row.
 
 use super::third_party::build_claims_user;
 use super::{ADMIN, CredentialError, Principal};

@@ -1,7 +1,10 @@
-//! Identifies the caller of a credential in one state.
+//! Authentication: resolves an API key, session or third-party JWT to a [`Principal`].
 //!
-//! Reads and decide ask the same function. So a key that was revoked, a session that has ended, a
-//! ban and a changed role count for both, on every node, from the revision that wrote them.
+//! Reads and writes both use [`identify`] on the replicated state. A revoked key or session, a ban
+//! and a role change therefore take effect at the same revision on every node.
+//!
+//! An *operator* is a user with the role `admin`, who administers the cluster with the permissions
+//! of an [`OperatorRole`].
 
 pub(crate) mod assumed;
 mod third_party;
@@ -17,8 +20,8 @@ use crate::document::input::SystemCollection;
 use crate::document::json::{MemberNames, Value};
 use crate::storage::error::Error;
 
-/// Service keys. Whatever is stored here has full access, also for a leader that knows no other
-/// callers.
+/// Service keys. Every key stored here has full access, even under an older leader that supports no
+/// other kind of caller.
 pub const SERVICE_KEYS: SystemCollection =
     SystemCollection { name: API_KEYS_NAME, indexes: &[], history_seconds: 0 };
 
@@ -30,8 +33,7 @@ pub const CLIENT_KEYS: SystemCollection = SystemCollection {
     history_seconds: 0,
 };
 
-/// The users of apps, by id. Secrets are kept in another collection, so that no answer can contain
-/// them.
+/// Application users by ID. Their secrets are in [`USER_SECRETS`].
 pub const USERS: SystemCollection = SystemCollection {
     name: "_users",
     indexes: &[
@@ -39,7 +41,7 @@ pub const USERS: SystemCollection = SystemCollection {
         r#"{"name":"identity","fields":["identity_keys"],"unique":true}"#,
         r#"{"name":"new_email","fields":["new_email"]}"#,
     ],
-    // Triggers for sign-ups read it after a change of the leader.
+    // Sign-up triggers resume from this history after a leader change.
     history_seconds: 3_600,
 };
 
@@ -48,8 +50,7 @@ pub const USERS: SystemCollection = SystemCollection {
 pub const USER_SECRETS: SystemCollection =
     SystemCollection { name: "_user_secrets", indexes: &[], history_seconds: 0 };
 
-/// Where a user is signed in: a document for each time, until the user signs out or has not been
-/// there for long.
+/// Sessions: one document for each sign-in, until the user signs out or the session expires.
 pub const SESSIONS: SystemCollection = SystemCollection {
     name: "_sessions",
     indexes: &[
@@ -59,21 +60,20 @@ pub const SESSIONS: SystemCollection = SystemCollection {
     history_seconds: 0,
 };
 
-/// The collection and the id of the settings of users and sign-in. They say whether admins need a
-/// second factor.
+/// The collection and document ID of the auth settings, which include whether admins need MFA.
 pub const SIGN_IN_SETTINGS: (&str, &str) = ("_settings", "auth");
 
-/// The role that opens `/admin`, `/cluster` and all documents.
+/// The role of operators, which gives access to `/admin`, `/cluster` and documents.
 pub const ADMIN: &str = "admin";
 
-/// The caller.
+/// An authenticated or anonymous caller.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Principal {
-    /// A caller with a publishable key, or without any.
+    /// A caller with a publishable key or without credentials.
     Anonymous,
     /// A signed-in user.
     User(SessionUser),
-    /// A key for some collections and operations.
+    /// An API key that is restricted to certain collections and operations.
     Scoped(KeyScope),
     /// The service key: it may do everything.
     Service,
@@ -84,33 +84,32 @@ pub enum Principal {
 pub struct SessionUser {
     /// The user's id.
     pub id: String,
-    /// The id of the session that asks. Empty for the holder of a third-party JWT.
+    /// The ID of the request's session. Empty for a third-party JWT.
     pub session_id: String,
     /// `authenticated`, `admin`, or a role of the app.
     pub role: String,
-    /// Rights over `/admin` and `/cluster`, of a user with the role `admin`. An admin who has yet
-    /// to show the second factor has none.
+    /// The permissions of a user with the role `admin`. `None` until any required MFA is passed.
     pub operator: Option<OperatorRole>,
-    /// The user's second factor in this session.
+    /// The session's MFA status.
     pub factor: SecondFactor,
     /// The user's document, as it is stored.
     pub user: Bytes,
-    /// The session's.
+    /// The session's document, as it is stored.
     pub session: Bytes,
 }
 
-/// The second factor of a user, as a session knows it.
+/// The multi-factor authentication (MFA) status of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecondFactor {
-    /// The user has none.
+    /// The user has no verified factor.
     Absent,
-    /// The session has not shown it yet.
+    /// The user has a factor, but this session has not passed MFA.
     Awaited,
-    /// The session has shown it.
+    /// This session has passed MFA.
     Shown,
 }
 
-/// What an operator may do. Admins without a role of their own are owners.
+/// An operator's permissions. An admin without an `operator_role` is an owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OperatorRole {
     /// Everything.
@@ -124,10 +123,10 @@ pub enum OperatorRole {
 }
 
 impl OperatorRole {
-    /// All of them.
+    /// All roles.
     pub const ALL: [Self; 4] = [Self::Owner, Self::Developer, Self::Support, Self::Viewer];
 
-    /// The word for it.
+    /// The role's name, as stored in `operator_role`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Owner => "owner",
@@ -137,12 +136,13 @@ impl OperatorRole {
         }
     }
 
-    /// The role of this name. One of a newer version gives the least rights.
+    /// Parses a role. An unknown name, such as one from a newer version, gets the fewest
+    /// permissions.
     pub fn named(name: &str) -> Self {
         Self::ALL.into_iter().find(|role| role.name() == name).unwrap_or(Self::Viewer)
     }
 
-    /// Whether it covers `operation` on documents, whatever policies say.
+    /// Whether the role allows `operation` on all documents, regardless of policies.
     fn covers(self, operation: AccessOperation) -> bool {
         match self {
             Self::Owner | Self::Developer => true,
@@ -155,20 +155,20 @@ impl OperatorRole {
 /// Collections and operations that a scoped key allows.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeyScope {
-    /// Names of collections; `None`: all of users' collections.
+    /// The allowed collections, or `None` for all user collections.
     collections: Option<Vec<String>>,
-    /// `select`, `insert`, `update`, `delete`; `None`: all of them.
+    /// The allowed operations by name, or `None` for all.
     operations: Option<Vec<String>>,
     /// Whether this is a read-only key, which can also inspect schemas and run SQL queries.
     is_read_only_key: bool,
 }
 
-/// Why a credential identifies no caller.
+/// Why authentication failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CredentialError {
-    /// There is no such key, or no longer.
+    /// The API key is unknown, expired or revoked.
     Key,
-    /// The session has ended.
+    /// The session has expired or was revoked.
     Session,
     /// The user is banned.
     Banned,
@@ -185,7 +185,7 @@ pub enum CredentialError {
 }
 
 impl CredentialError {
-    /// The code of the refusal.
+    /// The error code.
     pub fn code(self) -> &'static str {
         match self {
             Self::Key
@@ -199,7 +199,7 @@ impl CredentialError {
         }
     }
 
-    /// The refusal in words.
+    /// The error message.
     pub fn detail(self) -> &'static str {
         match self {
             Self::Key => "the API key is invalid, expired or revoked",
@@ -220,21 +220,21 @@ impl CredentialError {
 /// An operation on documents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AccessOperation {
-    /// Read them.
+    /// Reads documents.
     Select,
-    /// Write new ones.
+    /// Creates documents.
     Insert,
-    /// Change those that are there.
+    /// Changes existing documents.
     Update,
-    /// Delete them.
+    /// Deletes documents.
     Delete,
 }
 
 impl AccessOperation {
-    /// All of them.
+    /// All operations.
     pub const ALL: [Self; 4] = [Self::Select, Self::Insert, Self::Update, Self::Delete];
 
-    /// The word for it.
+    /// The operation's name in policies and key scopes.
     pub fn name(self) -> &'static str {
         match self {
             Self::Select => "select",
@@ -246,7 +246,7 @@ impl AccessOperation {
 }
 
 impl Principal {
-    /// The rights of an operator, if the caller is one: the service key has those of an owner.
+    /// The caller's operator role, if any. The service key counts as an owner.
     pub fn operator(&self) -> Option<OperatorRole> {
         match self {
             Self::Service => Some(OperatorRole::Owner),
@@ -255,7 +255,7 @@ impl Principal {
         }
     }
 
-    /// The service key, or an owner: nothing is closed to them.
+    /// Whether the caller has unrestricted access: the service key or an owner.
     pub fn is_owner(&self) -> bool {
         self.operator() == Some(OperatorRole::Owner)
     }
@@ -270,8 +270,7 @@ impl Principal {
         matches!(self, Self::Scoped(scope) if scope.is_read_only_key)
     }
 
-    /// Whether policies say what this caller may do to documents. They never do for operators and
-    /// scoped keys.
+    /// Whether row-level security applies. Operators, service keys and scoped keys bypass it.
     pub fn is_bound_by_policies(&self) -> bool {
         match self {
             Self::Anonymous => true,
@@ -280,7 +279,8 @@ impl Principal {
         }
     }
 
-    /// Whether this caller may do `operation` to documents of `collection`, whatever policies say.
+    /// Whether the caller's operator role or key scope allows `operation` on `collection`. Always
+    /// false for callers to whom policies apply.
     pub fn may(&self, operation: AccessOperation, collection: &str) -> bool {
         match self {
             Self::Scoped(scope) => scope.holds(operation, collection),
@@ -298,7 +298,7 @@ impl KeyScope {
     }
 }
 
-/// The members that identify the caller, for each sort of document.
+/// The members that authentication reads from each kind of document.
 static OF_SESSION: LazyLock<MemberNames> =
     LazyLock::new(|| members(&["user", "epoch", "aal", "role"]));
 static OF_USER: LazyLock<MemberNames> = LazyLock::new(|| {
@@ -314,8 +314,8 @@ fn members(names: &[&str]) -> MemberNames {
     members
 }
 
-/// Identifies `caller`. `find` returns the stored form of a document, by the names of its
-/// collection and its id.
+/// Authenticates `caller` by the first credential that it has: service key, third-party claims,
+/// client key or session. `find` reads a stored document by collection name and ID.
 pub(crate) fn identify<E: From<Error>>(
     caller: &proto::Caller,
     now_ms: u64,
@@ -350,7 +350,7 @@ pub(crate) fn identify<E: From<Error>>(
                 operations: Some(vec![AccessOperation::Select.name().to_owned()]),
                 is_read_only_key: true,
             })),
-            // A kind of a newer version.
+            // An unknown kind comes from a newer version, so fail closed.
             _ => Err(CredentialError::Key),
         });
     }
@@ -365,7 +365,7 @@ pub(crate) fn identify<E: From<Error>>(
     let Some(user) = find(USERS.name, id)? else { return Ok(Err(CredentialError::Session)) };
     let of_user = read(&user, &OF_USER)?;
     let number = |value: &Value, name: &str| value.get(name).and_then(Value::as_u64).unwrap_or(0);
-    // To sign out everywhere raises the user's epoch; sessions that began before are over.
+    // A global sign-out increments the user's epoch, which revokes all earlier sessions.
     if number(&of_session, "epoch") < number(&of_user, "session_epoch") {
         return Ok(Err(CredentialError::Session));
     }
@@ -378,7 +378,7 @@ pub(crate) fn identify<E: From<Error>>(
         of_session.get("aal").and_then(Value::as_str) == Some("aal2"),
         (user, session),
     );
-    // An access token hook can give a session another role, but cannot make or unmake an admin.
+    // An access token hook can override a session's role, but cannot grant or remove `admin`.
     if let Some(role) = of_session.get("role").and_then(Value::as_str)
         && role != ADMIN
         && user.role != ADMIN
@@ -425,8 +425,7 @@ impl SessionUser {
         }
     }
 
-    /// The user of this document as if signed in, with the second factor if there is one: to see
-    /// what the user would see.
+    /// Impersonates the user with this document, as if signed in and past any MFA.
     ///
     /// # Errors
     /// When the document is damaged.
@@ -437,7 +436,7 @@ impl SessionUser {
     }
 }
 
-/// Whether the user has a second factor that counts.
+/// Whether the user has a verified MFA factor.
 fn has_second_factor(user: &Value) -> bool {
     let factors = user.get("factors").and_then(Value::as_array).map_or(&[][..], |all| all);
     factors.iter().any(|factor| factor.get("status").and_then(Value::as_str) == Some("verified"))
@@ -449,7 +448,7 @@ fn read(document: &[u8], members: &MemberNames) -> Result<Value, Error> {
     })
 }
 
-/// The texts of an array; `None` where there is no array.
+/// The strings in the array `name`, or `None` if that member is not an array.
 fn words(value: &Value, name: &str) -> Option<Vec<String>> {
     let items = value.get(name)?.as_array()?;
     Some(items.iter().filter_map(Value::as_str).map(str::to_owned).collect())

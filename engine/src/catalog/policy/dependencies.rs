@@ -1,5 +1,7 @@
-//! What the predicates of a collection can read. Without `EXECUTE`, SQL can reach only what its
-//! source names.
+//! Finds the collections that a policy's SQL predicate can read, and whether it reads the clock.
+//!
+//! The analysis is textual and conservative. Without `EXECUTE`, SQL can reach only objects whose
+//! names occur in its source, so every such occurrence counts as a dependency.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +44,8 @@ fn mentions(source: &str, name: &str) -> bool {
 }
 
 impl PredicateInputs {
-    /// Follows names to every function, view, table and policy that they could mean.
+    /// The inputs of `predicate`, including those of every function, view, table and policy that it
+    /// mentions, transitively.
     pub(crate) fn of(catalog: &Catalog, predicate: &str) -> Self {
         let schema = catalog.sql();
         let mut inputs = Self::default();

@@ -1,5 +1,8 @@
-//! Turns `$from` lookups that are too large to list into predicates, which look up only the values
-//! of one document.
+//! A fallback for large `$from` lookups in policies.
+//!
+//! A lookup is normally expanded into a list of values before any document is tested. If that list
+//! would be too large, the condition's JSON is wrapped in a `$sql` predicate instead, which looks
+//! up only the values of the document being tested.
 
 use crate::document::json::Value;
 
@@ -7,7 +10,7 @@ fn build_object(key: &str, value: Value) -> Value {
     Value::Object(vec![(key.to_owned(), value)])
 }
 
-/// `template` with each test of a field against a lookup replaced by a predicate.
+/// Rewrites the policy filter `template` so that each `$in` or `$nin` with a lookup is a predicate.
 pub(super) fn defer_lookups(template: &Value) -> Value {
     let Some(members) = template.as_object() else { return template.clone() };
     let has_lookup = |tests: &Value| {

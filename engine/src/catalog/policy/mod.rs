@@ -71,7 +71,7 @@ pub const NESTED_LISTS: &str = "A nested `$from` lookup";
 /// Names the feature that [`has_predicates`] detects, at the start of an error message.
 pub const SQL_PREDICATES: &str = "A policy with a `$sql` predicate";
 
-/// The restrictive policy that closes a table outside `public` to everything but SQL.
+/// The name of the restrictive policy that makes a table outside `public` reachable only from SQL.
 pub const UNEXPOSED_POLICY: &str = "schema is not exposed";
 
 /// The system collections on which an operator can set policies, which their services evaluate.
@@ -133,9 +133,10 @@ pub enum PolicySide {
 /// How a caller reaches a collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum AccessPath {
-    /// A request names it, or SQL that [`UNEXPOSED_POLICY`] applies to as well.
+    /// [`UNEXPOSED_POLICY`] applies: a request names the collection, or SQL names an exposed table.
     Direct,
-    /// SQL names it as a table outside `public`, or `public` is not exposed.
+    /// [`UNEXPOSED_POLICY`] is skipped: SQL names a table outside `public`, or `public` is not
+    /// exposed.
     Internal,
 }
 
@@ -331,12 +332,12 @@ impl CollectionPolicies {
         Ok(Self { all, ..Self::default() })
     }
 
-    /// Whether one of them can read other documents, which may have to be read from disk.
+    /// Whether any policy can read other documents, which may need disk I/O.
     pub fn look_elsewhere(&self) -> bool {
         self.all.iter().any(|policy| policy.has_predicates || !policy.listed.is_empty())
     }
 
-    /// Whether one of them has a SQL predicate.
+    /// Whether any policy has a SQL predicate.
     pub fn run_sql(&self) -> bool {
         self.all.iter().any(|policy| policy.has_predicates)
     }
@@ -497,7 +498,8 @@ pub(crate) fn has_role(who: &Principal, role: &str) -> bool {
     }
 }
 
-/// Policies apply to an admin only until MFA is passed. Such an admin counts as an ordinary user.
+/// The user's application-defined role, if any. `admin` is not one: policies apply to an admin only
+/// until MFA is passed, and treat such an admin as an ordinary user.
 pub(crate) fn find_custom_role(user: &SessionUser) -> Option<&str> {
     Some(user.role.as_str()).filter(|role| !["", AUTHENTICATED, ADMIN].contains(role))
 }

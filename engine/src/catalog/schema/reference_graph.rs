@@ -1,5 +1,5 @@
-//! The subschemas of a schema and the `$ref`s between them: how often validation can visit one
-//! value.
+//! The graph of a JSON Schema's subschemas and `$ref`s. It bounds how often validation can visit
+//! one value, which decides whether the schema needs [memoized references](super::memoized).
 
 use std::collections::HashMap;
 
@@ -12,7 +12,7 @@ pub(super) const REFERENCE_KEYWORDS: [&str; 2] = ["$ref", "$dynamicRef"];
 /// The base URI of a schema without `$id`.
 const BASE_URI: &str = "json-schema:///";
 
-/// Below this depth of subschemas, visits count as unbounded.
+/// Beyond this nesting depth, the number of visits counts as unbounded.
 const DEPTH_MAX: usize = 256;
 
 /// Subschemas by their JSON pointers; the root is `""`.

@@ -47,8 +47,8 @@ impl SnapshotSummary {
 pub(crate) struct SnapshotIndex(Mutex<Option<IndexedSnapshots>>);
 
 struct IndexedSnapshots {
-    /// The history bytes that the snapshots' collection had written at the time. They grow with
-    /// every change.
+    /// The cache key: `history_bytes_written` of the snapshots' collection, which every change
+    /// increases.
     history_bytes_written: u64,
     /// By name.
     all: Arc<[SnapshotSummary]>,

@@ -210,7 +210,8 @@ pub struct RestoreTarget {
     pub is_new: bool,
     /// Whether the collection is dropped at the end, because it did not exist in the snapshot.
     pub goes: bool,
-    /// Its sequences were created again and the snapshot lacks their values, so the rows give them.
+    /// Whether sequence values are derived from the restored rows, because the table was recreated
+    /// and the snapshot lacks them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub derives_sequences: bool,
 }

@@ -26,7 +26,7 @@ pub(crate) struct SchemaCache {
 }
 
 impl SchemaCache {
-    /// The cache of a changed catalog.
+    /// Creates the cache for the next version of the catalog. It shares the last compilation.
     pub(crate) fn succeed(&self) -> Self {
         Self { current: OnceLock::new(), latest: self.latest.clone() }
     }

@@ -16,7 +16,7 @@ pub const CRON_RUNS: SystemCollection = SystemCollection {
     history_seconds: 0,
 };
 
-/// The jobs of a cluster.
+/// The maximum number of jobs in a cluster.
 pub const CRON_JOBS_MAX: usize = 100;
 /// After an outage, due times that are older than this are skipped, except for the first.
 const MISSED_MS_MAX: u64 = 3_600_000;
@@ -47,20 +47,21 @@ pub struct CronJob {
 /// When a job runs.
 #[derive(Clone, Debug)]
 pub enum JobSchedule {
-    /// Every so many milliseconds.
+    /// At a fixed interval, in milliseconds.
     Interval(u64),
     /// At the times of a cron expression, in UTC.
     Calendar(Box<CronSchedule>),
 }
 
-/// In `pg_cron`, a step that exceeds the range of its field matches only the first value.
+/// Rewrites each `*/n` whose step exceeds its field's range so that it matches only the first
+/// value, as in `pg_cron`.
 fn shorten_steps(expression: &str) -> String {
     // The first and last value of each field.
     let mut ranges = [(0, 59), (0, 23), (1, 31), (1, 12), (0, 7)].into_iter();
     let fields = expression.split_whitespace().map(|field| {
         let step = field.strip_prefix("*/").and_then(|step| step.parse::<u32>().ok());
         match (step, ranges.next()) {
-            // The asterisk stays, because it decides how the two kinds of days combine.
+            // Keep the asterisk, which decides how day of month and day of week combine.
             (Some(step), Some((1, last))) if step > last => format!("*/{last}"),
             (Some(step), Some((first, last))) if step > last && last > 7 => first.to_string(),
             _ => field.to_owned(),

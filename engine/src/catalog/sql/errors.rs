@@ -6,7 +6,7 @@ use aerodb_sql::{ErrorCause, ErrorKind, SourcePosition, SqlError};
 /// The code of a refusal that SQL raised.
 pub const SQL_ERROR: &str = "sql_error";
 
-/// The size of each string of a [`SqlFailure`]. Messages can quote values of any size.
+/// The maximum size of each string in a [`SqlFailure`]. Messages can quote values of any size.
 const FAILURE_TEXT_BYTES_MAX: usize = 4 << 10;
 
 /// `text`, shortened to `bytes_max` and an ellipsis.

@@ -8,7 +8,7 @@ use crate::document::json::Value;
 use crate::document::sql_values::write_value;
 use crate::document::update::DocumentUpdate;
 
-/// The least float that may have lost digits of its whole part when it was parsed.
+/// The smallest float whose integer part may have lost digits in parsing.
 const INEXACT_FLOAT_MIN: f64 = 1e15;
 
 fn resolve_times(value: &mut Value, column_type: &SqlType, now_micros: i64) {
@@ -57,7 +57,8 @@ impl MappedTable {
         Ok(())
     }
 
-    /// Repeats each `$inc` of a `numeric` column in decimal, because `update` has added floats.
+    /// Recomputes each `$inc` of a `numeric` column in decimal arithmetic, because `update` used
+    /// floats.
     pub(crate) fn add_exactly(
         &self,
         update: &DocumentUpdate,

@@ -1,4 +1,6 @@
-//! Adds the stored domains and composite types to an interpreter catalog that has the enums.
+//! Registers stored domains and composite types in the SQL interpreter's catalog, after the enums.
+//! A composite type can use a table's row type, so these are added in two passes: before and after
+//! the tables.
 
 use aerodb_proto::{SqlColumn, SqlCompositeType, SqlDefinitions, SqlDomain};
 use aerodb_sql::{RowType, SqlCatalog, SqlResult, SqlType};
@@ -20,8 +22,8 @@ pub(crate) fn add_domains(
         .collect()
 }
 
-/// Adds the composite types that need no table, and returns the others. Adding them first keeps
-/// their names from collections that are created later.
+/// Adds the composite types that already resolve, and returns the others. Adding them before the
+/// tables prevents a newer collection from taking a type's name.
 pub(crate) fn add_early_composites<'d>(
     catalog: &mut SqlCatalog,
     definitions: &'d SqlDefinitions,

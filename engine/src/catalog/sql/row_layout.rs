@@ -11,10 +11,10 @@ use crate::catalog::field_access::name_field;
 
 /// The code of the refusal of a restore whose rows do not fit the current definitions.
 pub const DEFINITIONS_DIFFER: &str = "definitions_differ";
-/// How the triggers begin that enforce constraints.
+/// The prefix of the generated triggers that enforce constraints.
 const CONSTRAINT_TRIGGER: &str = "create trigger \"!";
 
-/// What the stored rows of a SQL table mean, and what is known to be true of them.
+/// The columns, primary key and constraints under which a table's rows were stored.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RowLayout {
@@ -83,8 +83,8 @@ impl RowLayout {
         Some(Self { origin, ..Self::of(collection.sql_table.as_deref())? })
     }
 
-    /// If `collection` is the one that was backed up, notes the columns that have lost their names
-    /// since. Other columns can have taken these.
+    /// If `collection` is the one that was backed up, records the columns that were dropped or
+    /// renamed since, because other columns may have reused their names.
     pub fn note_replaced_columns(&mut self, collection: &Collection) {
         let Some((id, created_ms, revision)) = self.origin else { return };
         if (id, created_ms) == (collection.id, collection.created_ms) {

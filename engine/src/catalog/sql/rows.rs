@@ -1,4 +1,7 @@
-//! Conversion between documents and rows, and the IDs that primary keys give.
+//! Converts between documents and SQL rows, and derives document IDs from primary keys.
+//!
+//! A *schemaless* table is a collection without SQL column definitions. Its rows end with one extra
+//! JSON value, which holds all undeclared fields.
 
 use aerodb_sql::{
     ConversionCharge, ErrorKind, JsonValue, SqlError, SqlResult, SqlType, SqlValue, StoredRow,
@@ -58,8 +61,9 @@ impl MappedTable {
         Ok(StoredRow { values, key: id.unwrap_or("").into() })
     }
 
-    /// A `NOT NULL` column stores `null` only for the JSON value `null`. Puts that value into
-    /// `values`, except where a request has `assigned` the field, and so means `NULL`.
+    /// Replaces SQL `NULL` with JSON `null` in `NOT NULL` JSON columns, where a stored `null` can
+    /// mean nothing else. Fields that a request has `assigned` are skipped, because there it means
+    /// `NULL`.
     pub(crate) fn restore_json_nulls(
         &self,
         values: &mut [SqlValue],
@@ -343,7 +347,7 @@ impl MappedTable {
     }
 }
 
-/// Whether storing `value` has changed the digits of none of its numbers.
+/// Whether every number in `value` is a 32-bit integer, which storing cannot have rounded.
 fn has_only_small_integers(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(_) | Value::String(_) => true,

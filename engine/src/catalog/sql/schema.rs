@@ -60,14 +60,14 @@ pub struct SqlSchema {
     tables: BTreeMap<u32, Arc<MappedTable>>,
     /// The stored definitions without functions and triggers, which `catalog` has.
     stored: SqlDefinitions,
-    /// Those of `stored`, or the defaults.
+    /// The API settings of `stored`, or the defaults.
     api_settings: aerodb_proto::SqlApiSettings,
     /// By `schema.name`.
     sequences: BTreeMap<String, SqlSequence>,
-    /// By source, for the next compilation.
+    /// Parsed statements by their source, which the next compilation reuses.
     parsed: ParsedStatements,
     broken: Vec<BrokenStatement>,
-    /// Those of types, tables and views, followed by one for each of `broken`.
+    /// The problems of types, tables and views, followed by one for each of `broken`.
     problems: Vec<DefinitionProblem>,
     reads_request: bool,
 }
@@ -119,8 +119,8 @@ impl SqlSchema {
         schema
     }
 
-    /// Whether a definition names a setting of the HTTP request. Only then do reads pay for
-    /// describing it; a policy that computes such a name fails.
+    /// Whether any definition mentions an HTTP request setting, such as `request.headers`. Reads
+    /// build these settings only then, so a policy that computes such a name at run time fails.
     pub fn reads_request(&self) -> bool {
         self.reads_request
     }
@@ -217,7 +217,7 @@ impl SqlSchema {
         let added = TableDraft::describe(collection, &self.catalog)
             .and_then(|draft| self.add_table(draft, target, None, previous));
         let Err(error) = added else { return };
-        // A stand-in refuses reads and writes with the reason.
+        // Register a placeholder table, which refuses reads and writes with this error.
         let stand_in = TableDraft::describe_schemaless(collection);
         if self.add_table(stand_in, target, Some(error.clone()), None).is_err() {
             let renamed = TableDraft::new(collection.id, CONFLICTS_SCHEMA, &collection.name);
@@ -343,7 +343,7 @@ impl SqlSchema {
         }
     }
 
-    /// Closes the tables of broken triggers to writes, and opens the others.
+    /// Updates each table's `trigger_failure`, which blocks writes while a trigger is broken.
     fn note_broken_triggers(&mut self) {
         for table in self.tables.values_mut() {
             let definition = &table.table.definition;

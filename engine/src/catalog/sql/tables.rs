@@ -21,7 +21,7 @@ use crate::document::sql_values::StoredForm;
 /// The field of a document's ID.
 pub(crate) const ID_FIELD: &str = "id";
 
-/// What a table shows.
+/// The data behind a table: a user collection, or a view of a system collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TableKind {
     /// A user collection.
@@ -141,7 +141,7 @@ impl MappedTable {
         self.layout.columns.iter().position(|column| column.field == ID_FIELD)
     }
 
-    /// The schema and name of the sequence that the collection's counter of IDs stands for.
+    /// The schema and name under which SQL sees the collection's ID counter as a sequence.
     pub(crate) fn id_sequence(&self) -> Option<(&str, &str)> {
         Some((self.table.definition.schema.as_str(), self.layout.id_sequence.as_deref()?))
     }
@@ -285,8 +285,8 @@ impl TableDraft {
         self.layout.columns.push(ColumnStorage { field: field.to_owned(), form, is_exact: false });
     }
 
-    /// Declares only the fields whose stored JSON would otherwise mislead: the ID, references to
-    /// integer IDs, and date-times.
+    /// The table of a collection without SQL columns. It declares only the fields whose SQL type
+    /// differs from their stored JSON: the ID, references to integer IDs, and date-times.
     pub(crate) fn describe_schemaless(collection: &Collection) -> Self {
         let mut draft = Self::named_after(collection);
         draft.definition.is_schemaless = true;
@@ -384,7 +384,7 @@ impl TableDraft {
             {
                 continue;
             }
-            // An expression is no column, but `ON CONFLICT` without a target needs its index.
+            // An expression is not a column, but `ON CONFLICT` without a target needs its index.
             let fields = index.fields.iter().map(|it| {
                 let path = it.path.trim_end_matches(".$nulls");
                 // The index of a `citext` column holds its values in lowercase.

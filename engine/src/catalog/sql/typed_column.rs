@@ -97,6 +97,8 @@ impl<'t> TypedColumn<'t> {
         })
     }
 
+    /// Translates `comparison` into ordinary filter operators, or returns `None` if none are
+    /// equivalent.
     fn build_native_tests(
         &self,
         comparison: &ColumnComparison,

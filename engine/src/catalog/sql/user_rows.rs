@@ -12,14 +12,14 @@ use crate::catalog::policy::AUTHENTICATED;
 use crate::document::json::Value;
 use crate::document::sql_values::{StoredForm, from_sql_json, read_value, to_sql_json};
 
-/// The size of each kind of user metadata, which access tokens carry. The auth API has the same
-/// limit. It also applies to the data of an identity.
+/// The maximum size of each kind of user metadata, which access tokens carry. The auth API has the
+/// same limit. It also applies to the data of an identity.
 const METADATA_BYTES_MAX: usize = 4 << 10;
-/// The size of an email address, and of a provider's name or ID.
+/// The maximum size of an email address, and of a provider's name or ID.
 const NAME_BYTES_MAX: usize = 254;
-/// The size of a role's name, as in the auth API.
+/// The maximum size of a role's name, as in the auth API.
 const ROLE_BYTES_MAX: usize = 64;
-/// The identities that SQL can give one user.
+/// The maximum number of identities that SQL can give one user.
 const IDENTITIES_MAX: usize = 32;
 const ADMIN_API_HINT: &str = "Use the admin API at /auth/v1/admin/users.";
 
@@ -121,7 +121,7 @@ fn store_role(role: &str) -> SqlResult<Value> {
     }
 }
 
-/// The auth service looks addresses up in lowercase.
+/// Validates an email address and converts it to lowercase, in which the auth service looks it up.
 fn store_email(email: &str) -> SqlResult<Value> {
     let is_valid = email.len() <= NAME_BYTES_MAX
         && !email.contains(|it: char| it.is_whitespace() || it.is_control() || "<>,".contains(it))
@@ -176,7 +176,7 @@ pub(crate) fn write_user(
             "email_confirmed_at" => {
                 user.set("email_confirmed_ms", store_millis(value));
                 if old_value.is_null() {
-                    // Nobody has proved that the user receives email at this address.
+                    // SQL can mark the address as confirmed, but no email has verified it.
                     user.set("email_unproven", Value::Bool(true));
                 }
             }
@@ -212,7 +212,7 @@ fn read_text<'v>(object: &'v Value, name: &str) -> &'v str {
     object.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// What is unique among the identities of all users.
+/// The key `provider:id`, which is unique among the identities of all users.
 fn build_identity_key(identity: &Value) -> String {
     format!("{}:{}", read_text(identity, "provider"), read_text(identity, "id"))
 }
@@ -263,6 +263,8 @@ fn read_factors(user: &Value) -> Vec<StoredRow> {
     user.get("factors").and_then(Value::as_array).unwrap_or_default().iter().map(read_row).collect()
 }
 
+/// Converts a row of `auth.identities` to its stored form. [`read_identities`] shows the column
+/// order.
 fn store_identity(values: &mut [SqlValue], now_ms: u64) -> SqlResult<Value> {
     let (subject, provider) = (values[0].to_string(), values[3].to_string());
     if subject.len().max(provider.len()) > NAME_BYTES_MAX || provider.contains(':') {

@@ -17,7 +17,8 @@ const CIPHERTEXT_COLUMN: usize = 3;
 /// The position of `decrypted_secret` in `vault.decrypted_secrets`.
 pub(crate) const PLAINTEXT_COLUMN: usize = 4;
 
-/// An exception block must not take a misconfigured node for a missing secret.
+/// The error for a missing or wrong key. SQL cannot catch it, so an exception block cannot mistake
+/// a misconfigured node for a missing secret.
 fn refuse_key(message: &str, hint: &str) -> SqlError {
     with_hint(SqlError::new("55000", message).with_kind(ErrorKind::Unsupported), hint)
 }

@@ -1,8 +1,9 @@
-//! Which documents a bulk write's filter matches now.
+//! Finds the documents that match a bulk write's filter at the time when it is decided.
 //!
 //! If an index covers the filter, the matches are its entries, adjusted for pending writes.
-//! Otherwise the search's candidates are used, and every document that has changed since the search
-//! is checked against the filter. The change feed and the overlay list those documents.
+//! Otherwise the *candidates* are used, which the receiving node found by a search at an earlier
+//! revision. Every document that has changed since then is checked against the filter. The change
+//! feed and the overlay list those documents.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -23,7 +24,7 @@ use crate::storage::state::{self, INDEX, META, keys};
 /// The maximum number of events to check since the search. Beyond it, the search is repeated.
 const EVENTS_MAX: usize = 2_000;
 
-/// Checking those documents may take this fraction of a command's work budget.
+/// Rechecking changed documents may use the command's work budget divided by this.
 const RECHECK_SHARE: u64 = 10;
 
 /// The matching documents.
@@ -55,6 +56,7 @@ pub(super) fn find_permitted(
             found => return found,
         }
     }
+    // Otherwise a detached run searches its own snapshot.
     let Some(collection) = writer.overlay.catalog().by_id(to.id) else { return recheck() };
     let (mut ids, mut failure) = (BTreeSet::new(), None);
     let mut visit = |candidate: Candidate| {
@@ -91,7 +93,7 @@ fn matching_ids(
     }
 }
 
-/// How much of a filter an index must decide.
+/// How much of a filter an index must cover.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FilterCoverage {
     /// All of it: its entries are the matches.

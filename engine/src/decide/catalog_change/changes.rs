@@ -88,7 +88,8 @@ impl<'c> CatalogChanges<'c> {
                 self.effects.extend(super::renames::rename_collections(writer.overlay, rename)?);
                 return Ok(());
             }
-            // It is made after the waiting references, which determine how columns are stored.
+            // SQL definitions are changed last, after the waiting references, which determine how
+            // columns are stored.
             Some(Change::ChangeSql(_)) => return Ok(()),
             None => {
                 let detail = "this server version does not support the change";

@@ -1,5 +1,7 @@
 //! Finds the collections that can lose data after a catalog change has committed: through a TTL
 //! index, a cascading delete, a shorter history or a dropped column.
+//!
+//! These collections are included in the automatic snapshot that precedes the change.
 
 use std::collections::BTreeSet;
 
@@ -51,6 +53,7 @@ pub(super) fn find_collections(overlay: &Overlay, command: &ChangeCatalog) -> BT
             _ => {}
         }
     }
+    // Deletions spread along references: they cascade, or clear fields of referring documents.
     let mut visited = BTreeSet::new();
     while let Some(id) = deleting.pop() {
         if !visited.insert(id) {

@@ -1,5 +1,6 @@
-//! The keys that commands write while a detached run is in progress, and the writes that are held
-//! back so that the run can commit.
+//! Conflict detection for detached runs. The journal records the keys that other commands write
+//! during a run, and is compared with the run's read set at commit. A *hold* makes conflicting
+//! writes wait, so that a retry of the run can succeed.
 
 use std::collections::BTreeSet;
 
@@ -25,12 +26,12 @@ const FILTER_STEPS_MAX: u64 = 50_000_000;
 /// The writes that wait while a run is in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum WriteHold {
-    /// None.
+    /// No write waits.
     #[default]
     Nothing,
     /// Those that change the catalog or a collection with one of these IDs.
     Collections(BTreeSet<u32>),
-    /// All.
+    /// Every write waits.
     All,
 }
 
@@ -133,7 +134,8 @@ impl WriteJournal {
         self.keys.entry(space).or_default().push((revision, key));
     }
 
-    /// The writes that have changed what a run has read. `first_revision` is the first one that the
+    /// Returns the hold that would have prevented all conflicts with `reads`, or
+    /// [`WriteHold::Nothing`] if there are none. `first_revision` is the first revision that the
     /// run did not see.
     pub(super) fn find_conflicts(
         &self,

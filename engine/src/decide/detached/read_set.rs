@@ -1,5 +1,6 @@
-//! The keys and key ranges that a detached run has read. They are recorded at the store, so no
-//! code above it can forget one.
+//! The keys and key ranges that a detached run has read. The run conflicts if another command
+//! writes one of them before it commits. Reads are recorded by a wrapper around the store's
+//! snapshot, so higher layers cannot miss any.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,13 +20,14 @@ use crate::storage::state::{CHANGE, DOC, INDEX, META, keys};
 /// collection.
 const READ_SET_BYTES_MAX: usize = 64 << 20;
 
-/// The roles whose first entry changes the ranges that a scan of the index must read.
+/// The entry roles that affect query plans: once an index has such an entry, scans of it must read
+/// different ranges.
 pub(super) const PLANNED_ROLES: [EntryRole; 2] = [EntryRole::Member, EntryRole::Unsortable];
 
 /// A column family and a collection.
 pub(super) type KeySpace = (Cf, u32);
 
-/// The key in [`META`]'s key space that stands for all entries of an index with this role.
+/// A synthetic key in [`META`]'s key space that represents all entries of an index with this role.
 pub(super) fn role_key(index: u32, role: EntryRole) -> Vec<u8> {
     [&index.to_be_bytes()[..], &[role.byte()]].concat()
 }
@@ -43,6 +45,7 @@ pub(super) struct ReadSet {
 /// The reads in one key space.
 #[derive(Default)]
 struct ReadRanges {
+    /// The entire key space counts as read.
     is_whole: bool,
     /// For each range, its start and then the part of its end that differs.
     bytes: Vec<u8>,
@@ -179,7 +182,8 @@ impl RecordingSnapshot {
         self.reads.lock().add_stored(family, key, &[key, &[0]].concat());
     }
 
-    /// A plan omits the ranges for roles that an index does not have yet.
+    /// Records that the run relies on the index having no entries of certain roles. Its plan omits
+    /// the ranges for those roles, so adding such an entry is a conflict.
     fn record_absent_roles(&self, (collection, index): (u32, u32), counts: &[u8]) {
         // The caller reports a malformed record.
         let roles = EntryRoles::at(&IndexCounts::decode(counts).unwrap_or_default(), self.revision);

@@ -1,4 +1,6 @@
-//! Keeps the documents that are decided but not yet applied in their table's current columns.
+//! Applies column changes (add, rename, drop) to pending documents. Stored documents are converted
+//! when they are read, but the overlay returns pending ones as they are, so they are converted
+//! here.
 
 use super::Overlay;
 use crate::catalog::column_changes::upgrade_body;

@@ -45,7 +45,7 @@ impl Overlay {
     }
 
     pub(in crate::decide) fn take_staged(&mut self) -> StagedWrites {
-        // A rollback may have left it much larger than its content.
+        // A rollback may have left the map with much unused capacity.
         self.staged.shrink_to_fit();
         StagedWrites {
             documents: std::mem::take(&mut self.staged),
@@ -56,7 +56,9 @@ impl Overlay {
         }
     }
 
-    /// Stages `writes`, which have the stamp `from`, with the stamp `to`.
+    /// Stages the worker's `writes`, and replaces their provisional revision and time (`from`) with
+    /// those of the commit (`to`). Index changes that this could invalidate are dropped, to be
+    /// recomputed.
     pub(in crate::decide) fn adopt_staged(
         &mut self,
         mut writes: StagedWrites,

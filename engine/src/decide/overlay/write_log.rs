@@ -1,5 +1,6 @@
-//! The writes of the current command, in order. Savepoints nest by undoing them, and policy lookups
-//! read the state at the start of a statement from them.
+//! The undo log of the current command's writes. It implements nested savepoints, and lets policy
+//! lookups read documents as they were at the start of a statement. A *position* is an index into
+//! it.
 //!
 //! The log starts with the first statement or savepoint, so other commands do not pay for it.
 
@@ -45,8 +46,8 @@ pub(in crate::decide) struct OverlaySavepoint {
 type WriteVersions<'a> = (u32, Option<&'a DocumentRecord>, Option<&'a DocumentRecord>);
 
 impl Overlay {
-    /// Each document that is already staged counts as one write, so position 0 is always the state
-    /// before the command.
+    /// Starts logging, unless it has already started. Each document that is already staged counts
+    /// as one write, so position 0 is always the state before the command.
     fn start_log(&mut self) {
         if std::mem::replace(&mut self.log.is_started, true) {
             return;

@@ -1,4 +1,5 @@
-//! References in entries that are decided but not applied yet, and so missing in the state's index.
+//! Tracks the references that are decided but not yet applied. The stored index lacks them, so a
+//! search for referring documents merges both sources.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,5 +1,5 @@
-//! The callers that an owner's script runs as after it has set its role. Their privileges and
-//! policies apply, and the audit entry still names the owner.
+//! Role switching (`SET ROLE`) in the SQL scripts of owners and developers. The assumed caller's
+//! privileges and policies apply, but the audit entry still names the original caller.
 
 use std::cell::OnceCell;
 
@@ -10,10 +10,11 @@ use crate::catalog::credential::Principal;
 use crate::catalog::credential::assumed::assume_claims;
 use crate::decide::guard::PolicyGuard;
 
-/// The different combinations of role and claims in one transaction.
+/// The maximum number of distinct combinations of role and claims in one transaction.
 pub(super) const ASSUMED_CALLERS_MAX: usize = 64;
 
-/// Slots that outlive the writer, which borrows its caller and guard.
+/// Preallocated storage for assumed callers and their policy guards. The writer only borrows its
+/// caller and guard, so they must be stored in something that outlives it.
 #[derive(Clone, Copy)]
 pub(super) struct AssumedCallers<'w> {
     pub(super) original: Option<&'w Principal>,
@@ -22,6 +23,7 @@ pub(super) struct AssumedCallers<'w> {
 }
 
 impl OverlayHost<'_, '_> {
+    /// Continues as the caller with these JWT `claims`, or as the original caller for `None`.
     pub(super) fn switch_caller(&mut self, claims: Option<&str>) -> SqlResult<()> {
         let deny = || SqlError::new("42501", "permission denied to set role");
         let slots = self.assumed.ok_or_else(deny)?;

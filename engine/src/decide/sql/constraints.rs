@@ -234,7 +234,8 @@ impl OverlayHost<'_, '_> {
         Ok(cascades)
     }
 
-    /// `None` if an earlier cascade or trigger has removed the reference.
+    /// The delete or update that `ON DELETE` requires for a referring row. Returns `None` if an
+    /// earlier cascade or trigger has removed the reference.
     fn describe_cascade(
         &self,
         PendingCascade { collection, index, id, target }: PendingCascade,
@@ -274,6 +275,7 @@ impl OverlayHost<'_, '_> {
         let writes = std::mem::take(&mut self.statement.writes);
         let overlay = &*self.writer.overlay;
         let mut postponed = BTreeSet::new();
+        // Returns whether to check a constraint now. Otherwise it postpones the write at `at`.
         let mut is_due = |at: usize, (collection, index): (u32, &CompiledIndex), removal| {
             let is_deferred =
                 self.is_deferred(collection, self.name_constraint(collection, index), removal);

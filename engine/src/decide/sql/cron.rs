@@ -15,9 +15,9 @@ use crate::prepare::SystemCollection;
 use crate::query::sql;
 use crate::storage::error::Error;
 
-/// The size of a job's command.
+/// The maximum size of a job's command.
 const COMMAND_BYTES_MAX: usize = 8 << 10;
-/// The size of a job's name, and of its schedule.
+/// The maximum size of a job's name, and of its schedule.
 const NAME_BYTES_MAX: usize = 255;
 /// SQL steps for finding the first due time, and for parsing a byte of a command.
 const SCHEDULE_STEPS: usize = 2_000;

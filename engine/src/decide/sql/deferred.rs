@@ -14,7 +14,7 @@ use super::with_session;
 use crate::decide::DecideError;
 use crate::decide::documents::OverlayWriter;
 
-/// What `SET CONSTRAINTS` has deferred or made immediate.
+/// The modes that `SET CONSTRAINTS` has set, for all constraints and by name. True means deferred.
 #[derive(Clone, Default)]
 pub(super) struct ConstraintModes {
     all: Option<bool>,
@@ -75,7 +75,8 @@ impl OverlayHost<'_, '_> {
         if is_deferred { Ok(()) } else { self.check_pending(meter) }
     }
 
-    /// The writes stay pending, because a savepoint can undo what has made them valid.
+    /// Checks the postponed writes against the constraints that are now immediate. The writes stay
+    /// queued, because a rollback to a savepoint can make them invalid again.
     fn check_pending(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
         let DeferredChecks { rows, keys, .. } = &self.writer.overlay.sql.deferred;
         let (row_count, key_count) = (rows.len(), keys.len());

@@ -12,7 +12,7 @@ use crate::storage::error::Error;
 use crate::storage::state;
 use crate::storage::state::record::DocumentRecord;
 
-/// The SQL steps for looking up a document, and the bytes of it that cost one more.
+/// A lookup costs `LOOKUP_STEPS` SQL steps, plus one for each `BYTES_PER_STEP` of the document.
 const LOOKUP_STEPS: usize = 16;
 const BYTES_PER_STEP: usize = 256;
 

@@ -1,9 +1,10 @@
-//! Foreign keys of several columns, to unique columns or to the tables of services, and the actions
-//! `ON UPDATE` and `SET DEFAULT`. Native references enforce everything else.
+//! Enforces the SQL foreign keys that [native references](crate::decide::references) cannot:
+//! composite keys, keys to unique columns or to the tables of services, and the actions `ON UPDATE`
+//! and `SET DEFAULT`.
 //!
-//! When a statement ends, the actions run first. Then, for each key value that a row gained or that
-//! a referenced row lost, either a referenced row must have it, or no referencing row may. Lookups
-//! ignore policies.
+//! When a statement ends, the referential actions run first. Then each key value that a referencing
+//! row gained, or a referenced row lost, is checked: it must not be referenced without a matching
+//! row in the target table. Lookups ignore policies.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -30,7 +31,7 @@ pub(super) struct KeyChange {
     pub(super) table: u32,
     old: Option<Vec<SqlValue>>,
     new: Option<Vec<SqlValue>>,
-    /// The ID that a native write has moved the row away from.
+    /// The row's previous ID, if a native write has changed its primary key.
     pub(super) vacated_id: Option<String>,
 }
 
@@ -387,7 +388,7 @@ impl<'h> OverlayHost<'h, '_> {
         }
     }
 
-    /// Makes the native writes that wait for their keys part of the statement that has just begun.
+    /// Moves the unchecked key changes of native writes into the statement that has just begun.
     pub(super) fn adopt_native_changes(&mut self) {
         for mut change in std::mem::take(&mut self.writer.overlay.sql.native.settling) {
             if let Some(id) = change.vacated_id.take() {

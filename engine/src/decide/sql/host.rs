@@ -1,5 +1,7 @@
-//! The interpreter's host in decide: its statements, savepoints and failures. `rows`,
-//! `constraints`, `sequences` and `outbox` do the work.
+//! Implements [`SqlHost`], through which the SQL interpreter reads and writes the overlay.
+//!
+//! This file tracks nested statements and savepoints, and converts errors. It delegates the rest to
+//! sibling modules such as `rows`, `constraints`, `sequences` and `outbox`.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -88,22 +90,25 @@ pub(super) struct OverlayHost<'h, 'w> {
     pub(super) schema: &'h SqlSchema,
     pub(super) request: Option<&'h RunSql>,
     pub(super) applied: AppliedState,
+    /// The running code has its owner's rights, as in a `SECURITY DEFINER` function.
     pub(super) is_definer: bool,
-    /// Set for an owner's script.
+    /// Set for a script that may switch roles.
     pub(super) assumed: Option<super::AssumedCallers<'w>>,
     /// The innermost statement, and those that enclose it.
     pub(super) statement: RunningStatement,
     outer_statements: Vec<RunningStatement>,
-    /// Each with the number of requests that were queued before it, and the modes at that time.
+    /// The open savepoints, each with the number of queued requests and the constraint modes to
+    /// restore.
     savepoints: Vec<(OverlaySavepoint, usize, ConstraintModes)>,
     /// The last values of the sequences that the run has changed.
     pub(super) sequences: BTreeMap<String, i64>,
     /// The documents of the outbox jobs that the run has queued.
     pub(super) requests: Vec<Vec<u8>>,
     pub(super) notices: NoticeLog,
-    /// What ends the run, whatever SQL does afterwards.
+    /// A fatal failure, which ends the run even if SQL continues.
     failure: Option<DecideError>,
-    /// The last refusal that SQL could catch, and the error that stood for it.
+    /// The last catchable refusal and the SQL error raised for it. If SQL does not catch the error,
+    /// the caller gets the original refusal.
     last_refusal: Option<(Refusal, SqlError)>,
 }
 
@@ -216,7 +221,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
     }
 
     fn fail(&mut self, failure: DecideError) {
-        // A storage error must reach the fence.
+        // Never overwrite a storage error, because it must stop the node (A7).
         if !matches!(self.failure, Some(DecideError::Failed(_))) {
             self.failure = Some(failure);
         }
@@ -404,7 +409,7 @@ impl SqlHost for OverlayHost<'_, '_> {
         self.statement = self.outer_statements.pop().unwrap_or_default();
     }
 
-    // Each statement keeps its own writes, so marks are not needed.
+    // Each statement keeps its own writes, so the position argument is not needed.
     fn next_cascade(&mut self, _: usize, meter: &mut SqlMeter) -> SqlResult<Option<CascadeAction>> {
         if let Some(orphan) = self.statement.orphans.pop() {
             self.statement.writes.is_cascading = true;

@@ -50,7 +50,8 @@ const WORK_STEPS_PER_SQL_STEP: u64 = 12;
 
 type LazyRandom = LazyCell<RefCell<SqlRandom>, Box<dyn FnOnce() -> RefCell<SqlRandom> + Send>>;
 
-/// What SQL keeps between its runs. Only `random` and `shares` outlast a command.
+/// The state shared by all SQL that one command runs. Only `random` and `shares` outlast the
+/// command.
 #[derive(Default)]
 pub(super) struct SqlState {
     /// Derived from the epoch's secret and a counter.
@@ -71,7 +72,7 @@ pub(super) struct SqlState {
     written_collections: BTreeSet<String>,
     /// What SQL has read in collections that audit reads, by their names.
     pub(super) audited_reads: BTreeMap<String, DocumentReads>,
-    /// The users whom SQL has created or deleted, or whose means of signing in it has changed.
+    /// The users that SQL has created or deleted, or whose credentials it has changed.
     pub(super) audited_users: BTreeSet<String>,
     /// The HTTP requests that were queued.
     request_count: usize,
@@ -85,7 +86,7 @@ impl SqlState {
     }
 
     pub(super) fn begin_command(&mut self, command: &Command) {
-        // Commands without SQL leave the rest as it was.
+        // The other fields need a reset only if the previous command ran SQL.
         if self.budget.is_used() {
             let (random, shares) = (self.random.take(), std::mem::take(&mut self.shares));
             *self = Self { random, shares, ..Self::default() };
@@ -101,7 +102,7 @@ impl SqlState {
         self.budget.is_exempt = matches!(command.op, Some(Op::Expire(_)));
     }
 
-    /// Takes over what the SQL of a detached run has left for the end of its command.
+    /// Takes over the per-command state of a detached run, in order to commit it.
     pub(super) fn adopt(&mut self, run: Self) {
         let (random, shares) = (self.random.take(), std::mem::take(&mut self.shares));
         *self = Self { random, shares, catalog_effects: Vec::new(), ..run };
@@ -154,8 +155,9 @@ fn with_session<T>(
     })
 }
 
-/// Gives `run` a host and what is left of the budget, and charges the steps that it returns.
-/// `request` is set if the command asks for SQL itself.
+/// Calls `run` with a host and the remaining SQL budget, and turns panics into errors. The steps
+/// that `run` returns are charged to the command's work meter and to the caller's token bucket.
+/// `request` is `None` for the SQL of native writes.
 fn with_host<'w, T>(
     writer: &mut OverlayWriter<'w>,
     request: Option<&RunSql>,

@@ -26,8 +26,8 @@ use crate::decide::file_names::OBJECTS;
 use crate::document::json::{MemberNames, Value};
 use crate::storage::state::record::DocumentRecord;
 
-/// The rows whose AFTER triggers share a session, and so its limits on rows and memory. Steps are
-/// limited for the whole command.
+/// The maximum number of rows whose AFTER triggers share one interpreter session, and therefore its
+/// row and memory limits. Steps are limited for the whole command.
 const SESSION_ROWS_MAX: usize = 32;
 
 /// The trigger state of the command being decided.
@@ -38,11 +38,11 @@ pub(in crate::decide) struct NativeState {
     /// The tables and operations whose BEFORE statement triggers have fired, with the fields that
     /// their rows have assigned.
     started: Vec<((u32, RowOperation), Vec<TableField>)>,
-    /// The actions of references are running.
+    /// The `ON DELETE` actions of references are running.
     pub(in crate::decide) is_cascading: bool,
     /// Writes whose foreign keys have not been checked yet.
     key_changes: Vec<KeyChange>,
-    /// Those of them that the next SQL statement takes over.
+    /// The batch of key changes that the next SQL statement checks.
     pub(super) settling: Vec<KeyChange>,
     regexes: RequestRegexes,
     file_move: Option<moves::FileMove>,
@@ -78,7 +78,7 @@ pub(in crate::decide) struct InsertOptions<'a> {
     pub(in crate::decide) is_id_free: bool,
 }
 
-/// What asks for a write. It determines the fields that `UPDATE OF` sees.
+/// The kind of operation behind a write. It determines the fields that `UPDATE OF` triggers see.
 #[derive(Clone, Copy)]
 pub(in crate::decide) enum WriteOrigin<'a> {
     Insert(InsertOptions<'a>),

@@ -27,13 +27,13 @@ pub const SQL_HTTP_JOB: &str = "sql_http";
 pub const SQL_BROADCAST_JOB: &str = "sql_broadcast";
 
 const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];
-/// The size of one job.
+/// The maximum size of one job.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
-/// The requests that each row of a native write adds to those of its command.
+/// Each row of a native write raises its command's limit on requests by this much.
 const ROW_REQUESTS_MAX: u64 = 2;
 /// The permanently failed jobs that the API's worker retains. They do not count as backlog.
 const FAILED_JOBS_MAX: u64 = 1_000;
-/// The jobs that are waiting, and their size, plus room for the failed ones.
+/// The maximum number and total size of queued jobs, including an allowance for failed ones.
 const BACKLOG_JOBS_MAX: u64 = 100_000 + FAILED_JOBS_MAX;
 const BACKLOG_BYTES_MAX: u64 = (1 << 30) + FAILED_JOBS_MAX * REQUEST_BYTES_MAX as u64;
 const TIMEOUT_MS_MAX: i64 = 30_000;

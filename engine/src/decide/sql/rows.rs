@@ -1,5 +1,6 @@
-//! Reads and writes rows with the rights of the running code. Writes pass through the same schema
-//! validation, size limits and file checks as native ones.
+//! Reads and writes rows for SQL statements, with the privileges and policies of the caller or of a
+//! `SECURITY DEFINER` function. Writes pass through the same schema validation, size limits and
+//! file checks as native ones.
 
 use std::rc::Rc;
 
@@ -80,7 +81,7 @@ impl OverlayHost<'_, '_> {
         })
     }
 
-    /// Fails unless each of `operations` is open for the document `body`.
+    /// Fails unless the policies allow each of `operations` on the document `body`.
     fn require_access(
         &self,
         table: &MappedTable,
@@ -149,8 +150,9 @@ impl OverlayHost<'_, '_> {
         }
     }
 
-    /// Does what a native insert does before BEFORE triggers run. A trigger can be a definer and
-    /// skip the row, so a caller who cannot insert at all must not reach it.
+    /// Checks the insert permission and assigns an ID before BEFORE triggers run, as a native
+    /// insert does. A `SECURITY DEFINER` trigger could write and then skip the row, so a caller who
+    /// cannot insert at all must not reach it.
     pub(super) fn begin_insert(
         &mut self,
         table: &MappedTable,
@@ -212,8 +214,8 @@ impl OverlayHost<'_, '_> {
         self.require_access(table, &operations.map(|it| (it, PolicySide::Before)), &document.body)
     }
 
-    /// Checks a row before constraints and conflicts are, so that those tell nothing to a caller
-    /// who may not insert it. [`Self::stage_row`] checks the document that is stored.
+    /// Checks policies before constraints and conflicts, whose errors would leak data to a caller
+    /// who may not insert the row. [`Self::stage_row`] checks the final document again.
     pub(super) fn authorize_proposed(
         &self,
         table: &MappedTable,
@@ -247,7 +249,7 @@ impl OverlayHost<'_, '_> {
         (body::render(document, created_ms, stamp.time_ms, stamp.revision), created_ms)
     }
 
-    /// The ID of a row whose values give none.
+    /// Generates an ID for a row that has no primary key value.
     fn generate_id(&mut self, to: &TargetCollection) -> Result<String, HostError> {
         if to.integer_ids {
             return Ok(number_text(self.writer.take_number(to)?));
@@ -399,7 +401,7 @@ impl OverlayHost<'_, '_> {
         self.writer.who.is_some_and(Principal::is_developer)
     }
 
-    /// `cascades` is false if the row continues under another key.
+    /// Stages a deletion. `cascades` is false if only the row's primary key changes.
     fn stage_deletion(
         &mut self,
         collection: u32,

@@ -15,7 +15,7 @@ use crate::document::json::Value;
 const LAST: &str = "last";
 
 impl OverlayHost<'_, '_> {
-    /// Takes the next value, or sets the sequence as `setval` does.
+    /// Implements `nextval`, or `setval` if `restart` has its arguments `(value, is_called)`.
     pub(super) fn change_sequence(
         &mut self,
         name: &str,

@@ -1,11 +1,10 @@
-//! The SQL steps that a command may spend, and each caller's share of those on the decide task.
+//! Rate limiting of SQL on the decide task: a step budget for each command, and a token bucket for
+//! each caller, including keys and operators.
 //!
-//! Every kind of caller has a token bucket, including keys and operators. Failed calls are charged
-//! too. A small amount for each command and for each row of its request is free, so ordinary
-//! functions and triggers run at any rate. A command that exceeds its budget is deferred to a
-//! detached run, which has a larger one and no bucket.
-//!
-//! The budget grows with the job: each row and each scan *adds* steps that the command may spend.
+//! Failed calls are charged too. A small amount for each command and for each row of its request is
+//! free, so ordinary functions and triggers run at any rate. Each row and each scan also raises the
+//! command's budget. A command that exceeds its budget is deferred to a detached run, which has a
+//! larger one and no bucket.
 //!
 //! A command gets its whole budget or, while the bucket is overdrawn, only the free steps. With a
 //! partial budget, early retries would fail and use up each refill, so none would ever succeed.
@@ -17,7 +16,7 @@ use aerodb_sql::SqlLimits;
 
 use crate::catalog::credential::Principal;
 
-/// The steps of a command, without those for its rows: about 10 ms.
+/// The base budget of a command: about 10 ms.
 const COMMAND_STEPS_MAX: u64 = SqlLimits::WRITING.steps_max;
 /// The steps that each row of a native write adds to the budget.
 const ROW_STEPS: u64 = 2_000;
@@ -56,8 +55,8 @@ pub(in crate::decide) fn identify<'a>(
 /// The buckets that are not full.
 #[derive(Default)]
 pub(super) struct SqlShares {
-    /// By caller, the time at which the bucket is full again. An entry lasts a bounded multiple of
-    /// the work that caused it, which bounds their number.
+    /// The time at which each caller's bucket is full again. The map stays small, because an
+    /// entry's lifetime is proportional to the time that its caller used on the decide task.
     full_at_ms: HashMap<String, u64>,
 }
 
@@ -74,8 +73,8 @@ impl SqlShares {
     }
 }
 
-/// The time until a bucket is full. A longer one than any charge causes means that the clock was
-/// set back, which must not throttle the caller until it has caught up.
+/// The time until a bucket is full. More than [`WAIT_MS_MAX`] means that the clock was set back,
+/// and counts as zero so that the caller is not throttled for that.
 fn measure_wait_ms(full_at_ms: u64, now_ms: u64) -> u64 {
     let wait_ms = full_at_ms.saturating_sub(now_ms);
     if wait_ms > WAIT_MS_MAX { 0 } else { wait_ms }
@@ -128,7 +127,7 @@ impl CommandBudget {
         self.limits().steps_max + self.rows * ROW_STEPS + self.added_steps
     }
 
-    /// The steps spent, and those that `limits` allow, both without what accesses have added.
+    /// The steps spent and the steps that `limits` allow, both excluding `added_steps`.
     pub(super) fn measure_steps(&self, limits: &SqlLimits) -> (u64, u64) {
         (self.spent.saturating_sub(self.added_steps), limits.steps_max + self.rows * ROW_STEPS)
     }

@@ -1,4 +1,4 @@
-//! Completes the trace of a command that has run SQL.
+//! Reports a command's SQL to the query statistics, including how close it came to each limit.
 //!
 //! A command that exceeds the limits of the decide task is repeated on the worker. So its work is
 //! compared with the worker's limits, which are the ones that make it fail.

@@ -20,7 +20,8 @@ use crate::storage::state::record::DocumentRecord;
 const USER_COLLECTIONS: [&str; 2] = [USER_SECRETS.name, "_sign_in_networks"];
 /// The bcrypt costs that the auth service verifies.
 const BCRYPT_COSTS: std::ops::RangeInclusive<u32> = 4..=15;
-/// SQL steps for reading and staging one of these documents, and its bytes in each further step.
+/// Reading and staging a document costs `DOCUMENT_STEPS` SQL steps, plus one for each
+/// `DOCUMENT_BYTES_PER_STEP`.
 const DOCUMENT_STEPS: usize = 96;
 const DOCUMENT_BYTES_PER_STEP: usize = 4;
 
@@ -120,7 +121,7 @@ impl OverlayHost<'_, '_> {
             return Ok(());
         };
         self.begin_account_change(&id, meter)?;
-        // Seeds give new users placeholders, which no password matches on Supabase either.
+        // Seed scripts often use placeholder hashes, which match no password on Supabase either.
         let is_placeholder = |it: &str| old.is_none() && !it.is_empty() && !it.starts_with('$');
         if let Some(placeholder) = hash.as_mut().filter(|it| is_placeholder(it)) {
             placeholder.clear();
@@ -216,7 +217,8 @@ impl OverlayHost<'_, '_> {
         Ok(rows.into_iter().find(is_equal))
     }
 
-    /// The caller's access was checked when the row was scanned, or when its insert began.
+    /// Writes a row of `auth.identities` into its user's document; column 1 is `user_id`. The
+    /// caller's access was checked when the row was scanned, or when its insert began.
     fn stage_identity(
         &mut self,
         old: Option<&StoredRow>,

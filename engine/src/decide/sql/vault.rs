@@ -12,11 +12,11 @@ use crate::catalog::sql::{TableKind, VAULT_SECRETS};
 use crate::document::json::Value;
 use crate::query::sql;
 
-/// The size of a secret's value, and of its description.
+/// The maximum size of a secret's value, and of its description.
 const SECRET_BYTES_MAX: usize = 64 << 10;
-/// The size of a secret's name, which must fit an index entry.
+/// The maximum size of a secret's name, which must fit an index entry.
 const NAME_BYTES_MAX: usize = 512;
-/// SQL steps for encrypting and staging a secret, and its bytes in each further step.
+/// Storing a secret costs `SECRET_STEPS` SQL steps, plus one for each `SECRET_BYTES_PER_STEP`.
 const SECRET_STEPS: usize = 300;
 const SECRET_BYTES_PER_STEP: usize = 8;
 
@@ -86,8 +86,8 @@ impl OverlayHost<'_, '_> {
         Ok(SqlValue::parse(&id, &SqlType::Uuid)?)
     }
 
-    /// Fails unless the key decrypts a stored secret, so that a misconfigured leader cannot leave
-    /// secrets under two keys.
+    /// Encrypts `plaintext`. Fails if this node's key cannot decrypt an existing secret, so that a
+    /// misconfigured leader cannot leave secrets under two keys.
     fn encrypt_secret(
         &mut self,
         id: &str,

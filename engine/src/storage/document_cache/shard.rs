@@ -1,4 +1,5 @@
-//! A shard of the cache: its hash table and its eviction policy.
+//! A shard of the document cache: an open-addressing hash table that points into a [`SegmentLog`].
+//! Eviction is FIFO by segment, with a second chance for entries that were read.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -10,8 +11,8 @@ use super::log::{CacheEntryHeader, LogTail, SegmentLog, WORD_BYTES, zeroed};
 const SEGMENT_WORDS_MAX: usize = (128 << 10) / WORD_BYTES;
 /// The minimum number of segments in a shard.
 const SEGMENTS_MIN: usize = 4;
-/// The bytes of entries per slot. The smallest documents take about this much, and as many slots
-/// again stay free.
+/// The table has one slot for this many bytes of capacity, which is about the size of the smallest
+/// documents.
 const SLOT_FOR_BYTES: usize = 128;
 
 /// With fewer slots, the load limit of three quarters plus one would leave none free.

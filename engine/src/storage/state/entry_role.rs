@@ -1,5 +1,7 @@
-//! Roles of index entries. The encoding loses detail, because equal values (1 and 1.0) have equal
-//! bytes. The role records what was lost.
+//! The *role* of an index entry: one byte that says how its key relates to the document's values.
+//!
+//! The key encoding loses detail. For example, 1 and 1.0 have the same bytes. The role records what
+//! was lost, so that a query knows whether it can sort by an index or read values from it.
 
 use aerodb_proto::{EntriesOfRole, IndexCounts};
 use aerodb_search::text::WordWeight;
@@ -8,13 +10,14 @@ use bytes::Bytes;
 /// The role of an entry, stored as one byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum EntryRole {
-    /// One of several values of the document.
+    /// One of a document's several entries, such as that of an array element.
     Member,
     /// The document's sort key. If the index holds exact values, they are the document's, and the
     /// marked fields are floats.
     Whole(FloatFields),
     /// As `Whole`, but the document cannot be sorted by these fields: a path leads through an array
-    /// of objects, or a decimal is [misplaced](super::encode::is_misplaced).
+    /// of objects, or a decimal's key is [out of
+    /// order](crate::document::index::encode::is_misplaced).
     Unsortable,
     /// As `Whole`, but a value is not exact: -0.0 is stored as 0, and an object with its members in
     /// another order.

@@ -46,8 +46,9 @@ impl OverlayWriter<'_> {
         Ok(found.map(|row| row.key.to_string()))
     }
 
-    /// Skips the insert, or gives the document `id` the `prepared` values of the fields that were
-    /// `sent`, and its ID if the request `has_key`.
+    /// Resolves a conflict with the document `id`: skips the insert, or updates the fields that the
+    /// request `sent`. Their values come from `prepared`, the row after defaults and BEFORE
+    /// triggers. With `has_key`, the primary key is updated too.
     pub(super) fn resolve_conflict(
         &mut self,
         (to, table): (&TargetCollection, &MappedTable),

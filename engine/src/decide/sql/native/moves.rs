@@ -20,7 +20,8 @@ pub(super) struct FileMove {
 }
 
 impl OverlayWriter<'_> {
-    /// Notes whether `operation`, which the operations `later` follow, begins a move.
+    /// Records a move if `operation` deletes a file and the next file operation in `later` writes a
+    /// document with the same object ID.
     pub(in crate::decide) fn detect_file_move(
         &mut self,
         operation: &Operation,

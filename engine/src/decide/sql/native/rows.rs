@@ -1,5 +1,10 @@
-//! Takes one document through its table's SQL: defaults, BEFORE triggers, generated columns, the
-//! policy check, checks and the schema, and the write. AFTER triggers are queued.
+//! Runs a table's SQL for one document that is written through the document API. In order:
+//!
+//! 1. The document is converted to a row.
+//! 2. Defaults, BEFORE triggers and generated columns complete the row.
+//! 3. The row is converted back, and checked against policies and then constraints.
+//! 4. `ON CONFLICT` is resolved, or the document is staged.
+//! 5. Foreign key checks and AFTER triggers are queued for the end of the statement.
 
 use aerodb_proto::{NewDocument, SqlKeyAction};
 use aerodb_sql::{
@@ -22,7 +27,8 @@ use crate::prepare;
 use crate::storage::state::record::DocumentRecord;
 
 impl OverlayWriter<'_> {
-    /// Writes `sent` over `existing`, as the SQL of `table` leaves it.
+    /// Writes the request's document `sent` over `existing`, after the SQL of `table` has processed
+    /// it.
     pub(in crate::decide) fn write_sql_row(
         &mut self,
         target: (&TargetCollection, &MappedTable),
@@ -282,6 +288,9 @@ impl OverlayWriter<'_> {
         Ok((write, NewDocument { id: sent.id.clone(), fields: fields.to_bytes().into() }))
     }
 
+    /// Runs the defaults, BEFORE triggers, generated columns and checks for `write`. Statement
+    /// triggers run for a statement's first row, and are considered again if a later row assigns
+    /// new columns.
     pub(super) fn prepare_row(
         &mut self,
         table: &MappedTable,
@@ -403,8 +412,9 @@ impl OverlayWriter<'_> {
         }
     }
 
-    /// Queues a stored write for the foreign keys that SQL enforces. If it has moved the row away
-    /// from `vacated_id`, references are settled at once, because they would take it for a delete.
+    /// Queues a staged write for the foreign keys that SQL enforces. If the row's ID has changed
+    /// from `vacated_id`, they are enforced at once, because native references would mistake that
+    /// for a delete.
     fn queue_key_change(
         &mut self,
         table: &MappedTable,

@@ -1,4 +1,8 @@
-//! Areas: circles, boxes and polygons.
+//! The areas of geospatial filters: circles, boxes and polygons.
+//!
+//! A query scans the index ranges from [`PlaceArea::cells`], which cover the area's bounding boxes,
+//! and tests each candidate with [`PlaceArea::contains`]. Points on the antimeridian and at the
+//! poles have several equivalent longitudes, and both steps accept any of them.
 
 use super::cells::{PlaceBox, covering, joined};
 use super::{DISTANCE_MAX, EARTH_RADIUS, Place, PlaceError};
@@ -58,6 +62,7 @@ impl PlaceArea {
             || place.renamed().is_some_and(|place| self.contains_as_named(place))
     }
 
+    /// Like [`Self::contains`], but treats the longitudes 180 and -180 as different.
     fn contains_as_named(&self, place: Place) -> bool {
         match self {
             PlaceArea::Circle(center, distance) => center.distance(place) <= *distance,
@@ -94,6 +99,7 @@ impl PlaceArea {
         ranges
     }
 
+    /// Bounding boxes that together contain the area. None crosses the antimeridian.
     fn boxes(&self) -> Vec<PlaceBox> {
         match self {
             PlaceArea::Circle(center, distance) => around(*center, *distance),

@@ -68,6 +68,7 @@ impl CellSquare {
         }
     }
 
+    /// The four quadrants.
     fn parts(self) -> [Self; 4] {
         let bits = self.bits - 2;
         [0, 1, 2, 3].map(|part| Self { first: self.first | part << bits, bits })
@@ -88,7 +89,8 @@ impl CellSquare {
     }
 }
 
-/// Inclusive ranges of cells that cover `boxes` with little excess.
+/// Inclusive ranges of cells that cover `boxes` with little excess. Descends a quadtree level by
+/// level, splitting the squares on a box's boundary until there are too many ranges.
 pub(super) fn covering(boxes: &[PlaceBox]) -> Vec<(u64, u64)> {
     let mut found: Vec<(u64, u64)> = Vec::new();
     // The squares that are divided further, all of one size.

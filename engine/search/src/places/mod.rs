@@ -71,7 +71,7 @@ impl Place {
         (self.longitude.abs() == 180.0).then_some(other)
     }
 
-    /// The great-circle distance to another point, in meters.
+    /// The great-circle distance to another point in meters, by the haversine formula.
     pub fn distance(self, other: Self) -> f64 {
         let is_same_pole = self.is_pole() && self.latitude == other.latitude;
         if is_same_pole || self.renamed() == Some(other) {

@@ -1,4 +1,12 @@
-//! How a text becomes words, and words become the terms of an index.
+//! The tokenizer: splits text into [`Word`]s and derives their index terms.
+//!
+//! 1. The text is split at characters that are not letters, digits or combining marks.
+//! 2. Each word is folded (case and accents), checked against the stop words, and stemmed.
+//! 3. Words linked by hyphens or apostrophes also get a *joined spelling*: `wifi` for `Wi-Fi`.
+//! 4. [`TextAnalysis::each_term`] emits the index terms of a word.
+//!
+//! Documents and queries use the same rules. PostgreSQL's tokenizer versions replace steps 1 to 3
+//! with the `postgres` module.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -12,7 +20,7 @@ use super::term::{COMPOUND_LETTERS_MIN, PART_LETTERS_MIN, compound_part, whole_f
 use super::version::TokenizerVersion;
 use super::{accents, fold, postgres, punctuation};
 
-/// Letters of a word that count; whatever follows them is passed over.
+/// Longer words are truncated to this many characters.
 const WORD_LETTERS_MAX: usize = 64;
 /// The maximum number of words in a joined spelling. A longer sequence is split.
 pub(super) const JOINED_WORDS_MAX: usize = 8;
@@ -20,7 +28,7 @@ pub(super) const JOINED_WORDS_MAX: usize = 8;
 /// A word of a text, or a *run*: consecutive letters of a script without spaces, such as Chinese.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Word {
-    /// Whether it is one word.
+    /// Determines how the word is indexed and matched.
     pub kind: WordKind,
     /// The word as it is compared: without case and accents.
     pub form: String,
@@ -55,7 +63,7 @@ impl Word {
         std::iter::once((self, 1)).chain(joined)
     }
 
-    /// Its stems. Two words are forms of one if they share a stem.
+    /// One or two stems. Two words match if they share a stem.
     pub(crate) fn stems(&self) -> impl Iterator<Item = &str> {
         std::iter::once(self.stem.as_str()).chain(self.plain_stem.as_deref())
     }
@@ -64,17 +72,17 @@ impl Word {
 /// The kind of a [`Word`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WordKind {
-    /// A word between spaces or signs.
+    /// An ordinary word, delimited by spaces or punctuation.
     Single,
-    /// A word that says nothing about a text.
+    /// A stop word, such as `the`, which is not indexed.
     Stop,
-    /// Any number of words, such as `東京都庁`.
+    /// Unsegmented text in a script without spaces, such as `東京都庁`. It is indexed as bigrams.
     Run,
     /// Several words without the hyphens or apostrophes between them.
     Joined,
 }
 
-/// The rules of one language, with its stop words.
+/// An analyzer: the tokenizer rules, stemmer and stop words for one language.
 pub struct TextAnalysis {
     version: TokenizerVersion,
     language: TextLanguage,
@@ -176,8 +184,8 @@ impl TextAnalysis {
         words
     }
 
-    /// The words of a search. Each is also looked for as it may be spelled in texts, whose words
-    /// stay as they are: in German, `schoen` stands for `schön`.
+    /// Tokenizes a query. German words also get their spelling with umlauts, so that `schoen` finds
+    /// `schön`. Documents are not expanded this way.
     pub(super) fn search_words(&self, text: &str) -> Vec<Word> {
         let mut words = self.words(text);
         if self.language == TextLanguage::German {
@@ -203,7 +211,7 @@ impl TextAnalysis {
         self.each_word_at(text, &mut |_, _, word| visit(word));
     }
 
-    /// Calls `visit` with each word of `text`: where it begins, how it is written, and the word.
+    /// Calls `visit` with the byte offset, the original spelling and the analysis of each word.
     pub(super) fn each_word_at(&self, text: &str, visit: &mut dyn FnMut(usize, &str, Word)) {
         if self.is_postgres() {
             return postgres::each_lexeme(self, text, &mut |lexeme, range, _| {
@@ -294,6 +302,7 @@ impl TextAnalysis {
         Some(JoinedWord { word, parts: parts.len(), text_bytes: written.len() })
     }
 
+    /// Truncates, folds and stems one word.
     fn single(&self, word: &str) -> Word {
         let cut = word.char_indices().nth(WORD_LETTERS_MAX).map_or(word.len(), |(end, _)| end);
         let word = &word[..cut];

@@ -86,6 +86,7 @@ impl TextSearch {
 /// A search word to highlight.
 struct MarkedWord<'s> {
     word: &'s Word,
+    /// Whether the word matches as a prefix.
     is_beginning: bool,
 }
 
@@ -100,6 +101,7 @@ impl MarkedWord<'_> {
 }
 
 impl SearchNode {
+    /// Collects the words to highlight, which excludes negated ones.
     fn add_marked<'s>(&'s self, words: &mut Vec<MarkedWord<'s>>) {
         match self {
             Self::Word(word) => words.push(MarkedWord { word, is_beginning: false }),
@@ -129,7 +131,7 @@ fn parts_of(run: &str, wanted: &str) -> Vec<TextSpan> {
     if parts.is_empty() { vec![(0, run.len())] } else { parts }
 }
 
-/// The mark that is followed by the most others within the length of an excerpt.
+/// The index of the mark that is followed by the most others within the length of an excerpt.
 fn densest(text: &str, marks: &[TextSpan]) -> Option<usize> {
     let mut best: Option<(usize, usize)> = None;
     let mut end = 0;

@@ -1,4 +1,6 @@
-//! Parses searches with operators.
+//! Parses the `web` and `expression` search syntaxes into a [`SearchNode`] tree. A result of `None`
+//! means that the input has no words. PostgreSQL's tokenizer versions use `postgres/query.rs`
+//! instead.
 
 use super::analysis::{TextAnalysis, Word, WordKind};
 use super::search::{SearchError, SearchNode};
@@ -94,6 +96,7 @@ pub(crate) fn operators(
     Ok(node)
 }
 
+/// A recursive descent parser. From lowest to highest precedence: `|`, `&`, `<->`, `!`.
 struct OperatorReader<'t> {
     text: &'t str,
     /// The remaining input, without leading whitespace.
@@ -103,6 +106,7 @@ struct OperatorReader<'t> {
 }
 
 impl OperatorReader<'_> {
+    /// Consumes an operator if the input starts with it, and returns whether it did.
     fn takes(&mut self, sign: &str) -> bool {
         let rest = self.rest.strip_prefix(sign);
         rest.map(|rest| self.rest = rest.trim_start()).is_some()
@@ -150,6 +154,7 @@ impl OperatorReader<'_> {
         }
     }
 
+    /// Parses a negation, a parenthesized expression or a word.
     fn one(&mut self) -> Result<Option<SearchNode>, SearchError> {
         if self.depth == DEPTH_MAX {
             return Err(self.wrong("parentheses are nested too deeply"));

@@ -1,4 +1,4 @@
-//! Whether texts have what a search asks for.
+//! Evaluates a parsed search against the strings of a document, without an index.
 
 use super::analysis::{TextAnalysis, Word, WordKind};
 use super::phrase::contains_phrase;
@@ -6,8 +6,8 @@ use super::search::{SearchNode, TextSearch};
 use super::term::{COMPOUND_LETTERS_MIN, INNER_LETTERS_MIN, PART_LETTERS_MIN};
 
 impl TextSearch {
-    /// Whether `texts` together have what the search asks for. The words of a phrase must be in
-    /// one of them, except under PostgreSQL's rules, which concatenate them.
+    /// Whether `texts`, taken together, match the search. A phrase must occur within one string,
+    /// except under PostgreSQL's rules, which concatenate the strings.
     pub fn matches<'t>(&self, texts: impl IntoIterator<Item = &'t str>) -> bool {
         if let Some(query) = &self.postgres_query {
             let value = texts.into_iter().collect::<Vec<_>>().join(" ");
@@ -46,11 +46,12 @@ impl SearchNode {
     }
 }
 
-/// Whether `word` of a text is the `wanted` one, or has it within.
+/// Whether the document's `word` matches the query word `wanted`: they share a stem, or `word` is a
+/// compound or a run that contains `wanted`.
 pub(super) fn is_found(wanted: &Word, word: &Word, analysis: &TextAnalysis) -> bool {
     match (wanted.kind, word.kind) {
         (WordKind::Run, WordKind::Run) => word.form.contains(&wanted.form),
-        // No index has stop words: only another one leads to them.
+        // Runs match only runs. Stop words are not indexed, so only a stop word can match one.
         (WordKind::Run, _)
         | (_, WordKind::Run)
         | (WordKind::Single | WordKind::Joined, WordKind::Stop) => false,
@@ -62,13 +63,14 @@ pub(super) fn is_found(wanted: &Word, word: &Word, analysis: &TextAnalysis) -> b
     }
 }
 
-/// Whether `word` of a text begins like the `wanted` one, or is found by it as a whole word.
+/// Whether the document's `word` starts with the query word `wanted`, or matches it as a whole.
 pub(super) fn is_begun(wanted: &Word, word: &Word, analysis: &TextAnalysis) -> bool {
     (word.kind != WordKind::Run && word.form.starts_with(&wanted.form))
         || (wanted.kind != WordKind::Stop && is_found(wanted, word, analysis))
 }
 
-/// Whether `part` stands in `word` between beginnings and ends that may be words themselves.
+/// Whether `part` can be a component of the compound `word`: the text on each side of it must be
+/// empty or long enough to be a word.
 fn has_part(word: &str, part: &str) -> bool {
     let letters = |text: &str| text.chars().count();
     if letters(part) < INNER_LETTERS_MIN || letters(word) < COMPOUND_LETTERS_MIN {

@@ -1,4 +1,9 @@
-//! Text search queries.
+//! A parsed full-text query, and the index terms to look up for it.
+//!
+//! [`TextSearch::new`] parses a query into a tree of [`SearchNode`]s. [`TextSearch::groups`]
+//! derives an index condition from the tree: an AND of [`TermGroup`]s, each an OR of terms. The
+//! condition can select too many documents, so candidates are rechecked (`matching.rs`) unless
+//! [`TextSearch::is_decided_by_terms`].
 
 use std::fmt;
 use std::sync::Arc;
@@ -112,7 +117,7 @@ pub struct TextSearch {
     pub(super) postgres_query: Option<Arc<QueryNode>>,
 }
 
-/// A part of a search.
+/// A node of a query's syntax tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SearchNode {
     /// A word in any of its forms.
@@ -177,7 +182,7 @@ impl TextSearch {
         &self.analysis
     }
 
-    /// How many times the work of analyzing a text it takes to match it.
+    /// The cost of matching a string, as a multiple of the cost of tokenizing it.
     pub fn work_factor(&self) -> usize {
         1 + self.postgres_query.as_ref().map_or(0, |query| query.estimate_work(false) / 16)
     }
@@ -321,6 +326,7 @@ impl SearchNode {
         }
     }
 
+    /// Adds the term groups that every match of this node must satisfy.
     fn add_groups(&self, analysis: &TextAnalysis, groups: &mut Vec<TermGroup>) {
         match self {
             Self::Word(word) => groups.extend(groups_of(word, analysis)),
@@ -336,6 +342,8 @@ impl SearchNode {
             }
             Self::All(nodes) => nodes.iter().for_each(|node| node.add_groups(analysis, groups)),
             Self::Any(nodes) => {
+                // Unite one required group of each alternative. If an alternative has none, the
+                // index cannot narrow this node.
                 let first = |node: &Self| {
                     let mut groups = Vec::new();
                     node.add_groups(analysis, &mut groups);
@@ -348,6 +356,7 @@ impl SearchNode {
         }
     }
 
+    /// Adds the term groups of all words that are not negated, for scoring.
     fn add_words(&self, analysis: &TextAnalysis, words: &mut Vec<TermGroup>) {
         match self {
             Self::Word(word) => words.extend(groups_of(word, analysis)),

@@ -43,7 +43,7 @@ impl TermRange {
 }
 
 impl fmt::Display for TermGroup {
-    /// Shows the shortest term, of which the others are forms, in search syntax.
+    /// Lists the terms without their markers, separated by `or`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let terms = self.ranges.iter().map(|range| match range {
             TermRange::Exact(term) | TermRange::Beginning(term) => {

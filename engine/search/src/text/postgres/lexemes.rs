@@ -27,6 +27,7 @@ pub(super) struct LiteralEntry {
     pub(super) positions: Vec<(i32, usize)>,
 }
 
+/// Parses a literal such as `'cat':2A 'fat':1`. Returns `None` if it is malformed.
 pub(super) fn read_literal(literal: &str) -> Option<Vec<LiteralEntry>> {
     let (mut entries, mut rest) = (Vec::new(), literal.trim_start_matches(is_space));
     while !rest.is_empty() {
@@ -90,6 +91,7 @@ pub(in crate::text) fn each_lexeme(
     }
 }
 
+/// Tokenizes [source text](is_source_text). Positions continue from one line to the next.
 fn each_source_lexeme(language: TextLanguage, source: &str, visit: &mut LexemeVisitor<'_>) {
     let (mut start, mut last_position) = (0, 0);
     for line in source.split('\n') {

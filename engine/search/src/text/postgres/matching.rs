@@ -1,4 +1,8 @@
-//! Evaluates a query on a value, as `@@` does.
+//! Evaluates a `tsquery` against plain text or a `tsvector`, as PostgreSQL's `@@` does.
+//!
+//! One pass collects the positions of the lexemes that the query mentions. Outside a phrase,
+//! operators are Boolean. Inside a phrase (`<->`, `<N>`), each operand yields a set of positions
+//! ([`PhraseMatches`]), which operators shift and then intersect or unite.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -96,6 +100,7 @@ impl QueryNode {
         };
         let [left, right] = sides.each_ref().map(|side| side.locate(found));
         let is_or = connective == Connective::Or;
+        // OR fails if both sides are empty, and the other operators if either is.
         let empty_count = left.iter().chain(&right).filter(|side| side.is_empty()).count();
         if empty_count > usize::from(is_or) {
             return Some(PhraseMatches::default());

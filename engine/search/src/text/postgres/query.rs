@@ -7,9 +7,9 @@ use super::{TERM_CHARS_MAX, convert_to_word};
 use crate::text::search::SearchNode;
 use crate::text::{SEARCH_WORDS_MAX, SearchError, SearchSyntax, TextLanguage};
 
-/// The nesting of parentheses and negations.
+/// The maximum nesting of parentheses and negations.
 const DEPTH_MAX: usize = 32;
-/// The `N` of `<N>`, as in PostgreSQL.
+/// The largest `N` in the phrase operator `<N>`, as in PostgreSQL.
 const DISTANCE_MAX: i32 = 16_384;
 
 /// A `tsquery` without its stop words.
@@ -37,8 +37,8 @@ pub(in crate::text) enum Connective {
 }
 
 impl QueryNode {
-    /// A search for at least the texts that this query matches. It selects index terms and the
-    /// words to rank and highlight.
+    /// Converts the query to a native search that matches a superset of its documents. That search
+    /// selects the index terms and the words to rank and highlight.
     pub(in crate::text) fn widen(&self) -> SearchNode {
         match self {
             Self::Lexeme(QueryLexeme { text, is_prefix: true, .. }) => {
@@ -67,7 +67,7 @@ impl QueryNode {
         }
     }
 
-    /// Whether it asks only that a text has certain index terms.
+    /// Whether index terms alone decide a match, so that documents need no recheck.
     pub(in crate::text) fn is_decided_by_terms(&self) -> bool {
         match self {
             Self::Lexeme(it) => !it.is_prefix && it.weights == 0 && it.text.len() < TERM_CHARS_MAX,
@@ -82,7 +82,7 @@ impl QueryNode {
 struct QueryPart {
     /// `None` if it has only stop words.
     node: Option<QueryNode>,
-    /// The positions of dropped words before `node`, and after it.
+    /// The number of positions that dropped words occupy before and after `node`.
     gaps: (i32, i32),
 }
 
@@ -95,6 +95,7 @@ impl QueryPart {
         Self { node, ..self }
     }
 
+    /// Combines two parts. In a phrase, the gaps between them add to the distance.
     fn join(self, connective: Connective, right: Self) -> Self {
         let ((before, left_gap), (right_gap, after)) = (self.gaps, right.gaps);
         let pair = |connective, sides| Some(QueryNode::Pair(connective, Box::new(sides)));
@@ -174,6 +175,7 @@ pub(super) fn read_operand(rest: &mut &str, is_delimiter: fn(char) -> bool) -> O
     Some(word).filter(|word| !word.is_empty())
 }
 
+/// A recursive descent parser. From lowest to highest precedence: `|`, `&`, `<N>`, `!`.
 struct QueryReader<'t> {
     language: TextLanguage,
     text: &'t str,
@@ -198,7 +200,8 @@ impl QueryReader<'_> {
         SearchError::locate(problem, self.text, self.rest)
     }
 
-    /// Requires each lexeme of `text`, with the modifiers of `template`.
+    /// Tokenizes `text` into a phrase or a conjunction of lexemes, each with the prefix flag and
+    /// weights of `template`.
     fn analyze(
         &mut self,
         text: &str,

@@ -41,6 +41,7 @@ pub(super) fn is_alphanumeric(character: char) -> bool {
 }
 
 fn is_letter(character: char) -> bool {
+    // The code point of the digit zero in each script. The other nine digits follow it.
     const ZEROS: [u32; 36] = [
         0x660, 0x6f0, 0x7c0, 0x966, 0x9e6, 0xa66, 0xae6, 0xb66, 0xbe6, 0xc66, 0xce6, 0xd66, 0xde6,
         0xe50, 0xed0, 0xf20, 0x1040, 0x1090, 0x17e0, 0x1810, 0x1946, 0x19d0, 0x1a80, 0x1a90,
@@ -71,7 +72,7 @@ fn classify_word(word: &str) -> TokenKind {
     }
 }
 
-/// What a file path has read last.
+/// The state of the file path scanner, named after the last input that it consumed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PathState {
     Slash,
@@ -83,7 +84,8 @@ enum PathState {
     NameDot,
 }
 
-/// Its `read_` methods return the offset after what they have recognized.
+/// The scanner. Its `read_` methods emit the tokens that they recognize, and its `find_` methods
+/// only look ahead. Both return the end offset, or `None` if the input does not match.
 struct TokenReader<'a> {
     text: &'a str,
     visit: &'a mut dyn FnMut(Range<usize>, TokenKind),
@@ -111,7 +113,8 @@ impl<'a> TokenReader<'a> {
         self.skip(at, |it| it.is_ascii_digit())
     }
 
-    /// A blank also takes `.` and `~`, so those start a path only directly after another token.
+    /// Skips the separators between tokens. They include `.` and `~`, so those start a path only
+    /// directly after another token.
     fn skip_blank(&self, at: usize) -> usize {
         let starts_token = |it: char| matches!(it, '-' | '+' | '&' | '/') || is_alphanumeric(it);
         self.skip(at, |it| it != '<' && (self.is_in_script || !starts_token(it)))
@@ -136,6 +139,8 @@ impl<'a> TokenReader<'a> {
         self.read_path(start, start + 1, state)
     }
 
+    /// Reads a token that starts with a letter or digit. The character after the first word decides
+    /// whether it continues as a path, number, hyphenated word, protocol or email address.
     fn read_alphanumeric(&mut self, start: usize) -> usize {
         if let Some(end) = self.find_scientific_integer(start) {
             return self.emit(start, end);

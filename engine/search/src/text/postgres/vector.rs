@@ -1,4 +1,4 @@
-//! The value of a `tsvector`.
+//! PostgreSQL's `tsvector` type: parsing, construction, concatenation, ordering and output.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -6,7 +6,7 @@ use std::fmt::{self, Write};
 use super::lexemes::{DEFAULT_WEIGHT, POSITION_MAX, analyze_text, each_lexeme, read_literal};
 use crate::text::{TextAnalysis, TextLanguage};
 
-/// The positions that a lexeme keeps.
+/// The maximum number of positions per lexeme.
 const POSITIONS_MAX: usize = 256;
 /// `to_tsvector` keeps one less.
 pub(super) const ANALYZED_POSITIONS_MAX: usize = POSITIONS_MAX - 1;

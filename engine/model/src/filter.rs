@@ -1,4 +1,4 @@
-//! Filters, as far as operations here use them.
+//! The reference filter evaluator. It supports only the operators that the generator produces.
 
 use serde_json::Value;
 
@@ -7,7 +7,7 @@ use crate::value::{at, compare, equal, reached, same_kind};
 /// Whether the document satisfies the filter.
 ///
 /// # Panics
-/// With a filter that uses more of the language than is known here.
+/// If the filter is malformed or uses an unsupported operator.
 pub fn matches(filter: &Value, document: &Value) -> bool {
     let conditions = filter.as_object().expect("a filter is an object");
     conditions.iter().all(|(name, wanted)| {
@@ -21,6 +21,7 @@ pub fn matches(filter: &Value, document: &Value) -> bool {
     })
 }
 
+/// Evaluates the condition on one path: an object of operators, or a value to compare with.
 fn holds(document: &Value, path: &str, wanted: &Value) -> bool {
     match wanted.as_object().filter(|tests| tests.keys().any(|name| name.starts_with('$'))) {
         None => is(document, path, wanted),
@@ -30,11 +31,13 @@ fn holds(document: &Value, path: &str, wanted: &Value) -> bool {
     }
 }
 
+/// Equality, which also matches array elements. `null` matches a missing field.
 fn is(document: &Value, path: &str, wanted: &Value) -> bool {
     reached(document, path).iter().any(|value| equal(value, wanted))
         || (wanted.is_null() && at(document, path).is_none())
 }
 
+/// Evaluates one operator. Range operators match only values of the operand's type.
 fn test(document: &Value, path: &str, operator: &str, operand: &Value) -> bool {
     let any = |holds: fn(std::cmp::Ordering) -> bool| {
         let values = reached(document, path);

@@ -1,4 +1,5 @@
-//! Sequences of random operations. They shrink: to fewer operations, and those to simpler ones.
+//! Proptest strategies for sequences of operations. IDs, fields and values come from small sets, so
+//! that operations often collide. A failing sequence shrinks to fewer and simpler operations.
 
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -8,7 +9,7 @@ use crate::op::{
     DocumentAction, DocumentOperation, DocumentPrecondition, IndexDefinition, ModelOperation,
 };
 
-/// Ids of documents; one begins with another, so that keys that run into each other are noticed.
+/// Document IDs. Some are prefixes of others, to detect ambiguous key encodings.
 pub const IDS: [&str; 5] = ["a", "ab", "b", "b!", "ü"];
 
 /// Filters that operations and readers use.
@@ -25,8 +26,7 @@ pub const FILTERS: [&str; 10] = [
     r#"{"n":{"$gt":1,"$lte":3}}"#,
 ];
 
-/// Sequences of up to `longest` operations. The first makes the collection that most of them are
-/// about.
+/// Sequences of up to `longest` operations. The first creates the collection that most others use.
 pub fn sequence(longest: usize) -> impl Strategy<Value = Vec<ModelOperation>> {
     proptest::collection::vec(op(), 1..longest).prop_map(|mut ops| {
         ops.insert(0, ModelOperation::Create("c".to_owned()));
@@ -58,6 +58,7 @@ fn id() -> impl Strategy<Value = String> {
     select(&IDS[..]).prop_map(str::to_owned)
 }
 
+/// Picks one of the JSON strings and parses it.
 fn text(texts: &'static [&'static str]) -> impl Strategy<Value = Value> {
     select(texts).prop_map(|text| serde_json::from_str(text).expect("it is JSON"))
 }
@@ -96,7 +97,7 @@ fn documents() -> impl Strategy<Value = Vec<(String, Value)>> {
     proptest::collection::vec((id(), fields()), 1..4)
 }
 
-/// One edit or two, which do not touch the same place.
+/// An update with one or two operators, on paths that do not overlap.
 fn update() -> impl Strategy<Value = Value> {
     let operator =
         || select(&["$set", "$unset", "$inc", "$min", "$max", "$push", "$pull", "$addToSet"][..]);
@@ -124,6 +125,7 @@ fn filter() -> impl Strategy<Value = Value> {
     text(&FILTERS)
 }
 
+/// An operation on one document, with an optional precondition.
 fn step(in_transaction: bool) -> impl Strategy<Value = DocumentOperation> {
     let what = if in_transaction {
         prop_oneof![
@@ -160,7 +162,7 @@ fn step(in_transaction: bool) -> impl Strategy<Value = DocumentOperation> {
     })
 }
 
-/// A filter on what the caller wrote: within a transaction a document has no revision yet.
+/// A filter without system fields, because a document written in a transaction has no revision yet.
 fn own_fields() -> impl Strategy<Value = Value> {
     text(&[r#"{"n":1}"#, r#"{"n":{"$gte":2}}"#, r#"{"m":null}"#, r#"{"s":{"$exists":true}}"#])
 }

@@ -1,4 +1,8 @@
-//! The naive model: what each operation does to documents in maps.
+//! The reference database, which predicts the result of each operation.
+//!
+//! [`DatabaseModel::play`] is the entry point. A write stages its documents in [`DocumentChanges`],
+//! commits them, and checks the unique indexes. If it is rejected at any point, the model is
+//! restored from a copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,20 +26,20 @@ struct ModelDocument {
 
 #[derive(Clone, Debug, Default)]
 struct ModelCollection {
-    /// The revision that made it.
+    /// The revision at which it was created.
     created: u64,
     docs: BTreeMap<String, ModelDocument>,
-    /// When each document went that was there.
+    /// The revision at which each deleted document was deleted.
     gone: BTreeMap<String, u64>,
     /// By name, with `false` for an index that documents violate: writes do not maintain it.
     indexes: BTreeMap<String, (IndexDefinition, bool)>,
-    /// The schema that binds, or only warns, and which of it.
+    /// The active schema and its validation mode, `strict` or `warn`.
     schema: Option<(Value, &'static str)>,
-    /// One that documents stood against.
+    /// A strict schema that was not activated because existing documents violate it.
     failed: Option<Value>,
 }
 
-/// Everything that there is.
+/// The expected state of the database.
 #[derive(Clone, Debug)]
 pub struct DatabaseModel {
     revision: u64,
@@ -45,34 +49,35 @@ pub struct DatabaseModel {
 /// Result of an operation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ModelResult {
-    /// The revision at which it was answered.
+    /// The revision that the response reports.
     pub revision: u64,
     /// Whether it changed anything.
     pub changed: bool,
-    /// The answer.
+    /// The expected response.
     pub answer: OperationAnswer,
-    /// Background result after the operation, at a revision of its own: an index or schema of this
-    /// collection becomes active or (false) fails, or the check of a schema in `warn` mode ends.
+    /// Set if the operation starts an index build or schema check, which finishes at the next
+    /// revision: the collection's name, and whether it succeeds.
     pub settles: Option<(String, bool)>,
 }
 
-/// Answer to an operation.
+/// The response to an operation.
 #[derive(Clone, Debug, PartialEq)]
 pub enum OperationAnswer {
-    /// That it was done.
+    /// Success without a result.
     Done,
-    /// That it was not, with this code.
+    /// A rejection with this error code.
     Refused(&'static str),
-    /// With documents.
+    /// The documents that were written or read.
     Documents(Vec<ExpectedDocument>),
-    /// With how many documents matched, and how many changed.
+    /// The numbers of matched and modified documents.
     Affected(u64, u64),
 }
 
-/// A document with its system fields, without times; nothing where there is none.
+/// A document with `id` and `_revision` but no timestamps, or `None` if it does not exist.
 pub type ExpectedDocument = Option<Value>;
 
 impl ModelDocument {
+    /// The document as a client sees it, with `id` and `_revision`.
     fn shown(&self, id: &str) -> Value {
         let mut shown = pieces::document(id, &self.fields);
         shown["_revision"] = json!(self.revision);
@@ -82,11 +87,11 @@ impl ModelDocument {
 
 type RefusalCode = &'static str;
 
-/// The documents that an operation leaves otherwise than it found them; nothing: they go.
+/// An operation's staged writes, by collection and ID. `None` deletes the document.
 type DocumentChanges = BTreeMap<(String, String), Option<Value>>;
 
 impl DatabaseModel {
-    /// Nothing but what `revision` made already.
+    /// An empty database at `revision`.
     pub fn new(revision: u64) -> Self {
         Self { revision, collections: BTreeMap::new() }
     }
@@ -101,13 +106,13 @@ impl DatabaseModel {
         self.collections.keys().map(String::as_str)
     }
 
-    /// The documents of a collection that match, by id, as they are shown.
+    /// The documents of a collection that match `filter`, sorted by ID.
     pub fn list(&self, collection: &str, filter: &Value) -> Vec<Value> {
         let docs = self.collections.get(collection).into_iter().flat_map(|found| &found.docs);
         docs.map(|(id, doc)| doc.shown(id)).filter(|shown| matches(filter, shown)).collect()
     }
 
-    /// Does what `op` asks for, and what the system does after it.
+    /// Executes `op`, including any background work that it starts.
     pub fn play(&mut self, op: &ModelOperation) -> ModelResult {
         let before = self.clone();
         let decided = match op {
@@ -199,7 +204,7 @@ impl DatabaseModel {
     ) -> Result<AcceptedOperation, RefusalCode> {
         let collection = self.collection(name)?;
         let wanted = wanted.map(|schema| (schema.clone(), validation));
-        // A schema in `warn` mode is set again to get its result again.
+        // Setting the same schema in `warn` mode repeats its check.
         let warns = matches!(wanted, Some((_, "warn")));
         if wanted == collection.schema && !warns {
             return Ok(AcceptedOperation::done(collection.failed.take().is_some()));
@@ -227,7 +232,7 @@ impl DatabaseModel {
         }
     }
 
-    /// Inserts documents; `over` those that are there, if it says so.
+    /// Inserts documents. If `over` is true, existing ones are replaced (an upsert).
     fn insert(
         &mut self,
         name: &str,
@@ -246,6 +251,7 @@ impl DatabaseModel {
         Ok(self.shows(documents.iter().map(|(id, _)| (name, id.as_str())), !documents.is_empty()))
     }
 
+    /// Executes a single-document operation outside a transaction.
     fn one(&mut self, step: &DocumentOperation) -> Result<AcceptedOperation, RefusalCode> {
         let mut left = DocumentChanges::new();
         self.step(&mut left, step)?;
@@ -256,6 +262,7 @@ impl DatabaseModel {
         }
     }
 
+    /// Patches all documents that match `filter`, or deletes them if there is no `change`.
     fn bulk(
         &mut self,
         name: &str,
@@ -332,6 +339,7 @@ impl DatabaseModel {
         })
     }
 
+    /// Checks one operation's precondition and stages its write.
     fn step(
         &self,
         left: &mut DocumentChanges,
@@ -396,6 +404,7 @@ impl DatabaseModel {
         written.or(found.gone.get(id).copied()).unwrap_or(0).max(found.created)
     }
 
+    /// A document's current fields, including staged writes.
     fn now(&self, left: &DocumentChanges, collection: &str, id: &str) -> Option<Value> {
         match left.get(&(collection.to_owned(), id.to_owned())) {
             Some(left) => left.clone(),
@@ -403,6 +412,7 @@ impl DatabaseModel {
         }
     }
 
+    /// Validates a document against a strict schema and stages it.
     fn write(
         &self,
         left: &mut DocumentChanges,
@@ -420,7 +430,8 @@ impl DatabaseModel {
         Ok(())
     }
 
-    /// Takes in what an operation leaves, at the next revision; whether that is anything.
+    /// Commits staged writes at the next revision and checks the unique indexes. Returns whether
+    /// anything changed.
     fn take(&mut self, left: DocumentChanges) -> Result<bool, RefusalCode> {
         let revision = self.revision + 1;
         let mut changed = false;
@@ -443,6 +454,7 @@ impl DatabaseModel {
         }
     }
 
+    /// Builds a response with the documents at these pairs of collection and ID.
     fn shows<'a>(
         &self,
         places: impl IntoIterator<Item = (&'a str, &'a str)>,
@@ -479,7 +491,7 @@ fn has_twice(index: &IndexDefinition, docs: &BTreeMap<String, ModelDocument>) ->
         && docs.values().flat_map(|doc| claims(index, &doc.fields)).any(|claim| !seen.insert(claim))
 }
 
-/// Unique values of a document: each combination of its values in the index's fields, once.
+/// A document's keys in a unique index: every combination of its non-null values in the fields.
 fn claims(index: &IndexDefinition, fields: &Value) -> BTreeSet<Vec<String>> {
     if index.filter.as_ref().is_some_and(|filter| !matches(filter, fields)) {
         return BTreeSet::new();
@@ -497,7 +509,7 @@ fn claims(index: &IndexDefinition, fields: &Value) -> BTreeSet<Vec<String>> {
     all
 }
 
-/// Equal values have equal names.
+/// A canonical string for a value, in which `1` and `1.0` are equal.
 fn name(value: &Value) -> String {
     match value {
         Value::Number(number) => format!("{:?}", number.as_f64()),

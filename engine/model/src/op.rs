@@ -1,101 +1,101 @@
-//! Operations, as clients ask for them.
+//! The client operations that tests run against both the model and the real database.
 
 use serde_json::{Value, json};
 
-/// An operation. Collections are named without the prefix that keeps sequences apart.
+/// An operation. The first `String` of a variant is the collection's name, without the prefix that
+/// isolates test cases from each other.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ModelOperation {
-    /// Makes a collection.
+    /// Creates a collection.
     Create(String),
-    /// Drops one.
+    /// Drops a collection.
     Drop(String),
-    /// Makes an index.
+    /// Creates an index.
     CreateIndex(String, IndexDefinition),
-    /// Drops one.
+    /// Drops the index with this name.
     DropIndex(String, String),
-    /// Sets a schema; nothing: there is to be none.
+    /// Sets the schema and its validation mode. `None` removes the schema.
     SetSchema(String, Option<Value>, &'static str),
     /// Inserts documents: their ids and fields.
     Insert(String, Vec<(String, Value)>),
     /// Inserts documents, and replaces those whose ids exist.
     Upsert(String, Vec<(String, Value)>),
-    /// Does something with one document.
+    /// Writes one document.
     One(DocumentOperation),
-    /// Changes all that match a filter, or deletes them; no more than so many, if that is said.
+    /// A write by filter: the filter, a patch (`None` deletes), and an optional limit on matches.
     Bulk(String, Value, Option<Value>, Option<u64>),
-    /// Does all of these or none; with so many revisions before now as what it has read at.
+    /// A transaction, with an optional read revision given as a distance from the current one.
     Transact(Vec<DocumentOperation>, Option<u64>),
 }
 
 /// An operation on one document.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DocumentOperation {
-    /// Where.
+    /// The collection's name.
     pub collection: String,
-    /// Which.
+    /// The document's ID.
     pub id: String,
-    /// Under which condition.
+    /// The precondition, if any.
     pub condition: Option<DocumentPrecondition>,
-    /// What.
+    /// The action to perform.
     pub action: DocumentAction,
 }
 
-/// An operation on a document.
+/// What a [`DocumentOperation`] does.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DocumentAction {
-    /// It comes to be, with these fields. Only in a transaction: by itself that is
-    /// [`ModelOperation::Insert`].
+    /// Creates the document. Only in a transaction; otherwise use [`ModelOperation::Insert`].
     Insert(Value),
-    /// It has these fields.
+    /// Creates or replaces the document.
     Put(Value),
     /// A merge patch, or update operators.
     Patch(Value),
     /// A patch that creates a missing document: it is applied to one without fields.
     PatchOrCreate(Value),
-    /// It goes.
+    /// Deletes the document.
     Delete,
-    /// It is read. Only in a transaction.
+    /// Reads the document. Only in a transaction.
     Get,
 }
 
 /// A condition on a document.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DocumentPrecondition {
-    /// It exists.
+    /// The document exists.
     Exists,
-    /// It does not.
+    /// The document does not exist.
     Absent,
-    /// It is of the revision so many before now.
+    /// The document was last written this many revisions ago.
     Revision(u64),
     /// It matches this filter. Only in a transaction.
     Matches(Value),
 }
 
-/// An index, as its owner describes it.
+/// The definition of an index.
 #[derive(Clone, Debug, PartialEq)]
 pub struct IndexDefinition {
     /// Its name.
     pub name: String,
     /// Its fields, as `path` or `path.desc`.
     pub fields: Vec<String>,
-    /// Values belong to one document each.
+    /// Whether it is a unique index.
     pub unique: bool,
     /// Only documents that match have entries.
     pub filter: Option<Value>,
 }
 
 impl IndexDefinition {
-    /// The body that asks for it.
+    /// The request body that creates the index.
     pub fn body(&self) -> Value {
         json!({ "name": self.name, "fields": self.fields, "unique": self.unique, "filter": self.filter })
     }
 }
 
-/// Bodies of requests, as both doors take them.
+/// Builds request bodies, which the tests of the engine and of the HTTP API share.
 pub mod pieces {
     use super::{DocumentAction, DocumentOperation, DocumentPrecondition, Value, json};
 
-    /// The revision so many before `revision`, at least 1.
+    /// `revision - back`, but at least 1.
     pub fn before(revision: u64, back: u64) -> u64 {
         revision.saturating_sub(back).max(1)
     }

@@ -1,9 +1,8 @@
-//! The few schemas that operations here set.
+//! The reference JSON Schema validator. It supports only the keywords that the generator produces.
 
 use serde_json::Value;
 
-/// Whether the fields fit the schema: its `required`, and of its `properties` the `type` number or
-/// string, and `maximum`.
+/// Whether `fields` satisfy the schema's `required` and `properties`.
 pub(crate) fn fits(schema: &Value, fields: &Value) -> bool {
     let required = schema["required"].as_array().into_iter().flatten();
     let properties = schema["properties"].as_object().into_iter().flatten();
@@ -12,6 +11,7 @@ pub(crate) fn fits(schema: &Value, fields: &Value) -> bool {
         .all(|(name, wanted)| fields.get(name).is_none_or(|value| is(wanted, value)))
 }
 
+/// Whether `value` satisfies the `type` and `maximum` of the property schema `wanted`.
 fn is(wanted: &Value, value: &Value) -> bool {
     let of_type = match wanted["type"].as_str() {
         Some("number") => value.is_number(),

@@ -1,4 +1,4 @@
-//! Merge patches (RFC 7396) and update operators.
+//! The reference implementation of merge patches (RFC 7396) and update operators.
 
 use serde_json::{Map, Value, json};
 
@@ -38,6 +38,7 @@ fn merge(target: &mut Value, patch: &Value) {
     }
 }
 
+/// Applies one update operator at `path`. Returns `None` if a value has the wrong type.
 fn edit(value: &mut Value, path: &[&str], operator: &str, operand: &Value) -> Option<()> {
     let removes = matches!(operator, "$unset" | "$pull");
     let (name, rest) = path.split_first()?;

@@ -1,10 +1,10 @@
-//! JSON values: how they compare, and what a path reaches in them.
+//! Comparison of JSON values and lookup of dotted paths, for the reference model.
 
 use std::cmp::Ordering;
 
 use serde_json::Value;
 
-/// Null, booleans, numbers, strings, arrays, objects.
+/// The rank of a value's type in the sort order.
 fn kind(value: &Value) -> u8 {
     match value {
         Value::Null => 0,
@@ -16,12 +16,12 @@ fn kind(value: &Value) -> u8 {
     }
 }
 
-/// Whether both are of one kind.
+/// Whether both values have the same JSON type.
 pub(crate) fn same_kind(a: &Value, b: &Value) -> bool {
     kind(a) == kind(b)
 }
 
-/// The order of all values. Numbers here are small: as floats they are what they are.
+/// A total order: by type, then by value. Generated numbers are small, so `f64` is exact.
 pub(crate) fn compare(a: &Value, b: &Value) -> Ordering {
     match (a, b) {
         (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
@@ -49,12 +49,12 @@ pub(crate) fn compare(a: &Value, b: &Value) -> Ordering {
     }
 }
 
-/// Whether both are the same value, whatever way their numbers are written.
+/// Whether two values are equal, with numbers compared by value (`1` equals `1.0`).
 pub(crate) fn equal(a: &Value, b: &Value) -> bool {
     compare(a, b).is_eq()
 }
 
-/// The value at a path, through objects. No array here holds objects.
+/// The value at a dotted path. Arrays are not traversed, because generated ones hold no objects.
 pub(crate) fn at<'v>(document: &'v Value, path: &str) -> Option<&'v Value> {
     path.split('.').try_fold(document, |value, name| value.as_object()?.get(name))
 }

@@ -1,4 +1,5 @@
-//! The interface to replication for the rest of the binary.
+//! [`Handle`], the public interface of a running node: reads, writes, readiness, cluster
+//! administration and shutdown.
 
 mod applied_entries;
 mod maintenance;
@@ -36,7 +37,7 @@ pub struct Handle {
 /// Whether this node can serve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Readiness {
-    /// It can trust its data.
+    /// The node has not been fenced by a fatal error.
     pub live: bool,
     /// It has finished starting.
     pub started: bool,
@@ -146,8 +147,8 @@ impl Handle {
         self.node.network.messages.clone()
     }
 
-    /// Submits `command` to the leader, and returns the outcome once that is safe. A leader change
-    /// in the meantime is transparent.
+    /// Submits `command` to the leader, and returns the outcome once a quorum has confirmed it. A
+    /// leader change in the meantime is transparent.
     ///
     /// # Errors
     /// If there is no response within `timeout`. Each error says whether the command may have taken

@@ -1,4 +1,4 @@
-//! The leader known to this node.
+//! Publishes the current term and leader, as this node knows them, on a watch channel.
 
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;

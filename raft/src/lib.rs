@@ -8,6 +8,16 @@
 //!
 //! The clock, randomness, network, storage and threads are injected ([`Services`]), so the crate
 //! also runs under deterministic simulation.
+//!
+//! # Terms
+//!
+//! - To *decide* a command is to evaluate it on the leader, which yields the effects to log.
+//! - An entry is *void* if it was decided against a different state. Every node ignores it.
+//! - A *fenced* node cannot trust its data, so it stops serving and exits.
+//! - A node *relearns* when it catches up after losing log entries or its vote.
+//! - Invariants A1 to A10 are in `ARCHITECTURE.md`, and rules 1 to 9 in
+//!   `docs/design/replication.md`.
+//! - `planted!` guards a deliberate bug that checks the tests. It is false in normal builds.
 
 mod applied_position;
 mod checkpoint;

@@ -51,7 +51,8 @@ pub struct Options {
     pub heartbeat: Duration,
     /// The minimum election timeout.
     pub election_min: Duration,
-    /// The maximum election timeout, and how long a follower stays loyal to a silent leader.
+    /// The maximum election timeout. A follower also rejects other candidates for this long after
+    /// its last contact with the leader.
     pub election_max: Duration,
     /// A new snapshot is taken once the log has grown by this many bytes since the last one.
     pub snapshot_log_bytes: u64,

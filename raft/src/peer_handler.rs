@@ -1,4 +1,5 @@
-//! Requests from other nodes that are not part of Raft.
+//! Handles the peer RPCs that openraft does not: ReadIndex, forwarded writes, status, service
+//! messages, membership and maintenance. `network/server.rs` checks each request first.
 
 use std::sync::{Arc, OnceLock};
 

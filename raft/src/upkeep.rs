@@ -1,5 +1,11 @@
-//! A node's background tasks: updating metrics, polling member statuses, taking snapshots and, on
-//! the leader, expiring old history and idempotency keys.
+//! A node's background tasks, which [`start`] spawns. This file has those that:
+//!
+//! - poll the other members and update metrics;
+//! - check the storage, take Raft snapshots and purge the log;
+//! - on the leader, expire old history and idempotency keys;
+//! - give a new cluster its identity.
+//!
+//! Each submodule has one further task of the leader.
 
 mod build;
 mod expire;
@@ -79,6 +85,7 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     }
 }
 
+/// Spawns a task that runs `work` once per `period` until the node stops.
 pub(crate) fn every<F>(
     node: &Arc<RaftNode>,
     period: Duration,

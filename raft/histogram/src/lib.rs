@@ -7,14 +7,14 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Values below this have a bucket each; each further power of two has as many buckets.
+/// The number of buckets per power of two. Values below it have one bucket each.
 const EACH: usize = 4;
-/// Buckets for all values of 64 bits.
+/// The number of buckets that cover all `u64` values.
 const BUCKETS: usize = EACH * 63;
-/// Signs of the longest bar of a chart.
+/// The width of a chart's longest bar, in characters.
 const BAR: u64 = 40;
 
-/// Counts of values, in buckets that grow with the value.
+/// A histogram with logarithmic buckets. `T` exists only to match the replaced crate's API.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Histogram<T = ()> {
     counts: Vec<u64>,
@@ -22,18 +22,18 @@ pub struct Histogram<T = ()> {
 }
 
 impl<T> Histogram<T> {
-    /// Counts nothing yet.
+    /// Creates an empty histogram.
     #[must_use]
     pub fn new() -> Self {
         Self { counts: vec![0; BUCKETS], slots: PhantomData }
     }
 
-    /// Counts a value.
+    /// Records a value.
     pub fn record(&mut self, value: u64) {
         self.record_n(value, 1);
     }
 
-    /// Counts a value so many times.
+    /// Records a value `count` times.
     pub fn record_n(&mut self, value: u64, count: u64) {
         self.counts[bucket(value)] += count;
     }
@@ -44,7 +44,7 @@ impl<T> Histogram<T> {
         self.counts.iter().sum()
     }
 
-    /// The value that this part of all values (0 to 1) do not exceed, rounded down to its bucket.
+    /// The given quantile (0 to 1), rounded down to the lower bound of its bucket.
     #[must_use]
     pub fn percentile(&self, part: f64) -> u64 {
         let wanted = ((self.total() as f64 * part).ceil() as u64).max(1);
@@ -56,7 +56,7 @@ impl<T> Histogram<T> {
         self.counts.iter().enumerate().find(reaches).map_or(0, |(bucket, _)| lowest(bucket))
     }
 
-    /// The usual percentiles at once.
+    /// Computes all of [`PercentileStats`].
     #[must_use]
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats {
@@ -99,23 +99,23 @@ fn lowest(bucket: usize) -> u64 {
 /// Percentiles of the values that were counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PercentileStats {
-    /// How many values there are.
+    /// The number of recorded values.
     pub samples: u64,
-    /// One value in a thousand is not above this.
+    /// The 0.1th percentile.
     pub p0_1: u64,
-    /// 1 % are not above this.
+    /// The 1st percentile.
     pub p1: u64,
-    /// 5 % are not above this.
+    /// The 5th percentile.
     pub p5: u64,
-    /// 10 % are not above this.
+    /// The 10th percentile.
     pub p10: u64,
     /// The median.
     pub p50: u64,
-    /// 90 % are not above this.
+    /// The 90th percentile.
     pub p90: u64,
-    /// 99 % are not above this.
+    /// The 99th percentile.
     pub p99: u64,
-    /// All but one in a thousand are not above this.
+    /// The 99.9th percentile.
     pub p99_9: u64,
 }
 
@@ -126,20 +126,20 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// Histograms as bars of text, one below the other.
+/// Displays histograms as ASCII bar charts.
 #[derive(Debug, Clone)]
 pub struct AsciiChart<T = ()> {
     series: Vec<(String, Histogram<T>)>,
 }
 
 impl<T> AsciiChart<T> {
-    /// A chart without bars.
+    /// Creates an empty chart.
     #[must_use]
     pub fn new() -> Self {
         Self { series: Vec::new() }
     }
 
-    /// With one more histogram.
+    /// Adds a named histogram.
     #[must_use]
     #[allow(clippy::should_implement_trait)] // the name that openraft calls
     pub fn add(mut self, name: &str, histogram: Histogram<T>) -> Self {
@@ -147,7 +147,7 @@ impl<T> AsciiChart<T> {
         self
     }
 
-    /// A line for each bucket that has values.
+    /// Exists for API compatibility. The chart always has one line per non-empty bucket.
     #[must_use]
     pub fn detailed(&self) -> &Self {
         self

@@ -36,6 +36,7 @@ pub(super) fn request_comparison(node: &RaftNode) {
     }
 }
 
+/// Handles the messages of [`TOPIC`]. Ignores them while a digest is being computed.
 pub(super) async fn serve(node: Arc<RaftNode>, mut requests: Inbox) {
     while let Some(request) = requests.next().await {
         if node.storage.integrity.live.lock().is_digesting {
@@ -56,6 +57,7 @@ pub(super) async fn serve(node: Arc<RaftNode>, mut requests: Inbox) {
     }
 }
 
+/// On the leader: pauses writes, has every healthy replica take a view, and resumes writes.
 async fn start_digests_everywhere(node: &Arc<RaftNode>) {
     let (consensus, step_timeout) = (&node.consensus, node.options.election_min);
     // A promotion also holds and resumes writes.

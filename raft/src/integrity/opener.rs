@@ -1,4 +1,10 @@
 //! Opens the state and the log at startup, and quarantines the stores that are damaged.
+//!
+//! 1. `examine` opens the state, the log and the snapshot, and classifies each as intact or
+//!    damaged. A store that cannot be rebuilt from another copy is kept despite its damage.
+//! 2. If a repair is needed, the node waits until it is within its hourly limit of repairs.
+//! 3. `repair` replaces the damaged stores with empty ones, and records any loss of log entries.
+//!    Later steps of startup refill the stores.
 
 use std::io;
 use std::path::PathBuf;
@@ -335,8 +341,8 @@ impl StoreOpener {
     }
 }
 
-/// Passes `is_corruption` through. Any other failure of a verification is only logged, because it
-/// does not justify discarding data.
+/// Whether a failed verification proves damage. Errors other than corruption are only logged,
+/// because they do not justify discarding data.
 fn is_proven_damage(is_corruption: bool, error: &dyn std::fmt::Display) -> bool {
     if !is_corruption {
         tracing::warn!(%error, "cannot verify the data; starting without verification");

@@ -53,7 +53,7 @@ impl StoredEntry {
     }
 }
 
-/// Size of an entry in all limits and metrics, in bytes.
+/// The size in bytes that limits and metrics count for an entry.
 pub(super) fn weight(entry: &ReplicatedEntry) -> u64 {
     let payload = match &entry.payload {
         Payload::Blank => 0,

@@ -1,6 +1,7 @@
 //! The log's in-memory state, which readers see. The disk catches up job by job.
 //!
-//! Each change is made here immediately, and returns the job that makes it durable.
+//! Each change is made here immediately, and returns a [`LogChange`]. The caller queues that as a
+//! numbered *job* for the writer thread (`writer.rs`), which makes it durable.
 
 use std::sync::Arc;
 

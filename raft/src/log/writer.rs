@@ -49,7 +49,7 @@ impl LogChange {
     }
 }
 
-/// Receivers of a job's result.
+/// How a job's result is reported.
 pub(super) enum JobCallback {
     Nobody,
     Flushed(IOFlushed<TypeConfig>),

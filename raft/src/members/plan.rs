@@ -1,4 +1,5 @@
-//! Plans the next membership change.
+//! Plans the next step from Raft's current membership toward the desired one in `_nodes`. This is a
+//! pure function; `reconcile.rs` gathers its input and executes the step.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -68,7 +69,8 @@ pub(super) fn healthy(voters: &BTreeSet<u64>, up: &BTreeSet<u64>) -> bool {
     voters.intersection(up).count() > voters.len() / 2
 }
 
-/// The next change, or `None` if none is needed or currently possible.
+/// The next change, or `None` if none is needed or currently possible. Steps are considered in the
+/// order of [`MembershipStep`]'s variants, so nodes are added before others are removed.
 pub(super) fn next(now: &MembershipState<'_>) -> Option<MembershipStep> {
     let [voters] = now.membership.get_joint_config().as_slice() else {
         return Some(MembershipStep::Settle);

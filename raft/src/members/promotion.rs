@@ -1,4 +1,8 @@
 //! Promotion: transfers leadership to a chosen replica without losing writes or disrupting clients.
+//!
+//! 1. The leader lets its read lease expire, and waits until the replica is eligible.
+//! 2. It pauses writes, and waits until the replica has the whole log. On failure, writes resume.
+//! 3. It stops proposing for the rest of its term, and has Raft transfer leadership.
 
 use std::sync::Arc;
 use std::time::Duration;

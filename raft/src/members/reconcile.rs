@@ -1,4 +1,8 @@
 //! The leader reconciles Raft's membership with the desired state in `_nodes`.
+//!
+//! Each round reads `_nodes`, finds out which nodes are reachable and caught up, and executes the
+//! one step that [`plan`] chooses. With TLS, every node also reloads the members' certificate
+//! names.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -160,6 +164,7 @@ impl RaftNode {
         Ok(())
     }
 
+    /// Marks `replaced` for removal now that `id` can take over, and writes an audit log entry.
     async fn note_replacement(
         self: &Arc<Self>,
         id: u64,

@@ -1,4 +1,5 @@
-//! The documents of `_nodes`.
+//! Reads and writes the system collection `_nodes`, which holds the desired membership: one
+//! document per node, with its role, addresses and certificate name.
 
 use std::collections::BTreeMap;
 

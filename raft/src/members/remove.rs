@@ -71,6 +71,8 @@ impl RaftNode {
             .await?)
     }
 
+    /// Why `id` cannot be removed now, if so. The current and the remaining voters both need a
+    /// reachable majority, and that of the remaining voters must have fetched all files.
     fn cannot_do_without(&self, id: u64) -> Option<String> {
         let voters: BTreeSet<u64> = self.network.peers.voters().into_iter().collect();
         if !voters.contains(&id) {

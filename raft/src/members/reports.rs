@@ -1,4 +1,6 @@
-//! Member statuses: each node polls the others periodically.
+//! Polls the other members for their status, and keeps the latest *report* of each. Reports
+//! determine reachability, quorum age and clock offsets. A report can also stop this node, if it
+//! was removed or its binary is too old.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -41,7 +41,8 @@ pub(crate) trait PeerHandler: Send + Sync + 'static {
         request: proto::ReadIndexRequest,
     ) -> BoxFuture<'_, Result<proto::ReadIndexResponse, Status>>;
 
-    /// The term in which this node supports the caller as leader.
+    /// Confirms ("seconds") the caller's leadership: returns the term in which this node's vote
+    /// supports it, and grants a lease if one was requested and is possible.
     fn second(&self, request: proto::SecondRequest) -> Result<proto::SecondResponse, Status>;
 
     /// Receives the commands of one node's session and returns their outcomes in any order. The

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::PendingCommand;
 use crate::time::min_latency::MinLatency;
 
-/// A command of several documents with this weight is a bulk command.
+/// The minimum weight (see [`bulk_weight`]) at which a multi-document command counts as bulk.
 const BULK_WEIGHT_MIN: usize = 64 << 10;
 /// The weight of a document in addition to its size.
 const DOCUMENT_WEIGHT: usize = 256;
@@ -55,6 +55,7 @@ pub(super) struct BulkQueue {
     paused_until: Option<Instant>,
     /// The minimum latency of entries that wait for no bulk command.
     shortest: MinLatency,
+    /// The bandwidth-delay product: the weight that fills one round trip.
     round_trip_weight: usize,
 }
 

@@ -1,14 +1,18 @@
-//! Expensive commands, which the leader queues so that they do not delay other writes. A command
-//! is queued for one of two reasons.
+//! Fair scheduling of expensive commands on the leader, so that they do not delay other writes. A
+//! command is *held* in this queue for one of two reasons.
 //!
-//! - Its caller is a user or anonymous, and has used its share of the decide task. While others
-//!   write, the command waits until the caller has regained it. Otherwise it only lets the commands
-//!   of others pass.
-//! - It has exceeded its grant or the limits of an ordinary write, and needs the
-//!   [worker](super::worker).
+//! - Its caller is a user or anonymous, and has used up its share of the decide task's time. Under
+//!   *contention* (other callers are writing), the command waits until the share has recovered.
+//!   Otherwise it only yields to other commands.
+//! - It has exceeded its *grant* (its budget of work in the decide task) or the limits of an
+//!   ordinary write, and needs a detached run on the [worker](super::worker).
 //!
-//! Callers take turns, when the decide task is idle or their turns are overdue. A command that has
-//! waited too long is denied.
+//! Shares work like a leaky bucket: a command's cost adds to its caller's *debt*, which drains in
+//! real time.
+//!
+//! A *turn* advances one held command to its next [`HeldStage`] or decides it. Callers take turns
+//! round-robin, when the decide task is idle or turns are overdue. A command that has waited too
+//! long is denied.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -46,10 +50,11 @@ const HOLD_MAX: Duration = Duration::from_secs(5);
 const TRUSTED_HOLD_MAX: Duration = Duration::from_secs(8);
 /// The run of a user or an anonymous caller is cancelled once a trusted command has waited so long.
 const PREEMPTION_AFTER: Duration = Duration::from_secs(4);
-/// The most held commands and their bytes, in total.
+/// The maximum number and total size of held commands.
 const HELD_MAX: usize = 1_024;
 const HELD_BYTES_MAX: usize = 64 << 20;
-/// One caller may have this fraction of them. Held commands fill their node's submit window too.
+/// One caller's limits are those above divided by this. Held commands also occupy their node's
+/// submit window.
 const CALLER_FRACTION: usize = 4;
 
 /// A command in the queue.
@@ -75,13 +80,16 @@ impl HeldCommand {
     }
 }
 
+/// What a held command waits for. A detached run goes from `Queued` to `Granted` in this order.
 enum HeldStage {
     /// It waits for its caller's share of the decide task.
     Paced,
     /// It waits for the worker, until this time at least.
     Queued(Instant),
-    /// Its journal has begun, and its run waits until the entry with this `seq` is applied.
+    /// The journal that detects conflicting writes has started. The run takes its snapshot once the
+    /// entry with this `seq` is applied.
     Pinning(u64),
+    /// The worker is running it.
     Running,
     /// It is to be decided at this time.
     Granted(WorkGrant, Instant),
@@ -95,7 +103,7 @@ pub(super) enum CallerTurn {
     Run(RunOrder),
 }
 
-/// What deciding a command took.
+/// The cost of deciding a command.
 #[derive(Clone, Copy)]
 pub(super) struct CommandCost {
     pub(super) time: Duration,
@@ -114,15 +122,16 @@ struct CallerAccount {
 pub(super) struct CallerQueue {
     /// Oldest first.
     held: VecDeque<(HeldCommand, HeldStage)>,
-    /// The callers that have a debt or a held command. Each debt has cost time, which bounds their
-    /// number.
+    /// The callers that have a debt or a held command. Incurring a debt takes the leader's time,
+    /// which bounds the size of this map.
     accounts: HashMap<String, CallerAccount>,
     turns: u64,
     /// When the held commands go ahead of new ones.
     overdue_at: Option<Instant>,
+    /// Shares are enforced until this time, because another caller has written recently.
     contended_until: Option<Instant>,
     worker: DetachedWorker,
-    /// The storage error that a run has met.
+    /// A storage error from a detached run, which the next turn returns.
     failure: Option<Error>,
 }
 
@@ -283,7 +292,7 @@ impl CallerQueue {
                 self.contended_until = Some(now + CONTENTION_HOLDS_FOR);
             }
         } else if let Some(caller) = caller {
-            // Time that no one else wanted does not add up to a debt.
+            // The clamp forgives excess debt from periods without contention.
             let account = self.open_account(caller);
             account.paid_at = account.paid_at.clamp(now, now + CREDIT) + charged * SHARE_PARTS;
         }
@@ -356,6 +365,7 @@ impl CallerQueue {
         tokio::task::yield_now().await;
     }
 
+    /// Schedules the decision of the running command, with the run's result or a denial.
     fn finish_run(&mut self, end: RunEnd) {
         let now = Instant::now();
         let is_contended = self.is_contended(now);

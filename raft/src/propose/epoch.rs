@@ -1,5 +1,15 @@
-//! An epoch decides commands, submits entries to Raft and sends responses. It ends with the first
-//! entry that is rejected or void (rule 3).
+//! The leader's write loop. An *epoch* is an uninterrupted period of deciding commands within one
+//! term. Each iteration of [`Epoch::run`]:
+//!
+//! 1. Decides queued commands, which adds their effects to the entry under construction. Expensive
+//!    commands are set aside in the [`CallerQueue`].
+//! 2. Submits that entry to Raft, if the pipeline has capacity.
+//! 3. Responds to the commands whose entries have been applied.
+//!
+//! Each entry builds on the previous one, and `seq` numbers them. The epoch therefore ends when
+//! Raft rejects an entry, or one is *void*: ignored because it was decided against a different
+//! state. Commands that had no effect are requeued. Rule numbers refer to
+//! `docs/design/replication.md`.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -63,7 +73,7 @@ struct LargeCommit {
     held_for: Duration,
 }
 
-/// The attempts seen in this term, by session and number.
+/// The highest attempt number seen in this term, by session and sequence number.
 pub(super) type SeenAttempts = HashMap<(u64, u64), u32>;
 
 pub(super) struct Epoch<'a> {
@@ -74,7 +84,7 @@ pub(super) struct Epoch<'a> {
     waiting: &'a mut VecDeque<PendingCommand>,
     seen: &'a mut SeenAttempts,
     callers: CallerQueue,
-    /// Commands that wait for the end of a run's hold, in order.
+    /// Commands that are blocked until a detached run ends (see `worker.rs`), in order.
     blocked: Vec<PendingCommand>,
     /// Nothing is decided until this large write is applied.
     large_commit: Option<LargeCommit>,
@@ -83,9 +93,9 @@ pub(super) struct Epoch<'a> {
     /// The weight of the bulk commands among them.
     building_bulk: usize,
     in_flight: VecDeque<InFlightEntry>,
-    /// Acknowledged numbers, each with the entry that makes the acknowledgement durable. Until that
-    /// is applied, the acknowledgement can be lost with its entry, and only the [`SeenAttempts`]
-    /// keep a late first attempt from being decided again.
+    /// Sequence numbers whose responses the sender has acknowledged, as `(seq, session, range)`.
+    /// Until the entry `seq` is applied, the acknowledgement can be lost with it, and only the
+    /// [`SeenAttempts`] keep a late first attempt from being decided again.
     acknowledged: VecDeque<(u64, u64, NumberRange)>,
     /// Responses that write nothing, each with the entry that it depends on (rule 4).
     answers: VecDeque<(u64, PendingCommand, Outcome)>,
@@ -93,6 +103,7 @@ pub(super) struct Epoch<'a> {
     again: Vec<PendingCommand>,
     applied_seq: u64,
     gather: BatchDelay,
+    /// Notified once no entry is in flight, to complete a drain.
     draining: Option<oneshot::Sender<()>>,
     /// True during a drain, when no commands are accepted.
     paused: bool,
@@ -263,6 +274,7 @@ impl<'a> Epoch<'a> {
         Ok(is_taken)
     }
 
+    /// Starts a detached run on its own thread.
     fn start_run(&self, order: RunOrder) {
         let RunOrder { command, is_low_priority, is_cancelled, result } = order;
         let (engine, now_ms) = (self.parts.engine.clone(), self.parts.clock.now_ms());
@@ -275,6 +287,8 @@ impl<'a> Epoch<'a> {
         self.parts.spawner.on_demand("detached", is_low_priority, Box::new(run));
     }
 
+    /// Decides a command from the caller queue, and unblocks the writes that its run has held. A
+    /// large write gets its own entry. A command that conflicts or exceeds `grant` is requeued.
     async fn decide_held(&mut self, mut held: HeldCommand, grant: WorkGrant) -> Result<(), Error> {
         let is_large = is_large(&grant);
         if is_large || self.is_full_for(&held.task) {
@@ -363,7 +377,8 @@ impl<'a> Epoch<'a> {
             None => Some((task, self.callers.choose_grant(None))),
         };
         let Some((task, grant)) = admitted else { return Ok(None) };
-        // The resends of an unnumbered command could not be told from other commands in the queue.
+        // Internal commands are never queued: without a sequence number, their resends could not be
+        // recognized.
         let grant = if place.session == 0 { WorkGrant::Whole } else { grant };
         Ok(match self.evaluate(&task, grant)? {
             Ok(verdict) => self.handle_verdict(task, verdict),

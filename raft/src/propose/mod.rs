@@ -9,6 +9,9 @@
 //!
 //! Commands that arrive while entries are in flight are batched into the next entry, together with
 //! those of clients that have just received a response.
+//!
+//! An *epoch* is an uninterrupted period of deciding within one term ([`epoch`]). In a
+//! *standstill*, the leader decides nothing until a quorum has confirmed it again.
 
 mod batch_delay;
 mod bulk_queue;

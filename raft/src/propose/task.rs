@@ -66,7 +66,7 @@ pub struct LeaderStages {
 /// between two decisions, and must return immediately.
 pub type CommandObserver = Arc<dyn Fn(&str, LeaderStages) + Send + Sync>;
 
-/// Outcome of a task.
+/// The leader's response to one attempt of a command.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum ProposeResult {
     /// It is decided, and the response can be sent. An older leader reports no timings.

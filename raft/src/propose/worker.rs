@@ -1,8 +1,12 @@
-//! The thread that runs one detached command at a time (see `decide/detached.rs` in `engine`), and
-//! the limits on how much of the leader such commands can use.
+//! Tracks and rate-limits *detached runs*: expensive commands that execute one at a time on a
+//! worker thread, as optimistic transactions (see `decide/detached.rs` in `engine`). After a
+//! conflict, a command runs again with a *hold*, which blocks the writes that could conflict.
 //!
 //! Two resources are shared. The worker's time delays only other detached commands. *Exclusive*
 //! time delays all writers: it is spent on holds, and on applying large writes.
+//!
+//! Both are limited like a leaky bucket. Using a resource adds [`SHARE_PARTS`] times the duration
+//! to a *debt*, which drains in real time and is stored as the instant when it is paid off.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,8 +23,7 @@ use tokio::time::Instant;
 /// A user gets one part in this many of the worker's time, and all callers together get one part
 /// of the leader's time as exclusive time.
 const SHARE_PARTS: u32 = 4;
-/// A debt of the worker's time, or of exclusive time, that is paid off within this time delays
-/// nothing.
+/// The burst allowances: a debt up to this size causes no delay.
 const WORKER_CREDIT: Duration = Duration::from_secs(10);
 const EXCLUSIVE_CREDIT: Duration = Duration::from_secs(2);
 /// How long a command waits for exclusive time. A trusted command gets it anyway once it is this
@@ -28,10 +31,10 @@ const EXCLUSIVE_CREDIT: Duration = Duration::from_secs(2);
 const EXCLUSIVE_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The runs of one command: without a hold, holding the conflicting collections, and holding all.
 const RUNS_MAX: u32 = 3;
-/// How long all runs of one command can hold other writes.
+/// How long all runs of one command can hold other writes, for trusted and other callers.
 const TRUSTED_HOLD_MAX: Duration = Duration::from_secs(4);
 const BOUND_HOLD_MAX: Duration = Duration::from_secs(1);
-/// The duration of a run without a hold.
+/// The time limit of a run without a hold.
 const RUN_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The runs of one command so far.
@@ -95,7 +98,7 @@ pub(super) struct RunOrder {
 struct RunningJob {
     result: oneshot::Receiver<Result<DetachedRun, Error>>,
     is_cancelled: Arc<AtomicBool>,
-    /// The account that pays for it. Trusted callers only take turns.
+    /// The caller that is charged for the run. `None` for trusted callers, which have no limit.
     payer: Option<String>,
     began: Instant,
 }
@@ -117,8 +120,8 @@ pub(super) enum RunEnd {
 #[derive(Default)]
 pub(super) struct DetachedWorker {
     job: Option<RunningJob>,
-    /// When each caller's debt of the worker's time is paid off. Each debt has cost time, which
-    /// bounds their number.
+    /// When each caller's debt of worker time is paid off. Incurring a debt takes the worker's
+    /// time, which bounds the size of this map.
     paid_at: HashMap<String, Instant>,
     exclusive_paid_at: Option<Instant>,
 }

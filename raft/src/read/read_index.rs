@@ -1,4 +1,8 @@
 //! Linearizable reads on any node: ReadIndex rounds, shared by all waiting reads.
+//!
+//! A *round* confirms that the leader still leads, and yields the log index that a read must wait
+//! for. [`LeaderReads`] uses the cheapest method that applies: [`SoleVoter`], [`VoterCheck`], or
+//! Raft's heartbeats. On a follower, [`ReadIndexClient`] requests the index from the leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

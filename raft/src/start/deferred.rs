@@ -1,5 +1,5 @@
-//! Consensus for the peer port, which opens before Raft runs. Until then it accepts nothing, except
-//! a snapshot that replaces a damaged state.
+//! A stand-in for Raft behind the peer port, which opens before Raft has started. Until then, it
+//! rejects every call except a snapshot that replaces a damaged state. Afterwards it delegates.
 
 use std::sync::{Arc, OnceLock};
 

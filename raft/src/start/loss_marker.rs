@@ -12,7 +12,7 @@ use aerodb_proto::LogLoss;
 const META: Cf = Cf(1);
 /// The key until the vote is restored. Binaries below feature level 8 ignore it.
 const WITHOUT_VOTE: &[u8] = b"lost_log";
-/// The key from then on. Those binaries take it as proof that the vote is restored.
+/// The key once the vote is restored. Older binaries read it with the same meaning.
 const WITH_VOTE: &[u8] = b"relearning";
 /// The value after a torn write. After any other loss it is empty.
 const TORN: &[u8] = b"torn";

@@ -1,5 +1,6 @@
-//! This node's session, which assigns sequence numbers to commands and tracks which are answered
-//! (rule 5).
+//! This node's write session, which numbers its commands so that the leader can detect resends. The
+//! leader stores each outcome until this node acknowledges its number (rule 5 in
+//! `docs/design/replication.md`).
 
 use aerodb_engine::RangeSet;
 use aerodb_proto::NumberRange;
@@ -14,6 +15,7 @@ pub(super) struct SessionNumbers {
     pub(super) id: u64,
     next: u64,
     answered: RangeSet,
+    /// The number of responses since the last acknowledgement.
     untold: u32,
 }
 

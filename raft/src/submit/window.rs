@@ -43,6 +43,7 @@ struct WindowState {
     open_max: usize,
     bytes: usize,
     bytes_max: usize,
+    /// The current size of the window, in commands.
     places: f64,
     shrunk: Option<Instant>,
     /// The average latency of commands in seconds. Initially 0.

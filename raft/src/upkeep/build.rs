@@ -91,6 +91,7 @@ fn next_step(engine: &Engine, documents_max: usize) -> Result<Option<Op>, QueryE
     Ok(due_replacement(&view)?.map(Op::ChangeSettings))
 }
 
+/// The settings change that starts a pending index rebuild, if any.
 fn due_replacement(view: &StateView) -> Result<Option<ChangeSettings>, QueryError> {
     let due = view.due_replacement()?;
     if let Some(ChangeSettings { collection, lacking_indexes, .. }) = &due

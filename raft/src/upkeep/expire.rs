@@ -1,5 +1,9 @@
 //! Document expiry (TTL). The leader deletes expired documents in steps between client commands. A
 //! new leader restarts the scan.
+//!
+//! Each step reads one page of a TTL index and proposes deleting its expired documents. A document
+//! is *kept* if a reference or a trigger prevents its deletion. The scan moves past kept documents
+//! and retries them later.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -78,9 +82,9 @@ impl ExpiryCursor {
         }
     }
 
-    /// Stays on `page` if documents follow the last one that was `kept`, and returns whether it
-    /// does. That document's trigger may have used up the command's budget, and would do so ahead
-    /// of them in every pass.
+    /// Positions the cursor after the last `kept` document, and returns whether `page` has more.
+    /// That document's trigger may have used up the command's budget, and would otherwise starve
+    /// the later documents in every pass.
     fn resume_after(&mut self, page: &proto::ExpireDocuments, kept: &[String]) -> bool {
         let last_seen = page.documents.last().map(|seen| &seen.id);
         self.last_kept = kept.last().filter(|id| Some(*id) != last_seen).cloned();
@@ -166,6 +170,7 @@ impl RetainedDocuments {
         }
     }
 
+    /// Removes the documents that were kept and have not changed since.
     fn leave_out(&self, command: &mut proto::ExpireDocuments) {
         if !self.documents.is_empty() {
             let of = command.collection_id;

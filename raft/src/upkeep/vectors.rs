@@ -1,4 +1,4 @@
-//! On the leader, trains IVF lists for large vector indexes.
+//! On the leader, trains the centroids of large vector indexes for approximate (IVF) search.
 
 use std::sync::Arc;
 

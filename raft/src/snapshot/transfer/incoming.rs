@@ -1,5 +1,7 @@
-//! The receiving side: one transfer at a time, written to a directory that may be deleted at any
-//! time.
+//! Receives snapshots, one transfer at a time, into a directory that may be deleted at any time.
+//!
+//! The sender *offers* a manifest, and learns how much of each file is already here. It then sends
+//! the missing chunks. Finally, the files are verified, synced and handed over for installation.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};

@@ -1,4 +1,4 @@
-//! The sending side: reads what the other node does not have yet.
+//! Reads a snapshot in chunks for sending, skipping the bytes that the receiver already has.
 
 use std::fs::File;
 use std::io;

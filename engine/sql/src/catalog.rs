@@ -16,7 +16,7 @@ use crate::{
 
 /// Plans of one query for different shapes of its record variables.
 const PLAN_VARIANTS_MAX: usize = 4;
-/// Who can execute a new function, as in a Supabase project.
+/// The roles that can execute a new function, as in a Supabase project.
 const DEFAULT_GRANTEES: [&str; 4] = ["public", "anon", "authenticated", "service_role"];
 
 /// The schemas in which unqualified names are looked up. `None` is the default, `public`.
@@ -36,10 +36,9 @@ pub struct SqlCatalog {
     pub(crate) domains: BTreeMap<ObjectKey, Arc<SqlTable>>,
     sequences: BTreeSet<ObjectKey>,
     functions: BTreeMap<ObjectKey, Vec<Arc<SqlFunction>>>,
-    /// By table id, in the order of their names, in which they fire.
+    /// By table ID. Each list is sorted by name, which is the firing order.
     triggers: BTreeMap<u32, Vec<SqlTrigger>>,
-    /// By the address of a program, the triggering table, and the address of the search path. This
-    /// catalog keeps both alive.
+    /// The plan cache.
     programs: Arc<RwLock<BTreeMap<ProgramKey, Arc<ProgramCache>>>>,
     pub(crate) regexes: Arc<RegexCache>,
     /// Replaces [`DEFAULT_GRANTEES`].
@@ -57,9 +56,11 @@ pub struct SqlCatalog {
     pub(crate) sequence_grantees: BTreeMap<(String, String), BTreeSet<String>>,
 }
 
+/// The memory address of a program, the ID of the triggering table, and the memory address of the
+/// search path. The catalog keeps both objects alive, so their addresses are unique.
 type ProgramKey = (usize, Option<u32>, usize);
 
-/// A function.
+/// A user-defined function or procedure, with the types of its signature resolved.
 #[derive(Clone, Debug)]
 pub struct SqlFunction {
     pub(crate) syntax: Arc<FunctionSyntax>,
@@ -81,16 +82,18 @@ pub struct SqlTrigger {
     pub(crate) action: TriggerAction,
 }
 
+/// What a trigger runs: a user-defined function, or a built-in one.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum TriggerAction {
     Function(ObjectKey),
-    /// `moddatetime`, with the column.
+    /// `moddatetime`, which sets the column at this position to the current time.
     Touch(usize),
     /// `supabase_functions.http_request`.
     Webhook,
     /// `aerodb_guards.do_nothing`, the stored form of a `DO INSTEAD NOTHING` rule.
     DoNothing,
-    /// `aerodb_guards.refuse_write`, which stands in for a guard that was not migrated.
+    /// `aerodb_guards.refuse_write`, which blocks writes to a migrated table because a rule that
+    /// protected it in the source database could not be migrated.
     RefuseWrite,
     /// `aerodb_guards.materialized_view`, which lets only `REFRESH` write.
     Materialized,
@@ -100,6 +103,7 @@ pub(crate) enum TriggerAction {
 #[derive(Debug)]
 pub(crate) struct ProgramCache {
     pub(crate) variable_types: Vec<SqlType>,
+    /// For each query, its plan variants. Each is bound on first use.
     pub(crate) plans: Vec<[OnceLock<Box<BoundQuery>>; PLAN_VARIANTS_MAX]>,
 }
 
@@ -208,6 +212,7 @@ impl SqlFunction {
     }
 }
 
+/// The schema-qualified names that `name` can refer to, in search order.
 pub(crate) fn list_keys<'a>(
     name: &'a QualifiedName,
     path: SearchPath<'a>,
@@ -401,8 +406,8 @@ impl SqlCatalog {
         }
     }
 
-    /// The functions that `function` names but that are neither built in nor defined, and the
-    /// tables of pgsodium and the statements that it cannot use.
+    /// What `function` uses but is unavailable: unknown functions, pgsodium tables and
+    /// administrative statements.
     pub fn list_missing_calls(&self, function: &SqlFunction) -> Vec<String> {
         let path = function.syntax.options.search_path.as_deref();
         let calls = summarize(&function.syntax).flat_map(|summary| &summary.calls);
@@ -426,7 +431,8 @@ impl SqlCatalog {
             })
     }
 
-    /// Follows calls by name alone, to every overload in every schema, so it never misses a write.
+    /// Whether the code in `pending` or a function that it calls can write. Follows calls by name
+    /// alone, to every overload in every schema, so it never misses a write.
     fn reaches_write<'a>(&'a self, mut pending: Vec<&'a SyntaxSummary>) -> bool {
         let mut seen = BTreeSet::new();
         while let Some(summary) = pending.pop() {
@@ -608,7 +614,8 @@ impl SqlCatalog {
         }
     }
 
-    /// Resolves the types of a program's variables. `parameters` are those of the first ones.
+    /// Creates an empty plan cache for `program` and resolves the types of its variables.
+    /// `parameters` are the types of the leading variables.
     pub(crate) fn prepare_program(
         &self,
         program: &ProgramSyntax,

@@ -31,7 +31,7 @@ pub struct ErrorReport {
     pub position: Option<SourcePosition>,
     /// Whether SQL can catch the error.
     pub kind: ErrorKind,
-    /// What the SQLSTATE does not tell.
+    /// Distinguishes errors that have the same SQLSTATE.
     pub cause: ErrorCause,
 }
 
@@ -46,7 +46,7 @@ pub enum ErrorCause {
     Other,
 }
 
-/// Who has to handle an error.
+/// The class of an error, which decides whether SQL can catch it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
     /// An exception block can catch it.
@@ -86,7 +86,7 @@ impl SqlError {
         }))
     }
 
-    /// Sets who has to handle the error.
+    /// Sets the class of the error.
     #[must_use]
     pub fn with_kind(mut self, kind: ErrorKind) -> Self {
         self.kind = kind;

@@ -1,5 +1,8 @@
-//! What the interpreter needs from its surroundings. The leader's overlay can implement all of it.
-//! A read-only view implements the required methods, and the others then fail with `25006`.
+//! The [`SqlHost`] trait, through which the interpreter reads and writes data, and its argument
+//! types.
+//!
+//! The host that executes writes on the leader implements the write methods. A read-only host keeps
+//! their default implementations, so a write fails with SQLSTATE `25006`.
 
 use std::sync::Arc;
 
@@ -7,7 +10,7 @@ use aerodb_search::text::TextSearch;
 
 use crate::{JsonValue, SortDirection, SqlError, SqlMeter, SqlResult, SqlTable, SqlValue};
 
-/// Who made the request.
+/// The identity of the request's caller.
 #[derive(Clone, Debug, Default)]
 pub struct SqlCaller {
     /// The role that grants apply to, such as `anon`. Grants to `authenticated` also apply to
@@ -191,7 +194,7 @@ pub enum SearchKind {
     },
 }
 
-/// The host's state of an unfinished scan, including its access path. It resumes the scan once.
+/// The host's opaque state of an unfinished scan, including its access path. It can be used once.
 pub type ScanCursor = std::rc::Rc<dyn std::any::Any>;
 
 /// A request for one page of a table's rows.
@@ -210,7 +213,7 @@ pub struct ScanRequest<'a> {
     /// For each field of the row type, whether it is read. The host can leave the others `NULL`.
     /// `None` asks for whole rows.
     pub columns: Option<&'a [bool]>,
-    /// The rows after which the whole scan is likely to stop, provided that it has `order`.
+    /// The number of rows after which the scan is likely to stop, provided that it has `order`.
     pub limit: Option<usize>,
     /// How many rows to put into this page. The page can have more or fewer.
     pub rows_wanted: usize,
@@ -371,8 +374,8 @@ pub trait SqlHost {
     /// The caller, which stays the same inside `security definer` functions.
     fn caller(&self) -> &SqlCaller;
 
-    /// Fails if the caller must not call `security definer` functions, as a scoped key must not.
-    /// Triggers do not ask.
+    /// Fails if the caller, such as a scoped key, must not call `security definer` functions. It is
+    /// not called for triggers.
     fn authorize_definer(&self) -> SqlResult<()>;
 
     /// Fails with `42501` unless the running code has the privileges for these fields. It is called
@@ -537,8 +540,8 @@ pub trait SqlHost {
     /// Ends the innermost statement, after its AFTER triggers or its failure.
     fn end_statement(&mut self) {}
 
-    /// A position in the sequence of writes. Statements nest through triggers and functions, and
-    /// each settles only the writes since its own mark.
+    /// The current position in the sequence of writes. Statements nest through triggers and
+    /// functions, and each runs cascades and constraint checks only for the writes since its mark.
     fn mark_writes(&self) -> usize {
         0
     }

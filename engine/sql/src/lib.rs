@@ -3,6 +3,16 @@
 //!
 //! A [`SqlCatalog`] holds tables, functions and triggers, and caches their plans. A [`SqlSession`]
 //! runs one call against a host, under [`SqlLimits`]. `docs/design/sql.md` describes the design.
+//!
+//! A statement passes through three stages: `syntax` parses it, `bind` resolves its names and types
+//! and produces a `plan`, and `run` executes that plan. Terms used throughout:
+//!
+//! - Host: the [`SqlHost`] that embeds the interpreter and owns the data.
+//! - Program: the body of a function, a `DO` block or a single statement, with its variables.
+//! - Slot: a position in the array of values that holds a statement's current rows.
+//! - Step: the unit of work. Code charges steps and memory to the [`SqlMeter`].
+//! - Definer: a function or view that runs with the database owner's rights.
+//! - Refusal: the error for valid PostgreSQL that is not supported (`refuse!`).
 
 #[macro_use]
 mod error;

@@ -31,13 +31,14 @@ pub(crate) const NUMERIC_DIGITS_MAX: u32 = 1_000;
 pub(crate) const PATTERN_BYTES_MAX: usize = 2_048;
 /// The size of a compiled regular expression.
 pub(crate) const REGEX_BYTES_MAX: usize = 2 << 20;
-/// The size of one that a catalog keeps.
+/// The size of a compiled regular expression that a catalog caches.
 pub(crate) const CACHED_REGEX_BYTES_MAX: usize = 128 << 10;
 /// Compiled regular expressions that a catalog keeps.
 pub(crate) const CACHED_REGEXES_MAX: usize = 128;
 /// Nesting of views.
 pub(crate) const VIEW_DEPTH_MAX: usize = 16;
-/// Computed values in the conditions that enter one definer view. Further conditions stay outside.
+/// Precomputed values in the conditions that are pushed down into one definer view. Further
+/// conditions are evaluated outside the view.
 pub(crate) const BARRIER_OPERANDS_MAX: usize = 16;
 /// Inner-joined relations that are reordered. Larger joins run in their written order.
 pub(crate) const REORDERED_RELATIONS_MAX: usize = 12;
@@ -68,8 +69,9 @@ pub(crate) fn with_stack<T>(run: impl FnOnce() -> T) -> T {
     stacker::maybe_grow(STACK_RESERVE_BYTES, STACK_SEGMENT_BYTES, run)
 }
 
-/// Receives the size in bytes of each part that a conversion builds, and fails to stop it. A few
-/// bytes of input can become a whole row, a padded string or a number with a thousand digits.
+/// A callback that receives the size in bytes of each part that a conversion builds, and returns an
+/// error to abort it. A few bytes of input can become a whole row, a padded string or a number with
+/// a thousand digits.
 pub type ConversionCharge<'a> = &'a mut dyn FnMut(usize) -> SqlResult<()>;
 
 /// Limits a conversion outside any call to the memory of a query.
@@ -112,7 +114,7 @@ impl SqlLimits {
     /// For calls that can write, and run on a snapshot while other writes continue.
     pub const DETACHED: Self =
         Self { steps_max: 10_000_000, read_rows_max: Self::READING.read_rows_max, ..Self::WRITING };
-    /// For such calls of a caller who may write large transactions.
+    /// Like [`Self::DETACHED`], for a caller that may write large transactions.
     pub const LARGE: Self =
         Self { written_rows_max: 404_000, memory_bytes_max: 160 << 20, ..Self::DETACHED };
     /// For calls that only read.
@@ -290,7 +292,7 @@ impl SqlMeter {
         self.statement_bytes = self.statement_bytes.saturating_sub(bytes);
     }
 
-    /// Charges for a newly computed value.
+    /// Checks the depth of a newly computed value, charges for its size, and returns it.
     #[inline]
     pub(crate) fn admit(&mut self, value: SqlValue) -> SqlResult<SqlValue> {
         let (bytes, depth) = value.measure();

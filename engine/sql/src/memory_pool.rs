@@ -1,13 +1,14 @@
-//! Connects the memory that a query counts to a budget that it shares with other queries.
+//! Reserves a query's memory from a budget that all queries of the node share.
 //!
-//! The pool belongs to the thread, because policies run SQL deep inside any kind of read. Only
-//! query threads have one. Decide does not, so the result of a write never depends on the load.
+//! The pool is thread-local, because policies run SQL deep inside any kind of read. Only query
+//! threads have one. The engine's decide phase, which executes writes, does not, so the result of a
+//! write never depends on the load.
 
 use std::cell::{Cell, RefCell};
 
 use crate::{ErrorKind, SqlError, SqlResult};
 
-/// The memory that a query can use without asking, so that small queries never wait.
+/// The memory that a query can use without a reservation, so that small queries never wait.
 const FREE_BYTES: usize = 2 << 20;
 /// Memory is reserved in multiples of this.
 const RESERVATION_BYTES: usize = 2 << 20;
@@ -15,7 +16,8 @@ const RESERVATION_BYTES: usize = 2 << 20;
 struct MemoryPool {
     /// The sum of the live leases.
     leased_bytes: usize,
-    /// It never shrinks, because the results of a query outlive its leases.
+    /// The free allowance plus all reservations. It never shrinks, because the results of a query
+    /// outlive its leases.
     available_bytes: usize,
     reserve: Box<dyn FnMut(usize) -> bool>,
 }

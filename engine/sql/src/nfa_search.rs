@@ -1,4 +1,8 @@
-//! Searches with a compiled regular expression, and reports the work at each position.
+//! Regular expression search by simulating an NFA, with its work reported at each input byte.
+//!
+//! The search keeps all live paths through the automaton, ordered by match priority, and advances
+//! them together by one byte per round. When several paths reach a state in the same round, only
+//! the first survives, so there is no backtracking.
 //!
 //! The PikeVM of `regex-automata` runs the same algorithm, but cannot be metered or interrupted.
 
@@ -14,13 +18,13 @@ use crate::SqlResult;
 /// The whole match, then each group.
 pub(crate) type MatchGroups = Vec<Option<Range<usize>>>;
 
-/// The states that can be visited in the time that it takes to copy a few group offsets.
+/// The cost of copying a path's group offsets, in state visits.
 const COPY_VISITS: usize = 4;
 
-/// A group whose name starts like this is a lookahead, which `regex-syntax` cannot express. It
-/// contains no other capturing group.
+/// The name prefix of a capture group that encodes a lookahead, which `regex-syntax` cannot
+/// express. Such a group contains no other capture group.
 pub(crate) const LOOKAHEAD: &str = "aerodb_lookahead";
-/// How the name of a negative lookahead ends.
+/// The name suffix of a group that encodes a negative lookahead.
 pub(crate) const NEGATED: &str = "not";
 
 /// How much a caller needs to know about a match.
@@ -55,8 +59,9 @@ impl NfaSearch {
         Self { visited_in: vec![0; nfa.states().len()], nfa, round: 0 }
     }
 
-    /// The range of the first match from the offset `from` on, followed by those of its groups.
-    /// `charge` receives the states that were visited at each position, and fails to stop.
+    /// The range of the first match at or after the offset `from`, followed by those of its groups.
+    /// `charge` receives the number of states visited at each position, and returns an error to
+    /// abort the search.
     pub fn find(
         &mut self,
         text: &str,
@@ -69,7 +74,7 @@ impl NfaSearch {
         let name_lookahead = |group: usize| {
             nfa.group_info().to_name(PatternID::ZERO, group).filter(|it| it.starts_with(LOOKAHEAD))
         };
-        // The automaton takes the anchor in `(?!^)` for its own.
+        // The NFA reports `(?!^)` as anchored, because it sees the lookahead as a plain group.
         let is_anchored = nfa.is_always_start_anchored()
             && (1..slot_count / 2).filter_map(name_lookahead).all(|it| !it.ends_with(NEGATED));
         // Paths are in the order of precedence in `next`, and in the reverse order in `stack`.
@@ -168,8 +173,9 @@ impl NfaSearch {
     }
 }
 
-/// The state after the group that `first` is in, if the rest of the group matches at an offset of
-/// the bytes. Without `input`, every transition is taken.
+/// Evaluates a lookahead whose content starts at the state `first`. If it matches `input` (the
+/// bytes and an offset), returns the state after the group. Without `input`, every transition is
+/// taken, which finds that state unconditionally.
 fn find_group_end(
     nfa: &NFA,
     first: StateID,

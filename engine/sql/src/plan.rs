@@ -1,7 +1,9 @@
-//! Bound expressions and plans. Names are resolved and types are checked.
+//! Bound expressions and query plans: the output of `bind` and the input of `run`.
 //!
-//! A statement has one array of slots. Each relation and each computed column has its own, so a
-//! correlated subquery or the inner side of a join reads outer values directly.
+//! A running statement has one array of values, whose positions are called slots. A plan node
+//! produces a row by writing its own slots, which start at its `base`. A correlated subquery or the
+//! inner side of a join therefore reads outer values directly. Results with many rows, such as
+//! those of CTEs, are kept in numbered buffers.
 
 use std::cmp::{Ordering, Reverse};
 use std::ops::Range;
@@ -31,6 +33,7 @@ impl<T> PartialEq for ByIdentity<T> {
     }
 }
 
+/// An expression whose names are resolved, with its result type.
 #[derive(Clone, Debug)]
 pub(crate) struct BoundExpr {
     pub(crate) kind: ExprKind,
@@ -49,16 +52,21 @@ impl PartialEq for BoundExpr {
 pub(crate) enum ExprKind {
     Constant(SqlValue),
     Slot(usize),
+    /// A parameter or PL/pgSQL variable, by position.
     Variable(usize),
     /// Evaluates the first operand once, for the [`ExprKind::Subject`]s in the second.
     Let,
+    /// The value that the enclosing `Let` computed.
     Subject,
+    /// A field of the row operand, by position.
     Field(usize),
     /// A member of the object that holds undeclared fields.
     Member(String),
+    /// A cast from the first type to the second.
     Cast(SqlType, SqlType),
     BuiltIn(&'static BuiltInFunction),
-    /// The operands are the inputs at these positions. The others take their defaults.
+    /// A call of a user-defined function. The operands are its inputs at these positions, and the
+    /// other inputs take their defaults.
     Call(ByIdentity<SqlFunction>, Vec<usize>),
     Compare(ValueComparison),
     /// `ANY` or `ALL` over an array.
@@ -92,6 +100,7 @@ impl ExprKind {
     }
 }
 
+/// How `ANY` or `ALL` tests each element.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum ElementTest {
     Compare(ValueComparison),
@@ -112,7 +121,8 @@ pub(crate) struct ValueComparison {
 pub(crate) enum NullHandling {
     /// A null operand gives null.
     Strict,
-    /// So does a null field that decides, as between row constructors.
+    /// Row constructors are compared field by field. The result is null if it depends on a null
+    /// field.
     Fieldwise,
     /// Nulls are values, as in `IS DISTINCT FROM`.
     Comparable,
@@ -193,7 +203,7 @@ impl BoundExpr {
         self.any(&mut ExprKind::is_volatile)
     }
 
-    /// The subquery that it is, if that can be probed.
+    /// The subquery and its probe plan, if the expression is a subquery that has one.
     pub(crate) fn as_probed(&self) -> Option<(&BoundSubquery, &ProbePlan)> {
         let ExprKind::Subquery(subquery) = &self.kind else { return None };
         Some((&*subquery.0, subquery.0.probe.as_ref()?))
@@ -206,6 +216,7 @@ pub(crate) struct BoundSubquery {
     pub(crate) plan: PlanNode,
     /// The value of each row.
     pub(crate) output: BoundExpr,
+    /// The slots of enclosing queries that it reads. Empty if it is not correlated.
     pub(crate) outer_slots: Vec<usize>,
     /// Whether it is correlated and calls a volatile function.
     pub(crate) is_volatile: bool,
@@ -214,7 +225,7 @@ pub(crate) struct BoundSubquery {
     pub(crate) probe: Option<ProbePlan>,
 }
 
-/// Finds the rows of a subquery whose value is the one in `slot`.
+/// An alternative plan for a subquery, which looks up only the key in `slot`.
 #[derive(Debug)]
 pub(crate) struct ProbePlan {
     pub(crate) plan: PlanNode,
@@ -246,6 +257,7 @@ pub(crate) struct BoundQuery {
     pub(crate) views: Vec<ViewUse>,
 }
 
+/// A read or write of a view, for the privilege check.
 #[derive(Debug)]
 pub(crate) struct ViewUse {
     pub(crate) view: Arc<SqlView>,
@@ -259,7 +271,8 @@ pub(crate) struct ViewUse {
     pub(crate) writes_as_owner: bool,
 }
 
-/// A definer view. Only leakproof conditions pass from the statement to its rows.
+/// The security barrier around a definer view. Only leakproof conditions, which cannot reveal the
+/// values that they test, are pushed down through it.
 #[derive(Clone, Debug)]
 pub(crate) struct BarrierPlan {
     pub(crate) input: PlanNode,
@@ -267,7 +280,7 @@ pub(crate) struct BarrierPlan {
     pub(crate) name: String,
     /// All slots of the view's query.
     pub(crate) slots: Range<usize>,
-    /// Values for those conditions, which are computed into the slots after `slots`.
+    /// The row-independent parts of pushed-down conditions, computed into the slots after `slots`.
     pub(crate) operands: Vec<BoundExpr>,
 }
 
@@ -289,13 +302,14 @@ pub(crate) enum TextConversion {
     Analyzed(Option<aerodb_search::text::TextLanguage>),
 }
 
+/// An operator that produces rows.
 #[derive(Clone, Debug)]
 pub(crate) enum PlanNode {
     /// One row without columns.
     Unit,
     Scan(Box<ScanPlan>),
     Filter(Box<PlanNode>, Vec<BoundExpr>),
-    /// Computes the slots from the given one on.
+    /// Evaluates the expressions into consecutive slots, starting at the given one.
     Project(Box<PlanNode>, Vec<BoundExpr>, usize),
     Values(Vec<Vec<BoundExpr>>, usize),
     /// For each input row, the rows of several functions side by side.
@@ -305,7 +319,7 @@ pub(crate) enum PlanNode {
         ordinal_slot: usize,
     },
     Join(Box<JoinPlan>),
-    /// Several orders of one join. The first is preferred.
+    /// Alternative orders of one join, of which one is chosen at run time. The first is preferred.
     Choice(Vec<JoinCandidate>),
     /// `carried` are the input slots that are still needed. They come from a group's first row.
     Aggregate {
@@ -384,7 +398,7 @@ impl AccessClass {
         matches!(self, Self::Unique | Self::Indexed(_))
     }
 
-    /// Prefix lengths say nothing between different tables.
+    /// Drops the index prefix length, which is not comparable between tables.
     pub(crate) fn without_prefix(self) -> Self {
         if matches!(self, Self::Indexed(_)) { Self::INDEXED } else { self }
     }
@@ -429,13 +443,14 @@ pub(crate) struct ScanPlan {
     pub(crate) as_owner: bool,
 }
 
+/// A function call in `FROM`, or a set-returning one in the select list.
 #[derive(Clone, Debug)]
 pub(crate) struct SetCall {
     /// If it returns a set, its value is an array of the rows.
     pub(crate) call: BoundExpr,
     pub(crate) returns_set: bool,
     pub(crate) slots: Range<usize>,
-    /// Whether each row is spread over the slots.
+    /// Whether each field of a result row gets its own slot.
     pub(crate) is_spread: bool,
 }
 
@@ -490,7 +505,8 @@ pub(crate) struct JoinCandidate {
     pub(crate) is_ordered: bool,
     /// Whether it has lookups that can each find any number of rows.
     pub(crate) fans_out: bool,
-    /// Whether a small first table is no reason to choose it.
+    /// Whether it starts with an unfiltered table and fans out, so that it can read many rows even
+    /// if that table is small.
     pub(crate) is_unselective: bool,
 }
 

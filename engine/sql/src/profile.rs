@@ -6,7 +6,7 @@ use crate::{
     ErrorCause, ScanCondition, ScanOperator, ScanPath, ScanRequest, SqlError, SqlTable, TableField,
 };
 
-/// A scan that read fewer rows is not blamed for a limit.
+/// A scan that read fewer rows is not reported as the cause of an exceeded limit.
 const BLAMED_ROWS_MIN: u64 = 100;
 
 /// The work of one operator, summed over its runs.
@@ -31,7 +31,7 @@ impl std::ops::AddAssign for OperatorWork {
     }
 }
 
-/// All runs of one method on one table.
+/// The total work of one scan, join or sort method on one table.
 #[derive(Debug)]
 pub struct ProfileEntry {
     /// The table that is scanned, or that a join adds.
@@ -71,8 +71,9 @@ fn add_work<'e>(
     &mut entries[at]
 }
 
-/// The keys of an index for the equalities of `request` and then a range or its order, unless the
-/// table has that index.
+/// Suggests the key list of a `CREATE INDEX` for a scan: the columns of its equalities, followed by
+/// one range or sort column. Without such columns, it suggests a GIN index or an index for a branch
+/// of an `OR`. Returns `None` if an index already starts with the columns.
 fn suggest_index(request: &ScanRequest<'_>, conditions: &[ScanCondition<'_>]) -> Option<String> {
     use ScanOperator::*;
     let table = request.table;

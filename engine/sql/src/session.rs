@@ -1,4 +1,7 @@
-//! The entry points: one call against one host.
+//! [`SqlSession`], the entry point for running statements and function calls against a host.
+//!
+//! This file has the session's state, savepoints and panic handling. The `run` modules add the
+//! methods that execute plans.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -56,7 +59,8 @@ pub struct SqlSession<'a> {
     pub(crate) truncated_searches: u64,
     /// The running function whose `search_path` applies to the functions that set none.
     pub(crate) path_owner: Option<Arc<FunctionSyntax>>,
-    /// The changes whose deferred triggers fire when the call ends, and the position of each.
+    /// The triggers to fire when the call ends: a row change, and an index into its table's
+    /// triggers.
     pub(crate) deferred_triggers: Vec<(RowChange, usize)>,
     open_savepoints: usize,
     /// The step count at which the host is next asked for an interrupt.
@@ -67,8 +71,8 @@ thread_local! {
     static IS_PANIC_CONTAINED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
 }
 
-/// Whether [`contain_panics`] would catch a panic on this thread. A panic hook that ends the
-/// process must ask, because it runs first.
+/// Whether [`contain_panics`] would catch a panic on this thread. A panic hook that exits the
+/// process must check this, because hooks run before the panic is caught.
 pub fn is_panic_contained() -> bool {
     IS_PANIC_CONTAINED.get()
 }
@@ -221,6 +225,8 @@ impl<'a> SqlSession<'a> {
         })
     }
 
+    /// Runs one top-level call in a savepoint and fires its deferred triggers. Converts a panic to
+    /// an error, and resets the per-call state afterwards.
     pub(crate) fn enter<T>(&mut self, run: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
         let mut result = contain_panics(|| {
             self.with_savepoint(|session| {
@@ -254,6 +260,7 @@ impl<'a> SqlSession<'a> {
         self.host.check_interrupt()
     }
 
+    /// Calls `run`, and undoes its writes, settings and deferred triggers if it fails.
     pub(crate) fn with_savepoint<T>(
         &mut self,
         run: impl FnOnce(&mut Self) -> SqlResult<T>,
@@ -273,7 +280,7 @@ impl<'a> SqlSession<'a> {
         result
     }
 
-    /// Returns the previous setting.
+    /// Switches the owner's rights on or off, and returns the previous setting.
     pub(crate) fn set_definer(&mut self, is_definer: bool) -> bool {
         if is_definer != self.is_definer {
             self.host.set_definer(is_definer);

@@ -145,7 +145,8 @@ impl SqlTable {
         }
     }
 
-    /// How an [`IndexDefinition`] lists the result of `functions` on `field`.
+    /// The field under which an [`IndexDefinition`] lists the result of `functions` on `field`,
+    /// such as `email.$lower` for `lower(email)`.
     pub(crate) fn find_index_field(
         &self,
         field: &TableField,

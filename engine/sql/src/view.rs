@@ -33,7 +33,7 @@ pub struct ViewDefinition {
     pub grantees: BTreeSet<String>,
     /// The roles that can insert, update and delete, in the order of [`crate::RowOperation`].
     pub writers: [BTreeSet<String>; 3],
-    /// Whether it must show the rows that are written through it.
+    /// `WITH CHECK OPTION`: rows that are written through the view must be visible in it.
     pub has_check_option: bool,
 }
 
@@ -46,7 +46,8 @@ pub struct SqlView {
     pub row_type: Arc<RowType>,
     /// For each column that copies one of a table, the table's id and the name of that column.
     pub origins: Vec<Option<(u32, String)>>,
-    /// A table with the same rows, which has its `INSTEAD OF` triggers. No host knows it.
+    /// A synthetic table with the same columns, to which `INSTEAD OF` triggers attach. The host
+    /// does not store it.
     pub table: Arc<SqlTable>,
     pub(crate) query: Arc<SqlStatement>,
 }

@@ -1,13 +1,16 @@
-//! Decides which of a caller's conditions may enter a definer view. Inside, they run on rows that
-//! the view hides, so they must neither fail nor call a function with those values.
+//! Decides which conditions can be pushed down into a definer view, which reads with its owner's
+//! rights.
+//!
+//! Inside the view, a condition also runs on rows that the view hides. It must therefore be
+//! leakproof: it must neither fail on their values nor pass them to an arbitrary function.
 
 use super::search::is_call_of;
 use crate::limits::{BARRIER_OPERANDS_MAX, with_stack};
 use crate::plan::*;
 
 impl BarrierPlan {
-    /// `condition` in a form that is safe on hidden rows. Its parts that do not depend on the row
-    /// are appended to `operands`, and evaluated before any row is read.
+    /// Rewrites `condition` into a leakproof form, or returns `None` if there is none. Its parts
+    /// that do not depend on the row are moved to `operands`, and evaluated before any row is read.
     pub(super) fn admit(
         &self,
         condition: &BoundExpr,

@@ -1,4 +1,8 @@
-//! Binds every statement of a body without running it. A call binds only those that it reaches.
+//! Static checking of function bodies: binds every statement without running it, and collects the
+//! errors. A normal call binds only the statements that it reaches.
+//!
+//! The check follows assignments to infer the row types of `record` variables. It reports no error
+//! for a query that reads a variable whose type is still unknown.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +30,7 @@ struct BodyWalker<'a> {
     declared: Vec<SqlType>,
     /// The current types. A record whose row type is not known has the declared one.
     types: Vec<SqlType>,
+    /// The row type of each opened cursor, if it is known, by the cursor's variable.
     cursors: BTreeMap<usize, Option<Arc<RowType>>>,
     /// The position of the current statement.
     position: SourcePosition,
@@ -59,6 +64,8 @@ impl SqlCatalog {
         errors.map_or_else(|error| vec![error], |it| it.into_values().collect())
     }
 
+    /// Checks a body. A trigger function is checked for each trigger's row type, and only the
+    /// errors that occur for all of them are returned.
     fn bind_body(
         &self,
         function: &SqlFunction,

@@ -1,4 +1,8 @@
 //! Binds calls of functions and operators, with PostgreSQL's rules for choosing an overload.
+//!
+//! A call is resolved in three steps. The `match_` functions turn each overload that fits the
+//! argument list into a [`CallCandidate`], [`choose_candidate`] picks the best one, and
+//! [`CallCandidate::apply`] casts the arguments and builds the expression.
 
 use std::sync::Arc;
 
@@ -24,7 +28,8 @@ struct CallCandidate {
     result: SqlType,
 }
 
-/// The position of each argument among `parameters`, which are names and whether each is optional.
+/// Maps `count` arguments, of which the last ones have `names`, to parameter positions. Each of
+/// `parameters` is a name and whether it has a default. Returns `None` if they do not fit.
 fn place_arguments(
     count: usize,
     names: &[String],
@@ -140,6 +145,8 @@ fn keep_best(candidates: &mut Vec<CallCandidate>, score: impl Fn(&CallCandidate)
     candidates.retain(|candidate| Some(score(candidate)) == best);
 }
 
+/// Picks the overload for arguments of `types`. Among the candidates that implicit casts can reach,
+/// each rule in turn keeps only those with the best score. Exactly one must remain.
 fn choose_candidate(
     mut candidates: Vec<CallCandidate>,
     types: &[&SqlType],
@@ -160,6 +167,7 @@ fn choose_candidate(
             .zip(types)
             .all(|(wanted, given)| given.casts_to(&wanted.1, CastContext::Implicit))
     });
+    // An operator first assumes that an untyped operand has the type of the other one.
     let known = types.iter().find(|given| !given.is_untyped()).map(|given| given.base());
     let has_only_known = |it: &CallCandidate| {
         count(it, &|given, wanted| {
@@ -169,6 +177,7 @@ fn choose_candidate(
     if is_operator {
         keep_best(&mut candidates, |it| has_only_known(it).into());
     }
+    // Prefer exact matches, and then the preferred type of each argument's category.
     keep_best(&mut candidates, |it| count(it, &|given, wanted| given.base() == *wanted));
     keep_best(&mut candidates, |it| {
         count(it, &|given, wanted| {
@@ -176,6 +185,7 @@ fn choose_candidate(
                 || wanted.is_preferred() && given.category().0 == wanted.category().0
         })
     });
+    // An untyped argument prefers `text`.
     for (at, given) in types.iter().enumerate().filter(|(_, given)| given.is_untyped()) {
         let mut categories = candidates.iter().map(|it| it.parameters[at].1.category().0);
         let first = categories.next();
@@ -366,7 +376,8 @@ impl QueryBinder<'_> {
         Ok(resolve_built_in(symbol, &list_types(&operands), true)?.apply(operands)?.0)
     }
 
-    /// Binds the name and arguments of a call. Also tells whether it returns a set.
+    /// Resolves a call, including special forms such as `COALESCE`. Returns the expression, and
+    /// whether it returns a set.
     pub(super) fn resolve_call(&mut self, call: &CallSyntax) -> SqlResult<(BoundExpr, bool)> {
         if builtins::http::is_function(&call.name)
             && self.catalog.find_functions(&call.name, self.path).is_empty()
@@ -379,7 +390,7 @@ impl QueryBinder<'_> {
             self.bind_all(&call.arguments)?
         };
         let QualifiedName { schema, name } = &call.name;
-        // These look the name up themselves.
+        // Sequence functions resolve the name themselves, so they take text instead of `regclass`.
         if matches!(name.as_str(), "nextval" | "currval" | "setval")
             && let Some(first) = arguments.first_mut().filter(|it| it.result == SqlType::RELATION)
         {
@@ -465,7 +476,7 @@ impl QueryBinder<'_> {
             Err(error) if error.code == "42883" && names_field => {
                 return Ok((read_field(arguments.remove(0), name)?, false));
             }
-            // Nor does `uuid(value)` need one, because it is a cast.
+            // Without such a function, `uuid(value)` is a cast.
             Err(error)
                 if error.code == "42883"
                     && schema.is_none()
@@ -493,6 +504,8 @@ impl QueryBinder<'_> {
         candidate.apply(arguments)
     }
 
+    /// Binds a call in an expression. Aggregate, window and set-returning calls are computed by
+    /// their own plan nodes, so they are added to `self.pending` and replaced by their result slot.
     pub(super) fn bind_call(&mut self, call: &CallSyntax) -> SqlResult<BoundExpr> {
         let count_calls = |this: &Self| {
             [&this.pending.aggregates, &this.pending.windows]
@@ -548,6 +561,7 @@ impl QueryBinder<'_> {
             let Some(calls) = calls else {
                 bail!(code, "{} is not allowed in this clause", call.name)
             };
+            // Identical calls share one slot.
             let is_repeated = calls.iter().any(|earlier| {
                 aggregate.slot = earlier.slot;
                 *earlier == aggregate

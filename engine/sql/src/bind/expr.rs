@@ -1,4 +1,5 @@
-//! Binds expressions: conversions, comparisons, conditionals and subqueries.
+//! Binds expressions: resolves the type of each [`SyntaxExpr`], inserts implicit casts, and returns
+//! a [`BoundExpr`]. Overloaded functions and operators are resolved in `call`.
 
 use super::{QueryBinder, describe_columns, read_member};
 use crate::catalog::list_keys;
@@ -54,7 +55,8 @@ pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundE
         }
         (ExprKind::Constant(SqlValue::Text(text)), SqlType::Unknown) => {
             let value = SqlValue::parse(text, target)?;
-            // Sessions in different time zones share a plan.
+            // Sessions in different time zones share a plan, so a local time is parsed at run time.
+            // A constant with an operand is fixed to UTC (see `bind_node`).
             if expr.operands.is_empty() && is_local_literal(text, target) {
                 BoundExpr::new(ExprKind::Cast(source, target.clone()), vec![expr], target.clone())
             } else {
@@ -65,7 +67,7 @@ pub(super) fn convert(mut expr: BoundExpr, target: &SqlType) -> SqlResult<BoundE
     })
 }
 
-/// Converts `expr` to the type that `place` requires.
+/// Applies an assignment cast to `target`. `place` names the clause or column in the error.
 pub(super) fn assign(expr: BoundExpr, target: &SqlType, place: &str) -> SqlResult<BoundExpr> {
     if !expr.result.casts_to(target, CastContext::Assignment) {
         bail!("42804", "{place} must be of type {target}, not {}", expr.result);
@@ -80,6 +82,7 @@ pub(super) fn unify_types<'t>(
     SqlType::unify(types).ok_or_else(|| error!("42804", "{place} types cannot be matched"))
 }
 
+/// Casts `exprs` to their common type, and returns them with that type.
 pub(super) fn unify(exprs: Vec<BoundExpr>, place: &str) -> SqlResult<(Vec<BoundExpr>, SqlType)> {
     let common = unify_types(exprs.iter().map(|expr| &expr.result), place)?;
     Ok((exprs.into_iter().map(|expr| convert(expr, &common)).collect::<SqlResult<_>>()?, common))
@@ -97,7 +100,7 @@ fn find_comparison_type(a: &SqlType, b: &SqlType) -> Option<SqlType> {
     use SqlType::*;
     match (a, b) {
         (Json, _) | (_, Json) => None,
-        // The catalog of migrations has names in place of OIDs.
+        // The system catalog views that migrations query have names in place of OIDs.
         (Text, other) | (other, Text) if *other == SqlType::RELATION => Some(Text),
         // As JSON, so that a document with another type in the field does not fail the query.
         (Dynamic, other) | (other, Dynamic) if other.category().0 != TypeCategory::DateTime => {
@@ -158,6 +161,8 @@ fn combine(kind: ExprKind, operands: Vec<BoundExpr>) -> BoundExpr {
     BoundExpr::new(kind, operands, SqlType::Bool)
 }
 
+/// Binds `operands[0] IN (operands[1..])` as `= ANY (array)` if the values have a suitable common
+/// type, and otherwise as an `OR` of equalities.
 fn bind_in_list(mut operands: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
     let subject = operands.remove(0);
     let listed = SqlType::unify(operands.iter().chain([&subject]).map(|it| &it.result));
@@ -237,8 +242,8 @@ impl QueryBinder<'_> {
         match expr {
             SyntaxExpr::Constant(value, result) => {
                 let mut constant = BoundExpr::constant(value.clone(), result.clone());
-                // A date in a view, check or default keeps the zone of its definition. The operand
-                // tells that to `convert`.
+                // A date literal in a view, check or default is read in UTC, in which it was
+                // defined. A dummy operand marks such a constant for `convert`.
                 if (self.view.depth > 0 || self.program.is_resolved_early)
                     && matches!(value, SqlValue::Text(text) if text.contains(char::is_numeric))
                 {
@@ -266,7 +271,7 @@ impl QueryBinder<'_> {
                     matches!(&operands[0], SyntaxExpr::Name(path, _) if path[..] == ["tg_argv"]);
                 let mut operands = self.bind_all(operands)?;
                 if is_argv && symbol == "[]" {
-                    // The only array that starts at 0.
+                    // `tg_argv` is the only array whose subscripts start at 0.
                     let index = vec![
                         operands.remove(1),
                         BoundExpr::constant(SqlValue::Int(1), SqlType::Int4),
@@ -414,6 +419,7 @@ impl QueryBinder<'_> {
         })
     }
 
+    /// Binds `left symbol ANY (right)` or `ALL (right)`, where `right` is an array or a subquery.
     fn bind_quantified(
         &mut self,
         left: &SyntaxExpr,

@@ -1,4 +1,7 @@
-//! Binds `FROM` clauses.
+//! Binds `FROM` clauses: tables, CTEs, subqueries, functions and joins.
+//!
+//! Each item gets its own range of slots (see `plan`), and yields a plan together with the names
+//! that it brings into scope. Joins stay in their written order until `joins` optimizes them.
 
 use std::sync::Arc;
 
@@ -88,6 +91,7 @@ pub(super) fn join(
 }
 
 impl QueryBinder<'_> {
+    /// Allocates one slot for each field of `table`, and one for the row's key.
     pub(super) fn allocate_table(
         &mut self,
         table: &Arc<SqlTable>,
@@ -108,7 +112,8 @@ impl QueryBinder<'_> {
         })
     }
 
-    /// The scopes from `floor` on are earlier items of the same clause, for lateral items.
+    /// Binds one item. `self.scopes[floor..]` holds the earlier items of the same clause, which
+    /// only lateral items can see.
     pub(super) fn bind_from(&mut self, from: &FromSyntax, floor: usize) -> SqlResult<BoundFrom> {
         with_stack(|| match from {
             FromSyntax::Table(name, alias, position) => {
@@ -138,6 +143,7 @@ impl QueryBinder<'_> {
         })
     }
 
+    /// Makes the rows of `plan`, whose slots start at `base`, visible under `alias` or `name`.
     pub(super) fn name_relation(
         &mut self,
         plan: PlanNode,
@@ -229,7 +235,8 @@ impl QueryBinder<'_> {
         self.name_relation(plan, row_type, base, &name.name, alias).map(Some)
     }
 
-    /// The rows of a function's temporary table, or of a transition table.
+    /// The expression for the array that holds the rows of `name`, if that is a function's
+    /// temporary table or a trigger's transition table.
     pub(super) fn find_row_array(&mut self, name: &QualifiedName) -> SqlResult<Option<BoundExpr>> {
         let (program, scope) = (self.program, self.variable_scope);
         let find =
@@ -238,7 +245,8 @@ impl QueryBinder<'_> {
             return Ok(find(TRANSITION_TABLES)
                 .and_then(|it| read_field(self.bind_variable(it), &name.name).ok()));
         };
-        // Other functions and dynamic SQL would use the hidden one.
+        // The temporary table is local to this function, so other functions and dynamic SQL would
+        // read the permanent relation of the same name.
         if self.catalog.find_table(name, self.path).is_ok()
             || self.catalog.find_view(name, self.path).is_some()
         {
@@ -251,6 +259,7 @@ impl QueryBinder<'_> {
         Ok(Some(rows))
     }
 
+    /// Binds function calls in `FROM` as one relation that has the result columns of all calls.
     fn bind_functions(
         &mut self,
         syntax: &[CallSyntax],
@@ -348,6 +357,7 @@ impl QueryBinder<'_> {
             refuse!("NATURAL JOIN in a view", "Use USING (columns).");
         }
         let using: Vec<String> = using.map_or_else(common, <[String]>::to_vec);
+        // Each `USING` column adds an equality, and replaces the two columns by a merged one.
         for name in &using {
             let mut take = |scope: &mut NameScope| {
                 let column = find_column(&scope.columns, name)?.cloned();

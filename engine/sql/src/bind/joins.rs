@@ -1,5 +1,14 @@
-//! Orders joins. Plans are cached and know no statistics, so orders are ranked by the indexes that
-//! they can use. If the best one can still be slow, others are kept for the run to choose from.
+//! Chooses join orders and join methods.
+//!
+//! Plans are cached and use no statistics, so orders are ranked by the indexes that they can use.
+//! [`optimize_join`] proceeds as follows:
+//!
+//! 1. Flatten the tree of inner and left joins into a [`JoinGroup`].
+//! 2. Build one order greedily from each input that can come first.
+//! 3. Plan the best order. If it can still be slow, keep the next best too, so that the executor
+//!    can choose by row estimates.
+//!
+//! An input's own conditions read only that input. Linked conditions also read earlier inputs.
 
 use super::optimize::{filter, optimize, rate_plan, reads_any, split_conjunction};
 use super::stable::cache_stable_parts;
@@ -37,10 +46,12 @@ struct JoinGroup {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct JoinOrder {
     full_scans: usize,
+    /// How the first input is read.
     start: AccessClass,
     positions: Vec<usize>,
+    /// Whether a later input is read through a lookup that can find many rows.
     fans_out: bool,
-    /// Whether it looks up all children of all rows of a table, which excludes nothing.
+    /// Whether it fans out from a first input that has no condition, and so excludes no rows.
     is_unselective: bool,
 }
 
@@ -58,8 +69,8 @@ fn rejects_nulls(condition: &BoundExpr, slots: &[usize]) -> bool {
     is_strict && operands.any(|slot| slots.contains(&slot))
 }
 
-/// The access to `plan` under its `own` conditions, or with the `linked` ones that read earlier
-/// inputs if an index serves those. The flag says that it does.
+/// Returns the access class of `plan` under its `own` and `linked` conditions, and whether an index
+/// lookup serves the linked ones.
 fn rate_input(plan: &PlanNode, own: &[&BoundExpr], linked: &[&BoundExpr]) -> (AccessClass, bool) {
     let alone = rate_plan(plan, own, true);
     if linked.is_empty() || alone == AccessClass::Unique {
@@ -80,6 +91,8 @@ impl JoinGroup {
         }
     }
 
+    /// Flattens `join` into the group. A left join becomes an inner one if a condition would remove
+    /// its null-extended rows anyway.
     fn add_join(&mut self, join: JoinPlan) {
         let JoinPlan { kind, sides, slots, conditions, is_lateral, .. } = join;
         let ([left, right], [left_slots, slots]) = (sides, slots);
@@ -150,6 +163,8 @@ impl JoinGroup {
         })
     }
 
+    /// Builds a left-deep join in the order of `positions`. Each condition is applied as soon as
+    /// all the inputs that it needs are joined.
     fn build_plan(mut self, positions: &[usize]) -> PlanNode {
         let mut inputs: Vec<_> = self.inputs.into_iter().map(Some).collect();
         let (mut plan, mut slots) = (PlanNode::Unit, Vec::new());

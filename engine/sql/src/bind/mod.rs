@@ -1,4 +1,8 @@
 //! Binding: resolves the names and types of a syntax tree and turns it into a plan.
+//!
+//! [`bind_query`] is the entry point. This file has the binder's state and name resolution, and the
+//! submodules bind each kind of clause. The plan first mirrors the statement as written, and
+//! `optimize` then rewrites it. See `plan` for slots and buffers.
 
 mod barrier;
 mod bodies;
@@ -39,6 +43,7 @@ use crate::{RowType, SqlCatalog, SqlResult, SqlTable, SqlType, SqlValue, UNDECLA
 struct BoundRelation {
     name: String,
     row_type: Arc<RowType>,
+    /// The slot of its first column.
     base: usize,
     /// A slot that is null only when an outer join found no row.
     marker: usize,
@@ -81,13 +86,17 @@ struct QueryOutput {
     columns: Vec<(String, BoundExpr)>,
 }
 
+/// The state of binding one statement.
 struct QueryBinder<'a> {
     catalog: &'a SqlCatalog,
     path: SearchPath<'a>,
     program: &'a ProgramSyntax,
+    /// The innermost variable of `program` that the statement can see.
     variable_scope: Option<usize>,
     variable_types: &'a [SqlType],
+    /// The variables that were read, with their types. The plan is valid only for those types.
     assumptions: Vec<(usize, SqlType)>,
+    /// The enclosing `FROM` clauses, innermost last.
     scopes: Vec<NameScope>,
     ctes: Vec<VisibleCte>,
     pending: PendingCalls,
@@ -100,6 +109,7 @@ struct QueryBinder<'a> {
     field_uses: field_uses::FieldUses,
     /// The marker slots that a system column can read.
     system_columns: Vec<(usize, system_columns::SystemColumn)>,
+    /// Whether the statement calls a user-defined function that can write.
     calls_writer: bool,
     volatile_calls: usize,
     /// The locking clauses of the innermost query.
@@ -128,6 +138,7 @@ pub(crate) fn bind_query(
     (finish_query(&mut binder, syntax), binder.node_count + 1)
 }
 
+/// Binds and optimizes a top-level statement.
 fn finish_query(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlResult<BoundQuery> {
     let QueryOutput { plan, columns } = binder.bind_statement(syntax, true)?;
     let row_type = describe_columns(&columns)?;
@@ -198,6 +209,7 @@ impl BoundRelation {
             .collect()
     }
 
+    /// The expression for the relation's whole row, which is null if an outer join found no row.
     fn build_row(&self) -> BoundExpr {
         if self.is_scalar {
             return self.list_columns().remove(0).1;
@@ -269,7 +281,7 @@ impl<'a> QueryBinder<'a> {
         self.written_tables.contains(&table.definition.id)
     }
 
-    /// If a CTE writes the table of `plan`, a scan, its rows are buffered before that write.
+    /// If `plan` scans a table that a CTE writes, buffers its rows before that write.
     fn hide_cte_writes(&mut self, plan: PlanNode) -> PlanNode {
         let PlanNode::Scan(scan) = &plan else { return plan };
         if !self.is_written(&scan.table) {
@@ -302,7 +314,7 @@ impl<'a> QueryBinder<'a> {
         self.buffer_count - 1
     }
 
-    /// Runs `bind`, and lists the slots from before it that it read.
+    /// Runs `bind`, and also returns the outer slots that it read: those allocated before the call.
     fn track_outer<T>(
         &mut self,
         bind: impl FnOnce(&mut Self) -> SqlResult<T>,
@@ -317,7 +329,8 @@ impl<'a> QueryBinder<'a> {
         Ok((result, outer))
     }
 
-    /// Records a copy of an expression that a name stands for.
+    /// Records that a name resolved to `expr`, for correlation, column privileges and the plan size
+    /// limit. Returns `expr`.
     fn note_use(&mut self, expr: BoundExpr) -> SqlResult<BoundExpr> {
         let mut count = 0;
         expr.any(&mut |kind| {
@@ -379,6 +392,7 @@ impl<'a> QueryBinder<'a> {
         }
     }
 
+    /// Resolves a dotted name to a column, a variable, a system column or an undeclared field.
     fn bind_name(&mut self, path: &[String]) -> SqlResult<BoundExpr> {
         let (variable, name) =
             (self.program.resolve_path(self.variable_scope, path), path.join("."));
@@ -419,7 +433,7 @@ impl<'a> QueryBinder<'a> {
         }
     }
 
-    /// A name that is nothing else is a field of the nearest schemaless collection.
+    /// Resolves an otherwise unknown name as a field of the innermost schemaless collection.
     fn bind_undeclared(&mut self, name: &str) -> SqlResult<BoundExpr> {
         for scope in self.scopes.iter().rev() {
             let ambiguous = |_| {

@@ -1,4 +1,8 @@
-//! Binds `INSERT`, `UPDATE` and `DELETE`.
+//! Binds `INSERT`, `UPDATE` and `DELETE` on tables.
+//!
+//! The result is a [`ModifyPlan`], which has an input plan for the source or target rows and the
+//! values to assign for each. `RETURNING` is a projection above it. `view_writes` reuses these
+//! steps for views.
 
 use super::expr::assign;
 use super::from::{BoundFrom, join, scan_table};
@@ -30,6 +34,7 @@ fn assign_field(
     Ok((field.clone(), value.transpose()?))
 }
 
+/// Casts the values of an `INSERT` to the types of `fields`, and adds them to `plan`.
 pub(super) fn assign_rows(
     plan: &mut ModifyPlan,
     fields: &[TableField],
@@ -54,6 +59,7 @@ pub(super) fn assign_rows(
     Ok(())
 }
 
+/// Resolves column names. A duplicate fails with the SQLSTATE `repeated_code`.
 pub(super) fn find_fields<'n>(
     table: &SqlTable,
     names: impl Iterator<Item = &'n String>,
@@ -177,6 +183,7 @@ impl QueryBinder<'_> {
         Ok(self.project(written, outputs, visible)?.0)
     }
 
+    /// Rejects the clauses that cannot be combined with a `DO INSTEAD NOTHING` rule.
     pub(super) fn check_rules(&self, plan: &ModifyPlan, modify: &ModifySyntax) -> SqlResult<()> {
         let table = &plan.table;
         if modify.returning.is_some() && self.catalog.has_rule(table, plan.operation) {
@@ -258,6 +265,8 @@ impl QueryBinder<'_> {
         Ok(field)
     }
 
+    /// Binds `ON CONFLICT`: finds the unique indexes that it targets, and binds `DO UPDATE` with
+    /// the proposed row in scope as `excluded`.
     fn bind_conflict(
         &mut self,
         plan: &ModifyPlan,
@@ -300,7 +309,8 @@ impl QueryBinder<'_> {
             assignments: None,
             conditions: Vec::new(),
         };
-        // The conditions of indexes are unknown here, so the rows decide between several of them.
+        // The predicates of partial indexes are unknown here. If several match, the executor tests
+        // the clause's `WHERE` on the conflicting rows instead.
         let partial = bound.indexes.iter().filter(|at| table.definition.indexes[**at].is_partial);
         if self.catalog.has_postgres_rules && partial.count() > 1 {
             self.scopes.push(target.clone());

@@ -1,5 +1,8 @@
-//! Finds the parts of a condition that a host can narrow a scan with. The interpreter still tests
-//! the whole condition on every row, so a part only has to be implied by it.
+//! Extracts index conditions from a `WHERE` clause, and rates how well a table's indexes serve
+//! them.
+//!
+//! The host uses these conditions to narrow a scan to fewer rows. The interpreter still tests the
+//! whole clause on every row, so an extracted condition only has to be implied by it.
 
 use std::cmp::Reverse;
 
@@ -8,7 +11,8 @@ use crate::limits::with_stack;
 use crate::plan::*;
 use crate::{IndexKind, ScanFunction, ScanOperator, SqlType, SqlValue, TableField};
 
-/// The string in `convert_to(string, 'UTF8')`. Its bytes sort as indexes sort the string.
+/// The `string` operand, if `expr` is `convert_to(string, 'UTF8')`. That expression sorts by bytes,
+/// as indexes sort strings.
 pub(super) fn find_encoded(expr: &BoundExpr) -> Option<&BoundExpr> {
     let ExprKind::BuiltIn(function) = &expr.kind else { return None };
     let is_encoding = crate::builtins::find_overloads("convert_to").first() == Some(*function);
@@ -26,7 +30,7 @@ fn find_key_function(expr: &BoundExpr) -> Option<ScanFunction> {
     }
 }
 
-/// The operator that accepts these of the orderings less, equal and greater.
+/// The scan operator for a comparison, given whether it accepts less, equal and greater.
 fn find_operator(accepts: [bool; 3]) -> Option<ScanOperator> {
     Some(match accepts {
         [false, true, false] => ScanOperator::Equal,
@@ -40,6 +44,7 @@ fn find_operator(accepts: [bool; 3]) -> Option<ScanOperator> {
 }
 
 impl ScanPlan {
+    /// The field of the scanned table, if `expr` is a plain reference to one.
     pub(super) fn find_field(&self, expr: &BoundExpr) -> Option<TableField> {
         let find = |expr: &BoundExpr| expr.as_slot()?.checked_sub(self.base);
         let columns = self.table.definition.columns.len();
@@ -178,6 +183,8 @@ impl ScanPlan {
             .find_map(|(_, _, key, operator, value)| self.build_test(key, operator, value))
     }
 
+    /// Builds `key operator value`, if `key` is a field or an indexable function of one, and
+    /// `value` can be computed before the scan.
     fn build_test(
         &self,
         mut key: &BoundExpr,

@@ -1,5 +1,9 @@
-//! Moves conditions down to the scans. The rules use no statistics, so a plan depends only on the
-//! catalog.
+//! The rule-based optimizer, whose main job is predicate pushdown.
+//!
+//! [`optimize`] walks a plan from the top, and moves each condition as close to a scan as it can
+//! without changing the result. On the way, it orders joins and asks scans for sort orders.
+//! [`rate_plan`] predicts the resulting index use without rewriting the plan. The rules use no
+//! statistics, so a plan depends only on the catalog.
 
 use super::joins::optimize_join;
 use super::order::limit_to_extreme;
@@ -43,8 +47,8 @@ pub(super) fn substitute(
     Some(BoundExpr::new(kind, operands, expr.result.clone()))
 }
 
-/// How `plan` would be read if it were optimized for `conditions`, and `with_filters` also for its
-/// own.
+/// Predicts how `plan` would be read if `conditions` were pushed into it. If `with_filters` is set,
+/// the filters already in the plan count too.
 pub(super) fn rate_plan(
     plan: &PlanNode,
     conditions: &[&BoundExpr],
@@ -138,7 +142,8 @@ fn passes_distinct(condition: &BoundExpr, input: &PlanNode, keys: &[usize]) -> b
     !condition.reads(|slot| columns.contains(&slot) && !keys.contains(&slot))
 }
 
-/// What an `OR` over both sides of a join implies for the left one, as PostgreSQL derives it.
+/// Derives a condition on the left side of a join from an `OR` over both sides, as PostgreSQL does:
+/// `(l.a AND r.b) OR l.c` implies `l.a OR l.c`. `right` lists the slots of the right side.
 fn restrict_left_side(condition: &BoundExpr, right: &[usize]) -> Option<BoundExpr> {
     (condition.kind == ExprKind::Or && reads_any(condition, right)).then_some(())?;
     // These would run twice for each row.
@@ -157,7 +162,8 @@ fn restrict_left_side(condition: &BoundExpr, right: &[usize]) -> Option<BoundExp
     Some(BoundExpr::new(ExprKind::Or, branches.collect::<Option<_>>()?, condition.result.clone()))
 }
 
-/// Returns a plan for the rows of `plan` that meet `conditions`.
+/// Returns a plan for the rows of `plan` that meet `conditions`. Each node takes the conditions
+/// that it can push down, and the rest become a filter above it.
 pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNode {
     let descend = |input: Box<PlanNode>, conditions| Box::new(optimize(*input, conditions));
     with_stack(|| {

@@ -1,4 +1,5 @@
-//! Makes sorts cheaper: asks a scan for the order, and computes costly columns after a limit.
+//! Sort optimizations: asks a scan to return its rows in index order, postpones costly output
+//! columns until after `LIMIT`, and turns `min` and `max` into a read of one row.
 
 use std::cmp::Ordering;
 
@@ -68,6 +69,7 @@ fn request_order(plan: &mut PlanNode, keys: &SortKeys) -> Option<usize> {
             if let Some(scan) = request_order(&mut join.sides[0], keys) {
                 return Some(scan);
             }
+            // If the left side has at most one row, the right side determines the order.
             let left = join.sides[0].as_scan()?;
             if left.rate_access(&left.conditions) != AccessClass::Unique {
                 return None;
@@ -100,7 +102,8 @@ impl SortPlan {
         }
     }
 
-    /// Moves the subqueries and function calls that are no keys from the input to the output.
+    /// Postpones the subqueries and user-defined calls that are not sort keys, so that they are
+    /// evaluated only for the rows that the sort returns.
     pub(super) fn defer_outputs(&mut self) {
         let PlanNode::Project(_, outputs, base) = &mut self.input else { return };
         if *base != self.slots.start || outputs.iter().any(BoundExpr::is_volatile) {

@@ -1,5 +1,8 @@
 //! Rewrites the source of a view so that it names each column exactly. Views are stored as source,
 //! and a column that is added to a table later must neither appear in one nor capture a name.
+//!
+//! For example, `select * from t` becomes `select "t"."a", "t"."b" from t`. The binder records a
+//! [`SourceEdit`] for each such name, and [`pin_names`] applies the edits to the source.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +17,9 @@ use crate::{SourcePosition, SqlCatalog, SqlResult};
 
 /// A change to the source.
 pub(super) enum SourceEdit {
-    /// Replaces the next `*`.
+    /// Replaces the next `*` with this column list.
     Expand(String),
-    /// Precedes the name that starts here.
+    /// Prefixes the column name with this relation name.
     Qualify(String),
 }
 
@@ -85,7 +88,8 @@ impl QueryBinder<'_> {
         }
     }
 
-    /// Qualifies a name that another relation could come to have too.
+    /// Qualifies a column name if several relations are in scope, since another could gain that
+    /// column.
     pub(super) fn pin_name(&mut self, path: &[String], bound: &BoundExpr, at: SourcePosition) {
         if self.edits.is_some()
             && let [name] = path

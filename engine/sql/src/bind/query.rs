@@ -1,5 +1,11 @@
-//! Binds queries: `SELECT`, `VALUES`, set operations and `WITH`. The columns of every query are in
-//! consecutive slots.
+//! Binds queries: `SELECT`, `VALUES`, set operations and `WITH`.
+//!
+//! [`QueryBinder::bind_statement`] handles the clauses that all queries share, and dispatches on
+//! the body. A `SELECT` becomes a chain of plan nodes in SQL's evaluation order: `FROM`, `WHERE`,
+//! aggregation, `HAVING`, windows, set-returning calls, projection, sort, `DISTINCT` and `LIMIT`.
+//!
+//! Every query writes its output columns to consecutive slots (see `plan`), starting at `base`.
+//! Sort keys that are not in the select list follow as hidden columns.
 
 use std::sync::Arc;
 
@@ -41,7 +47,7 @@ fn guess_name(expr: &SyntaxExpr) -> Option<String> {
     }
 }
 
-/// The output column that `key` names or numbers.
+/// The position of the output column that a sort or group key refers to, by name or by number.
 fn find_output(key: &SyntaxExpr, outputs: &[(String, BoundExpr)]) -> SqlResult<Option<usize>> {
     match key {
         SyntaxExpr::Constant(SqlValue::Int(number), _)
@@ -81,7 +87,8 @@ fn check_grouping(expr: &BoundExpr, keys: &[BoundExpr], ungrouped: &[usize]) -> 
     })
 }
 
-/// The slots of `scope` that can differ within a group.
+/// The slots of `scope` that can differ within a group. Grouping by a table's primary key fixes all
+/// of its columns.
 fn list_ungrouped(scope: &NameScope, keys: &[BoundExpr]) -> Vec<usize> {
     let is_key = |slot: usize| keys.iter().any(|key| key.as_slot() == Some(slot));
     let mut varying = scope.clone();
@@ -110,6 +117,7 @@ fn sort_rows(
     }
 }
 
+/// References to consecutive slots from `base` on, with the names and types of `columns`.
 fn name_slots(columns: impl IntoIterator<Item = (String, SqlType)>, base: usize) -> NamedExprs {
     columns
         .into_iter()
@@ -165,6 +173,7 @@ impl QueryBinder<'_> {
                 self.bind_set_operation(*operator, *is_all, sides)
             }
         })?;
+        // `bind_select` sorts its own rows. Other queries can be sorted only by output columns.
         if !matches!(query.body, QueryBody::Select(_)) {
             let find = |(key, direction): &OrderSyntax| match find_output(key, &output.columns)? {
                 Some(at) => Ok((at, *direction)),
@@ -188,6 +197,7 @@ impl QueryBinder<'_> {
             );
             output.plan = PlanNode::Limit { input: Box::new(output.plan), limit, offset };
         }
+        // Tables that a CTE writes are read first, so that the statement does not see the writes.
         if ctes.iter().any(|cte| cte.is_write) {
             ctes.splice(0..0, self.early_scans.drain(..));
         }
@@ -199,6 +209,7 @@ impl QueryBinder<'_> {
         Ok(output)
     }
 
+    /// Binds one `WITH` item, and makes its name visible to the rest of the query.
     fn bind_cte(
         &mut self,
         alias: &AliasSyntax,
@@ -236,6 +247,8 @@ impl QueryBinder<'_> {
         Ok(cte)
     }
 
+    /// Binds `first UNION next` in `WITH RECURSIVE`. In `next`, the CTE's name refers to the work
+    /// buffer, which holds the rows of the previous iteration.
     fn bind_recursion(
         &mut self,
         alias: &AliasSyntax,
@@ -258,6 +271,7 @@ impl QueryBinder<'_> {
         });
         let (next, outer) = self.track_outer(|this| this.bind_statement(&sides[1], false))?;
         self.ctes.pop();
+        // Without a reference to itself, the CTE is an ordinary union.
         if !outer.contains(&base) {
             return self.combine_sides(SetOperator::Union, is_all, first, next);
         }
@@ -296,6 +310,7 @@ impl QueryBinder<'_> {
         self.combine_sides(operator, is_all, left, right)
     }
 
+    /// Builds a set operation, with the columns of both sides cast to their common types.
     fn combine_sides(
         &mut self,
         operator: SetOperator,
@@ -343,6 +358,7 @@ impl QueryBinder<'_> {
         Ok(QueryOutput { plan: PlanNode::Values(rows, base), columns })
     }
 
+    /// Binds a select list or `RETURNING` list, and expands each `*`.
     pub(super) fn bind_items(&mut self, items: &[SelectItem]) -> SqlResult<NamedExprs> {
         let mut outputs = Vec::new();
         for item in items {
@@ -371,6 +387,7 @@ impl QueryBinder<'_> {
         Ok(outputs)
     }
 
+    /// Expands `row.*` into the columns of a relation or the fields of a composite value.
     pub(super) fn spread_row(&mut self, row: &SyntaxExpr) -> SqlResult<NamedExprs> {
         let mut relations = self.scopes.iter().rev().flat_map(|scope| &scope.relations);
         if let SyntaxExpr::Name(path, _) = row
@@ -395,7 +412,8 @@ impl QueryBinder<'_> {
         row_type.fields.iter().enumerate().map(read).collect()
     }
 
-    /// Computes `outputs`, of which the first `visible` are the query's columns.
+    /// Adds a projection of `outputs`, of which the first `visible` are the query's columns. Also
+    /// returns its first slot.
     pub(super) fn project(
         &mut self,
         input: PlanNode,
@@ -460,6 +478,7 @@ impl QueryBinder<'_> {
             Box::new(plan),
             self.bind_condition(select.filter.as_ref(), "argument of WHERE")?,
         );
+        // `Some` allows a kind of call in the clauses that are bound next, and collects the calls.
         self.pending.aggregates = Some(Vec::new());
         let having = self.bind_condition(select.having.as_ref(), "argument of HAVING")?;
         (self.pending.windows, self.pending.sets) = (Some(Vec::new()), Some(Vec::new()));
@@ -498,6 +517,8 @@ impl QueryBinder<'_> {
             .collect::<SqlResult<Vec<_>>>()?;
         let scope = self.scopes.pop().unwrap_or_default();
 
+        // Aggregation and windows buffer rows, and must carry along the input columns that later
+        // expressions read.
         let window_inputs =
             windows.iter().flat_map(|it| it.arguments.iter().chain(&it.filter).chain(&it.order));
         let later: Vec<_> = outputs

@@ -1,5 +1,7 @@
-//! Plans `EXISTS` and `IN` in two ways: as the set of all keys, and as a probe for one key. The run
-//! uses whichever reads fewer rows.
+//! Plans `EXISTS` and `IN` subqueries as semi-joins.
+//!
+//! An eligible subquery gets two plans: one loads all its keys once, and the other, the probe,
+//! looks up a single key for each outer row. `run::semi_join` chooses between them at run time.
 
 use std::sync::Arc;
 
@@ -27,8 +29,8 @@ fn split_select(subquery: &BoundSubquery) -> Option<(&PlanNode, &[BoundExpr], &[
     ))
 }
 
-/// The rows of a correlated `EXISTS` without its correlation, and the inner and outer operand of
-/// the one equality that correlates it.
+/// Splits `EXISTS (... WHERE inner = outer AND rest)` into a plan for the rows that meet `rest`,
+/// `inner` and `outer`. Returns `None` unless that equality is the only correlation.
 fn decorrelate(subquery: &BoundSubquery) -> Option<(PlanNode, BoundExpr, BoundExpr)> {
     let ((from, conditions, _), outer) = (split_select(subquery)?, &subquery.outer_slots);
     let (linked, own): (Vec<_>, Vec<_>) =

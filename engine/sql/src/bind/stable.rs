@@ -1,12 +1,12 @@
-//! Marks the parts of expressions that have one value for a whole statement. They are evaluated at
-//! their first use, so a part that no row reaches still cannot fail.
+//! Marks stable subexpressions, whose value is the same for all rows of a statement, so that they
+//! are evaluated once. Evaluation is lazy, so a subexpression that no row reaches cannot fail.
 
 use std::sync::Arc;
 
 use crate::limits::with_stack;
 use crate::plan::{BoundExpr, ByIdentity, ExprKind};
 
-/// Wraps the largest such parts of `exprs` in [`ExprKind::Once`].
+/// Wraps the largest stable subexpressions of `exprs` in [`ExprKind::Once`].
 pub(super) fn cache_stable_parts(exprs: &mut [BoundExpr]) {
     for expr in exprs {
         if visit_parts(expr) {
@@ -33,6 +33,7 @@ fn visit_parts(expr: &mut BoundExpr) -> bool {
     false
 }
 
+/// Wraps a stable expression, unless it is trivial to evaluate or already cached.
 fn cache_value(expr: &mut BoundExpr) {
     match expr.kind {
         ExprKind::Constant(_)

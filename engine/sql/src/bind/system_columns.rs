@@ -6,7 +6,7 @@ use super::QueryBinder;
 use crate::plan::BoundExpr;
 use crate::{SqlResult, SqlType, SqlValue};
 
-/// What the marker slot of a table holds.
+/// What a table's marker slot holds. That is the extra slot after its columns.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum SystemColumn {
     /// The ID of the document, in a scan.

@@ -106,6 +106,8 @@ fn trace_origins(plan: &PlanNode, origins: &mut BTreeMap<usize, ColumnOrigin>) {
 }
 
 impl<'a> QueryBinder<'a> {
+    /// Expands a view in `FROM`. Unless it is `security_invoker`, it reads with its owner's rights,
+    /// and its plan is wrapped in a security barrier.
     pub(super) fn bind_view(
         &mut self,
         view: &'a Arc<SqlView>,

@@ -1,5 +1,8 @@
-//! Binds writes to views. `INSTEAD OF` triggers replace such a write. Without one, it goes to the
-//! table of a view that only filters one table and computes columns from it.
+//! Binds `INSERT`, `UPDATE` and `DELETE` on views.
+//!
+//! If the view has an `INSTEAD OF` trigger, that trigger replaces the write. Otherwise the view
+//! must be automatically updatable (a filter and projection of one table), and the write is
+//! redirected to that table.
 
 use std::sync::Arc;
 
@@ -10,7 +13,7 @@ use crate::plan::*;
 use crate::syntax::tree::{AliasSyntax, ModifyAction, ModifySyntax};
 use crate::{RowOperation, SqlResult, SqlTable, SqlType, SqlValue, SqlView, TableField};
 
-/// The parts of a view that can be written without triggers.
+/// An automatically updatable view: `SELECT outputs FROM table WHERE conditions`.
 struct SimpleView {
     table: Arc<SqlTable>,
     /// The first slot of the table.
@@ -82,7 +85,7 @@ impl SimpleView {
     }
 }
 
-/// Sets the slot which says that a relation has a row.
+/// Sets the relation's marker slot for each row, so that a whole-row reference is not null.
 fn mark_rows(rows: PlanNode, marker: usize) -> PlanNode {
     let present = BoundExpr::constant(SqlValue::Bool(true), SqlType::Bool);
     PlanNode::Project(Box::new(rows), vec![present], marker)
@@ -118,6 +121,7 @@ impl<'a> QueryBinder<'a> {
         let (base, marker) = (scope.relations[0].base, scope.relations[0].marker);
         let mut plan = ModifyPlan { is_replaced, ..ModifyPlan::new(&view.table, base, modify) };
         let mut simple = None;
+        // Without a trigger, target the underlying table, restricted to the rows of the view.
         if !is_replaced {
             let found = SimpleView::recognize(rows).ok_or_else(|| report_read_only(view))?;
             (plan.table, plan.base) = (found.table.clone(), found.base);
@@ -134,6 +138,7 @@ impl<'a> QueryBinder<'a> {
         self.bind_view_action(&mut plan, (view.as_ref(), simple.as_ref()), (rows, scope), modify)?;
         let is_own = |slot: &usize| (base..base + view.table.width()).contains(slot);
         plan.is_returned |= self.read_slots[first_read..].iter().any(is_own);
+        // The caller needs the write privilege, and also `SELECT` if the statement reads the view.
         for write in [Some(operation), None] {
             if write.is_some() || plan.is_returned {
                 self.use_view(view, write, !is_replaced);
@@ -159,6 +164,8 @@ impl<'a> QueryBinder<'a> {
         self.bind_returning(mark_rows(written, marker), &table, modify)
     }
 
+    /// Records a privilege that the statement needs on `view`. `is_direct` means that the write
+    /// goes to the underlying table and not to a trigger.
     fn use_view(&mut self, view: &Arc<SqlView>, write: Option<RowOperation>, is_direct: bool) {
         self.views.push(ViewUse {
             view: view.clone(),

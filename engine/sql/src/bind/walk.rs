@@ -10,7 +10,7 @@ fn list_operands(calls: &[AggregateCall]) -> impl Iterator<Item = &BoundExpr> {
 }
 
 impl PlanNode {
-    /// Its inputs. One that reads the slots of another comes first.
+    /// The child nodes. A child that reads the slots of another child comes first.
     fn list_inputs(&self) -> Vec<&Self> {
         match self {
             Self::Unit | Self::Scan(_) | Self::Values(..) | Self::Buffered { .. } => Vec::new(),
@@ -33,7 +33,8 @@ impl PlanNode {
         }
     }
 
-    /// Its own expressions. Those of a scan are copies from the nodes above it.
+    /// The expressions of this node, without those of its children. A scan lists none, because its
+    /// conditions are copies from the nodes above it.
     fn list_exprs(&self) -> Vec<&BoundExpr> {
         match self {
             Self::Unit
@@ -112,7 +113,7 @@ fn can_have_effect(output: &BoundExpr) -> bool {
     })
 }
 
-/// Every reader of a slot is visited before the node that writes it.
+/// A liveness analysis of slots. It visits every reader of a slot before the node that writes it.
 struct SlotUses {
     is_used: Vec<bool>,
     /// The buffers of the subqueries that have been visited.

@@ -1,4 +1,5 @@
-//! Arrays, series, and functions on values of any type.
+//! Built-in functions on arrays and enums, `generate_series`, and those that accept any type, such
+//! as `IS NULL` and `greatest`.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,8 @@ fn contains_all(outer: &SqlValue, inner: &SqlValue) -> bool {
     inner.items().iter().all(|item| !item.is_null() && present.contains(item))
 }
 
-/// A bound or length, which is null for an empty array and for other dimensions.
+/// Applies `describe` to the length of dimension `arguments[1]` of the array `arguments[0]`.
+/// Returns null if the array is empty or lacks that dimension.
 fn describe_dimension(arguments: &[SqlValue], describe: fn(usize) -> usize) -> SqlResult<SqlValue> {
     let at = usize::try_from(arguments[1].int()).ok().and_then(|number| number.checked_sub(1));
     let length = at.and_then(|at| arguments[0].list_dimensions().get(at).copied());

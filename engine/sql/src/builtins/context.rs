@@ -1,4 +1,8 @@
-//! Functions that depend on the host: the time, the caller, randomness, sequences and the outbox.
+//! Built-in functions that depend on the session or the host: the clock, the caller's identity,
+//! randomness, sequences and `net.http_*` requests.
+//!
+//! The functions in the schema `aerodb_guards` are internal. Statements such as `SET CONSTRAINTS`
+//! are rewritten into calls of them.
 
 use super::{CallContext, FunctionBody, FunctionRegistry, ScalarBody};
 use crate::SqlValue::{self, *};
@@ -31,7 +35,7 @@ pub(super) fn charge_name(context: &mut CallContext<'_, '_>, name: &SqlValue) ->
     context.meter().check_memory(name.str().len() * TOKEN_BYTES)
 }
 
-/// The sequence on which the caller calls `function`.
+/// Resolves a sequence name, and checks that the caller may call `function` on it.
 fn find_sequence(
     context: &mut CallContext<'_, '_>,
     function: &str,
@@ -46,6 +50,8 @@ fn find_sequence(
     Ok(key.0)
 }
 
+/// Queues an HTTP request, to be sent after the commit. `rest` holds the query parameters, the
+/// headers and the timeout.
 fn enqueue(
     context: &mut CallContext<'_, '_>,
     method: &str,

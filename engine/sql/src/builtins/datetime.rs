@@ -1,4 +1,7 @@
 //! Functions and operators on dates, times and intervals.
+//!
+//! Dates are days since 1970, and timestamps are microseconds since 1970. An instant is a
+//! `timestamptz`, which is converted to the session's time zone for calendar operations.
 
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
@@ -23,7 +26,7 @@ pub(super) const MONTHS: [&str; 12] = [
 const WEEKDAYS: [&str; 7] =
     ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 
-/// The patterns of `to_char`. A pattern precedes its prefixes.
+/// The supported patterns of `to_char`. The first match wins, so `YYYY` must precede `YY`.
 const DATE_PATTERNS: [&str; 32] = [
     "YYYY", "IYYY", "MONTH", "HH24", "HH12", "SSSSS", "SSSS", "DDD", "DAY", "MON", "TZH", "TZM",
     "YY", "MM", "DD", "DY", "HH", "MI", "SS", "MS", "US", "AM", "PM", "IW", "ID", "WW", "TZ", "OF",
@@ -42,6 +45,7 @@ fn read_local(zone: &SessionZone, value: &SqlValue) -> SqlResult<i64> {
     if let TimestampTz(micros) = value { zone.to_local(*micros) } else { Ok(value.int()) }
 }
 
+/// Adds `interval` to a date, time, timestamp or interval.
 pub(super) fn shift(
     zone: &SessionZone,
     value: &SqlValue,
@@ -211,6 +215,8 @@ fn make_timestamp(a: &[SqlValue]) -> SqlResult<i64> {
     check_timestamp(join_date(a[0].int(), a[1].int(), a[2].int())? * DAY + make_time(&a[3..])?)
 }
 
+/// Formats one `to_char` pattern. `written` starts with the pattern as the user spelled it, which
+/// decides the letter case of names.
 fn format_field(
     zone: &SessionZone,
     pattern: &str,
@@ -278,6 +284,7 @@ fn format_field(
     })
 }
 
+/// `to_char(value, template)`.
 fn format_with_pattern(
     context: &mut CallContext<'_, '_>,
     arguments: &[SqlValue],
@@ -337,6 +344,7 @@ fn find_ordinal_suffix(digits: &str) -> &'static str {
     }
 }
 
+/// `date_bin(stride, timestamp, origin)`.
 fn bin_timestamp(c: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     let stride = a[0].interval();
     if stride.months != 0 {

@@ -110,6 +110,7 @@ fn list_trigrams(context: &mut CallContext<'_, '_>, text: &SqlValue) -> SqlResul
     Ok(trigrams)
 }
 
+/// The Jaccard similarity of two sets of sizes `a` and `b` that have `shared` elements in common.
 fn divide_counts(shared: usize, a: usize, b: usize) -> f32 {
     if shared == 0 { 0.0 } else { shared as f32 / (a + b - shared) as f32 }
 }
@@ -120,8 +121,9 @@ fn compute_similarity(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlR
     Ok(divide_counts(first.intersection(&second).count(), first.len(), second.len()))
 }
 
-/// The greatest similarity between `word` and an extent of the trigrams of `text`. As in
-/// PostgreSQL, the start of the extent only moves forward.
+/// The greatest similarity between `word` and an extent (a contiguous run) of the trigrams of
+/// `text`. As in PostgreSQL, each trigram that `word` also has is tried as the end of the extent,
+/// and the start only moves forward.
 fn compute_word_similarity(
     context: &mut CallContext<'_, '_>,
     word: &SqlValue,
@@ -141,6 +143,7 @@ fn compute_word_similarity(
             continue;
         }
         context.meter().spend(end - start)?;
+        // Try each later start, and keep the one with the greatest similarity.
         let (mut count, mut distinct) = (shared, last_seen.len());
         let (previous, mut current) = (start, divide_counts(count, wanted.len(), distinct));
         for (at, dropped) in trigrams.iter().enumerate().take(end).skip(previous) {
@@ -152,6 +155,7 @@ fn compute_word_similarity(
                 (current, start, shared) = (similarity, at + 1, count);
             }
         }
+        // Forget the trigrams that occur only before the new start.
         for (at, dropped) in trigrams.iter().enumerate().take(start).skip(previous) {
             if last_seen.get(dropped) == Some(&at) {
                 last_seen.remove(dropped);

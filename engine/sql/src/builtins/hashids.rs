@@ -1,4 +1,7 @@
 //! `id_encode` of the extension `pg_hashids`, for one number and the default alphabet.
+//!
+//! Hashids turns a number into a short obfuscated string. Every step below is fixed by that
+//! algorithm, so that IDs equal those which PostgreSQL generated.
 
 use super::{CallContext, FunctionRegistry};
 use crate::{SqlResult, SqlValue};
@@ -9,6 +12,7 @@ const ALPHABET: [u8; 48] = *b"abdegjklmnopqrvwxyzABDEGJKLMNOPQRVWXYZ1234567890";
 const GUARD_COUNT: usize = 4;
 const ID_CHARS_MAX: i64 = 1_024;
 
+/// A deterministic Fisher-Yates shuffle, driven by `salt`.
 fn shuffle(alphabet: &mut [u8], salt: &[u8]) {
     let mut sum = 0;
     for (at, (index, code)) in (1..alphabet.len()).rev().zip(salt.iter().enumerate().cycle()) {
@@ -22,6 +26,8 @@ fn encode(mut number: u64, salt: &[u8], length_min: usize) -> Vec<u8> {
     shuffle(&mut characters, salt);
     let (guards, alphabet) = characters.split_at_mut(GUARD_COUNT);
     let (hash, base) = ((number % 100) as usize, alphabet.len());
+    // The first character seeds another shuffle. The number follows, with the alphabet as its
+    // digits.
     let mut id = vec![alphabet[hash % base]];
     let key = [&id[..], salt, alphabet].concat();
     shuffle(alphabet, &key);
@@ -29,6 +35,7 @@ fn encode(mut number: u64, salt: &[u8], length_min: usize) -> Vec<u8> {
         id.insert(1, alphabet[(number % base as u64) as usize]);
         number /= base as u64;
     }
+    // Pad to the minimum length: one guard on each side, and then halves of the alphabet.
     if id.len() < length_min {
         id.insert(0, guards[(hash + usize::from(id[0])) % GUARD_COUNT]);
     }

@@ -1,5 +1,5 @@
-//! The role and JWT claims that an owner's script assumes with `set_config`, as seeds do to write
-//! rows as a user. Requests of an app can never change theirs.
+//! Impersonation: lets an owner's script change its role and JWT claims with `set_config`, as seed
+//! scripts do to write rows as a user. Application requests can never change their identity.
 
 use std::sync::Arc;
 
@@ -8,7 +8,8 @@ use crate::{JsonValue, SqlResult, SqlSession, SqlValue};
 
 const ROLE: &str = "role";
 const CLAIMS: &str = "request.jwt.claims";
-/// Each setting, and the key of the value that it returns to at the end of a transaction.
+/// Each setting, and the internal key of its session-level value, to which it reverts at the end of
+/// a transaction.
 const IDENTITY_SETTINGS: [(&str, &str); 2] = [(ROLE, "Session role"), (CLAIMS, "Session claims")];
 
 /// Whether the setting with this lowercase name changes who a script runs as.
@@ -33,6 +34,7 @@ impl SqlSession<'_> {
         }
     }
 
+    /// Sets the role or the claims. If `is_local`, the value lasts only until the transaction ends.
     pub(super) fn change_identity(
         &mut self,
         name: &str,
@@ -74,6 +76,7 @@ impl SqlSession<'_> {
         self.host.assume_caller(Some(&JsonValue::object(members).to_string()))
     }
 
+    /// Reverts the role and the claims to their session-level values.
     fn end_local_identity(&mut self) -> SqlResult<()> {
         if self.is_definer || self.trigger_depth > 0 {
             bail!("42501", "cannot reset the role within a trigger or security-definer function");
@@ -89,7 +92,7 @@ impl SqlSession<'_> {
 }
 
 pub(super) fn register(r: &mut FunctionRegistry) {
-    // What a `COMMIT` in a migration is planned as.
+    // A `COMMIT` in a migration is translated into a call of this function.
     let body = FunctionBody::Scalar(|c, _| c.session.end_local_identity().map(|()| SqlValue::Null));
     r.register("aerodb_guards.end_local_identity", "-> void", body, |it| it.is_volatile = true);
 }

@@ -1,4 +1,5 @@
-//! JSON functions and operators.
+//! Built-in functions and operators of `json` and `jsonb`: access, containment, editing,
+//! construction and conversion to rows. [`register`] maps their SQL names to the helpers above it.
 
 use super::{CallContext, FunctionRegistry};
 use crate::SqlValue::{self, Bool, Int, Json, Null, Text};
@@ -12,6 +13,8 @@ fn resolve_index(items: &[JsonValue], index: i64) -> Option<usize> {
         .filter(|at| *at < items.len())
 }
 
+/// The member or element that one path step selects. With `reads_numbers`, a string such as `'0'`
+/// can index an array, as in `#>`.
 fn find_child<'j>(
     json: &'j JsonValue,
     step: &SqlValue,
@@ -87,6 +90,7 @@ fn charge_pairs(context: &mut CallContext<'_, '_>, arguments: &[SqlValue]) -> Sq
         .spend(arguments[0].measure().0 / (2 * BYTES_PER_STEP) * arguments[1].items().len())
 }
 
+/// The recursive part of `outer @> inner`.
 fn contains(
     context: &mut CallContext<'_, '_>,
     outer: &JsonValue,
@@ -130,6 +134,7 @@ fn test_containment(
     }))
 }
 
+/// The change that `jsonb_set`, `jsonb_insert` or `#-` makes at the end of a path.
 #[derive(Clone, Copy)]
 enum PathEdit<'j> {
     Set { value: &'j JsonValue, creates: bool },
@@ -316,7 +321,8 @@ fn write_indented(json: &JsonValue, depth: usize, output: &mut String) {
     output.push(brackets[1]);
 }
 
-/// An object from one array of keys and values in turn, or from an array of each.
+/// `json_object`: builds an object from one array of alternating keys and values, or from two
+/// arrays.
 fn pair_texts(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     context.meter().spend(a[0].items().len() * 8)?;
     let (first, step) = (a[0].items(), if a.len() == 1 { 2 } else { 1 });

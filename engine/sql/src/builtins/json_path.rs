@@ -1,4 +1,9 @@
 //! Evaluates SQL/JSON paths: the `jsonb_path_*` functions and the operator `@?`.
+//!
+//! A path yields a sequence of JSON values, called items. Evaluation is depth-first: each item that
+//! an accessor produces passes through the remaining accessors, and ends up in [`FoundItems`]. In
+//! lax mode, the default, arrays are unwrapped as needed and missing members yield nothing. In
+//! strict mode, such a mismatch is an error.
 
 use super::{CallContext, FunctionRegistry, patterns};
 use crate::SqlValue::{self, Bool, Json, Null};
@@ -32,7 +37,7 @@ impl FoundItems {
     }
 }
 
-/// Whether `silent` and predicates hide this error, which only those about the data are.
+/// Whether this is a data error, which predicates and the `silent` argument suppress.
 fn is_suppressible(error: &SqlError) -> bool {
     error.kind == ErrorKind::Ordinary
         && (error.code.starts_with("2203") || matches!(error.code.as_str(), "22003" | "22012"))
@@ -45,7 +50,7 @@ fn suppress<T>(result: SqlResult<T>) -> SqlResult<Option<T>> {
     }
 }
 
-/// `None` is unknown.
+/// Compares two items. `None` is the truth value unknown.
 fn compare_items(operator: &str, a: &JsonValue, b: &JsonValue) -> Option<bool> {
     if operator == "starts" {
         let (JsonValue::String(text), JsonValue::String(start)) = (a, b) else { return None };
@@ -79,7 +84,7 @@ impl PathRun<'_, '_, '_> {
         self.context.session.poll_interrupt()
     }
 
-    /// An item does not have the structure that an accessor needs.
+    /// Handles an item that lacks the structure for an accessor: fails only in strict mode.
     fn report_mismatch(&self, code: &str, problem: &str) -> SqlResult<()> {
         if self.is_strict { Err(error!(code, "the JSON path {problem}")) } else { Ok(()) }
     }
@@ -214,6 +219,7 @@ impl PathRun<'_, '_, '_> {
         Ok(())
     }
 
+    /// Applies one accessor to `item`, and passes each result on to the accessors in `rest`.
     fn apply(
         &mut self,
         item: &JsonValue,
@@ -292,7 +298,7 @@ impl PathRun<'_, '_, '_> {
         }
     }
 
-    /// `None` is unknown.
+    /// Evaluates a predicate. `None` is the truth value unknown.
     fn test(&mut self, predicate: &PathPredicate, scope: PathScope<'_>) -> SqlResult<Option<bool>> {
         self.context.meter().spend(2)?;
         Ok(match predicate {

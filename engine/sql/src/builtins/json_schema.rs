@@ -1,5 +1,7 @@
-//! The functions of `pg_jsonschema`. They interpret the schema, so that every step is charged. A
-//! keyword that they do not implement is refused when a value reaches it.
+//! JSON Schema validation, as in the extension `pg_jsonschema`.
+//!
+//! The schema is interpreted keyword by keyword, so that all work is metered. An unimplemented
+//! keyword is refused when a value reaches it.
 
 use std::cmp::Ordering;
 
@@ -84,6 +86,7 @@ impl SchemaValidator<'_, '_, '_> {
         schemas.iter().map(|schema| self.accepts(schema, value).map(usize::from)).sum()
     }
 
+    /// Whether `value` satisfies the member `keyword: operand` of `schema`.
     fn test(
         &mut self,
         schema: &JsonValue,

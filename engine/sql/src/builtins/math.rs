@@ -21,8 +21,8 @@ fn checked(number: Option<i64>) -> SqlResult<SqlValue> {
     check_integer(number, &SqlType::Int8)
 }
 
-/// A floating-point result, unless finite `inputs` overflowed or, where `can_be_zero` is false,
-/// underflowed.
+/// Wraps a floating-point result. Fails if finite `inputs` overflowed to infinity, or underflowed
+/// to zero although `can_be_zero` is false.
 fn check_float(result: f64, inputs: &[&SqlValue], can_be_zero: bool) -> SqlResult<SqlValue> {
     let is_finite = inputs.iter().all(|input| input.float().is_finite());
     if is_finite && (result.is_infinite() || result == 0.0 && !can_be_zero) {
@@ -164,6 +164,7 @@ fn format_number(number: &ExactDecimal, template: &str) -> SqlResult<SqlValue> {
         .trim_start_matches('-')
         .split_once('.')
         .unwrap_or((written.trim_start_matches('-'), ""));
+    // A number with too many digits for the pattern is shown as `#` signs.
     let Some(unused) = whole.matches(is_digit).count().checked_sub(digits.len()) else {
         return Ok(SqlValue::text(sign.to_owned() + &pattern.replace(is_digit, "#")));
     };

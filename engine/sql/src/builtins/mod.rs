@@ -4,6 +4,10 @@
 //! an array of it, and `any` any type. `name: type = default` can be named and omitted, and `...`
 //! repeats a parameter. Every call is charged for the size of its arguments and result. A function
 //! whose work or output can exceed that charges for it beforehand.
+//!
+//! Each submodule has a `register` function that adds its functions as a table of names, signatures
+//! and bodies. Names are separated by spaces. A body is a [`ScalarBody`], whose parameters are
+//! abbreviated in closures as `c` (the context) and `a` (the arguments).
 
 mod arrays;
 mod context;
@@ -53,8 +57,10 @@ use crate::plan::ValueComparison;
 use crate::syntax::tree::QualifiedName;
 use crate::{RowType, SessionZone, SqlMeter, SqlResult, SqlSession, SqlType, SqlValue};
 
+/// What a built-in function can access besides its arguments.
 pub(crate) struct CallContext<'c, 'a> {
     pub(crate) session: &'c mut SqlSession<'a>,
+    /// The result type of the call.
     pub(crate) result: &'c SqlType,
     pub(crate) path: SearchPath<'c>,
 }
@@ -97,7 +103,8 @@ impl CallContext<'_, '_> {
     }
 }
 
-/// A function that returns a set returns it as an array.
+/// The implementation of a function. The arguments have the types of its signature, with defaults
+/// filled in. A set is returned as an array.
 pub(crate) type ScalarBody = fn(&mut CallContext<'_, '_>, &[SqlValue]) -> SqlResult<SqlValue>;
 
 #[derive(Clone, Copy, Debug)]
@@ -112,6 +119,7 @@ pub(crate) enum AggregateKind {
     Count,
     Sum,
     Average,
+    /// The minimum (`Less`) or the maximum (`Greater`).
     Extreme(Ordering),
     /// Builds the result from the arguments of all rows.
     Collect(ScalarBody),
@@ -133,6 +141,7 @@ pub(crate) enum WindowKind {
     Last,
 }
 
+/// A type in a signature: a concrete type, `T`, `T[]` or `any`.
 #[derive(Clone, Debug)]
 pub(crate) enum TypePattern {
     Exact(SqlType),
@@ -148,6 +157,7 @@ pub(crate) struct BuiltInParameter {
     pub(crate) default: Option<SqlValue>,
 }
 
+/// One overload of a function, operator or aggregate.
 #[derive(Debug)]
 pub(crate) struct BuiltInFunction {
     pub(crate) parameters: Vec<BuiltInParameter>,
@@ -159,12 +169,14 @@ pub(crate) struct BuiltInFunction {
     pub(crate) is_strict: bool,
     pub(crate) is_volatile: bool,
     is_writing: bool,
+    /// Whether it computes with dates or timestamps, which must then be finite.
     computes_with_time: bool,
     /// An extension provides it, so a project can have its own function with this signature.
     pub(crate) is_extension: bool,
-    /// It is no candidate if all arguments are literals or dynamic, which it would make ambiguous.
+    /// The overload is skipped if all arguments are untyped, because it would make such calls
+    /// ambiguous.
     pub(crate) needs_typed_argument: bool,
-    /// The value of `aerodb.postgres_rules` with which it exists, if it does not with both.
+    /// If set, the overload exists only while `aerodb.postgres_rules` has this value.
     pub(crate) postgres_rules: Option<bool>,
     /// False if the work does not depend on the size of the arguments.
     pub(crate) reads_arguments: bool,
@@ -230,8 +242,10 @@ fn parse_parameter(text: &'static str) -> BuiltInParameter {
 struct FunctionRegistry(BTreeMap<String, Vec<BuiltInFunction>>);
 
 impl FunctionRegistry {
-    /// Registers each signature under each name. A name that contains `json*` is registered for
-    /// `json` and for `jsonb`, and `jsonb` in its signatures follows.
+    /// Registers each signature under each name. `adjust` overrides the default properties.
+    ///
+    /// A name with `json*` is registered for `jsonb` and for `json`, with the types in its
+    /// signatures changed to match. A name such as `is_null` stands for the operator `is null`.
     fn register(
         &mut self,
         names: &str,
@@ -300,6 +314,8 @@ impl FunctionRegistry {
         self.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_strict = false);
     }
 
+    /// A function of an extension. A user-defined function with the same signature takes
+    /// precedence.
     fn add_extension(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
         self.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_extension = true);
     }
@@ -311,7 +327,8 @@ impl FunctionRegistry {
         });
     }
 
-    /// A function that picks one part of a large value.
+    /// A function that picks one part of a large value, and is not charged for the size of the
+    /// whole.
     fn add_accessor(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
         self.register(names, signatures, FunctionBody::Scalar(body), |it| {
             (it.reads_arguments, it.steps) = (false, 4)
@@ -378,7 +395,8 @@ pub(crate) fn find_overloads(name: &str) -> &'static [BuiltInFunction] {
     REGISTRY.0.get(name).map_or(&[], Vec::as_slice)
 }
 
-/// Extensions are installed in `extensions` or `public`, so those schemas have all plain names.
+/// The overloads of a possibly qualified name. Extensions are installed in `extensions` or
+/// `public`, so those schemas are treated like `pg_catalog`.
 pub(crate) fn find_function(name: &QualifiedName) -> &'static [BuiltInFunction] {
     match name.schema.as_deref() {
         None | Some("pg_catalog" | "extensions" | "public") if name.name.contains('.') => &[],
@@ -412,7 +430,8 @@ pub(crate) fn is_pgsodium_object(name: &QualifiedName) -> bool {
     matches!(name.schema.as_deref(), Some("pgsodium"))
 }
 
-/// These exist in Supabase, so an exception block must not take them for unknown names.
+/// Refuses a pgsodium name. It exists in Supabase, so an exception block must not be able to catch
+/// the error as that of an unknown name.
 pub(crate) fn refuse_pgsodium_object(name: &QualifiedName) -> SqlResult<()> {
     if is_pgsodium_object(name) {
         refuse!(name, "Handle secrets in a JavaScript function.");

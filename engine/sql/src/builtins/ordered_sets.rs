@@ -1,5 +1,8 @@
-//! Functions of a row's position in a sorted set. An ordered-set aggregate receives the sorted
-//! values that are not null, each followed by the fraction.
+//! The ordered-set aggregates `percentile_cont`, `percentile_disc` and `mode`, and the signatures
+//! of `ntile` and `nth_value`.
+//!
+//! The aggregates receive the non-null values in sorted order. For a percentile, each is followed
+//! by the requested fraction, so `pairs` is `[value, fraction, value, fraction, ...]`.
 
 use super::{AggregateKind, FunctionBody, FunctionRegistry, WindowKind, add_values};
 use crate::{SqlResult, SqlValue};

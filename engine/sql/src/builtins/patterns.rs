@@ -1,4 +1,7 @@
 //! `LIKE` and regular expressions. A search is charged as it advances, and can be interrupted.
+//!
+//! `LIKE` is matched directly. A regular expression is translated from PostgreSQL's syntax,
+//! compiled to an NFA that the catalog and the session cache, and run by [`NfaSearch`].
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -83,9 +86,11 @@ pub fn translate_regex(pattern: &str, ignores_case: bool) -> SqlResult<String> {
     Ok(format!("{flags}{translated}"))
 }
 
-/// Rewrites PostgreSQL's syntax as that of `regex-syntax`. For text that `is_ascii`, it avoids the
-/// Unicode classes, which are hundreds of times larger. Also estimates the code points in bracket
-/// expressions, each of which a compilation that ignores case visits.
+/// Translates a pattern from PostgreSQL's syntax to that of `regex-syntax`. If the searched string
+/// `is_ascii`, it avoids the Unicode classes, which are hundreds of times larger.
+///
+/// Also returns an estimate of the code points in bracket expressions. Case-insensitive compilation
+/// visits each of them, so the caller charges for it.
 fn translate_pattern(pattern: &str, is_ascii: bool) -> SqlResult<(String, usize)> {
     let options = pattern.strip_prefix("(?").and_then(|rest| rest.split_once(')'));
     let (options, pattern) = options
@@ -95,7 +100,7 @@ fn translate_pattern(pattern: &str, is_ascii: bool) -> SqlResult<(String, usize)
     let mut output = String::from(if is_multiline { "(?m-s)" } else { "" });
     output.extend(options.contains('i').then_some("(?i)"));
     let (mut code_points, mut characters, mut class_start) = (0, pattern.chars(), None);
-    // The groups that are open from the start of a lookahead on.
+    // The depth of parentheses inside a lookahead, or 0 outside one.
     let mut lookahead_depth = 0;
     while let Some(character) = characters.next() {
         let rest = characters.as_str();
@@ -106,6 +111,7 @@ fn translate_pattern(pattern: &str, is_ascii: bool) -> SqlResult<(String, usize)
             (Some('\\' | '-'), Some(end)) => end as usize,
             _ => 0,
         };
+        // `class_start` is set inside `[...]`, to the offset in `output` of its first member.
         match (character, class_start) {
             ('\\', _) => match characters.next() {
                 Some('y') => output += r"\b",
@@ -205,7 +211,7 @@ fn compile(context: &mut CallContext<'_, '_>, source: &str) -> SqlResult<NFA> {
         .configure(thompson::Config::new().nfa_size_limit(Some(REGEX_BYTES_MAX)));
     let regex = builder.build(source).map_err(|error| match error.size_limit() {
         Some(_) => {
-            // The work counts towards the caller's share, and the call fails either way.
+            // Count the wasted work. The result is ignored, because the call fails either way.
             let _ = context.session.meter.reserve(REGEX_BYTES_MAX);
             SqlError::limit("54000", "regex_bytes_max", REGEX_BYTES_MAX)
         }

@@ -5,9 +5,10 @@ use std::cmp::Ordering;
 use super::FunctionRegistry;
 use crate::SqlValue;
 
-/// Whether two half-open periods overlap, or `None` if a null bound decides.
+/// Whether two half-open periods overlap, or `None` if that depends on a null bound.
 fn test_overlap(bounds: &[SqlValue]) -> Option<bool> {
-    // Nulls sort last, so a period with one known bound starts there.
+    // Normalize each period to (start, optional end). Nulls sort last, so a period with one known
+    // bound starts there.
     let [first, second] = [0, 2].map(|at| {
         let (a, b) = (&bounds[at], &bounds[at + 1]);
         (a.min(b), Some(a.max(b)).filter(|end| !end.is_null()))

@@ -1,5 +1,9 @@
 //! Password-based OpenPGP encryption (RFC 4880), as in `pgp_sym_encrypt` and `pgp_sym_decrypt` of
 //! `pgcrypto`. Only AES with a modification detection code (MDC) is supported.
+//!
+//! A message has two packets. The key packet says how to derive the key from the password
+//! (string-to-key, S2K). The protected packet is encrypted, and contains a random prefix, an
+//! optionally compressed literal packet with the plaintext, and the MDC, a SHA-1 hash of both.
 
 use std::io::Read;
 
@@ -49,6 +53,7 @@ struct PgpOptions {
     compression: u8,
     compression_level: u32,
     digest: u8,
+    /// 0 is simple, 1 is salted, and 3 is salted and iterated.
     s2k_mode: u8,
     coded_count: Option<u8>,
     is_unicode: bool,
@@ -118,6 +123,8 @@ fn take_packet(input: &mut &[u8]) -> SqlResult<(u8, Vec<u8>)> {
     if header < 0x80 {
         return Err(report_corruption());
     }
+    // The old packet format has the size of the length field in the header. In the new format, a
+    // body can consist of several parts, each with its own length.
     if header < 0xc0 {
         let length = match header & 3 {
             3 => input.len(),
@@ -275,6 +282,7 @@ fn begin_call(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<Pg
 
 fn encrypt_message(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     let options = begin_call(context, a)?;
+    // 16 bytes for the prefix, 8 for the salt and 1 for the iteration count.
     let mut random = [0; 25];
     context.session.host.fill_random(&mut random);
     let mut key_packet = vec![4, options.cipher, options.s2k_mode, options.digest];

@@ -1,4 +1,5 @@
-//! `regclass`, the name of a relation that exists, and the versions of its rows.
+//! Built-in functions that look up a relation by name (`regclass`, `to_regclass`), and the one that
+//! implements the system column `xmin`.
 
 use super::context::charge_name;
 use super::strings::quote_identifier;
@@ -20,6 +21,7 @@ fn find_relation(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult
     let Some(key) = catalog.find_relation(&written, path, &mut session.meter)? else {
         return Ok(SqlValue::Null);
     };
+    // The text form omits the schema if the search path finds the relation without it.
     let bare = QualifiedName { schema: None, ..written };
     let is_visible = catalog.find_relation(&bare, path, &mut session.meter)?.as_ref() == Some(&key);
     let name = quote_identifier(&key.1);
@@ -37,7 +39,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let revision = session.host.read_revision(table, a[2].str(), &mut session.meter)?;
         Ok(revision.map_or(SqlValue::Null, |it| SqlValue::Int(it as i64)))
     });
-    // While a block is planned, the function of the complete catalog hides this one.
+    // Registered as an extension, so that the system catalog that migrations use for `DO` blocks
+    // can override it.
     r.add_extension("to_regclass", "text -> regclass", find_relation);
     r.add("regclass", "text -> regclass", |c, a| match find_relation(c, a)? {
         SqlValue::Null => bail!("42P01", "relation \"{}\" does not exist", a[0].str()),

@@ -75,7 +75,7 @@ fn change_setting(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
     {
         return session.change_identity(&name, &value, a[2].is_true()).map(|()| Text(value));
     }
-    // Policies and the host would not follow a change of the caller.
+    // `request.*` describes the caller, and policies and the host would not see a change of it.
     let is_custom = name.contains('.')
         && name != "aerodb.postgres_rules"
         && !name.starts_with("request.")

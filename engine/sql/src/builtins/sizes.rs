@@ -1,5 +1,8 @@
-//! `pg_column_size`: the size that PostgreSQL gives a value before it stores or compresses it,
-//! which is what a check sees on insert.
+//! `pg_column_size`, which check constraints use to limit the size of a value.
+//!
+//! AeroDB stores values differently, so this module computes the size that the value has in
+//! PostgreSQL's uncompressed binary format, which is what a check sees on insert. Every value
+//! starts with a 4-byte length. For `text` and `bytea`, the plain bytes follow.
 
 use super::FunctionRegistry;
 use crate::{JsonValue, SqlValue};
@@ -7,18 +10,25 @@ use crate::{JsonValue, SqlValue};
 /// The size of a length word, of a container's header, and of each entry of a container.
 const WORD_BYTES: usize = 4;
 
-/// A `numeric` has two bytes for each four digits, without the zeros at both ends.
+/// The size of the `numeric` whose decimal form is `text`: a length word, a header of 2 or 4 bytes,
+/// and 2 bytes for each group of four digits. Groups are aligned at the decimal point, and leading
+/// and trailing zero groups are not stored.
 fn measure_number(text: &str) -> usize {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    // Number the digits from the decimal point: -1 for the ones, 0 for the tenths.
     let places = whole.bytes().chain(fraction.bytes()).zip(-(whole.len() as i64)..);
     let groups = places.filter(|it| it.0 > b'0').map(|it| it.1.div_euclid(4));
     let (first, last) = (groups.clone().min(), groups.max());
     let count = first.zip(last).map_or(0, |(first, last)| (last - first + 1) as usize);
+    // The short header has only 6 bits each for the scale and the magnitude of the exponent.
     let is_short = fraction.len() < 64 && first.is_none_or(|it| it >= -64);
     WORD_BYTES + if is_short { 2 } else { 4 } + 2 * count
 }
 
 /// The offset at which `value` ends in a `jsonb`, if it starts at `offset`.
+///
+/// An array or object has a header word, one entry word for each element, key and value, and then
+/// their data. Nulls and booleans fit into their entries. Numbers and containers are word-aligned.
 fn skip_json(offset: usize, value: &JsonValue) -> usize {
     let aligned = offset.next_multiple_of(WORD_BYTES);
     match value {

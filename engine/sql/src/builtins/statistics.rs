@@ -1,4 +1,5 @@
-//! Statistical aggregates.
+//! Aggregates for variance and standard deviation, and `bit_and`, `bit_or` and `any_value`. Each
+//! receives all non-null values of its group at once.
 
 use super::{AggregateKind, CallContext, FunctionRegistry};
 use crate::SqlValue::{self, *};
@@ -27,6 +28,7 @@ fn compute_variance(
         let number = value.decimal();
         (sum, squares) = (sum.add(number)?, squares.add(&number.multiply(number)?)?);
     }
+    // The variance is (n * sum(x²) - sum(x)²) / (n * (n - lost_degrees)).
     let spread = squares.multiply(&(count as i64).into())?.add(&sum.multiply(&sum)?.negate())?;
     if spread.sign() == 0 {
         return Ok(Numeric(0.into()));

@@ -1,4 +1,5 @@
-//! Functions on strings and bytes.
+//! Built-in functions on `text` and `bytea`, and the path helpers of Supabase Storage. [`register`]
+//! maps their SQL names to the helpers above it. Pattern matching is in `patterns`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +26,7 @@ const QUOTED_KEYWORDS: &str = "all analyse analyze and any array as asc asymmetr
     primary real references returning right row select session_user setof similar smallint some \
     substring symmetric table tablesample then time timestamp to trailing treat trim true union \
     unique user using values varchar variadic verbose when where window with";
-/// The steps of searching them.
+/// The cost of searching [`QUOTED_KEYWORDS`].
 const KEYWORD_STEPS: usize = 32;
 
 fn text(text: impl Into<std::sync::Arc<str>>) -> SqlResult<SqlValue> {
@@ -147,6 +148,7 @@ fn split_number(text: &str) -> (Option<usize>, &str) {
     (digits.parse::<u32>().ok().map(|number| number as usize), rest)
 }
 
+/// `format(template, ...)`, whose specifiers have the form `%[position$][-][width]type`.
 fn format_template(
     context: &mut CallContext<'_, '_>,
     arguments: &[SqlValue],
@@ -188,6 +190,7 @@ fn format_template(
     text(output + rest)
 }
 
+/// `string_to_array(string, delimiter [, null_string])`.
 fn split_text(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     let parts = match (&a[0], &a[1]) {
         (Text(whole), _) if whole.is_empty() => return Ok(SqlValue::array(Vec::new())),

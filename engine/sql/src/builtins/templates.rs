@@ -6,7 +6,8 @@ use crate::SqlValue::{self, *};
 use crate::value::time::{DAY, HOUR, MINUTE, SECOND, check_timestamp, join_date, out_of_range};
 use crate::{ExactDecimal, SqlResult};
 
-/// A pattern precedes its prefixes. Numbers have their width, and words have 0.
+/// Each pattern with its number of digits, or 0 if it matches a word. The first match wins, so
+/// `YYYY` must precede `YY`.
 const PATTERNS: [(&str, usize); 15] = [
     ("YYYY", 4),
     ("MONTH", 0),
@@ -45,7 +46,8 @@ fn read_word<'t>(pattern: &str, input: &'t str) -> Option<(i64, &'t str)> {
     })
 }
 
-/// Microseconds since 1970. Fields that the input lacks have their lowest value.
+/// Parses the first argument by the template in the second, as local microseconds since 1970. The
+/// year is required, and other missing fields have their lowest value.
 fn read_timestamp(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<i64> {
     let (mut input, mut template) = (a[0].str(), a[1].str());
     context.meter().spend(template.len() * 8)?;
@@ -109,7 +111,8 @@ fn read_timestamp(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResul
     check_timestamp(days * DAY + hour * HOUR + minute * MINUTE + second * SECOND + fraction)
 }
 
-/// Each digit of the template takes one character of the input, and a separator takes its like.
+/// `to_number(input, template)`. Each digit or point of the template consumes one character of the
+/// input, and a group separator consumes a comma if one is next.
 fn read_number(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
     let template = strip_word(a[1].str(), "FM").unwrap_or(a[1].str());
     context.meter().spend(16 + template.len())?;

@@ -1,11 +1,12 @@
-//! Full-text search with the tokenizer and stemmers of AeroDB's text indexes.
+//! Full-text search functions, built on the tokenizer and stemmers of AeroDB's text indexes.
 //!
-//! A `tsvector` is text: one line for each source, after an optional weight mark. A text index on
-//! such a column therefore finds exactly what `@@` matches. A `tsquery` is a row with the name of
-//! the analysis, the syntax and the query as it was written.
+//! A `tsquery` is represented as a row of three strings: the name of the analysis (how text is
+//! split and stemmed), the query syntax, and the query as written. The representation of `tsvector`
+//! depends on the setting `aerodb.postgres_rules`:
 //!
-//! With `aerodb.postgres_rules`, a configuration stands for PostgreSQL's analysis, and the
-//! functions of `text_vectors` replace those that take or return a `tsvector`.
+//! - Off: it is plain text, with one line for each source string after an optional weight mark. A
+//!   text index on such a column therefore finds exactly what `@@` matches.
+//! - On: it holds lexemes from PostgreSQL's analysis, and `text_vectors` provides its functions.
 
 use std::sync::{Arc, LazyLock};
 
@@ -107,7 +108,7 @@ pub(super) fn prepare_match(
     Ok(search)
 }
 
-/// It fails only at a limit, so it can run on the rows that a view hides.
+/// `text @@ tsquery`. It fails only at a limit, so it is safe on the rows that a view hides.
 fn test_match(
     context: &mut CallContext<'_, '_>,
     text: &str,

@@ -49,7 +49,7 @@ fn collect_lexemes(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResu
         .parse(&lexemes.iter().map(quote).collect::<SqlResult<String>>()?)
 }
 
-/// It fails only at a limit, so it can run on the rows that a view hides.
+/// `tsvector @@ tsquery`. It fails only at a limit, so it is safe on the rows that a view hides.
 fn test_match(
     context: &mut CallContext<'_, '_>,
     vector: &SqlValue,

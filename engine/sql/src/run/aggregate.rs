@@ -1,4 +1,10 @@
 //! Runs aggregates and window functions.
+//!
+//! Each group has one [`AggregateState`] for each aggregate call. Rows are normally accumulated as
+//! they arrive. A call with `ORDER BY` or `DISTINCT` buffers them instead, and accumulates them in
+//! sorted order when its result is needed.
+//!
+//! A call's input for one row is a flat list: `[sort keys.., passes FILTER, arguments..]`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,13 +15,16 @@ use crate::limits::BYTES_PER_STEP;
 use crate::plan::{AggregateCall, BoundExpr, PlanNode};
 use crate::{SqlResult, SqlSession, SqlType, SqlValue};
 
+/// The running state of one aggregate call in one group or window frame.
 #[derive(Clone, Default)]
 struct AggregateState {
+    /// The number of accumulated rows.
     count: i64,
+    /// The sum, minimum or maximum so far.
     value: SqlValue,
     /// The arguments of all rows, for aggregates that build one value from them.
     collected: Vec<SqlValue>,
-    /// Inputs that wait for `DISTINCT` or `ORDER BY`.
+    /// Inputs that must be sorted before they are accumulated.
     deferred: RowList,
     /// The arguments so far, for `DISTINCT`.
     seen: BTreeSet<Vec<SqlValue>>,
@@ -31,7 +40,8 @@ fn find_tile(row: i64, count: i64, tiles: i64) -> SqlResult<i64> {
 }
 
 impl<'a> SqlSession<'a> {
-    /// Sets `input` to the call's sort keys, whether the row passes `FILTER`, and its arguments.
+    /// Evaluates the input of `call` for the current row. If `FILTER` rejects the row, `input` is
+    /// left empty, except that a window call still gets its sort keys and the flag.
     fn read_input(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -51,6 +61,8 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
+    /// Adds one row to a group: drops a duplicate under `DISTINCT`, and accumulates or buffers the
+    /// rest.
     fn add_input(
         &mut self,
         call: &AggregateCall,
@@ -76,6 +88,8 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
+    /// Updates `state` with one input, unless it is filtered out or is a null that the function
+    /// skips.
     fn accumulate(
         &mut self,
         call: &AggregateCall,
@@ -116,6 +130,8 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
+    /// Accumulates the buffered inputs, and returns the result. `state` can take more rows
+    /// afterwards.
     fn finish_aggregate(
         &mut self,
         call: &AggregateCall,
@@ -153,6 +169,8 @@ impl<'a> SqlSession<'a> {
         self.meter.admit(value)
     }
 
+    /// Groups the rows of `input` by `keys`, and sends one row for each group to `sink`, in key
+    /// order. The `carried` slots get their values from the group's first row.
     pub(super) fn run_aggregate(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -184,6 +202,7 @@ impl<'a> SqlSession<'a> {
             }
             Ok(true)
         })?;
+        // Without `GROUP BY`, even an empty input has one group.
         if keys.is_empty() && groups.is_empty() {
             positions.insert(Vec::new(), 0);
             groups.push((Vec::new(), new_states()));
@@ -200,6 +219,8 @@ impl<'a> SqlSession<'a> {
         Ok(true)
     }
 
+    /// Buffers the rows of `input`, and sends them to `sink` with the result of each call.
+    /// `carried` lists the input slots that are still needed afterwards.
     pub(super) fn run_window(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -255,6 +276,7 @@ impl<'a> SqlSession<'a> {
             let (first, last) = (values.len() as i64, (values.len() + peers.len()) as i64 - 1);
             for row in first..=last {
                 let (low, high) = if bounds.includes_peers { (first, last) } else { (row, row) };
+                // The window frame is the rows `start..end`.
                 let start = bounds.start.map_or(0, |offset| (low + offset).clamp(0, count));
                 let end =
                     bounds.end.map_or(count, |offset| (high + offset + 1).clamp(start, count));
@@ -296,6 +318,7 @@ impl<'a> SqlSession<'a> {
                         argument(end - 1, 0).filter(|_| start < end).unwrap_or_default()
                     }
                     FunctionBody::Aggregate(_) | FunctionBody::Scalar(_) => {
+                        // While the frame only grows at its end, only the new rows are accumulated.
                         if folded.start != start {
                             (state, folded) = (AggregateState::default(), start..start);
                         }

@@ -1,5 +1,8 @@
-//! A boolean expression over one row of a table, as a policy has it. The parts that do not read
-//! the row are evaluated once, and the rest for each row.
+//! Evaluates the SQL condition of a row-level security policy, outside any statement.
+//!
+//! [`RowCondition::bind`] binds the expression as `SELECT expression FROM table`.
+//! [`SqlSession::fold_condition`] then replaces the parts that do not read the row, such as
+//! `auth.uid()`, by constants, and [`SqlSession::test_condition`] evaluates the rest for each row.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -103,7 +106,8 @@ impl RowCondition {
         }
     }
 
-    /// The fields that it reads. The undeclared ones can include names that are no fields.
+    /// The fields that the condition reads. Undeclared fields are overestimated: every word in its
+    /// source counts as one.
     pub fn list_fields(&self) -> Vec<TableField> {
         let mut positions = BTreeSet::new();
         self.expr.reads(|slot| {
@@ -221,6 +225,8 @@ impl SqlSession<'_> {
         })
     }
 
+    /// Folds the constants of `expr` in place. `is_in_let` is set below an [`ExprKind::Let`], whose
+    /// subject has no value yet.
     fn fold_expr(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -234,13 +240,14 @@ impl SqlSession<'_> {
         if !varies {
             match self.eval(frame, expr) {
                 Ok(value) => *expr = BoundExpr::constant(value, expr.result.clone()),
-                // It fails only for the rows that reach it.
+                // Keep the expression, so that it fails only for the rows that reach it.
                 Err(error) if error.kind == ErrorKind::Ordinary => {}
                 Err(error) => return Err(error),
             }
             return Ok(());
         }
         let is_in_let = is_in_let || matches!(expr.kind, ExprKind::Let);
+        // One true operand decides an `OR`, and one false operand decides an `AND`.
         let decisive = matches!(expr.kind, ExprKind::And | ExprKind::Or)
             .then(|| ExprKind::Constant(SqlValue::Bool(matches!(expr.kind, ExprKind::Or))));
         let mut operands = std::mem::take(&mut expr.operands);

@@ -1,6 +1,7 @@
-//! Domains in the signatures of functions. A call checks its arguments and results against them.
+//! Domains (`CREATE DOMAIN`): checks function arguments, results, variables and casts against their
+//! constraints.
 //!
-//! A domain is kept as a table with the one column `value`, which has its type and constraints.
+//! A domain is represented as a table whose only column, `value`, has its type and constraints.
 
 use std::sync::Arc;
 

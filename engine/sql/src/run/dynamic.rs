@@ -1,4 +1,7 @@
 //! Runs SQL that is parsed at run time: `EXECUTE`, and the queries of a delegated `DO` block.
+//!
+//! A delegated block is a `DO` block in a migration. It can change the schema as it runs, so the
+//! interpreter executes only its control flow, and passes each statement to the host as source.
 
 use super::QuerySite;
 use crate::catalog::{ProgramCache, SearchPath};

@@ -1,7 +1,9 @@
-//! Chooses between plans by the host's row estimates. The unit of cost is one examined row.
+//! Chooses join orders and join methods at run time, from the host's row estimates. The unit of
+//! cost is one examined row.
 //!
-//! Counting rows is work too, so it stops at a bound that grows only while the choice is open. The
-//! preferred plan is replaced only by one whose scans were counted to their end.
+//! The host estimates by counting rows, which is work too. Counting therefore stops at a bound, and
+//! is repeated with a larger bound only if no plan has won yet. The binder's preferred plan is
+//! replaced only by one whose scans were counted completely.
 
 use super::QueryFrame;
 use crate::limits::with_stack;
@@ -18,15 +20,15 @@ const SORTED_ROWS_MAX: usize = 512;
 const LOOKUP_COST: usize = 3;
 /// The rows that are assumed for a lookup that is not unique, and for a function or CTE.
 const ASSUMED_ROWS: usize = 30;
-/// Optional work can examine one row for this many of the remaining steps.
+/// An estimate can examine one row for this many of the call's remaining steps.
 const STEPS_PER_OPTIONAL_ROW: u64 = 256;
 
-/// The default stands for a plan about which nothing is known.
+/// The expected row count and cost of a plan. The default means that nothing is known.
 #[derive(Clone, Copy, Default)]
 pub(super) struct PlanEstimate {
     rows: usize,
     pub(super) cost: usize,
-    /// Otherwise the numbers are lower bounds.
+    /// Whether all scans were counted to their end. Otherwise the numbers are lower bounds.
     pub(super) is_complete: bool,
 }
 
@@ -154,7 +156,7 @@ impl SqlSession<'_> {
         let (limit, ordered) = (frame.rows_wanted, candidates.iter().position(|it| it.is_ordered));
         let at = match (limit, ordered) {
             (Some(_), Some(ordered)) => self.find_short(frame, candidates)?.unwrap_or(ordered),
-            // Estimates say nothing about a join that stops at any rows.
+            // Under an unordered limit, the join stops early, so its total cost is irrelevant.
             (Some(_), None) => 0,
             _ if candidates[1..].iter().all(|it| it.is_unselective) => 0,
             _ => self.find_cheapest(frame, candidates)?,
@@ -180,6 +182,8 @@ impl SqlSession<'_> {
         Ok(None)
     }
 
+    /// The position of the cheapest candidate. The first one wins unless another costs less than
+    /// half as much.
     fn find_cheapest(
         &mut self,
         frame: &mut QueryFrame<'_>,

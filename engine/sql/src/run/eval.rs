@@ -1,4 +1,5 @@
-//! Evaluates bound expressions.
+//! Evaluates a [`BoundExpr`] for the current row by walking its tree. Columns and variables come
+//! from the [`QueryFrame`], and every operation is charged to the meter.
 
 use std::rc::Rc;
 
@@ -227,6 +228,7 @@ impl SqlSession<'_> {
         Ok(value)
     }
 
+    /// Whether the subquery `keys` returns `key`, by a single lookup or by searching all its rows.
     fn find_key(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -241,6 +243,7 @@ impl SqlSession<'_> {
         Ok(all.items().binary_search(key).is_ok())
     }
 
+    /// Evaluates `subject op ANY (array)`, or `ALL` if `is_all` is set.
     fn eval_quantified(
         &mut self,
         frame: &QueryFrame<'_>,
@@ -260,6 +263,7 @@ impl SqlSession<'_> {
             ElementTest::Search => {
                 self.meter.spend(8 + subject.measure().0 / BYTES_PER_STEP)?;
                 let is_found = !subject.is_null() && items.binary_search(subject).is_ok();
+                // A miss is null if either side has a null. Nulls sort last.
                 let is_certain = is_found
                     || items.last().is_none_or(|last| !last.is_null() && !subject.is_null());
                 Ok(from_truth(is_certain.then_some(is_found)))
@@ -315,6 +319,7 @@ impl SqlSession<'_> {
         }
     }
 
+    /// Runs a subquery. The result of an uncorrelated one is cached for the statement.
     pub(super) fn eval_subquery(
         &mut self,
         frame: &mut QueryFrame<'_>,

@@ -1,4 +1,6 @@
-//! Calls of defined functions and triggers: rights, depth, arguments and results.
+//! Calls user-defined functions and trigger functions: checks privileges, sets up their variables,
+//! switches to their rights and settings, and builds their results. `program` runs their
+//! statements.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,8 +41,9 @@ impl SqlSession<'_> {
             || (is_user && grantees.contains("authenticated"))
     }
 
-    /// The service key needs `EXECUTE` where it acts for an app: in `rpc()`, and in the triggers of
-    /// a native write. Scripts and migrations use the same key, as the owner.
+    /// Whether the current role has `EXECUTE` on `function`. The service key needs the grant in
+    /// `rpc()` and in triggers that a non-SQL write fires. In scripts and migrations, it acts as
+    /// the owner.
     fn may_execute(&self, function: &SqlFunction) -> bool {
         let is_request = self.is_in_rpc || self.trigger_depth > 0 && !self.is_in_script;
         if is_request && !self.is_definer && self.host.caller().role == "service_role" {
@@ -126,6 +129,8 @@ impl SqlSession<'_> {
         self.run_function(function, run)
     }
 
+    /// Calls a trigger function with `NEW`, `OLD` and the `TG_` variables set. `transitions` is the
+    /// record of its transition tables, or null.
     pub(super) fn call_trigger(
         &mut self,
         function: &SqlFunction,
@@ -188,6 +193,7 @@ impl SqlSession<'_> {
         .map(drop)
     }
 
+    /// Calls `run` one level deeper, and enforces the limit on call depth.
     pub(super) fn descend<T>(
         &mut self,
         run: impl FnOnce(&mut Self) -> SqlResult<T>,
@@ -205,6 +211,8 @@ impl SqlSession<'_> {
         result
     }
 
+    /// Runs the body with the function's rights, search path and time zone, and then restores the
+    /// caller's.
     fn run_function<'p>(
         &mut self,
         function: &'p SqlFunction,

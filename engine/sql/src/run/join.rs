@@ -1,5 +1,11 @@
-//! Runs joins. One that has an index starts with a lookup for each left row, and becomes a hash
-//! join once the lookups have cost more than reading the right side would.
+//! Runs joins. The left side streams its rows, and the matching right rows are found in one of two
+//! ways:
+//!
+//! - Lookup join: the right plan runs again for each left row.
+//! - Hash join: the right side is read once into a [`JoinBuffer`], indexed by the join key.
+//!
+//! A join that can use an index starts with lookups, and switches to a hash join once they have
+//! cost more than reading the right side would.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +20,7 @@ use crate::{OperatorWork, SqlResult, SqlSession, SqlValue};
 struct JoinBuffer {
     rows: RowList,
     by_key: BTreeMap<Vec<SqlValue>, Vec<usize>>,
+    /// Whether each row has matched a left row, for `FULL JOIN`.
     is_matched: Vec<bool>,
     /// Whether it has all rows. Otherwise it has those of the keys in `by_key`.
     is_complete: bool,
@@ -85,6 +92,7 @@ impl<'a> SqlSession<'a> {
     ) -> SqlResult<bool> {
         let join = run.join;
         let is_cached = join.is_unique && !join.is_lateral && self.can_cache_rows();
+        // Rows that were read earlier, or that `sink` reads, are not part of this lookup's cost.
         let (mut read_elsewhere, mut found) = (self.meter.read_rows(), RowList::new());
         frame.rows_wanted = run.rows_wanted;
         let wants_more = self.run_plan(frame, right, &mut |session, frame| {
@@ -109,6 +117,7 @@ impl<'a> SqlSession<'a> {
         Ok(wants_more)
     }
 
+    /// Sends the matches of the current left row to `sink`, from the buffer or by a lookup.
     fn emit_matches(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -150,6 +159,7 @@ impl<'a> SqlSession<'a> {
         Ok(true)
     }
 
+    /// Joins the current left row. An outer join extends it with nulls if nothing matches.
     fn join_row(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -186,7 +196,8 @@ impl<'a> SqlSession<'a> {
         let mut wants_more = if let Some(scan) = join.ordered_scan {
             run.rows_wanted = frame.rows_wanted;
             let rows = self.collect_rows(frame, left, |_, it| Ok(it.save(left_slots.clone())))?;
-            // A unique index has duplicates while it is being built, or until a statement ends.
+            // The lookup provides the sort order only for a single left row. Even a unique index
+            // has duplicates while it is being built, or until a statement ends.
             if rows.len() > 1 {
                 frame.ordered_keys.remove(&scan);
             }

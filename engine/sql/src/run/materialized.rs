@@ -1,5 +1,8 @@
-//! `REFRESH MATERIALIZED VIEW`. The rows are in a table, whose guard trigger names the view that
-//! has the query.
+//! Runs `REFRESH MATERIALIZED VIEW`.
+//!
+//! A materialized view is stored as a table with the rows, and a view in [`MATERIALIZED_SCHEMA`]
+//! with the query. A guard trigger on the table blocks other writes, and its argument names that
+//! view.
 
 use crate::catalog::{SearchPath, TriggerAction};
 use crate::syntax::tree::QualifiedName;

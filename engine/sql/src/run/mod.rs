@@ -1,4 +1,8 @@
-//! Execution. Plans push their rows into a sink, one at a time, through the statement's slots.
+//! The executor. This file runs one statement: it finds or binds the plan, checks privileges and
+//! creates the [`QueryFrame`]. The submodules implement the operators.
+//!
+//! Execution is push-based. An operator writes a row into the frame's slots (see `plan`) and calls
+//! its [`RowSink`]. A sink returns false to stop early, and operators pass that result on.
 
 mod aggregate;
 pub(crate) mod condition;
@@ -39,7 +43,8 @@ type RowList = Vec<Vec<SqlValue>>;
 type RowSink<'s, 'a> =
     &'s mut dyn FnMut(&mut SqlSession<'a>, &mut QueryFrame<'_>) -> SqlResult<bool>;
 
-/// A program with the current values of its variables.
+/// The context in which a query runs: its program, and the current values of that program's
+/// variables.
 pub(crate) struct QuerySite<'p> {
     pub(crate) program: &'p ProgramSyntax,
     pub(crate) cache: &'p ProgramCache,
@@ -58,6 +63,7 @@ struct QueryFrame<'p> {
     slots: Vec<SqlValue>,
     /// Whether each slot is read. If it is empty, all are.
     used_slots: &'p [bool],
+    /// The value of the innermost `ExprKind::Let`.
     subject: SqlValue,
     /// The values of stable expressions, by their identity.
     stable_values: BTreeMap<usize, SqlValue>,
@@ -67,6 +73,7 @@ struct QueryFrame<'p> {
     probe_costs: BTreeMap<usize, estimate::LookupCost>,
     /// For each scan that a sort asks for an order, by its first slot: how many keys it provides.
     ordered_keys: BTreeMap<usize, usize>,
+    /// The results of CTEs and uncorrelated subqueries, once they are computed.
     buffers: Vec<Option<Rc<RowList>>>,
     /// Whether scans must finish before their rows are used, so that they see no later writes.
     drains_scans: bool,
@@ -102,6 +109,7 @@ impl SqlSession<'_> {
         id: QueryId,
         run: impl FnOnce(&mut Self, &BoundQuery, &mut QueryFrame<'_>) -> SqlResult<T>,
     ) -> SqlResult<T> {
+        // A query has several cached plans if the types of its record variables vary.
         let variants = site.cache.plans.get(id).map_or(&[][..], |variants| &variants[..]);
         let holds = |query: &&BoundQuery| {
             query.assumptions.iter().all(|(slot, assumed)| site.types[*slot] == *assumed)
@@ -119,6 +127,7 @@ impl SqlSession<'_> {
                     // If another thread was faster, this call keeps its own plan.
                     *bound = bound.take().and_then(|it| free.set(it).err());
                 }
+                // `Ok(None)` means that the plan is now cached. Only uncached binding is charged.
                 if !matches!(bound, Ok(None)) {
                     self.meter.spend(nodes * BIND_STEPS_PER_NODE)?;
                 }

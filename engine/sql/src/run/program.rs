@@ -1,4 +1,8 @@
-//! Runs the statements of a function body.
+//! The PL/pgSQL interpreter, which also runs the bodies of SQL functions.
+//!
+//! A [`ProgramRun`] holds the variables of one call. Each statement returns a [`ControlFlow`],
+//! which carries `EXIT`, `CONTINUE` and `RETURN` out to the enclosing loop, block or function.
+//! Expressions are evaluated as queries with one column.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,6 +26,7 @@ pub(super) struct ProgramRun<'p> {
     pub(super) values: Vec<SqlValue>,
     /// The current types. That of a record changes with each assignment.
     pub(super) types: Vec<SqlType>,
+    /// The rows of `RETURN NEXT` and `RETURN QUERY` so far.
     pub(super) results: Vec<SqlValue>,
     row_count: u64,
     /// The error that the innermost running handler caught.
@@ -80,6 +85,7 @@ impl<'p> ProgramRun<'p> {
         }
     }
 
+    /// The function's result from its `OUT` parameters.
     pub(super) fn read_outputs(&self) -> SqlValue {
         match (self.function.map_or(&[][..], |function| &function.outputs), self.result_type) {
             ([only], _) => self.values[*only].clone(),
@@ -127,6 +133,8 @@ fn check_returned_types(function: &SqlFunction, given: &RowType) -> SqlResult<()
     Ok(())
 }
 
+/// Whether a handler for `codes` catches `error`. A code that ends in `000` matches its class. An
+/// empty one is `OTHERS`, which excludes cancellations and failed assertions.
 fn is_caught_by(codes: &[String], error: &SqlError) -> bool {
     let matches = |code: &String| match code.strip_suffix("000") {
         _ if code.is_empty() => !matches!(error.code.as_str(), "57014" | "P0004"),
@@ -334,6 +342,7 @@ impl SqlSession<'_> {
         Ok(())
     }
 
+    /// Runs `query`, and appends its rows to the function's result.
     fn return_query(&mut self, run: &mut ProgramRun<'_>, query: &RowCommand) -> SqlResult<()> {
         let rows_max =
             if run.function.is_some_and(SqlFunction::returns_set) { usize::MAX } else { 1 };
@@ -369,6 +378,8 @@ impl SqlSession<'_> {
         Ok(())
     }
 
+    /// Initializes a block's variables and runs its body. With exception handlers, the body runs in
+    /// a savepoint, which is rolled back before a handler starts.
     fn run_block<'p>(
         &mut self,
         run: &mut ProgramRun<'p>,
@@ -622,6 +633,8 @@ impl SqlSession<'_> {
         }
     }
 
+    /// Casts `value` from the type `source`, and stores it in a variable, a field or an array
+    /// element.
     fn assign(
         &mut self,
         run: &mut ProgramRun<'_>,

@@ -1,4 +1,8 @@
-//! Runs plans: projections, limits, set operations and CTEs.
+//! The dispatch over plan nodes ([`SqlSession::run_plan`]), and the simple operators: filters,
+//! projections, set-returning calls, limits, set operations and CTEs.
+//!
+//! An operator writes each row into the frame's slots and calls `sink`. It returns false if the
+//! sink asked it to stop.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -156,6 +160,7 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
+    /// Loads each of `rows` into `slots`, and calls `sink` for it.
     pub(super) fn emit_rows(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -174,6 +179,7 @@ impl<'a> SqlSession<'a> {
         Ok(true)
     }
 
+    /// Runs `plan` to its end, and buffers what `read` returns for each row.
     pub(super) fn collect_rows(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -231,6 +237,8 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
+    /// Emits the results of set-returning calls side by side. Shorter results are padded with
+    /// nulls.
     fn run_calls(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -302,6 +310,8 @@ impl<'a> SqlSession<'a> {
         Ok(wants_more)
     }
 
+    /// Runs both sides in turn. With a `work_buffer`, this is a recursive CTE: the right side
+    /// repeats on the rows of the previous iteration until it produces none.
     fn run_union(
         &mut self,
         frame: &mut QueryFrame<'_>,

@@ -1,4 +1,5 @@
-//! An expression of one value, which needs no catalog, caller or data.
+//! Evaluates a SQL expression of a single parameter, without a catalog, caller or data. The
+//! engine's document filters use it to compare typed columns as SQL does.
 
 use std::sync::LazyLock;
 

@@ -12,7 +12,7 @@ use crate::{
 #[derive(Default)]
 pub(super) struct ScanConditions<'p> {
     pub(super) list: Vec<ScanCondition<'p>>,
-    /// Whether a further condition holds for no row.
+    /// Whether some condition, which is not in `list`, is false for every row.
     pub(super) is_impossible: bool,
 }
 
@@ -33,8 +33,8 @@ impl TestPlan {
 }
 
 impl<'a> SqlSession<'a> {
-    /// Does work that the result may not need. An error that SQL could catch gives `None`; it is
-    /// raised again if a row reaches its cause.
+    /// Runs work ahead of time that the statement may never need. An error that SQL could catch
+    /// gives `None`, because normal evaluation raises it again if a row reaches its cause.
     pub(super) fn speculate<T>(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -65,6 +65,8 @@ impl<'a> SqlSession<'a> {
         Ok(conditions)
     }
 
+    /// Evaluates the operands of `plan`, and adds it to `conditions`. Omitting a condition is safe,
+    /// because the filter above the scan tests every row.
     fn add_condition<'p>(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -134,6 +136,7 @@ impl<'a> SqlSession<'a> {
         Ok(Some(conditions))
     }
 
+    /// Reads one page from the host, and records the work in the profiles.
     fn read_page(&mut self, scan: &ScanPlan, request: &ScanRequest<'_>) -> SqlResult<ScanPage> {
         self.meter.spend(16)?;
         let (rows_read, steps) = (self.meter.read_rows(), self.meter.steps());
@@ -159,6 +162,8 @@ impl<'a> SqlSession<'a> {
         page
     }
 
+    /// Sends the rows of a table to `sink`. The first page is sized for the expected limit, and
+    /// later pages grow.
     pub(super) fn run_scan(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -171,6 +176,7 @@ impl<'a> SqlSession<'a> {
         let search = self.prepare_search(frame, scan, limit.is_some())?;
         let is_nearest =
             matches!(&search, Some(it) if matches!(it.kind, SearchKind::Nearest { .. }));
+        // A vector search stops after this many rows. The sort above can retry with more.
         let mut candidates_left = limit.filter(|_| is_nearest);
         let mut request = ScanRequest {
             purpose: scan.purpose,

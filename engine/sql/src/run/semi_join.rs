@@ -1,4 +1,8 @@
-//! Runs `EXISTS` and `IN` subqueries that can either probe for one key or load all keys.
+//! Runs the `EXISTS` and `IN` subqueries for which `bind::semi_join` made two plans.
+//!
+//! A probe looks up the key of one outer row. The alternative loads all keys of the subquery once,
+//! and can then also narrow the outer scan. Row estimates decide before that scan starts, and
+//! probing switches to loading when it has become more expensive.
 
 use super::QueryFrame;
 use super::estimate::LookupCost;
@@ -9,8 +13,8 @@ use crate::{SqlResult, SqlSession, SqlValue};
 const KEYS_PER_PROBE: usize = 4;
 
 impl SqlSession<'_> {
-    /// Whether `keys` has `key`, or any row if `key` is null. Returns `None` if all keys are to be
-    /// searched.
+    /// Probes whether the subquery `keys` returns `key`, or any row if `key` is null. Returns
+    /// `None` if the caller should search the subquery's full result instead.
     pub(super) fn probe_key(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -72,7 +76,8 @@ impl SqlSession<'_> {
         Ok(())
     }
 
-    /// Whether loading `keys` is cheaper than a probe for each row of `scan`, if estimates tell.
+    /// Whether loading `keys` is cheaper than a probe for each row of `scan`. `None` if the
+    /// estimates are inconclusive.
     fn compare_with_scan(
         &mut self,
         frame: &mut QueryFrame<'_>,

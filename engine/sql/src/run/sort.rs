@@ -1,5 +1,10 @@
-//! Runs sorts. Under a limit only the best rows are kept, and if a scan provides the leading keys,
-//! only rows that are equal in those are sorted together.
+//! Runs sorts, with three optimizations:
+//!
+//! - Top-k: under a limit, rows that cannot be among the first are dropped early.
+//! - Incremental: if the input is ordered by the leading keys, each batch of rows that are equal in
+//!   those keys is sorted and emitted on its own.
+//! - Vector search: a sort by distance reads only the nearest candidates from the index, and
+//!   retries once with more if filters leave too few.
 
 use super::rows::{compare_rows, count_collation_steps};
 use super::{QueryFrame, RowList, RowSink, count_row_bytes};
@@ -13,7 +18,7 @@ struct SortRun<'p> {
     rows: RowList,
     /// How many more rows can be needed.
     rows_max: usize,
-    /// The position in `rows` of a row that every further one must precede to be needed.
+    /// The position in `rows` of the last row within the limit. New rows must sort before it.
     cutoff: Option<usize>,
     /// The leading keys that the input is sorted by.
     ordered_keys: usize,
@@ -53,6 +58,7 @@ impl<'a> SqlSession<'a> {
         sink(self, frame)
     }
 
+    /// Sorts the buffered batch, and sends it to `sink`.
     fn flush_rows(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -72,6 +78,8 @@ impl<'a> SqlSession<'a> {
         Ok(wants_more)
     }
 
+    /// Handles one input row: passes it on if the input is fully ordered, and otherwise buffers or
+    /// drops it.
     fn add_sorted_row(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -90,7 +98,8 @@ impl<'a> SqlSession<'a> {
         let (row, prefix) = (&frame.slots[sort.slots.clone()], &sort.keys[..run.ordered_keys]);
         if run.rows.first().is_some_and(|first| prefix.iter().any(|(at, _)| first[*at] != row[*at]))
         {
-            // The input is still running, and needs its slots back.
+            // A new batch starts. Emitting the previous one overwrites the slots of the current
+            // row.
             let current = frame.save(sort.list_slots());
             if !self.flush_rows(frame, run, sink)? {
                 return Ok(false);

@@ -1,4 +1,5 @@
-//! Runs views: privileges, and the barrier around a definer view.
+//! The run-time checks of views: privileges, and the security barrier around a definer view, which
+//! reads with its owner's rights.
 
 use super::{QueryFrame, RowSink};
 use crate::plan::{BarrierPlan, ViewUse};
@@ -40,6 +41,7 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
+    /// Runs the query of a definer view, and redacts errors that could reveal hidden rows.
     pub(super) fn run_barrier(
         &mut self,
         frame: &mut QueryFrame<'_>,

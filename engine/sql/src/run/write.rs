@@ -1,5 +1,13 @@
-//! Writes rows. For each one: defaults, BEFORE triggers, generated columns, policies, checks and
-//! the write. For the statement: cascades, unique and foreign keys, and AFTER triggers.
+//! Runs `INSERT`, `UPDATE` and `DELETE`.
+//!
+//! [`SqlSession::run_modify`] reads all input rows, and then takes each through three steps:
+//!
+//! 1. `prepare_write` applies the assignments and defaults.
+//! 2. `admit_write` runs BEFORE triggers, generated columns, policies and checks.
+//! 3. `store_write` passes the row to the host, and queues its AFTER triggers.
+//!
+//! [`SqlSession::finish_statement`] then runs cascades, checks unique and foreign keys, and fires
+//! the AFTER triggers.
 
 pub(crate) mod phases;
 mod statements;
@@ -31,13 +39,14 @@ pub(crate) struct RowChange {
 /// A change, and the positions of the AFTER triggers that fire for it.
 pub(super) type RowEvent = (RowChange, Vec<usize>);
 
-/// One row on its way to the host.
+/// A row change that is not stored yet. An insert has no `old` row, and a delete has no `new` one.
 struct PendingWrite<'w> {
     table: &'w Arc<SqlTable>,
     old: Option<StoredRow>,
     new: Option<Vec<SqlValue>>,
     /// The fields that `SET` names, for `UPDATE OF`.
     assigned: Vec<&'w TableField>,
+    /// Whether the statement reads the new row, so that read policies apply to it too.
     is_returned: bool,
     /// A cascade is not subject to policies, and its BEFORE triggers run with the owner's rights.
     is_cascade: bool,
@@ -191,8 +200,8 @@ impl<'a> SqlSession<'a> {
                 )?;
                 Ok(SqlValue::row(&change.table.row_type, row))
             }
-            // A statement that a rule replaces has no rows, so this is a request. PostgreSQL fails
-            // it too, because PostgREST always uses `RETURNING`.
+            // `run_modify` skips SQL statements that a rule replaces, so this is an API write. It
+            // fails in PostgreSQL too, because PostgREST always uses `RETURNING`.
             TriggerAction::DoNothing => Err(error!(
                 "0A000",
                 "cannot perform {} on relation \"{}\", which has a DO INSTEAD NOTHING rule",
@@ -297,6 +306,8 @@ impl<'a> SqlSession<'a> {
         Ok(true)
     }
 
+    /// Computes the generated columns of `row`.
+    ///
     /// As in PostgreSQL, an update without BEFORE triggers keeps a value whose inputs it does not
     /// assign. That matters once a function in the expression has been replaced.
     fn generate_columns(
@@ -368,8 +379,11 @@ impl<'a> SqlSession<'a> {
         Ok(())
     }
 
-    /// Stores an admitted row, and returns it. `read_at` is the count of writes when the old row
-    /// was known to be current.
+    /// Stores a checked row, queues its AFTER triggers, and returns the row.
+    ///
+    /// `read_at` is the value that `self.write_count` has if nothing but this statement has written
+    /// since the old row was read. Otherwise that row is read again, to detect a change by a
+    /// trigger.
     fn store_write(
         &mut self,
         mut write: PendingWrite<'_>,
@@ -490,7 +504,8 @@ impl<'a> SqlSession<'a> {
         Ok(wants_more)
     }
 
-    /// `touched` has the rows that the statement wrote, which it must not update again.
+    /// Inserts a row with `ON CONFLICT`, and returns the stored row, if any. `touched` has the rows
+    /// that the statement has written, which it must not update again.
     fn upsert_row(
         &mut self,
         frame: &mut QueryFrame<'_>,
@@ -551,6 +566,8 @@ impl<'a> SqlSession<'a> {
         Ok(stored)
     }
 
+    /// Runs the cascades and constraint checks for the writes since `mark`, and then the AFTER
+    /// triggers.
     pub(super) fn finish_statement(
         &mut self,
         mark: usize,

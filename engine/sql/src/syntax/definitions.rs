@@ -13,7 +13,7 @@ use crate::{RowOperation, SessionZone, SqlResult, SqlType};
 /// Parameters that a top-level statement can refer to.
 const STATEMENT_PARAMETERS_MAX: usize = 100;
 
-/// The starts of the names of the settings that only tune PostgreSQL.
+/// The name prefixes of the settings that only tune PostgreSQL.
 const TUNING_SETTINGS: [&str; 29] = [
     "application_name",
     "client_min_messages",
@@ -166,7 +166,8 @@ pub(crate) struct TriggerSyntax {
     pub(crate) arguments: Vec<String>,
 }
 
-/// Parses an expression that stands alone and sees `variables`.
+/// Parses an expression outside any statement, such as a default or a check, that can read
+/// `variables`.
 pub(crate) fn parse_standalone(
     tokens: &[TokenWithSpan],
     variables: &[&str],
@@ -320,7 +321,8 @@ fn read_parameter(cursor: &mut TokenCursor<'_>) -> SqlResult<ParameterSyntax> {
     const MODES: [&str; 5] = ["in out", "inout", "in", "out", "variadic"];
     let mut mode = cursor.eat_any(&MODES);
     let mut ahead = cursor.clone();
-    // A refused type is a type too, and its refusal is the better error.
+    // The name is optional, so look ahead for a lone type. An unsupported type counts too, because
+    // its refusal is the more helpful error.
     let is_type = ahead.read_type().err().is_none_or(|it| it.kind == crate::ErrorKind::Unsupported);
     let is_unnamed = is_type && ahead.eat_any(&[",", ")", "default", "="]).is_some();
     let name = if is_unnamed { String::new() } else { cursor.read_name()? };
@@ -338,7 +340,7 @@ fn read_parameter(cursor: &mut TokenCursor<'_>) -> SqlResult<ParameterSyntax> {
     Ok(ParameterSyntax { name, declared, is_input, is_output, is_variadic, is_text, default })
 }
 
-/// The tokens in a string, with their positions in the whole statement.
+/// Tokenizes a body that is given as a string literal. Positions refer to the whole statement.
 fn read_body(cursor: &mut TokenCursor<'_>) -> SqlResult<Vec<TokenWithSpan>> {
     let mut origin = cursor.position();
     origin.column += match cursor.peek() {
@@ -366,6 +368,8 @@ fn read_word_or_string(cursor: &mut TokenCursor<'_>) -> SqlResult<String> {
         .or_else(|_| cursor.read_name())
 }
 
+/// Reads `CREATE FUNCTION` or `CREATE PROCEDURE` from the name on. The options can come in any
+/// order, so the body is parsed last, when the language and the result type are known.
 fn read_function(
     cursor: &mut TokenCursor<'_>,
     source: &str,
@@ -485,6 +489,7 @@ fn read_function(
     Ok(FunctionSyntax { source: source.to_owned(), name, parameters, returns, options, program })
 }
 
+/// Reads `CREATE TRIGGER` from the name on.
 fn read_trigger(cursor: &mut TokenCursor<'_>, source: &str) -> SqlResult<TriggerSyntax> {
     let name = cursor.read_name()?;
     let Some(timing) = cursor.eat_any(&["before", "after", "instead of"]) else {

@@ -1,4 +1,4 @@
-//! Parses the clauses of `CREATE TRIGGER` that say how often and how late it fires.
+//! Parses the deferral, `REFERENCING` and `FOR EACH` clauses of `CREATE TRIGGER`.
 
 use super::tokens::TokenCursor;
 use crate::SqlResult;

@@ -1,4 +1,8 @@
 //! Parses SQL/JSON path expressions, such as `$.items[*] ? (@.price > 5)`.
+//!
+//! This is a recursive descent parser. From lowest to highest precedence, it reads `||`, `&&`, `!`
+//! and `exists`, comparisons, sums, products, signs and accessors. `builtins::json_path` evaluates
+//! the result.
 
 use crate::limits::{PATTERN_BYTES_MAX, check_syntax_depth, with_stack};
 use crate::{ExactDecimal, JsonValue, SqlError, SqlResult};
@@ -20,7 +24,7 @@ pub(crate) enum PathExpr {
     Last,
     Variable(String),
     Literal(JsonValue),
-    /// Its first part is never another chain.
+    /// An expression followed by accessors, as in `$.a[0]`. The expression is never another chain.
     Chain(Box<PathExpr>, Vec<PathAccessor>),
     /// A unary `+` or `-`.
     Sign(&'static str, Box<PathExpr>),

@@ -1,5 +1,8 @@
-//! Lowers `sqlparser`'s expressions. Every node is destructured without `..`, so a clause that a
-//! new version of `sqlparser` adds fails to compile instead of being ignored.
+//! Lowers expressions: converts `sqlparser`'s syntax tree to the smaller one in `tree`. Special
+//! syntax such as `EXTRACT` becomes a plain call or operator, and unsupported syntax is refused.
+//!
+//! Every node is destructured without `..`, so a clause that a new version of `sqlparser` adds
+//! fails to compile instead of being ignored.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -12,6 +15,7 @@ use super::tree::*;
 use crate::limits::{COLUMNS_MAX, PLAN_NODES_MAX, check_syntax_depth, too_complex, with_stack};
 use crate::{ExactDecimal, SourcePosition, SqlError, SqlResult, SqlType, SqlValue};
 
+/// The error hint for the syntax of other SQL dialects.
 pub(super) const FOREIGN_SYNTAX: &str = "Use PostgreSQL's syntax.";
 
 /// The state of lowering one statement.
@@ -22,7 +26,8 @@ pub(super) struct TreeLowering<'a> {
     pub(super) relations: usize,
     /// The `WINDOW` clause of the innermost `SELECT`.
     pub(super) windows: BTreeMap<String, Rc<ast::WindowSpec>>,
-    /// Each use of a named window lowers it again, so the tree can outgrow its source.
+    /// The nodes so far. Each use of a named window lowers it again, so the tree can outgrow its
+    /// source.
     nodes: usize,
     depth: usize,
 }
@@ -96,6 +101,7 @@ impl<'a> TreeLowering<'a> {
         Self { summary, position, relations: 0, windows: BTreeMap::new(), nodes: 0, depth: 0 }
     }
 
+    /// Calls `lower` one level deeper, and enforces the limits on the tree's depth and size.
     pub(super) fn descend<T>(
         &mut self,
         lower: impl FnOnce(&mut Self) -> SqlResult<T>,
@@ -268,7 +274,8 @@ impl<'a> TreeLowering<'a> {
         })
     }
 
-    /// Whether `collation` sorts by code point. Otherwise it is the one that all text has.
+    /// Whether `collation` sorts by code point, as opposed to being a name of the default
+    /// collation.
     fn is_binary_collation(&mut self, collation: &ast::ObjectName) -> SqlResult<bool> {
         match self.lower_name(collation)?.name.as_str() {
             "C" | "POSIX" | "ucs_basic" => Ok(true),
@@ -297,6 +304,7 @@ impl<'a> TreeLowering<'a> {
         })
     }
 
+    /// Lowers field accesses and subscripts, as in `root.a[1]`.
     fn lower_access(&mut self, root: &Expr, chain: &[ast::AccessExpr]) -> SqlResult<SyntaxExpr> {
         use ast::{AccessExpr::*, Subscript::*};
         let Some((last, before)) = chain.split_last() else { return self.lower_expr(root) };

@@ -1,5 +1,7 @@
-//! Lowers `sqlparser`'s statements and queries. As in `lower_expr`, no node that is accepted is
-//! destructured with `..`.
+//! Lowers queries and writes: converts `sqlparser`'s syntax tree to the smaller one in `tree`.
+//!
+//! `sqlparser` accepts many dialects, so much of this file refuses clauses that PostgreSQL lacks.
+//! No accepted node is destructured with `..`, so that a new clause cannot be silently ignored.
 
 use std::rc::Rc;
 

@@ -1,4 +1,8 @@
 //! Parses function bodies: PL/pgSQL, and lists of SQL statements.
+//!
+//! This is a recursive descent parser that produces a [`ProgramSyntax`]. It finds the end of each
+//! embedded query or expression, and passes those tokens to the SQL parser. Statements refer to the
+//! result by its [`QueryId`].
 
 mod cursors;
 mod temporary_tables;
@@ -29,6 +33,7 @@ pub(crate) struct ReturnRules {
 pub(crate) struct ProgramParser<'a> {
     cursor: TokenCursor<'a>,
     program: ProgramSyntax,
+    /// The innermost visible variable. Each variable links to the one that was visible before it.
     scope: Option<usize>,
     rules: ReturnRules,
     /// The labels of the enclosing blocks and loops, and whether each is a loop.
@@ -36,7 +41,8 @@ pub(crate) struct ProgramParser<'a> {
     depth: usize,
     cursors: Vec<cursors::BoundCursor>,
     is_function: bool,
-    /// Whether the host runs the queries and definitions.
+    /// Whether queries and definitions are kept as source for the host to run, as in a migration's
+    /// `DO` block.
     is_delegated: bool,
     /// Whether the function is declared not to write, so that `EXECUTE` cannot either.
     pub(crate) is_stable: bool,
@@ -185,6 +191,7 @@ impl<'a> ProgramParser<'a> {
         self.add_expression(tokens)
     }
 
+    /// If one of `words` is next, reads the expression between it and the first of `stops`.
     fn read_expression_after(
         &mut self,
         words: &[&'static str],
@@ -207,6 +214,8 @@ impl<'a> ProgramParser<'a> {
         Ok(RowCommand::Dynamic(source, self.read_using(stops)?))
     }
 
+    /// Reads the string expression of `EXECUTE`, and records whether it visibly starts with an
+    /// administrative statement.
     fn read_dynamic_source(&mut self, stops: &[&str]) -> SqlResult<QueryId> {
         let mut ahead = self.cursor.clone();
         ahead.eat("format (");
@@ -228,7 +237,7 @@ impl<'a> ProgramParser<'a> {
         Ok(values)
     }
 
-    /// `INTO` and `USING` can follow in either order.
+    /// Reads an `EXECUTE` statement. `INTO` and `USING` can follow in either order.
     fn read_execute(&mut self) -> SqlResult<StatementKind> {
         let source = self.read_dynamic_source(&["into"])?;
         let (mut values, mut into, mut is_strict) =
@@ -303,7 +312,7 @@ impl<'a> ProgramParser<'a> {
         self.cursor.expect(";")
     }
 
-    /// Names a parameter that has no name.
+    /// Reads the rest of `name ALIAS FOR $n`. Only unnamed parameters are supported.
     fn read_alias(&mut self, name: String) -> SqlResult<()> {
         let written = self.cursor.peek().to_string();
         let number = written.strip_prefix('$').and_then(|digits| digits.parse::<usize>().ok());
@@ -524,6 +533,8 @@ impl<'a> ProgramParser<'a> {
         Ok(StatementKind::Block(Box::default()))
     }
 
+    /// Reads a SQL statement, and extracts its `INTO variables` clause, which can be anywhere in
+    /// it.
     fn read_sql(&mut self) -> SqlResult<StatementKind> {
         let discards_rows =
             ["call", "refresh", "set constraints"].iter().any(|it| self.cursor.is_at(it));
@@ -567,6 +578,8 @@ impl<'a> ProgramParser<'a> {
         Ok(StatementKind::Branch { selector: None, arms, otherwise })
     }
 
+    /// Reads `CASE`. Its selector is stored in a hidden variable, and each `WHEN` list becomes an
+    /// `IN` test of that variable.
     fn read_case(&mut self) -> SqlResult<StatementKind> {
         const SELECTOR: &str = "CASE selector";
         let (scope, mut selector, mut arms) = (self.scope, None, Vec::new());

@@ -27,7 +27,7 @@ pub(crate) const TRANSITION_TABLES: &str = "transition tables";
 /// An index into [`ProgramSyntax::queries`]. An expression is a query with one column.
 pub(crate) type QueryId = usize;
 
-/// What a name means that is both a column and a variable.
+/// How a name that is both a column and a variable is resolved (`#variable_conflict`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum NameConflict {
     #[default]
@@ -36,12 +36,15 @@ pub(crate) enum NameConflict {
     UseVariable,
 }
 
+/// A parsed body. Statements refer to its variables and queries by position. A scope is identified
+/// by its innermost variable, from which [`VariableSyntax::previous`] leads to the others.
 #[derive(Debug, Default)]
 pub(crate) struct ProgramSyntax {
     /// The parameters come first, then `found`.
     pub(crate) variables: Vec<VariableSyntax>,
     /// The variables that `$1`, `$2` and so on refer to.
     pub(crate) positional: Vec<usize>,
+    /// The position of the variable `FOUND`.
     pub(crate) found: usize,
     /// Each query, with the innermost variable that it sees.
     pub(crate) queries: Vec<(QuerySyntax, Option<usize>)>,

@@ -1,5 +1,8 @@
 //! Rewrites valid PostgreSQL that `sqlparser` rejects into forms that it reads, and writes tokens
 //! back as source.
+//!
+//! Some syntax is encoded as a reserved quoted name, which later stages recognize. For example,
+//! `x LIKE ALL (a)` becomes `x LIKE "all patterns"(a)`.
 
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
@@ -141,6 +144,8 @@ fn read_lock(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
     Some(if tokens.is_empty() { words[..2].to_vec() } else { tokens })
 }
 
+/// Consumes `VARIADIC`, `LIKE ALL` or an `ON CONFLICT` target, and returns the tokens that replace
+/// it.
 fn read_replacement(cursor: &mut TokenCursor<'_>) -> Option<Vec<Token>> {
     if cursor.eat("variadic") {
         return Some(vec![quote_name(VARIADIC_ARGUMENT), Token::RArrow]);

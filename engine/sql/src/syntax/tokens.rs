@@ -1,4 +1,5 @@
-//! Tokens, a cursor over them, and the guarded entry to `sqlparser`.
+//! Tokenizes SQL, splits scripts into statements, and calls `sqlparser` within limits on size,
+//! depth and backtracking. Also has [`TokenCursor`], on which this crate's own parsers are built.
 
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::keywords::Keyword;
@@ -128,6 +129,8 @@ pub(super) fn is_token(token: &Token, text: &str) -> bool {
 /// `sqlparser` builds chains of operators in a loop, but drops them recursively. This bounds the
 /// depth of any tree that the tokens can form.
 fn check_chain_length(tokens: &[TokenWithSpan]) -> SqlResult<()> {
+    /// Token counts inside one pair of brackets. A comma ends a chain of operators, but not a chain
+    /// of set operations.
     #[derive(Default)]
     struct BracketLevel {
         since_comma: usize,
@@ -248,7 +251,8 @@ pub(crate) fn parse_expression(
     parse_query([&[select], tokens].concat(), summary)
 }
 
-/// Reads tokens from left to right.
+/// Reads tokens from left to right. The `is_` methods only look ahead, the `eat` methods consume
+/// tokens if they match, and the `expect` and `read_` methods fail if they do not.
 #[derive(Clone)]
 pub(crate) struct TokenCursor<'a> {
     pub(super) rest: &'a [TokenWithSpan],

@@ -22,6 +22,7 @@ pub(super) struct ForeignKey {
     pub(super) on_delete: Option<&'static str>,
 }
 
+/// An entry of the undo log, which savepoints, cascades and constraint checks read.
 struct LoggedWrite {
     table: u32,
     key: Arc<str>,
@@ -52,6 +53,7 @@ pub struct MemoryHost {
     /// The lengths of the log and the outbox.
     savepoints: Vec<(usize, usize)>,
     is_definer: bool,
+    /// The source of row keys and of deterministic random bytes.
     counter: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Conversions between types at run time.
+//! Casts of values at run time. `SqlType::casts_to` decides which casts a statement may use, and
+//! this module performs them and charges the meter for their work and memory.
 
 use super::structured::{NetworkAddress, read_bits};
 use super::text::build_vector;
@@ -82,6 +83,7 @@ impl SqlValue {
         self.prepare_cast(target, meter)?.cast_in_utc(source, target, meter)
     }
 
+    /// The conversion table. `prepare_cast` has already applied the session's time zone.
     fn cast_in_utc(
         self,
         source: &SqlType,

@@ -46,6 +46,7 @@ fn divide_rounding(dividend: &BigInt, divisor: &BigInt, mode: RoundingMode) -> B
     quotient + i32::from(grows) * if is_negative { -1 } else { 1 }
 }
 
+/// The size for accounting of a number with this many 64-bit words.
 fn weigh_words(words: usize) -> usize {
     48 + 32 * words + 2 * words * words
 }
@@ -155,6 +156,7 @@ impl ExactDecimal {
         Self { units: Arc::new(&*self.units / power_of_ten(dropped)), scale: self.scale - dropped }
     }
 
+    /// The units of both numbers at their common scale, and that scale.
     fn align(&self, other: &Self) -> (BigInt, BigInt, i64) {
         let scale = self.scale.max(other.scale);
         let widen = |number: &Self| &*number.units * power_of_ten(scale - number.scale);

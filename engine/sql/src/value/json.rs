@@ -27,6 +27,7 @@ pub enum JsonValue {
     Object(SharedList<(Arc<str>, JsonValue)>),
 }
 
+/// The key order of `jsonb`: by length, and then by bytes.
 fn compare_keys(a: &str, b: &str) -> Ordering {
     a.len().cmp(&b.len()).then_with(|| a.cmp(b))
 }
@@ -132,6 +133,7 @@ impl JsonValue {
         Self::object(self.members().iter().cloned().chain([(key.into(), value)]).collect())
     }
 
+    /// The approximate size in bytes, and the nesting depth.
     pub(crate) fn measure(&self) -> (usize, usize) {
         match self {
             Self::Null | Self::Bool(_) => (0, 0),

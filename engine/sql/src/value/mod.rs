@@ -24,8 +24,8 @@ use crate::{EnumType, ExactDecimal, JsonValue, RowType, StructuredValue, TimeInt
 /// The size for accounting of a list, and of each of its items without their content.
 const ITEM_BYTES: usize = 16;
 
-/// A value. Clones are cheap. In its order, nulls are equal and last, and text sorts by code point.
-/// `ORDER BY` uses [`Self::collate`].
+/// A SQL value. Clones are cheap. Under [`Ord`], nulls are equal and sort last, and strings sort by
+/// code point. `ORDER BY` uses [`Self::collate`] instead.
 #[derive(Clone, Debug, Default)]
 pub enum SqlValue {
     /// `NULL`, of any type.

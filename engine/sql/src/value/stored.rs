@@ -65,8 +65,8 @@ impl SqlValue {
         })
     }
 
-    /// Reads a stored string. Unlike a literal, it can be a `tsvector` that was made without
-    /// PostgreSQL's rules, which is kept as it is because its language is unknown.
+    /// Parses a stored string. A `tsvector` that was stored without `aerodb.postgres_rules` is
+    /// source text instead of lexemes. It is kept unchanged, because its language is unknown.
     pub fn parse_stored(
         text: &str,
         target: &SqlType,

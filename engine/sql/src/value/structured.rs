@@ -61,7 +61,7 @@ pub enum StructuredType {
 pub struct StructuredValue {
     pub(crate) kind: StructuredType,
     pub(crate) text: String,
-    /// Values of one type sort by these.
+    /// The parsed components, which also form the sort key.
     pub(crate) parts: Vec<SqlValue>,
 }
 
@@ -267,6 +267,8 @@ impl NetworkAddress {
         } else {
             format!("{address}/{}", self.prefix_bits)
         };
+        // Sorts by family, network, prefix length and address. `Uuid` only serves as a 128-bit
+        // value.
         let parts = vec![
             SqlValue::Int(width.into()),
             SqlValue::Uuid(network.to_be_bytes()),

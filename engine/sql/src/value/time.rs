@@ -1,4 +1,7 @@
 //! Dates, times and intervals: calendar arithmetic, input and output.
+//!
+//! A date is a number of days since 1970-01-01 in the Gregorian calendar. Times, timestamps and
+//! constants such as [`DAY`] are in microseconds.
 
 use std::fmt;
 
@@ -77,7 +80,8 @@ pub(crate) fn join_date(year: i64, month: i64, day: i64) -> SqlResult<i64> {
 /// The year, month and day.
 pub(crate) fn split_date(days: i64) -> (i64, i64, i64) {
     let (mut rest, mut year, mut month) = (days - SUPPORTED_DAYS.start(), 1, 1);
-    // The last century and the last year of a cycle are one day longer.
+    // Subtract whole cycles of 400, 100, 4 and 1 years. Their counts are capped, because the last
+    // century and the last year of a cycle are one day longer.
     for (length, years, most) in [(146_097, 400, 99), (36_524, 100, 3), (1_461, 4, 24), (365, 1, 3)]
     {
         let cycles = rest.div_euclid(length).min(most);

@@ -131,7 +131,7 @@ pub(crate) enum CastContext {
     Explicit,
 }
 
-/// Types that convert implicitly towards the last member of their category.
+/// A family of types. Except in `Other`, a type casts implicitly to those of a higher rank.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TypeCategory {
     Number,
@@ -218,6 +218,7 @@ impl SqlType {
         matches!(self, Self::Unknown | Self::Dynamic)
     }
 
+    /// Whether overload resolution prefers this type within its category, as in PostgreSQL.
     pub(crate) fn is_preferred(&self) -> bool {
         matches!(self, Self::Float8 | Self::Text | Self::TimestampTz)
     }

@@ -1,5 +1,8 @@
-//! The session's time zone. Values are parsed, formatted and stored in UTC, so another zone adds
-//! its offset to input before it is parsed, and replaces instants by local strings in output.
+//! The session's time zone.
+//!
+//! The other modules parse, format and store `timestamptz` values (instants) only in UTC. For
+//! another zone, this module rewrites input to UTC before it is parsed, and replaces instants by
+//! local strings before they are formatted.
 
 use std::borrow::Cow;
 

@@ -1,5 +1,13 @@
-//! Defaults, triggers and checks for rows that the host authorizes and stores itself. The host
-//! prepares each row, stores it, queues it, and fires the AFTER triggers when its statement ends.
+//! Applies a table's SQL defaults, triggers and checks to writes that do not come from SQL, such as
+//! those of the document API.
+//!
+//! The host authorizes and stores these rows itself. It treats a batch of them as one statement,
+//! and calls the session for each phase:
+//!
+//! 1. [`SqlSession::fire_statement_triggers`] for the BEFORE statement triggers.
+//! 2. [`SqlSession::prepare_row`] for each row, before it stores the row.
+//! 3. [`SqlSession::settle_constraints`] for cascades and constraint checks.
+//! 4. [`SqlSession::fire_after_triggers`], and then the AFTER statement triggers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,19 +31,20 @@ pub struct HostWrite {
     pub assigned: Vec<TableField>,
 }
 
-/// What became of a [`HostWrite`] before it is stored.
+/// The result of [`SqlSession::prepare_row`].
 #[derive(Debug)]
 pub enum RowVerdict {
     /// The row can be stored if the policies allow it.
     Accepted,
     /// A BEFORE trigger skipped the row.
     Skipped,
-    /// The row violates `NOT NULL` or a check. A policy violation takes precedence.
+    /// The row violates `NOT NULL` or a check. The host reports this only if the policies allow the
+    /// row, because a policy violation takes precedence.
     Invalid(SqlError),
 }
 
-/// The regular expressions that the sessions of one request have compiled, so that it is charged
-/// once for each.
+/// Compiled regular expressions that outlive a session. One request uses many short sessions, and
+/// should be charged only once for compiling each expression.
 #[derive(Default)]
 pub struct RequestRegexes(BTreeMap<String, NfaSearch>);
 
@@ -56,13 +65,13 @@ impl HostWrite {
         (self.table.definition.id, PendingWrite::classify(self.old.is_some(), self.new.is_some()))
     }
 
-    /// Whether a statement trigger of `catalog` watches this operation.
+    /// Whether the table has a statement trigger for this operation.
     pub fn has_statement_triggers(&self, catalog: &crate::SqlCatalog) -> bool {
         let mut triggers = catalog.triggers(&self.table).iter();
         triggers.any(|it| !it.syntax.firing.is_per_row && it.fires_on(self.target().1))
     }
 
-    /// Whether an AFTER trigger of `catalog` watches this change.
+    /// Whether the table has an AFTER trigger for this operation.
     pub fn has_after_triggers(&self, catalog: &crate::SqlCatalog) -> bool {
         let operation = PendingWrite::classify(self.old.is_some(), self.new.is_some());
         let mut triggers = catalog.triggers(&self.table).iter().map(|it| &it.syntax);
@@ -71,7 +80,8 @@ impl HostWrite {
 }
 
 impl SqlSession<'_> {
-    /// Applies defaults, BEFORE triggers and generated columns to `write.new`, and checks it.
+    /// Applies defaults, BEFORE row triggers and generated columns to `write.new`, and checks it.
+    /// `is_cascade` marks a foreign key action, whose triggers run with the owner's rights.
     pub fn prepare_row(
         &mut self,
         write: &mut HostWrite,
@@ -123,8 +133,11 @@ impl SqlSession<'_> {
     }
 
     /// Fires the BEFORE or AFTER statement triggers for `writes`, which have the same
-    /// [`HostWrite::target`]. If they have fired for earlier rows, `earlier` has the fields that
-    /// those assigned, and only the further `UPDATE OF` triggers fire.
+    /// [`HostWrite::target`].
+    ///
+    /// Each trigger must fire once, but a later row can assign new fields and so match another
+    /// `UPDATE OF` trigger. The host then calls this again, with the previously assigned fields in
+    /// `earlier`, and the triggers that those matched are skipped.
     pub fn fire_statement_triggers(
         &mut self,
         writes: &[HostWrite],
@@ -154,7 +167,7 @@ impl SqlSession<'_> {
         })
     }
 
-    /// Runs a statement that only performs the host's cascades and checks its constraints.
+    /// Runs the pending cascades and constraint checks of the rows that the host has stored.
     pub fn settle_constraints(&mut self, regexes: &mut RequestRegexes) -> SqlResult<()> {
         self.enter_with(regexes, |session| {
             let mark = session.host.mark_writes();
@@ -180,6 +193,7 @@ impl SqlSession<'_> {
         self.enter(|session| session.host.find_conflict(table, index, values, &mut session.meter))
     }
 
+    /// Fills the unassigned columns of an insert with their defaults, and clears generated columns.
     fn fill_defaults(&mut self, write: &mut HostWrite) -> SqlResult<()> {
         let Some(row) = &mut write.new else { return Ok(()) };
         for (at, column) in write.table.definition.columns.iter().enumerate() {
@@ -196,6 +210,7 @@ impl SqlSession<'_> {
         Ok(())
     }
 
+    /// Runs a top-level call with the request's compiled regular expressions.
     fn enter_with<T>(
         &mut self,
         regexes: &mut RequestRegexes,

@@ -1,4 +1,7 @@
-//! Triggers that do not fire with their row: those of whole statements, and deferred ones.
+//! Fires statement-level triggers and deferred row triggers.
+//!
+//! A trigger is identified by its position in its table's trigger list. A statement is queued among
+//! the row events as a [`RowChange`] that has neither an old nor a new row.
 
 use std::sync::Arc;
 

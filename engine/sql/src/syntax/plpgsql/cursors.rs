@@ -1,4 +1,7 @@
-//! Parses cursors. They move only forward, and do not outlive their function.
+//! Parses PL/pgSQL cursors: declarations, `OPEN`, `FETCH` and cursor loops. Cursors move only
+//! forward, and do not outlive their function.
+//!
+//! `self.cursor` is unrelated: it is the parser's position in the tokens.
 
 use std::ops::Range;
 

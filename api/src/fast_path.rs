@@ -1,8 +1,8 @@
-//! The fast path: gets of a document, of rows, and of the caller's own user, without the router.
+//! Serves the most frequent `GET` requests without the router: a document, `/rest/v1` rows, and the
+//! caller's own user.
 //!
-//! These are the most frequent requests. With the document in memory the router takes a seventh of
-//! their CPU time, twice as much as the document: it allocates for each layer and path parameter.
-//! All other requests use the router.
+//! The router allocates for each layer and path parameter. For a cached document, that takes a
+//! seventh of the request's CPU time, twice as much as the read. All other requests use the router.
 
 use std::future::poll_fn;
 
@@ -24,20 +24,20 @@ use aerodb_api_http::panics;
 use aerodb_api_http::route::{DOCUMENT, ROWS, Route, USER, record_route};
 use aerodb_api_postgrest::rows_at_once;
 
-/// The way to documents. Cheap to clone.
+/// The state of the fast path. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct FastPath {
     state: ApiState,
-    /// Access rules of the route to documents.
+    /// Access rules of the document route.
     access: RouteAccess,
-    /// Whose pages may read what it answers.
+    /// The CORS origins allowed on the document route.
     origins: Option<AllowedOrigins>,
-    /// Access rules of the route by which users ask for themselves.
+    /// Access rules of the current-user route.
     of_user: RouteAccess,
     shown: UserCache,
-    /// Access rules of the route to rows.
+    /// Access rules of the `/rest/v1` table route.
     of_rows: RouteAccess,
-    /// Whose pages may read what the protocols of apps answer.
+    /// The CORS origins allowed on the Supabase-compatible routes. The default is all.
     origins_of_apps: AllowedOrigins,
 }
 
@@ -51,7 +51,7 @@ impl FastPath {
         Self { state, access, origins, of_user, shown, of_rows, origins_of_apps }
     }
 
-    /// Answers `request` as its route would, if it is one of these gets; else it is given back.
+    /// Responds to `request` as its route would, or returns it as `Err` if it needs the router.
     pub(crate) async fn answer(&self, request: Request) -> Result<Response, Request> {
         let is_get = request.method() == Method::GET;
         if is_get && request.uri().path() == USER {
@@ -63,7 +63,7 @@ impl FastPath {
         if is_get && let Some(collection) = table(request.uri().path()).map(str::to_owned) {
             record_route(Route::Rows);
             let origin = request.headers().get(header::ORIGIN).cloned();
-            // Boxed: gets of documents have no room for it.
+            // Boxed to keep the future small for document reads.
             let mut rows = Box::pin(rows_at_once(&self.state, &collection, request, self.of_rows));
             let budgets = self.state.front().budgets();
             let answering =
@@ -93,9 +93,8 @@ impl FastPath {
     }
 }
 
-/// The answer to a get, with the CORS headers that the router's layer would add: also where the
-/// handler panics, since a browser hides from its page what has none. (Not an `async fn`: it would
-/// have room for `answering` twice.)
+/// Adds the CORS headers that the router would add, even if the handler panics, because browsers
+/// hide responses without them. An `async fn` would store `answering` twice in its future.
 fn answer_page(
     origins: Option<&AllowedOrigins>,
     origin: Option<HeaderValue>,
@@ -110,19 +109,19 @@ fn answer_page(
     })
 }
 
-/// The collection and the id in `path`, if the router is sure to take it for a document and there
-/// is nothing to decode.
+/// Returns the collection and ID if `path` certainly matches the document route and needs no
+/// percent-decoding.
 fn names(path: &str) -> Option<(&str, &str)> {
     let (collection, id) = path.strip_prefix("/api/")?.split_once('/')?;
     let is_plain = |name: &str| !name.is_empty() && !name.contains('%');
-    // Other routes below a collection begin with `_` or are one of the two words: a test checks
-    // every route.
+    // Other routes under a collection start with `_`, or are `query` or `explain`. A test checks
+    // this for every route.
     let is_other = id.contains('/') || id.starts_with('_') || matches!(id, "query" | "explain");
     (is_plain(collection) && is_plain(id) && !is_other).then_some((collection, id))
 }
 
-/// The collection in `path`, if the router is sure to look for its rows and there is nothing to
-/// decode.
+/// Returns the collection if `path` certainly matches the `/rest/v1` table route and needs no
+/// percent-decoding.
 fn table(path: &str) -> Option<&str> {
     let collection = path.strip_prefix("/rest/v1/")?;
     (!collection.is_empty() && !collection.contains(['/', '%'])).then_some(collection)

@@ -1,4 +1,5 @@
-//! Evaluates the SQL policies on `realtime.messages` for one caller and topic.
+//! Authorizes private realtime channels: evaluates the SQL policies on `realtime.messages` for one
+//! caller and topic.
 
 use aerodb_engine::sql::{CHANNEL_POLICY_FUNCTION, SqlReadContext, quote_string};
 use aerodb_proto::RunSql;
@@ -10,9 +11,9 @@ use aerodb_api_http::error::Problem;
 /// What the policies allow. Each pair is for broadcasts and for presence.
 #[derive(Clone, Copy, Debug)]
 pub struct ChannelVerdict {
-    /// Whether the caller can receive them.
+    /// Whether the caller can receive `[broadcasts, presence]`.
     pub receives: [bool; 2],
-    /// Whether the caller can send them.
+    /// Whether the caller can send `[broadcasts, presence]`.
     pub sends: [bool; 2],
     /// Whether `_messages` has policies too.
     pub has_native_policies: bool,

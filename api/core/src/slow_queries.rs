@@ -1,5 +1,8 @@
 //! Slow query statistics, grouped by query shape. Each node counts the document queries and the SQL
 //! that it has run since it started, so the leader counts all writes. Values are never recorded.
+//!
+//! A *shape* is a query without its values. Each shape has timings under its current and previous
+//! plans, suggested indexes, and the limit that it came closest to exceeding.
 
 mod sql_shapes;
 
@@ -25,7 +28,7 @@ const SLOW: Duration = Duration::from_millis(2);
 const DURATIONS: usize = 96;
 const DURATION_MIN_MS: f64 = 0.01;
 const DURATION_FACTOR: f64 = 1.2;
-/// The suggested indexes of one shape.
+/// Maximum suggested indexes per shape.
 const DEMANDS_MAX: usize = 4;
 /// A query that uses this much of a limit is approaching it.
 pub const NEAR_LIMIT_RATIO: f64 = 0.5;
@@ -146,11 +149,11 @@ impl QueryTimes {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct QueryStatistics {
-    /// What has run it.
+    /// The origin of the query.
     pub kind: QueryKind,
     /// The SQL without its literals, or the function or write that has run SQL.
     pub statement: Option<String>,
-    /// The indexes that it lacks.
+    /// Suggested indexes.
     pub demands: Vec<IndexDemand>,
     /// The limit that a recent call came closest to.
     pub limit: Option<QueryLimitUse>,
@@ -325,9 +328,9 @@ impl QueryStatistics {
     }
 
     fn add_trace(&mut self, catalog_revision: u64, took: Duration, trace: &SqlTrace) {
-        // The scans of SQL depend on its values, so only new definitions start a new plan. Until
-        // then, a call that reads more than all earlier ones together is the better example.
-        // A call that skips the most expensive table says nothing about its plan.
+        // A SQL call's scans depend on its values, so only a catalog change starts a new plan.
+        // Otherwise the description is replaced when a call reads more rows than all earlier calls
+        // together. A call that skips the most expensive table cannot start a new plan.
         let is_comparable = self.collection.is_empty()
             || trace.scans.iter().any(|scan| scan.collection == self.collection);
         let has_new_catalog = is_comparable && self.catalog_revision < Some(catalog_revision);
@@ -363,8 +366,8 @@ impl QueryStatistics {
         }
     }
 
-    /// Keeps the highest recent use. A use that is near its limit is kept for longer,
-    /// unless another such use follows.
+    /// Records the highest recent usage of a limit. A near-limit sample is kept for longer, unless
+    /// another near-limit sample follows.
     fn record_limit(&mut self, limit: LimitUse) {
         let is_kept = |known: &QueryLimitUse| {
             let is_only_warning =
@@ -379,7 +382,7 @@ impl QueryStatistics {
         }
     }
 
-    /// Its use of a limit, unless it is an operator's statement, whose failure affects no user.
+    /// The limit usage, except for an operator's statement, whose failure affects no user.
     pub fn find_application_limit(&self) -> Option<&QueryLimitUse> {
         self.limit.as_ref().filter(|_| self.kind != QueryKind::Sql)
     }

@@ -165,8 +165,8 @@ async fn run_on_view(
     let (who, now_ms, revision) = (caller.who(view)?, state.now_ms(), view.revision());
     let (view, sql, inspection) = (view.clone(), sql.clone(), inspection.clone());
     let run = move |is_cancelled: &(dyn Fn() -> bool + Sync)| {
-        // Inferring this parses the statements, so it belongs on the query thread too. SQL that
-        // does not parse is run, which reports the error with the position of its statement.
+        // `can_write` parses the statements, so it belongs on the query thread too. SQL that does
+        // not parse is run anyway, to report the error with the position of its statement.
         if view.sql_schema().can_write(&sql) == Ok(true) {
             return Ok(None);
         }

@@ -28,7 +28,8 @@ pub(super) fn find_field_access(
     if !caller.is_bound_by_policies() {
         return Ok(FieldAccess::default());
     }
-    // A stream keeps the record with which it began. A dropped collection has no other.
+    // A stream holds the collection definition from when it started. Use the current one, unless
+    // the collection was dropped.
     let current = view.collection_by_id(collection.id);
     let collection = current.as_deref().unwrap_or(collection);
     let mut fields = FieldAccess::default();
@@ -92,7 +93,8 @@ pub(crate) async fn mask_outcome(state: &ApiState, caller: &Caller, outcome: &mu
     let find = |id| {
         let view = view.as_ref()?;
         match view.collection_by_id(id) {
-            // A repeated request returns the documents as the first one wrote them.
+            // An idempotent retry returns the original documents, which may predate the history
+            // that clients can read.
             Some(collection) if revision < collection.client_history_start => None,
             Some(collection) => super::find_readable_in_history(view, caller, &collection).ok(),
             // A system collection has no field policies, but a dropped one may have had some.

@@ -93,8 +93,9 @@ pub async fn follow(
     Ok(FollowedChanges { follower, may_change, settled, collections, unpublished })
 }
 
-/// Removes the published rows that `caller` can no longer read. A group's filter has the results of
-/// lookups as they were at its last renewal, whereas Supabase evaluates policies for each change.
+/// Removes the events of published SQL tables whose rows `caller` can no longer read. A group's
+/// filter holds the results of policy lookups from its last refresh, whereas Supabase evaluates
+/// policies for each change.
 pub async fn retain_readable(
     state: &ApiState,
     caller: &Caller,
@@ -306,7 +307,8 @@ pub fn system_access_may_change(
     Ok(caller.is_bound_by_policies() && view.system_collection(name).is_some_and(may_change))
 }
 
-/// Steps for compiling the pattern of one subscription. A channel can have many.
+/// The work limit for compiling one subscription's pattern. It is low because a channel can have
+/// many subscriptions.
 const CONDITION_COMPILE_STEPS_MAX: u64 = 1_500_000;
 
 fn compile_condition(condition: &RowCondition, types: &TableSchema) -> Result<Filter, Problem> {

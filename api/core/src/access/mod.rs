@@ -7,6 +7,10 @@
 //! - [`subscribe`] streams changes, and [`follow`] shares that work among many subscribers.
 //! - [`SystemDocuments`] reads a service's own system collections.
 //! - [`CallerWriter`] inserts, replaces, patches and deletes documents, by ID or by filter.
+//!
+//! A large response needs a *build slot*, a permit that bounds how many such responses a node
+//! builds at once. A request without one first *probes*: it reads a limited amount, and if there is
+//! more, waits for a slot and reads again.
 
 mod access_digest;
 mod assumed;
@@ -77,7 +81,7 @@ const ISOLATED_PAGE_BYTES_MIN: usize = 1 << 20;
 /// A request without a build slot reads at most about this much for one page. It leaves a margin
 /// for sort keys, which count towards the size of a sorted page.
 const PROBE_BYTES_MAX: usize = 2 * LARGE_RESPONSE_BYTES;
-/// Documents that such a request reads by ID before it checks their size.
+/// The number of documents that a probe reads by ID between size checks.
 const PROBE_IDS_MAX: usize = 8;
 
 /// Rejects the caller unless a policy of `collection` allows at least one of `operations`. Handlers
@@ -250,8 +254,8 @@ impl<'a> DocumentReader<'a> {
         self
     }
 
-    /// Lets pages keep a hidden revision and hidden timestamps, which saves copying each document.
-    /// The handler must show only fields that it has checked with [`find_granted_fields`].
+    /// Skips masking the revision and timestamps in pages, which saves copying each document. The
+    /// handler must return only fields that it has checked with [`find_granted_fields`].
     #[must_use]
     pub fn keep_stamps(mut self) -> Self {
         self.keeps_stamps = true;
@@ -499,7 +503,8 @@ impl<'a> DocumentReader<'a> {
         let query = ListQuery { bytes_max: bytes_max.min(query.bytes_max), ..query.into_owned() };
         let (view, collection) = (view.clone(), collection.clone());
         let slow_queries = slow_queries.clone();
-        // `time` can be what is left for the last of a request's queries.
+        // The statistics need the full timeout, but `time` may be only what earlier queries of this
+        // request have left.
         let timeout = time.max(Duration::from_millis(self.state.live_limits().query_ms_max()));
         let of_role = self.caller.as_ref().and_then(|it| self.state.find_statement_timeout(it));
         let timeout = timeout.min(of_role.unwrap_or(timeout));

@@ -18,7 +18,8 @@ pub enum WriteScope {
     /// The caller has the privilege on a SQL table, but no policy applied at this revision. An
     /// insert still goes to the leader, where invalid values and BEFORE triggers fail first.
     Nothing(u64),
-    /// As `Nothing`, for a delete that PostgreSQL runs without the read policies, which would fail.
+    /// Like `Nothing`, for a delete that PostgreSQL runs without evaluating the read policies.
+    /// Evaluating them would raise an error.
     Unread(u64),
 }
 

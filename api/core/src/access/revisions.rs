@@ -1,5 +1,5 @@
-//! Under PostgreSQL's rules, clients cannot read the revision of a row. It would tell them in which
-//! order rows were written, and when a hidden column changed. Nor can they test for a revision.
+//! Hides row revisions from clients under PostgreSQL's rules, also from preconditions. A revision
+//! would reveal the order in which rows were written, and when a hidden column changed.
 
 use aerodb_engine::StateView;
 use aerodb_proto::precondition::Kind;

@@ -160,8 +160,8 @@ impl CallerWriter<'_> {
     /// Submits `op` to the leader.
     pub(super) async fn submit(&self, op: Op) -> Result<proto::Outcome, Problem> {
         let (idempotency, minimal) = (self.key.clone(), self.minimal);
-        // In this case, the leader has already applied the read policies. They may have changed
-        // before a retry.
+        // The leader applies the read policies to a transaction with `is_read_back`. An idempotent
+        // retry is checked again, because the policies may have changed.
         let is_checked =
             self.key.is_none() && matches!(&op, Op::Transaction(it) if it.is_read_back);
         let command = proto::Command { idempotency, minimal, op: Some(op), ..Default::default() };

@@ -487,7 +487,7 @@ impl Caller {
 
     /// Checks that the caller is still authorized in `view`.
     pub fn confirm(&self, view: &StateView) -> Result<(), Problem> {
-        // An epoch and revision identify the same state on every node (A4).
+        // An epoch and revision identify the same state on every node.
         if state_position(view) == self.known.valid_at {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Work budgets for the filters of subscribers, which any caller may choose.
+//! Work limits for subscription filters, which are untrusted and can be expensive to evaluate.
 
 use aerodb_engine::view::FeedEvent;
 use aerodb_engine::work::{WORK_STEPS_MAX, WorkMeter};

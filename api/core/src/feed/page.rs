@@ -1,4 +1,4 @@
-//! Batches of changes, and how they are read from disk.
+//! Reads a subscription's changes from disk in batches, and applies its policies and filter.
 
 use std::sync::Arc;
 

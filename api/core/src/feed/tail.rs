@@ -1,4 +1,5 @@
-//! Reads new changes, once for all subscribers.
+//! The task that reads newly applied changes once, and passes them to the change cache and the
+//! subscriber groups.
 
 use std::sync::Arc;
 use std::time::Duration;

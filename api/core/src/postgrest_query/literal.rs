@@ -1,4 +1,6 @@
-//! Converts literals from strings to typed values, using the collection's schema.
+//! [`TableSchema`] presents a collection as a table. It types the literals of filters, checks
+//! column names, and converts between stored documents and `/rest/v1` rows, which differ in the
+//! form of integer IDs and timestamps, and in some column names.
 
 use std::borrow::Cow;
 use std::sync::Arc;

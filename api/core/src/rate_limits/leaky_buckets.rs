@@ -1,6 +1,8 @@
-//! A bounded table of leaky buckets (GCRA). Rate limit rules and sign-in limits both count here.
+//! A bounded table of leaky buckets (the generic cell rate algorithm), used by rate limit rules and
+//! sign-in limits.
 //!
-//! Times and amounts are in one unit of the caller's choice.
+//! A bucket is stored as the time at which it will be empty, and each request moves that time
+//! forward. Times and amounts share one unit, which the caller chooses.
 
 use std::collections::HashMap;
 use std::hash::Hash;

@@ -1,5 +1,5 @@
-//! What `current_setting` tells a function or policy about its request. The engine adds
-//! `request.jwt.claims`.
+//! The request settings that SQL functions and policies read with `current_setting`. The engine
+//! adds `request.jwt.claims`.
 
 use aerodb_engine::Catalog;
 use http::HeaderMap;
@@ -26,7 +26,8 @@ pub fn describe_request(
     time_zone: Option<&str>,
 ) -> Vec<(String, String)> {
     let mut headers = describe_headers(&parts.headers, caller.has_app_credential());
-    // Triggers forward it to functions. A preauthenticated request's header was never verified.
+    // Expose `Authorization`, because triggers forward it to functions. A preauthenticated request
+    // is excluded, because its header was never verified.
     if catalog.has_postgres_rules()
         && caller.has_app_credential()
         && parts.extensions.get::<Preauthenticated>().is_none()

@@ -1,4 +1,5 @@
-//! The shape of SQL: what was run, without its values.
+//! Classifies, hashes and describes SQL without its literal values, so that slow query statistics
+//! group the calls that differ only in values.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 

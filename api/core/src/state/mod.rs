@@ -1,4 +1,7 @@
-//! State shared by all handlers, and their access to the cluster.
+//! [`ApiState`]: the state shared by all handlers, and their access to the cluster.
+//!
+//! It issues permits for requests, streams and queries, opens views at a requested consistency,
+//! runs queries on blocking threads, and submits writes to the leader.
 
 mod background;
 mod caller_quota;
@@ -568,8 +571,9 @@ impl ApiState {
         Ok(CollectionView { view, collection, at, access, is_bound })
     }
 
-    /// Evaluates which existing documents `caller`, who is `who` in `view`, can perform `operation`
-    /// on. Predicates wait for a query permit, so the caller must not hold one.
+    /// Evaluates which existing documents `caller` can apply `operation` to. `who` is the caller as
+    /// resolved in `view`. SQL policies wait for a query permit, so do not call this while holding
+    /// one.
     pub async fn access(
         &self,
         (caller, who): (&Caller, Principal),

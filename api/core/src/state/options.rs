@@ -1,4 +1,4 @@
-//! Options and limits of the API, in one place (A6).
+//! The options and limits of the API, with their defaults.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! A change as the members of a group see it.
+//! Turns a change into the event that a subscriber group receives, by applying the group's
+//! policies, filter and field permissions.
 
 use std::sync::{Arc, OnceLock};
 

@@ -1,4 +1,7 @@
-//! A member of subscriber groups, and its position in the feed.
+//! One subscriber's position in the events of its groups.
+//!
+//! [`GroupFollower::take`] merges the cached events of the groups in revision order. If any are
+//! missing from the cache, it starts a background disk read and returns that page on a later call.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -46,10 +49,10 @@ pub struct GroupFollower {
     /// Events up to this revision precede the subscription and are read from disk, because the
     /// cached ones may show documents that have since become hidden.
     replayed: u64,
-    /// The catalog revision that its permissions were derived from.
+    /// The catalog revision from which the subscriber's permissions were derived.
     catalog: u64,
-    /// The revision at which it pauses while one of its collections is being restored. The end of
-    /// the restore changes the catalog.
+    /// The revision at which delivery pauses while a subscribed collection is being restored. The
+    /// end of the restore changes the catalog, which forces a new subscription.
     held: u64,
     reading: Option<PendingPage>,
     /// A timer that wakes the subscriber to retry when the backlog budget was full.

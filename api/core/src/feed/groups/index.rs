@@ -1,4 +1,5 @@
-//! Finds the groups that a change may affect.
+//! Indexes subscriber groups by an equality condition of their filters, so that a change is
+//! evaluated only for the groups that it may affect.
 
 use std::collections::HashMap;
 use std::sync::Arc;

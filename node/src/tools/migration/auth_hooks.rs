@@ -69,7 +69,7 @@ async fn report_enabled(
     Ok(())
 }
 
-/// Sets the hooks that the cluster does not have. `replaces`: those that it has, too.
+/// Sets the hooks that the cluster lacks. With `replaces`, also overwrites existing ones.
 pub(super) async fn set_hooks(
     hooks: &[HookConfig],
     client: &ClusterClient,

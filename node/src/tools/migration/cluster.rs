@@ -1,4 +1,5 @@
-//! What the cluster has already of a project, and what of that stands against a move.
+//! Finds the planned collections that already exist in the cluster, and their conflicts with the
+//! migration plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,49 +13,49 @@ use crate::shared::units;
 use crate::tools::postgres_rules::read_json;
 
 const COLLECTIONS: &str = "/admin/collections";
-/// Settings of a collection that never change.
+/// Immutable collection settings, with their defaults.
 const FIXED_SETTINGS: [(&str, &str); 2] = [("ids", "text"), ("id_name", "id")];
 
-/// Fields that are named as different in a schema.
+/// Maximum fields listed in a schema difference.
 const NAMED_FIELDS_MAX: usize = 10;
 
-/// A collection that is there.
+/// A collection that exists in the cluster.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KnownCollection {
-    /// Its description, as `GET /admin/collections/{collection}` has it.
+    /// The response of `GET /admin/collections/{collection}`.
     pub(super) description: Value,
     pub(super) documents: u64,
-    /// An earlier move has written to it.
+    /// Whether an earlier run has written to it.
     pub(super) was_moved: bool,
 }
 
-/// The collections of the plan that are there, by name.
+/// The planned collections that exist in the cluster, by name.
 pub(super) type KnownCollections = BTreeMap<String, KnownCollection>;
 
-/// Something in the cluster that stands against the plan.
+/// A conflict between an existing collection and the plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct PlanConflict {
     /// The collection.
     pub(super) name: String,
     pub(super) text: String,
     pub(super) advice: String,
-    /// Nothing is moved until it is settled.
+    /// Whether the conflict prevents the migration.
     pub(super) blocks: bool,
 }
 
 impl KnownCollection {
-    /// The revision at which it was created: another one of its name has another.
+    /// The creation revision, which distinguishes collections that have had the same name.
     pub(super) fn created_revision(&self) -> u64 {
         self.description["created_revision"].as_u64().unwrap_or_default()
     }
 }
 
-/// Whether a collection belongs to the cluster, such as `_objects`: a plan has policies for it.
+/// Whether `name` is a system collection, such as `_objects`. A plan has only policies for those.
 pub(super) fn is_system(name: &str) -> bool {
     name.starts_with('_')
 }
 
-/// Looks which collections of the plan are there.
+/// Fetches the planned collections that exist in the cluster.
 pub(super) async fn known_collections(
     client: &ClusterClient,
     plan: &ProjectPlan,
@@ -80,14 +81,14 @@ pub(super) async fn known_collections(
     Ok(known)
 }
 
-/// How many documents a collection has.
+/// Fetches a collection's document count.
 pub(super) async fn documents(client: &ClusterClient, name: &str) -> anyhow::Result<u64> {
     let call = ApiRequest::get(format!("{COLLECTIONS}/{}/stats", segment(name)));
     let stats: Value = client.send(&call).await?.json()?;
     Ok(stats["documents"].as_u64().unwrap_or_default())
 }
 
-/// What stands against the plan. `merges`: documents from elsewhere do not.
+/// Lists the conflicts. With `merges`, documents from another source are not a conflict.
 pub(super) fn conflicts(
     plan: &ProjectPlan,
     known: &KnownCollections,
@@ -147,7 +148,7 @@ fn conflict(
     None
 }
 
-/// What differs between the schema here and that of the source, by field.
+/// Describes by field how the cluster's schema (`here`) differs from the source's (`there`).
 fn schema_difference(here: Option<&Value>, there: Option<&Value>) -> String {
     let field = |schema: Option<&Value>, name: &str| {
         let schema = schema?;

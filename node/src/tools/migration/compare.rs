@@ -1,16 +1,18 @@
-//! Whether a document here is still what it is at its source.
+//! Compares a source document with its copy in the cluster, so that a repeated migration writes
+//! only what has changed.
 
 use aerodb_engine::json::{EXACT, parse};
 use serde_json::{Map, Value};
 
-/// Members that the cluster gives every document.
+/// The system fields of every document.
 const SYSTEM_MEMBERS: [&str; 4] = ["id", "_revision", "_created_at", "_updated_at"];
 
 /// Marks a generated column among the defaults. Dumps lack its values, so a document without one
 /// has to be written again.
 pub(super) const GENERATED: &str = "$generated";
 
-/// Whether the cluster's document holds what the source's does. `defaults` may have added members.
+/// Whether `stored` has the content of the source document `given`, ignoring system fields and
+/// fields added by `defaults`.
 pub(super) fn is_same_document(
     given: &Map<String, Value>,
     stored: &Map<String, Value>,
@@ -39,7 +41,7 @@ pub(super) fn has_same_digits(given: &str, stored: &str) -> bool {
     })
 }
 
-/// Numbers count by their value: `1.0` is stored as it is compared.
+/// Deep equality that compares numbers by value, so that `1.0` equals `1`.
 fn is_same(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Number(one), Value::Number(other)) => {

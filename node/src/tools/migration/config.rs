@@ -16,7 +16,8 @@ use crate::tools::supabase_config::{AUTH_SETTINGS, CONFIG_FILE, ConfigChanges, S
 /// Where the ledger records that sign-up was disabled.
 const SIGN_UP: &str = "_sign_up";
 
-/// Reads the file next to the named functions, or else the one that is nearest to the source.
+/// Reads the `config.toml` next to the `--functions` directory, or else the one nearest to the
+/// source.
 pub(super) fn find_config(
     named_functions: Option<&Path>,
     beside: &[PathBuf],
@@ -40,7 +41,7 @@ fn describe_key(key: &str, reason: &str) -> PlanNote {
     PlanNote::new(NoteKind::Missing, format!("{CONFIG_FILE}, {key}"), reason)
 }
 
-/// The note about what neither the source nor the file can show.
+/// The note about settings that appear in neither the source nor `config.toml`.
 pub(super) fn describe_unknown_settings() -> PlanNote {
     let text = "those made only in Supabase's dashboard, such as hooks and email \
                 confirmation, are not migrated";
@@ -80,7 +81,7 @@ impl ProjectMove<'_> {
         let Some(config) = self.config else { return Ok(()) };
         let mut changes = ConfigChanges::new(config, self.transfer.client(), self.rules);
         changes.restrict_auth().await?;
-        // The report has listed them.
+        // The report has already listed these warnings.
         changes.take_warnings();
         changes.apply(false, self.transfer.output).await
     }

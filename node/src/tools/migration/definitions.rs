@@ -1,4 +1,5 @@
-//! Collections, indexes, references and policies of a plan.
+//! Creates a plan's collections, indexes, references, policies and stored queries through the admin
+//! API. A rejected definition is recorded in the result, and the migration continues.
 
 use std::time::Duration;
 
@@ -11,21 +12,21 @@ use crate::shared::client::{ApiRequest, ClusterClient, Error, Problem, segment};
 use crate::shared::keys::random_key;
 
 const COLLECTIONS: &str = "/admin/collections";
-/// How often a build is looked at.
+/// The polling interval for index and reference builds.
 const POLL_EVERY: Duration = Duration::from_millis(100);
-/// The code of a policy whose name is taken.
+/// The error code for a duplicate policy name.
 const POLICY_EXISTS: &str = "policy_exists";
 
 fn path(collection: &str) -> String {
     format!("{COLLECTIONS}/{}", segment(collection))
 }
 
-/// Whether a request is refused for what it asks, and others may fare better.
+/// Whether the error is specific to this request's content, so that other requests can succeed.
 fn is_refusal(problem: &Problem) -> bool {
     [400, 404, 409, 413, 422].contains(&problem.status)
 }
 
-/// Creates something. `Err`: it is refused, with this code and reason.
+/// Posts a definition. The inner `Err` has the code and reason of a rejection.
 async fn create(
     client: &ClusterClient,
     path: &str,
@@ -41,7 +42,7 @@ async fn create(
     }
 }
 
-/// Creates a collection, without references and policies: it is closed to users.
+/// Creates a collection without references or policies, so users cannot access it yet.
 pub(super) async fn create_collection(
     client: &ClusterClient,
     planned: &CollectionPlan,
@@ -58,7 +59,7 @@ pub(super) async fn create_collection(
     }
 }
 
-/// Begins to build the indexes of a collection. Those that are there stay.
+/// Starts building the planned indexes that do not exist yet.
 pub(super) async fn create_indexes(
     client: &ClusterClient,
     planned: &CollectionPlan,
@@ -79,7 +80,7 @@ pub(super) async fn create_indexes(
     Ok(())
 }
 
-/// Waits until the indexes of a collection are built, and lists those that its documents violate.
+/// Waits for a collection's index builds, and reports those that failed.
 pub(super) async fn wait_for_indexes(
     client: &ClusterClient,
     planned: &CollectionPlan,
@@ -108,7 +109,7 @@ pub(super) async fn wait_for_indexes(
     }
 }
 
-/// Sets the references of a collection beside those that it has.
+/// Adds the planned references to the existing ones, and waits until they are validated.
 pub(super) async fn set_references(
     client: &ClusterClient,
     planned: &CollectionPlan,
@@ -132,7 +133,7 @@ pub(super) async fn set_references(
         .idempotency_key(random_key());
     match client.send(&call).await {
         Ok(_) => {}
-        // One that documents violate is in the description, with its reason.
+        // The loop below reports violated references with their reasons.
         Err(Error::Problem(problem)) if problem.code() == "reference_failed" => {}
         Err(Error::Problem(problem)) if is_refusal(&problem) => {
             result.refuse(format!("references of {}", planned.name), problem.reason());
@@ -158,15 +159,15 @@ pub(super) async fn set_references(
     }
 }
 
-/// Whether `described` stands for `wanted`, one of `planned`. The field identifies a reference,
-/// unless several are planned on it.
+/// Whether the existing reference `described` corresponds to `wanted`, one of `planned`. The field
+/// identifies a reference, unless several are planned on it.
 fn is_same_reference(described: &Value, wanted: &Value, planned: &[Value]) -> bool {
     let is_single = planned.iter().filter(|other| other["field"] == wanted["field"]).count() == 1;
     described["field"] == wanted["field"]
         && (is_single || described["collection"] == wanted["collection"])
 }
 
-/// Removes the indexes and references of `planned` that its collection has.
+/// Drops the planned indexes and references, if they exist.
 pub(super) async fn remove_keys(
     client: &ClusterClient,
     planned: &CollectionPlan,
@@ -197,8 +198,8 @@ fn declare_reference(described: &Value) -> Value {
     members.map(|name| (name, described[name].clone())).collect()
 }
 
-/// Opens a collection to users, as its policies say. Restrictive ones come first: if one cannot be
-/// set, the others would open more than they did.
+/// Creates a collection's policies. Restrictive ones come first, and if one fails the rest are
+/// skipped, because they would grant more access than in the source.
 pub(super) async fn set_policies(
     client: &ClusterClient,
     planned: &CollectionPlan,
@@ -214,7 +215,7 @@ pub(super) async fn set_policies(
             let name = policy["name"].as_str().unwrap_or_default();
             match create(client, &path, policy).await? {
                 Ok(_) => {}
-                // An interrupted move has set it.
+                // An interrupted run has already created it.
                 Err((code, _)) if code == POLICY_EXISTS => {}
                 Err((_, why)) => {
                     result.refuse(format!("{}, policy {name}", planned.name), why);
@@ -232,7 +233,7 @@ pub(super) async fn set_policies(
     Ok(())
 }
 
-/// Creates the stored queries that are not there yet.
+/// Creates the stored queries that do not exist yet.
 pub(super) async fn create_queries(
     client: &ClusterClient,
     queries: &[(String, Value)],
@@ -254,7 +255,7 @@ pub(super) async fn create_queries(
     Ok(())
 }
 
-/// Says which policies the source has and the cluster, which was moved to before, has not.
+/// Reports the source's policies that a previously migrated collection lacks.
 pub(super) async fn remark_policies(
     client: &ClusterClient,
     planned: &CollectionPlan,
@@ -281,7 +282,7 @@ pub(super) async fn remark_policies(
     Ok(())
 }
 
-/// Whether a collection has documents that come from the source.
+/// Whether the migration copies documents into this collection.
 pub(super) fn has_documents(planned: &CollectionPlan) -> bool {
     !is_system(&planned.name)
 }

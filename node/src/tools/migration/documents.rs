@@ -1,4 +1,8 @@
-//! Documents on their way from the source to a collection, in batches.
+//! Copies a collection's documents in batches.
+//!
+//! A batch that is probably new is inserted in one transaction. Otherwise, or if that is rejected,
+//! each document is compared with the cluster's copy and the ledger to reach a [`Decision`]. A
+//! batch that is still rejected is bisected to find the invalid documents.
 
 use std::cell::Cell;
 
@@ -18,20 +22,20 @@ use crate::shared::client::{
 };
 use crate::shared::keys::random_key;
 
-/// Documents of one request, and their bytes unless one alone has more. With the entry of the
-/// ledger they are as many operations as a transaction takes.
+/// Maximum documents and bytes per batch; a single document can be larger. The ledger entry takes
+/// the last of a transaction's 1,000 operations.
 const BATCH_DOCUMENTS_MAX: usize = 999;
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// Documents that are compared at once: an answer has all of them.
+/// Maximum documents compared at once, because one response must hold them all.
 const COMPARED_DOCUMENTS_MAX: usize = 250;
-/// How often a comparison is repeated because others write the same documents.
+/// Maximum retries of a comparison that conflicts with concurrent writes.
 const CONFLICTS_MAX: u32 = 10;
-/// Statuses that say that something is wrong with what was sent: parts may fare better.
+/// HTTP statuses that reject a batch's content, so that part of the batch may still succeed.
 const REFUSALS_OF_CONTENT: [u16; 5] = [400, 409, 412, 413, 422];
-/// Why a row does not come whose id stands for something else here.
+/// The reason reported for an ID collision.
 const ID_TAKEN: &str = "the document's ID is already used by a document created in the cluster";
 
-/// A document with its id.
+/// A source document, with its ID and its location in the source.
 #[derive(Clone, Debug)]
 pub(super) struct MovedDocument {
     pub(super) id: String,
@@ -39,31 +43,31 @@ pub(super) struct MovedDocument {
     pub(super) place: String,
 }
 
-/// What the reading thread brings.
+/// A message from the reader thread.
 pub(super) enum ReadDocuments {
     Batch(Vec<MovedDocument>),
-    /// A record that is no document.
+    /// A record that cannot be converted to a document.
     Refused(RefusedRecord),
 }
 
-/// What became of documents.
+/// The outcome of sending a batch.
 #[derive(Debug, Default)]
 pub(super) struct BatchOutcome {
     pub(super) created: u64,
-    /// They have changed at the source, and not here.
+    /// Documents overwritten with the source's version.
     pub(super) updated: u64,
     pub(super) unchanged: u64,
-    /// Ids of those that have changed here, and stay.
+    /// The IDs of documents that were modified in the cluster and are kept.
     pub(super) kept: Vec<String>,
-    /// Those that were deleted here, and stay so.
+    /// Documents that were deleted in the cluster and are not restored.
     pub(super) deleted: u64,
     pub(super) refused: Vec<RefusedRecord>,
-    /// They refer to documents that are not there yet, or to rows whose ids others have here.
+    /// Documents deferred because they reference a missing document or a colliding ID.
     pub(super) waiting: Vec<MovedDocument>,
-    /// Ids that are there because of a move, and are not written down yet.
+    /// Migrated IDs that are not in the ledger yet.
     pub(super) moved: Vec<String>,
-    /// Ids and revisions of those that are as they are at the source, though no move is known to
-    /// have written them.
+    /// The IDs and revisions of documents that equal the source, although the ledger has no record
+    /// of writing them.
     pub(super) same: Vec<(String, u64)>,
 }
 
@@ -81,9 +85,9 @@ impl BatchOutcome {
     }
 }
 
-/// Reads a collection into batches, on the thread of the project. A receiver that is gone ends it.
-/// Records that cannot be read end nothing, however many they are: others may follow, and other
-/// collections do.
+/// Reads a collection into batches on the reader thread, until the receiver is dropped. Any number
+/// of unreadable records are reported and skipped, so that later records and collections still
+/// migrate.
 pub(super) fn read_documents(
     project: &mut dyn SourceProject,
     collection: &str,
@@ -125,14 +129,14 @@ pub(super) fn read_documents(
         drop(batches.blocking_send(ReadDocuments::Batch(batch)));
     }
     if let Some(mut refused) = held {
-        // It may have been the last one, or the source may have ended early.
+        // Either this was the last record, or the source is truncated.
         refused.why.push_str("; the rest of the source could not be read");
         drop(batches.blocking_send(ReadDocuments::Refused(refused)));
     }
     Ok(())
 }
 
-/// The document with its id, by which it is written once only.
+/// Extracts the document's ID, which makes its write idempotent.
 fn with_id(document: SourceDocument) -> Result<MovedDocument, RefusedRecord> {
     #[derive(Deserialize)]
     struct DocumentId {
@@ -150,39 +154,39 @@ fn with_id(document: SourceDocument) -> Result<MovedDocument, RefusedRecord> {
 /// Sends the documents of one collection.
 pub(super) struct DocumentSender<'a> {
     pub(super) collection: &'a str,
-    /// Members that the cluster adds to new documents.
+    /// The default values that the cluster adds to new documents.
     pub(super) defaults: &'a Map<String, Value>,
-    /// What earlier moves have written.
+    /// The ledger of earlier runs.
     pub(super) earlier: &'a EarlierMoves,
     /// Fields that hold ids of other documents.
     pub(super) references: &'a [SourceReference],
-    /// Ids that stand for other documents here than at the source.
+    /// IDs that identify different documents in the cluster and the source.
     pub(super) taken: &'a TakenIds,
-    /// Keys that are removed if they refuse a document.
+    /// Indexes and references that are dropped if a write is rejected.
     pub(super) early_keys: Option<&'a EarlyKeys>,
-    /// The next documents are likely to be new here: the collection was empty, or those before them
-    /// were new. They are then inserted without being compared.
+    /// Whether to try inserting the next batch without comparing it, because the collection was
+    /// empty or the previous batch was entirely new.
     pub(super) is_new: Cell<bool>,
-    /// What has changed here since an earlier move is replaced.
+    /// Whether to overwrite changes made in the cluster since an earlier run.
     pub(super) replaces: bool,
 }
 
-/// What is to become of a document.
+/// What to do with one source document.
 #[derive(Debug, PartialEq, Eq)]
 enum Decision {
     Create,
     Update,
     Unchanged,
-    /// The same, and no move is known to have written this revision.
+    /// The document equals the source, but the ledger does not have this revision.
     Same(u64),
     Keep,
     KeepDeleted,
-    /// Another document has the id: one that was made here.
+    /// A document created in the cluster has the same ID.
     Refuse,
 }
 
 impl DocumentSender<'_> {
-    /// Sends a batch. When this returns well, all of it is dealt with.
+    /// Sends a batch. The outcome accounts for every document in it.
     pub(super) async fn send(
         &self,
         client: &ClusterClient,
@@ -225,20 +229,20 @@ impl DocumentSender<'_> {
         Ok(())
     }
 
-    /// A row that a document refers to, and that is not here.
+    /// Names a row that `document` references and that an ID collision has excluded.
     fn referred(&self, document: &MovedDocument) -> Option<String> {
         self.taken.referred(self.collection, self.references, document)
     }
 
-    /// An operation of a transaction, which writes a document.
+    /// Renders the transaction operation that writes `document`.
     fn operation(&self, op: &str, document: &MovedDocument) -> String {
         let (collection, id) = (json!(self.collection), json!(document.id));
         let json = &document.json;
         format!(r#"{{"op":"{op}","collection":{collection},"id":{id},"document":{json}}}"#)
     }
 
-    /// Compares documents with those that are there, and writes what differs. A part that is
-    /// refused is halved, until the documents are found that are to blame.
+    /// Compares documents with the cluster's copies and writes the differences. A rejected part is
+    /// bisected until the invalid documents are isolated.
     async fn reconcile(
         &self,
         client: &ClusterClient,
@@ -279,7 +283,7 @@ impl DocumentSender<'_> {
         Ok(outcome)
     }
 
-    /// Writes all that differs of a few documents, provided that nobody changes them meanwhile.
+    /// Compares and writes `part` in one optimistic transaction, together with its ledger entry.
     async fn settle(
         &self,
         client: &ClusterClient,
@@ -308,7 +312,7 @@ impl DocumentSender<'_> {
         Ok(settled)
     }
 
-    /// What becomes of documents, and the operations that it takes.
+    /// Returns the outcome for `part`, and the write operations that produce it.
     fn compare(
         &self,
         part: &[MovedDocument],
@@ -477,19 +481,19 @@ mod tests {
         check("a", Some((9, 1)), [Decision::Same(9), Decision::Same(9)]);
         check("a", Some((7, 2)), [Decision::Update, Decision::Update]);
         check("a", Some((9, 2)), [Decision::Keep, Decision::Update]);
-        // A move found it as it was at the source. Another document of that revision was written
-        // here.
+        // An earlier run found `b` equal to the source. That does not cover other documents of the
+        // same revision.
         check("b", Some((8, 2)), [Decision::Update, Decision::Update]);
         check("a", Some((8, 2)), [Decision::Keep, Decision::Update]);
-        // No move has written it, so it is not the source's row of this id.
+        // No run has written this document, so its ID collides with the source's row.
         check("made here", Some((9, 2)), [Decision::Refuse, Decision::Refuse]);
         check("made here", Some((9, 1)), [Decision::Same(9), Decision::Same(9)]);
         earlier.note_written(Some(9));
         check("written by this move", Some((9, 2)), [Decision::Keep, Decision::Update]);
     }
 
-    /// The app has written the post 101 here, and the source another one with a comment, which has
-    /// a like.
+    /// The cluster and the source each have a different post 101. The source's has a comment, which
+    /// has a like.
     #[test]
     fn rows_stay_out_that_refer_to_a_row_whose_id_is_taken() {
         let (defaults, earlier, taken) = (Map::new(), EarlierMoves::default(), TakenIds::default());
@@ -513,7 +517,7 @@ mod tests {
             let seen = json!({ "revision": 9, "results": [
                 { "collection": collection, "id": document.id, "document": stored },
             ]});
-            // As an answer comes: from a text.
+            // Parse from a string, as for a real response.
             let seen: ReadSet = serde_json::from_str(&seen.to_string()).unwrap();
             let (outcome, operations) = sender.compare(&[document], &seen).unwrap();
             (outcome.created, outcome.refused.len(), outcome.waiting.len(), operations.len())

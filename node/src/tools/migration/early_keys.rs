@@ -40,7 +40,7 @@ impl EarlyKeys {
         Some(Self { keys, removed: OnceCell::new() })
     }
 
-    /// Creates them. What is refused now is reported when it is refused again after the load.
+    /// Creates the keys. Rejections are ignored, because the attempt after the load reports them.
     pub(super) async fn create(&self, client: &ClusterClient) -> anyhow::Result<()> {
         let mut ignored = MoveResult::default();
         definitions::create_indexes(client, &self.keys, &mut ignored).await?;
@@ -48,12 +48,12 @@ impl EarlyKeys {
         definitions::set_references(client, &self.keys, &mut ignored).await
     }
 
-    /// Whether they can still refuse a write.
+    /// Whether the keys can still reject a write.
     pub(super) fn are_enforced(&self) -> bool {
         !self.removed.initialized()
     }
 
-    /// Removes them, or waits until a concurrent call has done so.
+    /// Drops the keys, or waits until a concurrent call has done so.
     pub(super) async fn remove(&self, client: &ClusterClient) -> anyhow::Result<()> {
         self.removed.get_or_try_init(|| definitions::remove_keys(client, &self.keys)).await?;
         Ok(())

@@ -1,4 +1,5 @@
-//! Buckets and files on their way from the source to the cluster.
+//! Copies buckets and files. Content is streamed from the source or its object store, and uploads
+//! are conditional, so that they do not overwrite a concurrent write.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -25,34 +26,34 @@ use super::users::reason_of;
 use crate::shared::client::{ApiRequest, ClusterClient, Error, Problem, segment};
 
 const BUCKETS: &str = "/storage/v1/bucket";
-/// Where the ledger keeps files.
+/// The name under which the ledger records files.
 const FILES: &str = "_files";
-/// Files under way at once: their writes share entries of the log.
+/// Maximum concurrent uploads. Concurrent writes share Raft log entries.
 const IN_FLIGHT_MAX: usize = 24;
-/// Names of files that are in memory at once.
+/// Maximum file names held in memory.
 const LISTED_FILES_MAX: usize = 50_000;
-/// Bytes that are read at once, of the source and of an object store.
+/// The read sizes for a local file and for an object store.
 const PIECE_BYTES: usize = 256 << 10;
 const RANGE_BYTES: u64 = 4 << 20;
-/// Attempts to send a file, and the wait before each further one.
+/// Maximum attempts per upload, and the step of the linear backoff.
 const ATTEMPTS: u32 = 5;
 const RETRY_WAIT: Duration = Duration::from_secs(1);
-/// How long a file may take: this, and a second for so many bytes.
+/// The upload timeout is this base plus the transfer time at the slowest rate.
 const UPLOAD_TIME: Duration = Duration::from_secs(120);
 const SLOWEST_BYTES_PER_SECOND: u64 = 64 << 10;
-/// The code of a refusal because there is no such file.
+/// The error code for a missing file.
 const NO_FILE: &str = "NoSuchKey";
-/// Bytes of a header that carries the metadata.
+/// Maximum size of the base64-encoded `x-metadata` header.
 const METADATA_BYTES_MAX: usize = 8 << 10;
 
-/// What became of a file.
+/// The outcome of migrating one file.
 enum FileOutcome {
     Created,
     Updated,
     Unchanged,
-    /// It has changed here.
+    /// The file was modified in the cluster and is kept.
     Kept(String),
-    /// It was deleted here, and stays so.
+    /// The file was deleted in the cluster and is not restored.
     Deleted,
     /// The source has only its name.
     WithoutContent,
@@ -67,17 +68,17 @@ struct KnownFile {
     etag: String,
 }
 
-/// When each bucket was created in the cluster, by its id. It tells a bucket from a former one of
-/// its name, whose files are no longer of interest.
+/// The creation time of each bucket in the cluster, by ID. It is part of a file's ledger key, so
+/// that a recreated bucket starts without history.
 pub(super) type BucketTimes = BTreeMap<String, String>;
 
-/// The content of a file, and what is known of it.
+/// Where a file's content is read from.
 enum FileContent {
     Local(Box<dyn Read + Send>),
     Stored(StoredFile),
 }
 
-/// Creates the buckets that are not there. Those that are there keep their settings.
+/// Creates the missing buckets. Existing ones keep their settings.
 pub(super) async fn create_buckets(
     client: &ClusterClient,
     buckets: &[BucketPlan],
@@ -106,7 +107,7 @@ pub(super) async fn create_buckets(
     Ok(times)
 }
 
-/// Lists some of the files, on the thread of the project.
+/// Lists one page of files, on the reader thread.
 fn list_files(
     project: &mut dyn SourceProject,
     skipped: usize,
@@ -115,7 +116,7 @@ fn list_files(
 }
 
 impl ProjectTransfer {
-    /// Brings the files of all buckets.
+    /// Copies the files of all buckets.
     pub(super) async fn move_files(
         &mut self,
         buckets: &[BucketPlan],
@@ -210,7 +211,7 @@ impl ProjectTransfer {
 }
 
 impl FileOutcome {
-    /// Whether the cluster has the file as a move has brought it.
+    /// Whether the cluster now has the source's version of the file.
     fn is_there(&self) -> bool {
         matches!(self, Self::Created | Self::Updated | Self::Unchanged)
     }
@@ -219,14 +220,14 @@ impl FileOutcome {
 struct FileSender<'a> {
     reader: &'a ProjectReader,
     storage: Option<&'a ProjectStorage>,
-    /// What earlier moves have brought.
+    /// The ledger of earlier runs.
     earlier: &'a EarlierMoves,
     times: &'a BucketTimes,
     replaces: bool,
 }
 
 impl FileSender<'_> {
-    /// What the ledger calls a file.
+    /// The file's key in the ledger.
     fn key(&self, file: &SourceFile) -> String {
         let created_at = self.times.get(&file.bucket).map(String::as_str).unwrap_or_default();
         format!("{created_at} {}/{}", file.bucket, file.name)
@@ -243,7 +244,7 @@ impl FileSender<'_> {
         let mut attempt = 0;
         loop {
             attempt += 1;
-            // Each time: an attempt whose answer was lost may have stored the file.
+            // Check on every attempt, because one whose response was lost may have stored the file.
             let known = match known_file(client, file).await {
                 Ok(known) => known,
                 Err(Error::Problem(problem)) => return refused(&reason_of(&problem)),
@@ -269,17 +270,19 @@ impl FileSender<'_> {
             match client.upload(&call.timeout(time), body(content)).await {
                 Ok(_) if known.is_some() => return Ok(FileOutcome::Updated),
                 Ok(_) => return Ok(FileOutcome::Created),
-                // Somebody was quicker: what is there now decides.
+                // A concurrent write changed the file, so compare again.
                 Err(Error::Problem(problem)) if attempt < ATTEMPTS && has_changed(&problem) => {}
                 Err(Error::Problem(problem)) => return refused(&reason_of(&problem)),
-                // A file that breaks off while it is read looks like a broken connection.
+                // A failed read of the source looks like a connection error, so fail only this
+                // file.
                 Err(error) if attempt >= ATTEMPTS => return refused(&error.to_string()),
                 Err(_) => tokio::time::sleep(RETRY_WAIT * attempt).await,
             }
         }
     }
 
-    /// Opens the content; `is_needed`: it is sure to be sent. `Err` is why that is impossible.
+    /// Opens the content, and prefetches its start if `is_needed`. The inner `Err` says why it
+    /// cannot be read.
     async fn open(
         &self,
         file: &SourceFile,
@@ -311,13 +314,12 @@ async fn known_file(client: &ClusterClient, file: &SourceFile) -> Result<Option<
     }
 }
 
-/// Whether a file was refused because another one has come, changed or gone since it was looked
-/// for.
+/// Whether an upload failed because the file was created, changed or deleted after the lookup.
 fn has_changed(problem: &Problem) -> bool {
     ["PreconditionFailed", NO_FILE].contains(&problem.code().as_str())
 }
 
-/// Whether a file that is there stays: the newer one of two does.
+/// Returns the outcome if the cluster's file is kept, or `None` if the source's is newer.
 fn stays(
     known: &KnownFile,
     file: &SourceFile,
@@ -345,7 +347,8 @@ fn content_bytes(file: &SourceFile, content: &FileContent) -> u64 {
     }
 }
 
-/// The request that stores a file in the place of the known one, without its content.
+/// Builds an upload request without its body. It succeeds only if the file is still as `known`
+/// describes it.
 fn upload_call(
     file: &SourceFile,
     content: &FileContent,
@@ -380,7 +383,7 @@ fn upload_call(
     Ok(call)
 }
 
-/// What the app has written about a file, as a header carries it.
+/// Encodes the file's custom metadata for the `x-metadata` header.
 fn metadata(file: &SourceFile) -> serde_json::Result<Option<String>> {
     match file.metadata.is_empty() {
         true => Ok(None),
@@ -393,7 +396,7 @@ fn object_path(route: &str, file: &SourceFile) -> String {
     format!("/storage/v1/{route}/{}/{}", segment(&file.bucket), name.join("/"))
 }
 
-/// The content as it is sent: read piece by piece, while the pieces before are on their way.
+/// Streams the content in chunks as a request body.
 fn body(content: FileContent) -> reqwest::Body {
     match content {
         FileContent::Local(mut file) => {
@@ -459,7 +462,7 @@ mod tests {
         check(6, "2026-03-01T00:00:00Z", "replaced");
     }
 
-    /// Between the look and the upload somebody may write a file of this name.
+    /// Another client can write the file between the lookup and the upload.
     #[test]
     fn upload_takes_the_place_of_the_known_file_only() {
         let content = FileContent::Local(Box::new(std::io::empty()));

@@ -1,5 +1,4 @@
-//! The project's functions: each folder of `supabase/functions` is deployed as
-//! `aerodb function deploy` does it.
+//! Deploys each directory of `supabase/functions`, as `aerodb function deploy` does.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +11,7 @@ use crate::shared::output::CommandOutput;
 use crate::tools::commands::function::deploy_source;
 use crate::tools::supabase_config::{FunctionConfig, SupabaseConfig};
 
-/// Where the tools of Supabase keep functions.
+/// Where the Supabase CLI keeps functions.
 const FUNCTIONS: &str = "supabase/functions";
 
 /// A function of a project.
@@ -30,7 +29,7 @@ impl ProjectFunction {
     }
 }
 
-/// The functions in the folder that was named, or else in one beside the source.
+/// Lists the functions in the directory `named`, or else in one next to the source.
 pub(super) fn find_functions(
     named: Option<&Path>,
     beside: &[PathBuf],
@@ -41,7 +40,7 @@ pub(super) fn find_functions(
             return Err(UserError::usage(format!("{} is not a directory", folder.display())));
         }
         Some(folder) => Some(folder.to_owned()),
-        // A dump often lies in the folder `supabase` itself.
+        // A dump is often in the `supabase` directory itself.
         None => beside
             .iter()
             .map(|place| match place.ends_with("supabase") {
@@ -58,7 +57,7 @@ pub(super) fn find_functions(
     for entry in std::fs::read_dir(&folder).map_err(unreadable)? {
         let entry = entry.map_err(unreadable)?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        // `_shared` is for the others.
+        // Directories such as `_shared` hold code that functions import.
         if entry.path().is_dir() && !name.starts_with(['_', '.']) && name != "node_modules" {
             let config = config.map(|config| config.get_function(&name));
             functions.push(ProjectFunction { name, folder: entry.path(), config });
@@ -68,7 +67,7 @@ pub(super) fn find_functions(
     Ok(functions)
 }
 
-/// Deploys the functions that the cluster does not have. `replaces`: those that it has, too.
+/// Deploys the functions that the cluster lacks. With `replaces`, also redeploys existing ones.
 pub(super) async fn deploy_functions(
     functions: &[ProjectFunction],
     client: &ClusterClient,
@@ -98,7 +97,7 @@ pub(super) async fn deploy_functions(
         }
         let current = deployed.map_or(&Value::Null, |it| &it["access"]);
         let access = config.and_then(|config| config.choose_access(current));
-        // This must not depend on whether the new code can be built.
+        // Restrict access first, even if the new code then fails to build.
         if access == Some("key") && (replaces || config.is_some_and(|it| it.verifies_jwt.is_some()))
         {
             let request = ApiRequest::patch(format!("/admin/functions/{}", segment(name)));

@@ -1,13 +1,14 @@
-//! What earlier moves have written, kept in the cluster itself: another machine can go on, and a
-//! later move tells what was changed or deleted here from what is new there.
+//! The ledger records what each run of a migration has written. It is stored in the cluster, so any
+//! machine can resume, and a later run can distinguish changes in the cluster from changes in the
+//! source.
 //!
-//! All documents of a request have its revision. So a document is as a move has left it exactly if
-//! its revision is one of those that moves have written: a few numbers stand for thousands of
-//! documents. What is missing here but was moved before has been deleted here.
+//! All documents of a transaction share its revision. A document is therefore unmodified if a run
+//! wrote its revision, and a few revisions cover thousands of documents. A missing document whose
+//! ID is in the ledger was deleted in the cluster.
 //!
-//! An entry is written in the transaction that writes its documents, so a move that is killed has
-//! forgotten none. A document that others wrote as it is at the source is noted with its revision:
-//! other documents of that revision may have changed here.
+//! An entry commits in the same transaction as its documents, so a killed run loses none. If
+//! another client wrote a document that equals the source, its ID and revision are recorded
+//! together, because other documents of that revision may differ from the source.
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -20,49 +21,51 @@ use sha2::{Digest, Sha256};
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::keys::random_key;
 
-/// The collection that remembers moves.
+/// The collection that stores the ledger.
 pub(super) const MOVES: &str = "aerodb_moves";
-/// How often new entries are written down.
+/// How often buffered digests are flushed.
 const SAVE_EVERY: Duration = Duration::from_millis(500);
-/// Digests of one entry: with 16 digits each it stays below the size of a document.
+/// The digest count that forces a flush. At 16 hex digits each, an entry stays below the document
+/// size limit.
 const ENTRY_DIGESTS_MAX: usize = 40_000;
-/// Entries that one request reads.
+/// The page size for reading entries.
 const PAGE: &str = "16";
-/// Moved documents of one collection that are remembered, 8 bytes each. Beyond that, documents
-/// that were deleted here come back.
+/// Maximum ID digests loaded per collection, 8 bytes each. Beyond that, documents deleted in the
+/// cluster are migrated again.
 const DOCUMENTS_MAX: usize = 64 << 20;
 
-/// A part of what a move has written to a collection.
+/// A stored record of part of one run's writes to a collection.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct LedgerEntry {
     /// The collection's name.
     collection: String,
-    /// Tells it from a former one of that name.
+    /// Distinguishes the collection from a dropped one with the same name.
     created_revision: u64,
-    /// It was written with its documents, and so has their revision.
+    /// Whether the entry was committed with its documents, and so shares their revision.
     #[serde(default)]
     has_written: bool,
     /// The revision of the entry itself.
     #[serde(default, rename = "_revision", skip_serializing)]
     revision: u64,
-    /// Digests of the ids, 16 digits each.
+    /// Concatenated ID digests, 16 hex digits each.
     documents: String,
-    /// Digests of documents that were found as they are at the source, each with its revision.
+    /// Concatenated digests of the ID and revision of documents that already equaled the source.
     #[serde(default)]
     same: String,
-    /// Policies are set, and are the cluster's from then on.
+    /// See [`SettledParts::policies`].
     #[serde(default)]
     is_open: bool,
-    /// So are indexes and references.
+    /// See [`SettledParts::all`].
     #[serde(default)]
     is_settled: bool,
 }
 
-/// What earlier moves have set of a collection. It belongs to the cluster since.
+/// The definitions of a collection that earlier runs have completed. Later runs leave them alone,
+/// unless `--replace` is given.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SettledParts {
     pub(super) policies: bool,
-    /// Indexes and references, too.
+    /// Indexes and references as well as policies.
     pub(super) all: bool,
 }
 
@@ -77,35 +80,35 @@ struct SelectedPage {
     items: Vec<serde::de::IgnoredAny>,
 }
 
-/// What earlier moves have written to one collection.
+/// One collection's ledger, loaded into memory.
 #[derive(Debug, Default)]
 pub(super) struct EarlierMoves {
     /// The revision at which the collection was created.
     created_revision: u64,
     revisions: HashSet<u64>,
-    /// Revisions that this move has written. A source may have two rows with one id.
+    /// Revisions written by the current run, because a source can have two rows with the same ID.
     written: RefCell<HashSet<u64>>,
-    /// In order.
+    /// Sorted digests of the migrated IDs.
     documents: Vec<u64>,
-    /// There are more than are remembered.
+    /// Whether `documents` was truncated at [`DOCUMENTS_MAX`].
     is_cut: bool,
-    /// Documents with their revisions, in order.
+    /// Sorted digests from [`LedgerEntry::same`].
     same: Vec<u64>,
     pub(super) settled: SettledParts,
 }
 
-/// Writes down what this move does to one collection.
+/// Buffers and writes the current run's ledger entries for one collection.
 pub(super) struct MoveLedger {
     collection: String,
     created_revision: u64,
-    /// What is not written down yet.
+    /// The entry that has not been flushed yet.
     new: LedgerEntry,
     new_digests: usize,
     saved: Instant,
 }
 
 impl EarlierMoves {
-    /// Reads what earlier moves have written. `created_revision` is that of the collection.
+    /// Loads the ledger of the collection that was created at `created_revision`.
     pub(super) async fn read(
         client: &ClusterClient,
         collection: &str,
@@ -119,7 +122,7 @@ impl EarlierMoves {
                 .maybe_query("cursor", cursor.as_deref());
             let page: EntryPage = match client.send(&call).await {
                 Ok(answer) => answer.json()?,
-                // No move has been here.
+                // The ledger does not exist before the first run.
                 Err(error) if error.problem().is_some_and(|problem| problem.status == 404) => break,
                 Err(error) => return Err(error.into()),
             };
@@ -145,7 +148,7 @@ impl EarlierMoves {
         Ok(earlier)
     }
 
-    /// Whether a move has written to a collection, without reading what.
+    /// Whether the collection has any ledger entry.
     pub(super) async fn are_known(
         client: &ClusterClient,
         collection: &str,
@@ -160,8 +163,7 @@ impl EarlierMoves {
         }
     }
 
-    /// Moves that have written at these revisions, brought these documents, and found these as they
-    /// are at the source.
+    /// Builds a ledger from written revisions, migrated IDs, and documents that equaled the source.
     #[cfg(test)]
     pub(super) fn of(revisions: &[u64], ids: &[&str], same: &[(&str, u64)]) -> Self {
         let mut documents: Vec<u64> = ids.iter().map(|id| digest(id)).collect();
@@ -173,24 +175,25 @@ impl EarlierMoves {
         Self { revisions, documents, same, ..Self::default() }
     }
 
-    /// Whether no move has brought documents.
+    /// Whether no earlier run has migrated a document.
     pub(super) fn are_none(&self) -> bool {
         self.revisions.is_empty() && self.documents.is_empty()
     }
 
-    /// Whether a document of this revision is as a move has left or found it.
+    /// Whether the document is unmodified since an earlier run wrote it or found it equal to the
+    /// source.
     pub(super) fn have_left(&self, id: &str, revision: u64) -> bool {
         self.revisions.contains(&revision)
             || self.same.binary_search(&version_digest(id, revision)).is_ok()
     }
 
-    /// Remembers the revision of documents that this move has written.
+    /// Records a revision that the current run has written.
     pub(super) fn note_written(&self, revision: Option<u64>) {
         self.written.borrow_mut().extend(revision);
     }
 
-    /// Whether a move, this one or an earlier one, has written the document. Others of its id were
-    /// made here.
+    /// Whether the document was migrated by this or an earlier run, as opposed to created in the
+    /// cluster. A truncated ledger assumes that it was migrated.
     pub(super) fn have_brought(&self, id: &str, revision: u64) -> bool {
         self.is_cut
             || self.have_moved(id)
@@ -198,7 +201,7 @@ impl EarlierMoves {
             || self.written.borrow().contains(&revision)
     }
 
-    /// The operation that writes documents down in the transaction that writes them.
+    /// Renders the operation that records `ids`, for the transaction that writes those documents.
     pub(super) fn entry_of<'i>(
         &self,
         collection: &str,
@@ -214,7 +217,7 @@ impl EarlierMoves {
         json!({ "op": "insert", "collection": MOVES, "document": entry }).to_string()
     }
 
-    /// Whether a move has brought the document with this id.
+    /// Whether an earlier run has migrated this ID.
     pub(super) fn have_moved(&self, id: &str) -> bool {
         self.documents.binary_search(&digest(id)).is_ok()
     }
@@ -237,24 +240,25 @@ impl MoveLedger {
         }
     }
 
-    /// Writes down that a move begins: what is there afterwards is not from elsewhere.
+    /// Writes an empty entry, so that later runs do not report the collection's documents as coming
+    /// from another source.
     pub(super) async fn begin(&mut self, client: &ClusterClient) -> anyhow::Result<()> {
         self.write(client).await
     }
 
-    /// Remembers that a document is there.
+    /// Records a migrated ID.
     pub(super) fn note_document(&mut self, id: &str) {
         self.new.documents.push_str(&digits(digest(id)));
         self.new_digests += 1;
     }
 
-    /// Remembers that a document of this revision is as it is at the source.
+    /// Records that the document equals the source at this revision.
     pub(super) fn note_same(&mut self, id: &str, revision: u64) {
         self.new.same.push_str(&digits(version_digest(id, revision)));
         self.new_digests += 1;
     }
 
-    /// Remembers what is set.
+    /// Records which definitions are complete, and flushes.
     pub(super) async fn settle(
         &mut self,
         client: &ClusterClient,
@@ -264,7 +268,7 @@ impl MoveLedger {
         self.write(client).await
     }
 
-    /// Writes new entries down now and then.
+    /// Flushes if the interval has passed or the entry is full.
     pub(super) async fn save_sometimes(&mut self, client: &ClusterClient) -> anyhow::Result<()> {
         let is_due = self.saved.elapsed() >= SAVE_EVERY;
         if is_due || self.new_digests >= ENTRY_DIGESTS_MAX {
@@ -273,7 +277,7 @@ impl MoveLedger {
         Ok(())
     }
 
-    /// Writes new entries down.
+    /// Flushes the buffered digests, if any.
     pub(super) async fn save(&mut self, client: &ClusterClient) -> anyhow::Result<()> {
         self.saved = Instant::now();
         if self.new_digests == 0 { Ok(()) } else { self.write(client).await }
@@ -295,13 +299,13 @@ impl MoveLedger {
     }
 }
 
-/// The first bytes of an id's digest.
+/// The first 8 bytes of the ID's SHA-256 hash.
 pub(super) fn digest(id: &str) -> u64 {
     let digest = Sha256::digest(id.as_bytes());
     digest.iter().take(8).fold(0, |number, byte| (number << 8) | u64::from(*byte))
 }
 
-/// The same of a document at a revision.
+/// The digest of an ID together with a revision.
 fn version_digest(id: &str, revision: u64) -> u64 {
     digest(&format!("{revision} {id}"))
 }

@@ -1,12 +1,12 @@
-//! `aerodb move`: a whole project of another product becomes one of this cluster.
+//! `aerodb move`: migrates a PostgreSQL, Supabase, PocketBase or MongoDB project into a cluster.
 //!
-//! `source` finds out what the project is, and `reader` reads it on a thread of its own. The report
-//! (`report`, `cluster`) comes before anything is written. Then the project comes in an order in
-//! which users never see half of it: collections that are closed to them, users, documents,
-//! indexes, references, files, functions, SQL definitions (`sql_tables`), policies, and jobs last.
+//! `source` detects the kind of project, and `reader` reads it on a dedicated thread. A report
+//! (`report`, `cluster`) is printed before anything is written. `steps` then writes the project in
+//! an order that hides partial data from users: collections without policies, users, documents,
+//! indexes, references, files, functions, SQL definitions (`sql_tables`), policies, and jobs.
 //!
-//! Every record has its id from the source, so a move can be repeated at any time. What a document
-//! was when it was moved is told by its revision (`ledger`).
+//! Records keep their source IDs, so the command can be run again at any time. The `ledger` lets a
+//! later run detect which documents were changed in the cluster.
 
 mod account_guards;
 mod auth_hooks;
@@ -57,10 +57,10 @@ use taken_ids::TakenIds;
 use transfer::{MoveInterrupted, ProjectTransfer};
 use verdict::MoveVerdict;
 
-/// The guide for what comes after a move.
+/// The guide to the steps after a migration.
 const GUIDE: &str = "docs/guides/migration.md, \"Connect the app\"";
 
-/// Moves a project, after a report.
+/// Plans the migration and prints its report, then runs it if the user confirms.
 pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::Result<()> {
     let source = ProjectSource::find(&command.sources)?;
     if command.confirm_emails && !matches!(source, ProjectSource::PocketBase(_)) {
@@ -239,7 +239,8 @@ pub(crate) async fn run(command: MoveCommand, output: CommandOutput) -> anyhow::
     finish(&result, error, &command, output)
 }
 
-/// Applies the command's options to a plan, and lists the policies of files as a collection's.
+/// Applies the command's options to a plan, and adds its file policies as the `_objects`
+/// collection.
 fn complete_plan(
     command: &MoveCommand,
     plan: &mut ProjectPlan,
@@ -267,8 +268,8 @@ async fn read_rules(command: &MoveCommand) -> anyhow::Result<PostgresRules> {
     PostgresRules::read(&command.connect.client()?).await
 }
 
-/// What the cluster has of the plan, and the conflicts. The client retries only briefly, because
-/// the cluster may not exist yet.
+/// Fetches the existing collections and their conflicts with the plan. The client retries only
+/// briefly, because the cluster may not exist yet.
 async fn look(
     command: &MoveCommand,
     plan: &ProjectPlan,
@@ -292,7 +293,7 @@ fn blocked(conflicts: &[PlanConflict]) -> UserError {
         .remedy(advice.join("\n       "))
 }
 
-/// The command that goes on without a question, as it was written but for its secrets.
+/// The current command line with `--yes` added and secrets redacted.
 fn next_command() -> String {
     let arguments = std::env::args_os().skip(1);
     command_text(arguments.map(|argument| argument.to_string_lossy().into_owned()))
@@ -315,7 +316,7 @@ fn command_text(arguments: impl Iterator<Item = String>) -> String {
     format!("aerodb {} --yes", shown.collect::<Vec<_>>().join(" "))
 }
 
-/// An argument without its token or password: the output may be kept in a log.
+/// Redacts a token or password in an argument, because the output may be logged.
 fn without_secrets(argument: &str) -> String {
     if argument.starts_with("--token=") {
         return "--token=TOKEN".to_owned();
@@ -334,7 +335,7 @@ fn without_secrets(argument: &str) -> String {
     format!("{scheme}://{}", parameters.collect::<Vec<_>>().join("&"))
 }
 
-/// The end of a move: what to do next, or why it is not done.
+/// Prints the next steps, and fails if the migration is incomplete.
 fn finish(
     result: &MoveResult,
     error: Option<anyhow::Error>,
@@ -364,8 +365,8 @@ fn finish(
     Ok(())
 }
 
-/// What to do next, if anything of the project is here. What did not come may not matter to the
-/// app.
+/// The next steps, unless everything failed. They also follow a partial failure, because the app
+/// may not need the rejected items.
 fn next_steps(result: &MoveResult, url: &str) -> Option<String> {
     let what = match (result.has_moved(), result.refused_count) {
         (false, 1..) => return None,
@@ -382,11 +383,11 @@ Run the same command again to copy later changes from the source."
     ))
 }
 
-/// A move after its report.
+/// A confirmed migration in progress.
 struct ProjectMove<'a> {
     command: &'a MoveCommand,
     config: Option<&'a SupabaseConfig>,
-    /// As it was before this run.
+    /// The state of PostgreSQL's rules before this run.
     rules: PostgresRules,
     plan: &'a ProjectPlan,
     /// The plan that replaces `plan` if the cluster refuses the SQL definitions.

@@ -1,5 +1,5 @@
-//! Numbers of documents that are made here: far behind those of the source, so that the app can be
-//! tried between two moves, and both sides never give one number to different documents.
+//! Advances the cluster's integer ID counters far beyond the source's IDs. The app can then be
+//! tested on the cluster between runs without both sides assigning the same ID.
 
 use aerodb_engine::decide::NUMBER_MAX;
 use aerodb_engine::ids::{format_integer_id, parse_integer_id};
@@ -10,14 +10,13 @@ use super::documents::MovedDocument;
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
 use crate::shared::keys::random_key;
 
-/// The source may come to have so many times its greatest number until the last move.
+/// The factor by which the source's highest ID can grow before the final run.
 const GROWTH: u64 = 10;
-/// The least and the greatest number behind which documents are made here. JavaScript has no number
-/// above 2^53 exactly.
+/// The bounds of a counter's starting value. JavaScript cannot represent all integers above 2^53.
 const BEGIN_MIN: u64 = 1_000_000;
 const BEGIN_MAX: u64 = 1_000_000_000_000_000;
 
-/// Whether the cluster counts the ids of a collection.
+/// Whether the collection has auto-incrementing integer IDs.
 pub(super) fn are_counted(planned: &CollectionPlan) -> bool {
     planned.definition.get("ids").is_some_and(|ids| ids == "integer")
 }
@@ -28,7 +27,7 @@ pub(super) fn greatest(documents: &[MovedDocument]) -> u64 {
     numbers.filter(|number| *number <= NUMBER_MAX).max().unwrap_or_default()
 }
 
-/// A power of ten far behind the source's greatest number, if there is room.
+/// The lowest power of ten within the bounds that allows for [`GROWTH`], if any.
 fn begin_behind(greatest: u64) -> Option<u64> {
     let wanted = greatest.saturating_mul(GROWTH);
     let powers = std::iter::successors(Some(BEGIN_MIN), |power| Some(power * 10));
@@ -99,7 +98,7 @@ mod tests {
         assert_eq!(choose_begin(7, counter(0, 32_767), false), 7);
     }
 
-    /// Whenever a move is killed, the schema binds as before: nothing else is changed.
+    /// Only the counter changes, so the schema stays enforced even if the run is killed.
     #[tokio::test]
     async fn counting_goes_on_behind_the_source_by_one_change() {
         let planned = CollectionPlan {

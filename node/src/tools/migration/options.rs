@@ -72,12 +72,12 @@ pub(crate) struct MoveCommand {
 }
 
 impl MoveCommand {
-    /// Whether users, files and functions come, too.
+    /// Whether users, files and functions are migrated too.
     pub(super) fn is_whole(&self) -> bool {
         self.only.is_empty()
     }
 
-    /// Leaves in the plan what is to be moved.
+    /// Applies `--only` and `--without` to the plan.
     pub(super) fn select(&self, plan: &mut ProjectPlan) -> Result<(), UserError> {
         let names = |name: &str, source: &str, list: &[String]| {
             list.iter().any(|wanted| wanted == name || wanted == source)

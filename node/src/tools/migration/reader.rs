@@ -1,4 +1,5 @@
-//! Reading a project on a thread of its own, while this one sends.
+//! Runs the blocking reads of the source on a dedicated thread, so that reading overlaps with
+//! sending.
 
 use std::sync::mpsc as jobs;
 
@@ -10,7 +11,8 @@ use crate::shared::exit::UserError;
 
 type ReadingJob = Box<dyn FnOnce(&mut dyn SourceProject) + Send>;
 
-/// The thread that owns the project. It does one job after the other, and ends with this value.
+/// A handle to the thread that owns the source. The thread runs jobs in order, and exits after the
+/// handle is dropped.
 pub(super) struct ProjectReader {
     jobs: jobs::Sender<ReadingJob>,
 }
@@ -26,7 +28,7 @@ impl ProjectReader {
         std::thread::Builder::new().name("project reader".to_owned()).spawn(move || {
             let mut project = match source.open(options) {
                 Ok(project) => project,
-                // A receiver that is gone needs no answer.
+                // The caller may have dropped the receiver.
                 Err(error) => return drop(opened.send(Err(error))),
             };
             if opened.send(Ok(())).is_ok() {
@@ -39,21 +41,20 @@ impl ProjectReader {
         Ok(Self { jobs })
     }
 
-    /// Does a job on the thread. The answer comes when the job is done; the job begins at once, or
-    /// after those before it.
+    /// Queues a job, which runs even if the returned receiver of its result is not polled.
     pub(super) fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce(&mut dyn SourceProject) -> T + Send + 'static,
     ) -> oneshot::Receiver<T> {
         let (done, answer) = oneshot::channel();
         let job: ReadingJob = Box::new(move |project| drop(done.send(job(project))));
-        // A thread that has ended drops the job, and with it the other end of the answer.
+        // If the thread has exited, the job is dropped and the receiver gets an error.
         drop(self.jobs.send(job));
         answer
     }
 }
 
-/// Why a project cannot be read, for a person.
+/// Converts a source error to a user-facing error.
 pub(super) fn unreadable(error: SourceError) -> UserError {
     let SourceError { place, problem, advice, .. } = error;
     let what = if place.is_empty() { problem } else { format!("{place}: {problem}") };

@@ -1,4 +1,5 @@
-//! The report before anything is written: what comes as it is, what differs, what cannot come.
+//! The report printed before anything is written: what migrates unchanged, what changes, and what
+//! cannot be migrated.
 
 use aerodb_migration::{CollectionPlan, NoteKind, PlanNote, ProjectPlan};
 use serde::Serialize;
@@ -12,7 +13,7 @@ use crate::shared::units;
 #[derive(Serialize)]
 pub(super) struct MoveReport<'a> {
     pub(super) plan: &'a ProjectPlan,
-    /// What the cluster has already that stands against the move.
+    /// Conflicts with existing data in the cluster.
     pub(super) conflicts: &'a [PlanConflict],
     /// Names of the functions that are deployed.
     pub(super) functions: Vec<&'a str>,
@@ -21,7 +22,7 @@ pub(super) struct MoveReport<'a> {
 }
 
 impl MoveReport<'_> {
-    /// The report for people.
+    /// Renders the report as plain text.
     pub(super) fn text(&self) -> String {
         let plan = self.plan;
         let mut text = format!("{}\n\n", plan.origin);

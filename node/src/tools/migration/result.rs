@@ -1,29 +1,29 @@
-//! What a move has done: counts on both sides, and what was refused, with its place.
+//! The result of a migration: record counts in the source and the cluster, and the rejected items.
 
 use serde::Serialize;
 
 use crate::shared::output::{Align, TextTable};
 use crate::shared::units;
 
-/// Refusals and remarks that are listed; further ones are counted.
+/// Maximum rejections and remarks listed. Further rejections are only counted.
 const LISTED_MAX: usize = 200;
-/// Documents that are named as changed here, for each collection.
+/// Maximum examples per collection of documents modified in the cluster.
 const KEPT_NAMED_MAX: usize = 5;
 /// The name under which users are counted.
 pub(super) const USER_COUNTS: &str = "(users)";
 
-/// A record that did not come.
+/// An item that could not be migrated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct RefusedRecord {
-    /// Where it stands, or what it is.
+    /// Its location in the source, or its name.
     pub(super) place: String,
     pub(super) why: String,
 }
 
-/// Counts of one sort of records: of a collection, of users, or of files.
+/// The record counts of one collection, of users, or of files.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct RecordCounts {
-    /// The collection's name; `users` and `files` are in brackets.
+    /// The collection's name, `(users)` or `(files)`.
     pub(super) name: String,
     /// Records of the source.
     pub(super) source: u64,
@@ -32,9 +32,9 @@ pub(super) struct RecordCounts {
     pub(super) created: u64,
     pub(super) updated: u64,
     pub(super) unchanged: u64,
-    /// They have changed here, and stay.
+    /// Records that were modified in the cluster and are kept.
     pub(super) kept: u64,
-    /// They were deleted here, and stay so.
+    /// Records that were deleted in the cluster and are not restored.
     pub(super) deleted: u64,
     pub(super) refused: u64,
 }
@@ -45,17 +45,17 @@ pub(super) struct MoveResult {
     pub(super) records: Vec<RecordCounts>,
     /// Functions that were deployed.
     pub(super) functions: Vec<String>,
-    /// What did not come, and why.
+    /// The first [`LISTED_MAX`] rejected items.
     pub(super) refused: Vec<RefusedRecord>,
     pub(super) refused_count: u64,
-    /// What is worth knowing, and no failure.
+    /// Informational notes.
     pub(super) remarks: Vec<String>,
-    /// It was stopped before its end.
+    /// Whether the user interrupted the run.
     pub(super) is_interrupted: bool,
 }
 
 impl MoveResult {
-    /// Whether anything of the source is here.
+    /// Whether the cluster has any of the source's records.
     pub(super) fn has_moved(&self) -> bool {
         let is_here = |counts: &RecordCounts| {
             counts.created + counts.updated + counts.unchanged + counts.kept > 0
@@ -63,12 +63,12 @@ impl MoveResult {
         self.records.iter().any(is_here)
     }
 
-    /// Counts something that did not come, and lists it if there is room.
+    /// Records a rejected item, with its reason on one line.
     pub(super) fn refuse(&mut self, place: impl Into<String>, why: impl AsRef<str>) {
         self.add_refused(RefusedRecord { place: place.into(), why: one_line(why.as_ref()) });
     }
 
-    /// The same for a record.
+    /// Counts a rejected item, and lists it unless the list is full.
     pub(super) fn add_refused(&mut self, refused: RefusedRecord) {
         self.refused_count += 1;
         if self.refused.len() < LISTED_MAX {
@@ -76,14 +76,15 @@ impl MoveResult {
         }
     }
 
-    /// Lists a remark if there is room.
+    /// Adds a remark unless the list is full.
     pub(super) fn remark(&mut self, text: impl Into<String>) {
         if self.remarks.len() < LISTED_MAX {
             self.remarks.push(text.into());
         }
     }
 
-    /// Says what has changed on both sides. `named` are some of the documents.
+    /// Reports the records that were modified or deleted in the cluster. `named` has examples of
+    /// modified ones.
     pub(super) fn remark_kept(&mut self, counts: &RecordCounts, named: &[String]) {
         if counts.kept > 0 {
             let some = named[..named.len().min(KEPT_NAMED_MAX)].join(", ");
@@ -123,7 +124,7 @@ impl MoveResult {
         }
     }
 
-    /// The result for people.
+    /// Renders the result as plain text.
     pub(super) fn text(&self) -> String {
         let names = ["", "source", "cluster", "new", "updated", "unchanged", "kept", "refused"];
         let mut table = TextTable::new(
@@ -163,7 +164,7 @@ impl MoveResult {
     }
 }
 
-/// A text of several lines as one.
+/// Collapses all whitespace, including line breaks, to single spaces.
 pub(super) fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }

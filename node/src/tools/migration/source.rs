@@ -1,4 +1,5 @@
-//! Which product a project comes from: seen by what its files hold, not by their names.
+//! Detects the kind of source project from a connection string, a directory's layout, or a file's
+//! first bytes.
 
 use std::fs::File;
 use std::io::Read;
@@ -9,23 +10,23 @@ use flate2::read::GzDecoder;
 
 use crate::shared::exit::UserError;
 
-/// Bytes that tell what a file is.
+/// The number of bytes read to detect a file's format.
 const BEGINNING_BYTES: u64 = 1 << 13;
-/// The beginning of an archive by `mongodump`.
+/// The magic number of a `mongodump` archive.
 const MONGO_ARCHIVE: [u8; 4] = [0x6d, 0xe2, 0x99, 0x81];
-/// Files and folders of a folder that are looked at.
+/// Maximum entries examined per directory.
 const ENTRIES_MAX: usize = 10_000;
 
 /// A project, before it is opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ProjectSource {
-    /// Dumps of PostgreSQL: scripts, archives, or a folder that is an archive.
+    /// PostgreSQL dumps: scripts, archives, or a directory-format archive.
     PostgresDump(Vec<PathBuf>),
-    /// A running PostgreSQL.
+    /// A PostgreSQL connection string.
     PostgresDatabase(String),
-    /// The folder of a PocketBase.
+    /// A PocketBase data directory.
     PocketBase(PathBuf),
-    /// A folder or an archive that `mongodump` has written.
+    /// A `mongodump` directory or archive.
     MongoDump(PathBuf),
 }
 
@@ -37,7 +38,7 @@ pub(super) struct SourceOptions {
 }
 
 impl ProjectSource {
-    /// Finds out what the arguments name.
+    /// Detects the source that the command's arguments name.
     pub(super) fn find(sources: &[String]) -> Result<Self, UserError> {
         if let [one] = sources {
             if let Some(source) = of_address(one)? {
@@ -69,7 +70,7 @@ impl ProjectSource {
         Ok(Self::PostgresDump(dumps))
     }
 
-    /// Opens it. May take a while, and blocks.
+    /// Opens the source. This blocks, possibly for a long time.
     pub(super) fn open(
         &self,
         options: SourceOptions,
@@ -85,12 +86,12 @@ impl ProjectSource {
         })
     }
 
-    /// Whether it has the names of files without their content.
+    /// Whether the source lists files but does not contain them.
     pub(super) fn lacks_file_content(&self) -> bool {
         matches!(self, Self::PostgresDump(_) | Self::PostgresDatabase(_))
     }
 
-    /// Folders beside which the project may have other parts.
+    /// The directories to search for the project's functions and configuration.
     pub(super) fn folders(&self) -> Vec<PathBuf> {
         let parent = |path: &Path| {
             let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
@@ -112,7 +113,7 @@ fn of_address(text: &str) -> Result<Option<ProjectSource>, UserError> {
             Err(UserError::usage("MongoDB can be migrated only from a dump")
                 .remedy("run `mongodump --uri URI --out dump`, then `aerodb move dump`"))
         }
-        // Not with the text itself, which may have a password in it.
+        // Do not print the URL, which may contain a password.
         _ => Err(UserError::usage(format!("unsupported source scheme {scheme}://"))
             .remedy("specify a postgres:// connection string, a dump, or a directory")),
     }
@@ -128,7 +129,7 @@ fn of_folder(folder: &Path) -> Result<ProjectSource, UserError> {
     if files.iter().any(|file| file.ends_with("toc.dat")) {
         return Ok(ProjectSource::PostgresDump(vec![folder.to_owned()]));
     }
-    // `mongodump` has a folder for each database.
+    // `mongodump` writes a directory for each database.
     let below = files.iter().filter(|file| file.is_dir()).filter_map(|file| entries(file).ok());
     if files.iter().cloned().chain(below.flatten()).any(|file| is_named(&file, "bson")) {
         return Ok(ProjectSource::MongoDump(folder.to_owned()));
@@ -143,7 +144,7 @@ fn of_folder(folder: &Path) -> Result<ProjectSource, UserError> {
             )
             .remedy("specify the dump file or the directory that contains it"));
     }
-    // Tables come before their rows.
+    // Read schema files before data files.
     dumps.sort_by_key(|file| {
         let name = file.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
         (name.contains("data"), name)
@@ -162,7 +163,7 @@ fn is_named(file: &Path, extension: &str) -> bool {
     name.trim_end_matches(".gz").ends_with(&format!(".{extension}"))
 }
 
-/// Whether a file that begins like this is an archive by `mongodump`, packed or not.
+/// Whether these bytes start a `mongodump` archive, optionally gzipped.
 fn is_mongo_archive(beginning: &[u8]) -> bool {
     let mut unpacked = [0; MONGO_ARCHIVE.len()];
     let is_packed = GzDecoder::new(beginning).read_exact(&mut unpacked).is_ok();
@@ -182,7 +183,7 @@ fn of_file(file: &Path) -> Result<ProjectSource, UserError> {
     let is_utf16 = beginning.starts_with(&[0xff, 0xfe]) || beginning.starts_with(&[0xfe, 0xff]);
     match &beginning[..] {
         [] => Err(UserError::usage(format!("{} is empty", file.display()))),
-        // Archives of `pg_dump -Fc` and `-Ft`, and what zstd has packed.
+        // `pg_dump -Fc` and `-Ft` archives, and zstd-compressed files.
         [b'P', b'G', b'D', b'M', b'P', ..]
         | [b't', b'o', b'c', b'.', b'd', b'a', b't', 0, ..]
         | [0x28, 0xb5, 0x2f, 0xfd, ..] => is_dump(),

@@ -14,14 +14,14 @@ use crate::shared::client::{ApiRequest, ClusterClient, Error};
 /// Where the ledger records that the jobs have been scheduled.
 const JOBS: &str = "_cron";
 
-/// What the cluster has of a project's SQL definitions.
+/// The state of a project's SQL definitions in the cluster.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum SqlState {
-    /// It has none, and accepts them.
+    /// They are not installed yet, and the cluster accepts them.
     Pending,
-    /// An earlier migration has installed them.
+    /// This or an earlier run has installed them.
     Installed,
-    /// It does not accept them, for this reason.
+    /// The cluster rejects them, for this reason.
     Refused(String),
 }
 
@@ -85,7 +85,8 @@ impl SqlMigration {
     }
 
     async fn send(&self, client: &ClusterClient, is_dry_run: bool) -> anyhow::Result<SqlState> {
-        // A dry run compares the script with earlier ones, whose starts have been restored.
+        // A dry run omits the sequence start values: it compares the script with the installed
+        // definitions, whose original start values have been restored.
         let starts = if is_dry_run { "" } else { self.adoption.sequence_starts.as_str() };
         let body = json!({
             "sql": format!("{}{starts}", self.adoption.script),

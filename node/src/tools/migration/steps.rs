@@ -22,7 +22,8 @@ use crate::tools::commands::sql_migration::record_source_history;
 use crate::tools::postgres_rules::PostgresRules;
 use crate::tools::supabase_config::HookConfig;
 
-/// What relates the documents of a project, one step after the other.
+/// The phases of building indexes and references. Each runs for all collections before the next
+/// starts.
 #[derive(Clone, Copy)]
 enum RelationStep {
     Create,
@@ -73,7 +74,8 @@ impl ProjectMove<'_> {
         self.restrict_api().await?;
         self.record_history().await?;
         self.install_sql(&missing).await?;
-        // A dump restores its default grants, and a refusal loses all triggers.
+        // Restrict again: installing a dump restores its default grants, and if the SQL was
+        // rejected, all triggers are lost.
         self.restrict_api().await?;
         self.close_unguarded_sign_up().await?;
         check_account_guards(self.command, self.plan, self.sql.as_ref())?;
@@ -105,7 +107,7 @@ impl ProjectMove<'_> {
             return Ok(());
         }
         let listed = self.transfer.reader.run(|project| project.list_applied_migrations()).await?;
-        // An unreadable history is an unknown one.
+        // Treat an unreadable history as missing.
         let versions = listed.unwrap_or_default();
         if versions.is_empty() {
             self.transfer.result.remark(
@@ -154,7 +156,7 @@ impl ProjectMove<'_> {
         }
     }
 
-    /// Creates the collections that are not there. Returns the names of those that cannot be.
+    /// Creates the missing collections. Returns the names of those that were rejected.
     async fn create_collections(&mut self) -> anyhow::Result<BTreeSet<String>> {
         let (plan, mut missing) = (self.plan, BTreeSet::new());
         for planned in &plan.collections {
@@ -175,8 +177,8 @@ impl ProjectMove<'_> {
         Ok(missing)
     }
 
-    /// Brings all documents. Returns what earlier moves have set of each collection, which stays
-    /// unless the user wants it replaced.
+    /// Copies all documents and advances the ID counters. Returns the definitions of each
+    /// collection that earlier runs completed, or none with `--replace`.
     async fn move_documents(
         &mut self,
         collections: &[&CollectionPlan],
@@ -231,8 +233,9 @@ impl ProjectMove<'_> {
         Ok(settled)
     }
 
-    /// Does the work for a future SQL table that costs less before its rows than after them. An
-    /// interrupted run can have left the same keys, so they are returned for any such table.
+    /// Creates a future SQL table's keys and sets its ID counter, which is cheaper before the load.
+    /// Returns the keys even for a non-empty table, because an interrupted run may have created
+    /// them.
     async fn prepare_load(
         &self,
         planned: &CollectionPlan,
@@ -252,7 +255,7 @@ impl ProjectMove<'_> {
         Ok(keys)
     }
 
-    /// Looks which ids stand for documents that were made here, of all that others refer to.
+    /// Finds the IDs of documents created in the cluster, in every referenced collection.
     async fn find_taken_ids(&self, collections: &[&CollectionPlan]) -> anyhow::Result<()> {
         let references: Vec<SourceReference> =
             collections.iter().flat_map(|planned| SourceReference::all_of(planned)).collect();
@@ -264,8 +267,8 @@ impl ProjectMove<'_> {
         Ok(())
     }
 
-    /// Builds indexes, all at once, and then sets references. Returns the names of collections that
-    /// lack some of them.
+    /// Builds all indexes concurrently, then adds references. Returns the collections for which any
+    /// of them failed.
     async fn relate(
         &mut self,
         collections: &[&CollectionPlan],
@@ -307,9 +310,9 @@ impl ProjectMove<'_> {
         Ok(unrelated)
     }
 
-    /// Opens the collections to users, now that all is there, unless an earlier move has done so:
-    /// policies that were dropped since must not come back. `unrelated` ones are looked at again by
-    /// the next move.
+    /// Creates the policies now that the data is complete, unless an earlier run did: policies
+    /// dropped since then must not return. The next run retries the indexes and references of the
+    /// collections in `unrelated`.
     async fn set_policies(
         &mut self,
         collections: &[&CollectionPlan],
@@ -360,7 +363,7 @@ impl ProjectMove<'_> {
     }
 }
 
-/// Creates the collection that remembers moves.
+/// Creates the ledger's collection, unless it exists.
 async fn create_ledger(client: &ClusterClient) -> anyhow::Result<()> {
     let call = ApiRequest::post("/admin/collections")
         .json(&json!({ "name": MOVES }))?

@@ -1,4 +1,4 @@
-//! The project's own storage service, where its files are: an S3 service, or one bucket of it.
+//! Reads file content from the S3 endpoint or bucket given by `--storage`.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,10 +11,10 @@ use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt};
 
 use crate::shared::exit::UserError;
 
-/// Bytes of a file that come with the first request: all of most files.
+/// The bytes fetched by the first request, enough for most files.
 const FIRST_BYTES: u64 = 1 << 20;
 
-/// Where the content of files is.
+/// The object store that holds the source's files.
 pub(super) struct ProjectStorage {
     place: StoragePlace,
     /// Clients of buckets, by name.
@@ -22,7 +22,7 @@ pub(super) struct ProjectStorage {
 }
 
 enum StoragePlace {
-    /// A service that has the project's buckets: the address of Supabase's S3.
+    /// The URL of an S3 endpoint that serves the project's buckets, such as Supabase's.
     Service(String),
     /// One bucket with all files, such as `s3://backup/files`.
     Bucket { address: String, folder: String },
@@ -32,12 +32,12 @@ enum StoragePlace {
 pub(super) struct StoredFile {
     pub(super) store: Arc<dyn ObjectStore>,
     pub(super) meta: ObjectMeta,
-    /// Its beginning, as far as that is read already.
+    /// The prefetched start of the content, possibly empty.
     pub(super) first: Bytes,
 }
 
 impl ProjectStorage {
-    /// Reads the address, and looks whether there are keys for it.
+    /// Parses the URL and checks that credentials are configured.
     pub(super) fn parse(address: &str) -> Result<Self, UserError> {
         let address = address.trim_end_matches('/');
         let place = match address.split_once("://") {
@@ -59,7 +59,7 @@ impl ProjectStorage {
         Ok(storage)
     }
 
-    /// A client of a bucket of the project.
+    /// Returns the cached client for one of the project's buckets.
     fn store(&self, bucket: &str) -> Result<Arc<dyn ObjectStore>, UserError> {
         let mut stores = self.stores.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(store) = stores.get(bucket) {
@@ -88,7 +88,8 @@ impl ProjectStorage {
         Ok(store)
     }
 
-    /// Finds a file; with `is_needed` the same request reads its beginning. `Err` is why not.
+    /// Fetches a file's metadata. With `is_needed`, the same request prefetches the start of its
+    /// content.
     pub(super) async fn find(
         &self,
         file: &SourceFile,
@@ -105,7 +106,8 @@ impl ProjectStorage {
         };
         let path = Path::parse(&key).map_err(|error| error.to_string())?;
         let options = GetOptions { range: Some((0..FIRST_BYTES).into()), ..GetOptions::default() };
-        // An empty file has no such range. Other failures are met again below.
+        // The range request fails for an empty file. Other errors recur in the `HEAD` request
+        // below.
         if is_needed && let Ok(found) = store.get_opts(&path, options).await {
             let meta = found.meta.clone();
             if let Ok(first) = found.bytes().await {

@@ -1,8 +1,9 @@
-//! Ids under which the source has a row, and this cluster another document or none: the row stays
-//! out, and so do those that refer to it.
+//! Tracks ID collisions. A source row is not migrated if a document created in the cluster has its
+//! ID, and neither are the rows that reference it, directly or indirectly. All their IDs count as
+//! *taken*.
 //!
-//! Counted ids make this likely. The app that is tried here and the one at the source both write
-//! the post 101, and the comments there belong to the source's.
+//! Auto-incrementing IDs make this likely. If the app creates a post 101 in both the cluster and
+//! the source, the source's comments must not attach to the cluster's post.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashSet};
@@ -16,10 +17,10 @@ use super::documents::MovedDocument;
 use super::ledger::{EarlierMoves, digest};
 use crate::shared::client::{ApiRequest, ClusterClient, segment};
 
-/// Documents of one collection that are remembered, about 16 bytes each. Rows that refer to further
-/// ones come.
+/// Maximum IDs tracked per collection, about 16 bytes each. Rows that reference further IDs are
+/// migrated unchecked.
 const IDS_MAX: usize = 16 << 20;
-/// Documents of one answer.
+/// The page size for listing IDs.
 const PAGE: &str = "1000";
 
 /// A field that holds ids of another collection's documents.
@@ -47,7 +48,7 @@ struct StoredId {
 }
 
 impl SourceReference {
-    /// The references of a collection. Users have ids that are never counted.
+    /// Lists a collection's references, except to system collections: user IDs are not sequential.
     pub(super) fn all_of(planned: &CollectionPlan) -> Vec<Self> {
         let reference = |reference: &Value| {
             let path = reference["field"].as_str()?.split('.').map(str::to_owned).collect();
@@ -57,14 +58,14 @@ impl SourceReference {
         planned.references.iter().filter_map(reference).collect()
     }
 
-    /// The collection that it leads to.
+    /// The referenced collection.
     pub(super) fn collection(&self) -> &str {
         &self.collection
     }
 }
 
 impl TakenIds {
-    /// Looks which documents of a collection were made here: no move has written them.
+    /// Marks the IDs of the documents that were created in the cluster as taken.
     pub(super) async fn find(
         &self,
         client: &ClusterClient,
@@ -103,7 +104,7 @@ impl TakenIds {
         Ok(())
     }
 
-    /// Notes that the source's row of this id is not here.
+    /// Records that the source's row with this ID was not migrated.
     pub(super) fn take(&self, collection: &str, id: &str) {
         let mut taken = self.0.borrow_mut();
         let ids = taken.entry(collection.to_owned()).or_default();
@@ -112,14 +113,14 @@ impl TakenIds {
         }
     }
 
-    /// Notes that the document of this id is the source's.
+    /// Records that this ID identifies the source's row in the cluster too.
     pub(super) fn free(&self, collection: &str, id: &str) {
         if let Some(ids) = self.0.borrow_mut().get_mut(collection) {
             ids.remove(&digest(id));
         }
     }
 
-    /// A row that a document of `collection` refers to, and that is not here.
+    /// Returns the collection and ID of a taken row that `document` references, if any.
     pub(super) fn referred(
         &self,
         collection: &str,
@@ -144,7 +145,7 @@ impl TakenIds {
     }
 }
 
-/// The ids at a path, through arrays as well.
+/// Collects the IDs at `path`, descending into arrays.
 fn ids_at<'v>(value: &'v Value, path: &[String], found: &mut Vec<&'v str>) {
     match (value, path) {
         (Value::Array(items), _) => items.iter().for_each(|item| ids_at(item, path, found)),

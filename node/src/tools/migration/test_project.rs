@@ -1,4 +1,4 @@
-//! A project for tests, which is in memory.
+//! An in-memory source project for tests.
 
 use std::io::Read;
 
@@ -9,9 +9,9 @@ use serde_json::Map;
 
 #[derive(Default)]
 pub(super) struct TestProject {
-    /// Each in JSON; `Err` tells whether nothing can be read behind it.
+    /// JSON documents or read errors. `Err(true)` is fatal.
     pub(super) documents: Vec<Result<&'static str, bool>>,
-    /// Users with so many bytes of metadata each.
+    /// The metadata size of each user, in bytes.
     pub(super) users: Vec<usize>,
 }
 

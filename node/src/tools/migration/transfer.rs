@@ -1,5 +1,7 @@
-//! Documents and users, streamed from the project's thread to the nodes: several batches at once,
-//! in bounded memory.
+//! Streams documents and users from the reader thread to the cluster, in bounded memory.
+//!
+//! Document batches are sent concurrently. A document that references a missing one is deferred,
+//! and retried after all collections have been copied.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -26,39 +28,39 @@ use crate::shared::client::ClusterClient;
 use crate::shared::output::{CommandOutput, set_progress_message};
 use crate::tools::progress_bar::build_bar;
 
-/// Requests under way at once.
+/// Maximum concurrent batches.
 const IN_FLIGHT_MAX: usize = 8;
 /// Batches that are read ahead.
 const READ_AHEAD_MAX: usize = 4;
-/// Bytes of documents of a move that wait for those that they refer to.
+/// Maximum total size of deferred documents.
 const WAITING_BYTES_MAX: usize = 256 << 20;
-/// Documents that are tried again together.
+/// The batch size for retrying deferred documents.
 const RETRIED_DOCUMENTS_MAX: usize = 1_000;
-/// Ids of a collection's documents that have changed here, to be named.
+/// Maximum IDs collected as examples of documents modified in the cluster.
 const NAMED_MAX: usize = 10;
-/// Where the ledger keeps users.
+/// The name under which the ledger records users.
 const USERS: &str = "_users";
 
-/// What a move works with.
+/// The connections and progress of one run.
 pub(super) struct ProjectTransfer {
     pub(super) reader: ProjectReader,
     /// One for each node, if the user has named several.
     pub(super) clients: Vec<ClusterClient>,
-    /// What has changed here is replaced.
+    /// Whether to overwrite changes made in the cluster.
     pub(super) replaces: bool,
     pub(super) stop: CancellationToken,
     pub(super) output: CommandOutput,
     pub(super) result: MoveResult,
     pub(super) waiting: Vec<WaitingDocuments>,
     pub(super) waiting_bytes: usize,
-    /// Ids that stand for other documents here than at the source.
+    /// IDs that identify different documents in the cluster and the source.
     pub(super) taken: TakenIds,
 }
 
-/// Documents of a collection that refer to others that are not there yet.
+/// One collection's deferred documents, and the state needed to retry them.
 pub(super) struct WaitingDocuments {
     collection: String,
-    /// The place of its counts in the result.
+    /// The collection's index in [`MoveResult::records`].
     counts: usize,
     defaults: Map<String, Value>,
     earlier: EarlierMoves,
@@ -73,14 +75,14 @@ pub(super) struct WaitingDocuments {
 #[error("the migration was interrupted")]
 pub(super) struct MoveInterrupted;
 
-/// What has become of a stream of records so far.
+/// Running totals for one collection, or for users.
 #[derive(Default)]
 struct StreamTotals {
     counts: RecordCounts,
-    /// Some of those that have changed here.
+    /// Examples of records modified in the cluster.
     kept: Vec<String>,
     waiting: Vec<MovedDocument>,
-    /// Bytes of all documents of the move that wait.
+    /// The size of the deferred documents of all collections.
     waiting_bytes: usize,
 }
 
@@ -89,8 +91,8 @@ impl ProjectTransfer {
         &self.clients[0]
     }
 
-    /// Brings the documents of a collection. Returns what earlier moves have set of it, and the
-    /// greatest number among the ids of the source.
+    /// Copies a collection's documents. Returns the definitions that earlier runs completed, and
+    /// the source's highest integer ID.
     pub(super) async fn move_documents(
         &mut self,
         planned: &CollectionPlan,
@@ -142,7 +144,7 @@ impl ProjectTransfer {
                     }
                 }
             };
-            // What is under way when the user stops it comes to its end, and is remembered.
+            // After an interruption, the batches in flight still finish and are recorded.
             let read = ReceiverStream::new(read).take_until(self.stop.cancelled());
             let outcomes = read.enumerate().map(send).buffer_unordered(IN_FLIGHT_MAX);
             let mut outcomes = pin!(outcomes);
@@ -163,7 +165,7 @@ impl ProjectTransfer {
             }
         };
         bar.finish_and_clear();
-        // What was written is remembered also when the rest was not.
+        // Flush the ledger even after a failure.
         let saved = ledger.save(&self.clients[0]).await;
         totals.counts.name.clone_from(&name);
         self.result.remark_kept(&totals.counts, &totals.kept);
@@ -187,7 +189,8 @@ impl ProjectTransfer {
         Ok((settled, greatest.get()))
     }
 
-    /// Brings documents that had to wait for others, as long as any of them can come.
+    /// Retries deferred documents until a pass makes no progress, then reports the rest as
+    /// rejected.
     pub(super) async fn move_waiting(&mut self) -> anyhow::Result<()> {
         let mut groups = std::mem::take(&mut self.waiting);
         let count = |groups: &[WaitingDocuments]| -> usize {
@@ -263,7 +266,7 @@ impl ProjectTransfer {
         group.ledger.save(&self.clients[0]).await
     }
 
-    /// Brings the users.
+    /// Copies the users.
     pub(super) async fn move_users(&mut self, users: Option<u64>) -> anyhow::Result<()> {
         let earlier = EarlierMoves::read(self.client(), USERS, 0).await?;
         let mut ledger = MoveLedger::new(USERS, 0);
@@ -292,7 +295,8 @@ impl ProjectTransfer {
                     bar.set_position(totals.counts.source);
                 }
             }
-            // With each batch: a user who is deleted here must not come back after a killed move.
+            // Flush after every batch, so that resuming a killed run does not restore a user who
+            // was deleted in the cluster.
             if let Err(error) = ledger.save(&self.clients[0]).await {
                 break Err(error);
             }
@@ -352,7 +356,7 @@ fn refusal(refused: RefusedRecord) -> BatchOutcome {
     BatchOutcome { refused: vec![refused], ..BatchOutcome::default() }
 }
 
-/// A bar over the records of a sort; a count, if their number is not known.
+/// Creates a progress bar, or a counter if the total is unknown.
 pub(super) fn progress(output: CommandOutput, name: &str, records: Option<u64>) -> ProgressBar {
     if !output.shows_progress() {
         return ProgressBar::hidden();

@@ -1,4 +1,4 @@
-//! Users on their way from the source to the cluster, with ids, passwords and identities.
+//! Imports users in batches, with their IDs, password hashes and identities.
 
 use aerodb_migration::{SourceError, SourceProject, SourceUser};
 use serde::Deserialize;
@@ -11,11 +11,11 @@ use super::result::{RefusedRecord, one_line};
 use crate::shared::client::{ApiRequest, ClusterClient, Problem};
 use crate::shared::keys::random_key;
 
-/// Users of one request, and their bytes. Apps may keep pictures in the metadata.
+/// Maximum users and bytes per request. User metadata can be large, since apps store images in it.
 const BATCH_USERS_MAX: usize = 250;
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
-/// What a node says of a user.
+/// The import result for one user.
 #[derive(Deserialize)]
 struct ImportedUser {
     id: String,
@@ -28,7 +28,7 @@ struct ImportAnswer {
     results: Vec<ImportedUser>,
 }
 
-/// Reads the users into batches, on the thread of the project. A receiver that is gone ends it.
+/// Reads the users into batches on the reader thread, until the receiver is dropped.
 pub(super) fn read_users(
     project: &mut dyn SourceProject,
     batches: &mpsc::Sender<Result<Vec<SourceUser>, RefusedRecord>>,
@@ -66,7 +66,7 @@ fn json_bytes(user: &SourceUser) -> usize {
     serde_json::to_vec(user).map_or(usize::MAX, |json| json.len())
 }
 
-/// Sends a batch of users. The second part of the answer has what differs, or why it is so.
+/// Imports a batch of users. Also returns the server's notes on created and updated users.
 pub(super) async fn send_users(
     client: &ClusterClient,
     batch: &[SourceUser],
@@ -79,7 +79,7 @@ pub(super) async fn send_users(
         Ok::<Value, serde_json::Error>(body)
     };
     let users = batch.iter().map(body).collect::<Result<Vec<_>, _>>()?;
-    // The node knows whom it has, so a repeated request does nothing twice.
+    // The import recognizes existing users, so a retry is safe.
     let call = ApiRequest::post("/auth/v1/admin/users/import")
         .header("aerodb-skip-triggers", "true")
         .json(&json!({ "users": users, "replace": replaces }))?
@@ -110,7 +110,7 @@ pub(super) async fn send_users(
     Ok((outcome, remarks))
 }
 
-/// The reason of a refusal by a service whose errors have the form of Supabase's.
+/// Extracts the message from an error in Supabase's format.
 pub(super) fn reason_of(problem: &Problem) -> String {
     let said = ["message", "msg"].iter().find_map(|name| problem.body[*name].as_str());
     said.map_or_else(|| problem.reason(), str::to_owned)

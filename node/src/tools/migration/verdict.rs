@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::cluster::PlanConflict;
 use super::result::MoveResult;
 
-/// How the notes start that describe no change in the app's behavior. Any other note needs work.
+/// Prefixes of notes that do not affect the app's behavior.
 const HARMLESS_NOTES: [&str; 9] = [
     "ROW-LEVEL SECURITY IS OFF",
     "document IDs are derived from",
@@ -79,7 +79,7 @@ impl MoveVerdict {
         }
     }
 
-    /// The verdict for people.
+    /// Renders the verdict as plain text.
     pub(super) fn text(&self) -> String {
         if self.runs_unchanged {
             return "Verdict: the app runs unchanged.".to_owned();

@@ -174,7 +174,9 @@ async fn see_to(
                 receiver.took();
                 return true;
             }
-            JobOutcome::Hopeless(error) | JobOutcome::Failed(error) => error,
+            JobOutcome::Hopeless(error)
+            | JobOutcome::Postponed(error)
+            | JobOutcome::Failed(error) => error,
         };
         receiver.failed(&error);
         tracing::debug!(

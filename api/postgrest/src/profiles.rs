@@ -165,7 +165,8 @@ fn check_service_privilege(
         && table.service_denials.iter().any(|denied| denied == operation)
     {
         let message = format!("permission denied for table {}", table.name);
-        let hint = format!("grant {operation} on the table to service_role");
+        let hint =
+            format!("grant {operation} on the table, and usage on its schema, to service_role");
         return Err(RestError::new(403, "42501", message).hint(hint));
     }
     Ok(())

@@ -49,6 +49,8 @@ pub struct SqlCatalog {
     pub(crate) database_settings: BTreeSet<String>,
     /// The setting `aerodb.postgres_rules`.
     pub(crate) has_postgres_rules: bool,
+    /// The extensions that the app has created. Known only under PostgreSQL's rules.
+    extensions: Vec<String>,
     /// The grantees whose privileges each listed role has.
     pub(crate) role_grantees: BTreeMap<String, BTreeSet<String>>,
     /// The roles that can call a function on a sequence, by sequence and function. Every role can
@@ -279,6 +281,11 @@ impl SqlCatalog {
         self.has_postgres_rules = is_on;
     }
 
+    /// Sets the extensions that the app has created.
+    pub fn set_extensions(&mut self, names: &[String]) {
+        self.extensions = names.to_vec();
+    }
+
     /// Makes `current_setting` fail for a setting whose database-wide value is not stored.
     pub fn add_database_setting(&mut self, name: &str) {
         self.database_settings.insert(name.to_ascii_lowercase());
@@ -459,7 +466,10 @@ impl SqlCatalog {
         if self.find_view(name, path).is_some() {
             refuse!(format!("changing the view \"{name}\""), "Use the table that it reads.");
         }
-        builtins::refuse_pgsodium_object(name)?;
+        // Unless the app has created the extension, PostgreSQL lacks its tables too.
+        if !self.has_postgres_rules || self.extensions.iter().any(|it| it == "pgsodium") {
+            builtins::refuse_pgsodium_object(name)?;
+        }
         let table = list_keys(name, path).find_map(|key| self.tables.get(&key));
         table.ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
     }

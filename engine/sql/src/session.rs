@@ -198,9 +198,16 @@ impl<'a> SqlSession<'a> {
                 bail!("42P16", "a parameter of {} has a pseudo-type", function.syntax.name);
             }
             session.authorize_call(function)?;
+            let parameters = function.inputs.iter().map(|at| &function.syntax.parameters[*at]);
+            let denied: Vec<_> = parameters
+                .filter_map(|it| Some((&it.name, session.authorize_argument(&it.declared).err()?)))
+                .collect();
             let zone = session.meter.zone.clone();
             let inputs = session.meter.convert(0, |charge| {
                 let arguments = JsonValue::parse_within(arguments, false, charge)?;
+                if let Some((_, error)) = denied.iter().find(|it| arguments.get(it.0).is_some()) {
+                    return Err(error.clone());
+                }
                 let read = |(name, input, _): (&str, &SqlType, bool)| {
                     arguments
                         .get(name)

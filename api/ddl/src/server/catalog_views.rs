@@ -308,12 +308,14 @@ pub(super) fn replace_catalog_names(source: &str) -> String {
             "public".clone_into(&mut parts[index - 2]);
         } else if is_catalog_call(at) && !follows(".", 1) {
             parts[index].insert_str(0, "public.");
-        } else if follows(": :", 2) && is_name_type(token) {
+        } else if (follows(": :", 2) || follows(": : pg_catalog .", 4)) && is_name_type(token) {
+            let start = if follows(".", 1) { index - 2 } else { index };
+            parts[start..index].fill(String::new());
             "text ".clone_into(&mut parts[index]);
             let kind = OID_TYPES.iter().find(|it| token.name() == Some(it.0));
             if let Some((_, kind)) = kind.filter(|_| !TokenCursor(&at.0[1..]).starts_with("[")) {
                 let call = format!("public.aerodb_require('{kind}', ");
-                parts[find_operand(&tokens, index - 2)].insert_str(0, &call);
+                parts[find_operand(&tokens, start - 2)].insert_str(0, &call);
                 parts[index].push_str(") ");
             }
         }

@@ -110,7 +110,7 @@ impl DefinitionReader {
         name: Option<String>,
         mut index: ModelIndex,
     ) -> SqlResult<()> {
-        if index.keys.len() > KEY_COLUMNS_MAX {
+        if index.keys.len().max(index.included.len()) > KEY_COLUMNS_MAX {
             return Err(exceed("key_columns_max", KEY_COLUMNS_MAX));
         }
         index.name = match name {
@@ -119,6 +119,7 @@ impl DefinitionReader {
         };
         let table = self.edit_table(key, USE_INDEX_API)?;
         index.list_columns().try_for_each(|column| table.require_column(column).map(drop))?;
+        index.included.iter().try_for_each(|column| table.require_column(column).map(drop))?;
         table.indexes.push(ModelIndex { origin: table.origin, ..index });
         Ok(())
     }
@@ -400,11 +401,16 @@ impl DefinitionReader {
         self.check_constraint_count(&key)?;
         let method = cursor.eat("using").then(|| cursor.read_name()).transpose()?;
         let keys = cursor.read_group(read_index_key)?;
+        let included = if cursor.eat("include") {
+            cursor.read_group(StatementCursor::read_name)?
+        } else {
+            Vec::new()
+        };
         let has_equal_nulls = read_index_options(cursor)?;
         let condition = cursor.eat("where").then(|| cursor.read_expression(&[])).transpose()?;
         let method = method.unwrap_or_else(|| "btree".to_owned());
         let index = ModelIndex { keys, is_unique, method, condition, ..Default::default() };
-        match self.add_index(&key, name, ModelIndex { has_equal_nulls, ..index }) {
+        match self.add_index(&key, name, ModelIndex { has_equal_nulls, included, ..index }) {
             Err(error) if error.code == "42P07" => self.fail_unless(is_optional, error),
             result => result,
         }

@@ -236,7 +236,9 @@ impl DefinitionReader {
             let is_used = index.keys.iter().any(|key| {
                 if key.is_expression { mentions(&key.source, name) } else { key.source == name }
             });
-            !is_used && !index.condition.as_ref().is_some_and(|it| mentions(it, name))
+            !is_used
+                && index.included.iter().all(|it| it != name)
+                && !index.condition.as_ref().is_some_and(|it| mentions(it, name))
         });
         let generated = table.columns.iter().filter(|column| {
             matches!(&column.source, ValueSource::Generated(source) if mentions(source, name))

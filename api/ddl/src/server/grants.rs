@@ -16,7 +16,8 @@ use crate::tables::COLUMN_OPERATIONS;
 /// The roles in one statement.
 const ROLES_MAX: usize = 64;
 pub(super) const SERVICE_ROLE_WARNING: &str = "REVOKE from service_role is not enforced for \
-    schemas, views, columns and the tables in public, or in SQL scripts";
+    views, columns, the schema public and its tables, or in SQL scripts; for other schemas, it \
+    needs aerodb.postgres_rules";
 const PRIVILEGES: [&str; 16] = [
     "all privileges",
     "all",
@@ -350,7 +351,8 @@ impl DefinitionReader {
     ) -> SqlResult<()> {
         self.spend(schemas.len() * change.roles.len())?;
         for (_, schema) in schemas.iter().filter(|_| change.includes("usage")) {
-            let roles = change.roles.iter().filter(|role| *role != "service_role");
+            let roles =
+                change.roles.iter().filter(|it| *it != "service_role" || schema != "public");
             change
                 .apply(&mut self.model.schema_usage, roles.map(|it| (schema.clone(), it.clone())));
             if schema == "public" && !change.is_granted {

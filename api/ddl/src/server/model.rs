@@ -176,6 +176,8 @@ pub(super) struct ModelCheck {
 pub(super) struct ModelIndex {
     pub(super) name: String,
     pub(super) keys: Vec<IndexKey>,
+    /// The columns of `INCLUDE` in `CREATE INDEX`. The native index does not store them.
+    pub(super) included: Vec<String>,
     pub(super) is_unique: bool,
     /// `NULLS NOT DISTINCT`.
     pub(super) has_equal_nulls: bool,
@@ -222,6 +224,16 @@ impl DefinitionModel {
         let grants = super::sequence_grants::list_default_grants().into_iter();
         model.sequence_defaults.extend(grants.map(|(role, it)| ("public".to_owned(), role, it)));
         model
+    }
+
+    /// Whether `service_role` has `USAGE` on `schema`. It needs a grant only under PostgreSQL's
+    /// rules, and never for `public` or the queries of materialized views.
+    pub(super) fn can_service_use(&self, schema: &str) -> bool {
+        let is_held = |role: &str| self.schema_usage.contains(&(schema.into(), role.into()));
+        !self.postgres_rules
+            || ["public", aerodb_sql::MATERIALIZED_SCHEMA].contains(&schema)
+            || is_held("service_role")
+            || is_held("public")
     }
 
     /// The roles and privileges that a new object in `schema` gets.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use aerodb_proto::{
     Collection, SqlCheck, SqlColumn, SqlColumnSource, SqlCompositeType, SqlDeferral,
-    SqlDefinitions, SqlDomain, SqlEnum, SqlSchemaUsage, SqlSequence, SqlTableSchema,
+    SqlDefinitions, SqlDomain, SqlEnum, SqlImpliedKey, SqlSchemaUsage, SqlSequence, SqlTableSchema,
 };
 
 use super::foreign_keys::{describe_foreign_key, has_reference, list_referrers};
@@ -65,8 +65,9 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
     let is_open = model.schema_usage.contains(&(public.clone(), public.clone()));
     let schemas = model.schemas.iter().chain((!is_open).then_some(&public)).map(|schema| {
         let usage = model.schema_usage.iter().filter(|(name, _)| name == schema);
-        // The model does not track `service_role`, which can use every schema.
-        let grantees = usage.map(|(_, role)| role.clone()).chain(["service_role".to_owned()]);
+        let clients = usage.map(|(_, role)| role.clone()).filter(|role| role != "service_role");
+        let grantees =
+            clients.chain(model.can_service_use(schema).then(|| "service_role".to_owned()));
         SqlSchemaUsage { schema: schema.clone(), grantees: grantees.collect() }
     });
     let schemas = schemas.collect();
@@ -85,6 +86,7 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         exposed_schemas: model.exposed_schemas.iter().cloned().collect(),
         database_settings: model.database_settings.iter().cloned().collect(),
         postgres_rules: model.postgres_rules,
+        extensions: model.extensions.iter().filter(|_| model.postgres_rules).cloned().collect(),
         closed_access: Vec::new(),
         has_file_policies: !model.file_policies.is_empty(),
         roles: model.describe_roles(),
@@ -206,8 +208,27 @@ pub(super) fn describe_table(
         standalone_unique_indexes: standalone.map(|it| it.name.clone()).collect(),
         referenced_by: list_referrers(model, key),
         deferrable: list_deferrable(table),
-        service_denials: list_service_denials(key, table).into_iter().map(str::to_owned).collect(),
+        service_denials: list_service_denials(model, key, table),
+        implied_keys: if model.postgres_rules { list_implied_keys(table) } else { Vec::new() },
     }
+}
+
+/// The unique keys that need no index, because they contain the document ID.
+fn list_implied_keys(table: &ModelTable) -> Vec<SqlImpliedKey> {
+    let [id] = &table.primary_key[..] else { return Vec::new() };
+    let implied = table.indexes.iter().filter(|index| {
+        index.is_unique
+            && !index.has_equal_nulls
+            && index.condition.is_none()
+            && index.timing == ConstraintTiming::Immediate
+            && index.keys.iter().all(|key| !key.is_expression)
+            && index.list_columns().any(|column| column == id)
+    });
+    let described = implied.map(|index| SqlImpliedKey {
+        name: index.name.clone(),
+        other_columns: index.list_columns().filter(|it| it != id).map(str::to_owned).collect(),
+    });
+    described.collect()
 }
 
 fn list_deferrable(table: &ModelTable) -> BTreeMap<String, SqlDeferral> {
@@ -224,13 +245,18 @@ fn list_deferrable(table: &ModelTable) -> BTreeMap<String, SqlDeferral> {
 }
 
 /// The operations that `service_role` has no privilege for. In `public`, it has all of them.
-fn list_service_denials(key: &ObjectKey, table: &ModelTable) -> Vec<&'static str> {
+fn list_service_denials(
+    model: &DefinitionModel,
+    key: &ObjectKey,
+    table: &ModelTable,
+) -> Vec<String> {
     let mut denials = crate::ROW_OPERATIONS.to_vec();
     denials.retain(|operation| {
         let is_held = |role: &str| table.grants.contains(&(role.to_owned(), *operation));
-        key.0 != "public" && !is_held("service_role") && !is_held("public")
+        let is_granted = key.0 == "public" || is_held("service_role") || is_held("public");
+        !is_granted || !model.can_service_use(&key.0)
     });
-    denials
+    denials.into_iter().map(str::to_owned).collect()
 }
 
 /// Whether a value of this type can contain a number that exceeds 64 bits.

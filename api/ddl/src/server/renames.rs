@@ -111,6 +111,7 @@ impl DefinitionReader {
         }
         for index in &mut table.indexes {
             index.condition.iter_mut().for_each(substitute);
+            index.included.iter_mut().for_each(rename);
             for part in &mut index.keys {
                 if part.is_expression {
                     substitute(&mut part.source);

@@ -296,6 +296,9 @@ pub(super) fn render_index(index: &ModelIndex, table: &str) -> String {
         statement += &format!(" using {}", quote_name(&index.method));
     }
     statement += &format!(" ({})", render_keys(&index.keys));
+    if !index.included.is_empty() {
+        statement += &format!(" include ({})", list_names(&index.included));
+    }
     statement.extend(index.has_equal_nulls.then_some(" nulls not distinct"));
     statement.extend(index.condition.iter().map(|condition| format!(" where {condition}")));
     statement

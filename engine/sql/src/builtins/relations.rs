@@ -13,10 +13,8 @@ fn find_relation(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult
     let (session, path) = (&mut *context.session, context.path);
     let catalog = session.catalog;
     let Ok(written) = QualifiedName::parse(a[0].str()) else { return Ok(SqlValue::Null) };
-    if let Some(schema) = &written.schema
-        && catalog.schema_grantees.get(schema).is_some_and(|it| !session.is_granted(it))
-    {
-        bail!("42501", "permission denied for schema {schema}");
+    if let Some(schema) = &written.schema {
+        session.authorize_schema(schema)?;
     }
     let Some(key) = catalog.find_relation(&written, path, &mut session.meter)? else {
         return Ok(SqlValue::Null);

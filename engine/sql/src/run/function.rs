@@ -9,6 +9,7 @@ use super::program::{ControlFlow, ProgramRun};
 use super::write::RowChange;
 use crate::syntax::definitions::FunctionSyntax;
 use crate::syntax::program::ProgramSyntax;
+use crate::syntax::tree::TypeSyntax;
 use crate::{
     RowOperation, SqlError, SqlFunction, SqlResult, SqlSession, SqlTrigger, SqlType, SqlValue,
 };
@@ -41,15 +42,35 @@ impl SqlSession<'_> {
             || (is_user && grantees.contains("authenticated"))
     }
 
-    /// Whether the current role has `EXECUTE` on `function`. The service key needs the grant in
-    /// `rpc()` and in triggers that a non-SQL write fires. In scripts and migrations, it acts as
-    /// the owner.
-    fn may_execute(&self, function: &SqlFunction) -> bool {
+    /// Like [`Self::is_granted`], but the service key needs the privilege where it acts for an app:
+    /// in `rpc()`, and in the triggers of a native write. Scripts and migrations use the same key,
+    /// as the owner.
+    fn is_granted_to_request(&self, grantees: &BTreeSet<String>) -> bool {
         let is_request = self.is_in_rpc || self.trigger_depth > 0 && !self.is_in_script;
         if is_request && !self.is_definer && self.host.caller().role == "service_role" {
-            return ["public", "service_role"].iter().any(|role| function.grantees.contains(*role));
+            return ["public", "service_role"].iter().any(|role| grantees.contains(*role));
         }
-        self.is_granted(&function.grantees)
+        self.is_granted(grantees)
+    }
+
+    /// Fails unless the current role has `USAGE` on `schema`.
+    pub(crate) fn authorize_schema(&self, schema: &str) -> SqlResult<()> {
+        let grantees = self.catalog.schema_grantees.get(schema);
+        if grantees.is_some_and(|grantees| !self.is_granted_to_request(grantees)) {
+            bail!("42501", "permission denied for schema {schema}");
+        }
+        Ok(())
+    }
+
+    /// PostgREST names the type of each argument that it passes, which needs `USAGE` on its schema.
+    pub(crate) fn authorize_argument(&self, declared: &TypeSyntax) -> SqlResult<()> {
+        match declared {
+            TypeSyntax::Array(element) => self.authorize_argument(element),
+            TypeSyntax::Named(name) if self.catalog.has_postgres_rules => {
+                name.schema.as_ref().map_or(Ok(()), |schema| self.authorize_schema(schema))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The function whose `search_path` applies to `function`, unless that path is the default.
@@ -66,13 +87,10 @@ impl SqlSession<'_> {
     /// Fails unless the current role may call `function`.
     pub(crate) fn authorize_call(&self, function: &SqlFunction) -> SqlResult<()> {
         let (syntax, (schema, _)) = (&function.syntax, function.name());
-        if let Some(grantees) = self.catalog.schema_grantees.get(schema)
-            && !self.is_in_stored_expression
-            && !self.is_granted(grantees)
-        {
-            bail!("42501", "permission denied for schema {}", schema);
+        if !self.is_in_stored_expression {
+            self.authorize_schema(schema)?;
         }
-        if !self.may_execute(function) {
+        if !self.is_granted_to_request(&function.grantees) {
             bail!("42501", "permission denied for function {}", syntax.name.name);
         }
         if syntax.options.is_definer && !self.is_definer {

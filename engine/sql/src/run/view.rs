@@ -10,12 +10,8 @@ impl<'a> SqlSession<'a> {
     pub(super) fn authorize_views(&self, views: &[ViewUse]) -> SqlResult<()> {
         for ViewUse { view, is_nested, as_owner, write, writes_as_owner } in views {
             let definition = &view.definition;
-            if let Some(grantees) = self.catalog.schema_grantees.get(&definition.schema)
-                && !is_nested
-                && !self.is_in_stored_expression
-                && !self.is_granted(grantees)
-            {
-                bail!("42501", "permission denied for schema {}", definition.schema);
+            if !is_nested && !self.is_in_stored_expression {
+                self.authorize_schema(&definition.schema)?;
             }
             let grantees =
                 write.map_or(&definition.grantees, |it| &definition.writers[it as usize]);

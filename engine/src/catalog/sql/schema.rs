@@ -144,6 +144,7 @@ impl SqlSchema {
             exposed_schemas: definitions.exposed_schemas.clone(),
             database_settings: definitions.database_settings.clone(),
             postgres_rules: definitions.postgres_rules,
+            extensions: definitions.extensions.clone(),
             views: definitions.views.clone(),
             ..SqlDefinitions::default()
         };
@@ -151,6 +152,7 @@ impl SqlSchema {
             self.catalog.add_database_setting(name);
         }
         self.catalog.set_postgres_rules(definitions.postgres_rules);
+        self.catalog.set_extensions(&definitions.extensions);
         for role in &definitions.roles {
             self.catalog.add_role(&role.name, &role.grantees);
         }

@@ -81,6 +81,8 @@ pub(crate) struct TableLayout {
     id_sequence: Option<String>,
     /// The native index of each of the definition's indexes.
     native_indexes: Vec<Option<u32>>,
+    /// The unique keys that contain the document ID, and so have no native index.
+    implied_keys: Vec<IndexDefinition>,
     constraint_names: BTreeMap<String, String>,
     foreign_keys: Vec<SqlForeignKey>,
     pub(super) referenced_by: Vec<String>,
@@ -363,6 +365,18 @@ impl TableDraft {
                 SqlError::new("42703", format!("column \"{name}\" named in key does not exist"))
             })?);
         }
+        for key in &table.implied_keys {
+            // The ID comes first, because the key cannot find rows by its other columns.
+            let names = table.primary_key.iter().chain(&key.other_columns);
+            let positions = names.map(|name| table.columns.iter().position(|it| it.name == *name));
+            let fields: Option<Vec<_>> = positions.map(|at| at.map(TableField::Column)).collect();
+            draft.layout.implied_keys.extend(fields.map(|fields| IndexDefinition {
+                name: key.name.clone(),
+                fields,
+                kind: IndexKind::Unique,
+                is_partial: false,
+            }));
+        }
         Ok(draft)
     }
 
@@ -414,6 +428,8 @@ impl TableDraft {
             definition.indexes.push(IndexDefinition { name, fields, kind, is_partial });
             layout.native_indexes.push(Some(index.id));
         }
+        layout.native_indexes.extend(layout.implied_keys.iter().map(|_| None));
+        definition.indexes.append(&mut layout.implied_keys);
     }
 }
 

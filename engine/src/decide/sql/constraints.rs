@@ -7,7 +7,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use aerodb_proto::OnDelete;
-use aerodb_sql::{CascadeAction, RowOperation, SqlError, SqlMeter, SqlValue, StoredRow};
+use aerodb_sql::{
+    CascadeAction, IndexKind, RowOperation, SqlError, SqlMeter, SqlValue, StoredRow, TableField,
+};
 
 use super::host::{HostError, OverlayHost};
 use crate::catalog::sql::MappedTable;
@@ -157,7 +159,17 @@ impl OverlayHost<'_, '_> {
             self.fetch_row(table, &id, charge)
         })?;
         meter.count_read(0)?;
-        Ok(row)
+        let key = &table.table.definition.indexes[position];
+        if key.kind == IndexKind::Primary || table.native_index(position).is_some() {
+            return Ok(row);
+        }
+        // The row was found by its ID, which is only a part of this key.
+        Ok(row.filter(|row| {
+            key.fields.iter().all(|field| match field {
+                TableField::Column(at) => !values[*at].is_null() && values[*at] == row.values[*at],
+                TableField::Undeclared(_) => false,
+            })
+        }))
     }
 
     /// Up to `limit` documents of `collection` that refer to `target` through `index`.

@@ -221,9 +221,10 @@ impl<'t> BlockReader<'t> {
             }
             self.cursor.read_name()?;
             self.cursor.eat("constant");
+            let start = self.cursor.tokens.0.first().map_or(0, |token| token.offset);
             self.cursor.eat("pg_catalog .");
             if let Some(token) = self.cursor.tokens.0.first().filter(|it| is_name_type(it)) {
-                self.edits.push((token.offset..token.end, "text".to_owned()));
+                self.edits.push((start..token.end, "text".to_owned()));
             }
             self.read_fragment(node, ";");
             self.cursor.expect(";")?;

@@ -52,7 +52,9 @@ declare
   names text[] := string_to_array(replace(lower(listed), ' ', ''), ',');
 begin
   return holder in ('postgres', 'supabase_admin')
-    or (holder = 'service_role' and wanted <> 'function')
+    or (holder = 'service_role' and wanted <> 'function'
+      and not exists (select 1 from aerodb_planner.objects
+        where wanted = 'schema' and kind = 'closed schema' and oid = id))
     or exists (select 1 from aerodb_planner.grants
       where kind = wanted and oid = id and grantee in (holder, 'public')
         and privilege = any (names) and (field is null or column_name in ('', field)));

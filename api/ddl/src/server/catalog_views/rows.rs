@@ -170,6 +170,9 @@ impl ViewRows<'_> {
             self.add("schemata", &[schema]);
             self.add_object("schema", schema, NULL);
         }
+        for schema in model.schemas.iter().filter(|schema| !model.can_service_use(schema)) {
+            self.add_object("closed schema", schema, "");
+        }
         for (schema, role) in &model.schema_usage {
             self.add("grants", &["schema", schema, role, "usage", ""]);
         }
@@ -340,12 +343,17 @@ impl ViewRows<'_> {
         });
         let all = others.chain(Some(primary).filter(|_| !table.primary_key.is_empty()));
         for (name, keys, is_unique, method, condition) in all {
+            let covering =
+                table.indexes.iter().find(|it| it.name == *name && !it.included.is_empty());
             let definition = format!(
-                "CREATE {}INDEX {} ON {} USING {method} ({}){}",
+                "CREATE {}INDEX {} ON {} USING {method} ({}){}{}",
                 if is_unique { "UNIQUE " } else { "" },
                 quote_name(name),
                 quote_key(key),
                 keys.join(", "),
+                covering
+                    .map(|it| format!(" INCLUDE ({})", join_names(&it.included)))
+                    .unwrap_or_default(),
                 condition.map(|it| format!(" WHERE ({it})")).unwrap_or_default()
             );
             let index = (key.0.clone(), name.clone());

@@ -81,7 +81,7 @@ pub const SETS: &[CellSet] = &[
             "register:pause",
             "register:power",
             "register:clock",
-            "register:leases",
+            "register:leases:90",
             "register:corrupt",
             "set:none",
             "set:partition",

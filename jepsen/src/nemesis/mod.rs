@@ -12,6 +12,7 @@ mod disk;
 mod false_tail;
 mod full;
 mod kill;
+mod lease_witness;
 mod link;
 mod observer;
 mod overload;
@@ -38,6 +39,7 @@ pub use overload::COLLECTION as OVERLOAD_COLLECTION;
 
 use crate::history::HistoryRecorder;
 use crate::world::{self, FaultRequirements, JepsenCluster};
+use lease_witness::LeaseWitness;
 use observer::Observer;
 use stage::StrikeContext;
 
@@ -99,11 +101,13 @@ pub async fn run(
     let (mut left, mut right) = (hand(0), hand(1));
     let [faults, beside] = plan.fault_groups();
     let watching = observer.watch(world);
+    let (leases, uses_leases) = (LeaseWitness::default(), plan.needs().leases);
     let struck = tokio::select! {
         struck = async {
             tokio::try_join!(work(faults, &mut left, &alone), work(beside, &mut right, &alone)).map(drop)
         } => struck,
         never = watching => match never {},
+        never = leases.watch(world), if uses_leases => match never {},
     };
     recorder.fault("heal", true, json!({}));
     let healed = world.heal().await;
@@ -111,19 +115,29 @@ pub async fn run(
     let mut coverage = left.into_coverage().merge(right.into_coverage());
     observer.finish(world, &mut coverage).await?;
     coverage.require_counters(plan.required_counters());
+    if uses_leases {
+        leases.finish(&mut coverage);
+    }
     struck?;
     healed.context("healing")?;
     Ok(coverage)
 }
 
-/// One hand of a nemesis: strikes with one of these faults after the other until it is to end.
+/// Injects these faults one at a time until the run ends. They are drawn without replacement, so
+/// that each occurs once before any is repeated.
 async fn work(
     faults: &[plan::NemesisFault],
     stage: &mut StrikeContext<'_>,
     alone: &RwLock<()>,
 ) -> Result<()> {
+    let mut remaining = Vec::new();
     while stage.rest_between(PAUSE_MS).await {
-        let Some(fault) = stage.pick(faults) else { continue };
+        if remaining.is_empty() {
+            remaining.extend(0..faults.len());
+        }
+        let Some(drawn) = stage.pick(&remaining) else { continue };
+        remaining.retain(|index| *index != drawn);
+        let fault = faults[drawn];
         let (shared, exclusive);
         if fault.is_exclusive() {
             exclusive = Some(alone.write().await);

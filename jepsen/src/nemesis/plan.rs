@@ -556,7 +556,7 @@ const PLANS: &[NemesisPlan] = &[
                 Promotions,
                 End(Kill, StrikeTarget::Majority),
             ],
-            &["leader_changes"],
+            &["leader_changes", "leaders_cut_off", "paused", "promoted", "killed"],
         )
     },
     NemesisPlan {

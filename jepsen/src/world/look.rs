@@ -116,6 +116,14 @@ impl JepsenCluster {
         Exposition::parse(&self.get(id, "/metrics").await?.error_for_status()?.text().await?)
     }
 
+    /// The uptime of a founding member on its own monotonic clock, which also times leases.
+    pub async fn read_uptime(&self, id: u64) -> Result<Duration> {
+        let status: Value = self.get(id, "/cluster").await?.error_for_status()?.json().await?;
+        let own = status["nodes"].as_array().into_iter().flatten().find(|node| node["id"] == id);
+        let uptime_ms = own.and_then(|node| node["uptime_ms"].as_u64());
+        uptime_ms.map(Duration::from_millis).with_context(|| format!("no uptime in {status}"))
+    }
+
     /// Asks a node for leadership to go to `to`.
     pub async fn promote(&self, at: u64, to: u64) -> Result<(u16, Value)> {
         self.ask(at, Method::POST, &format!("/cluster/nodes/{to}/promote"), None).await

@@ -149,7 +149,11 @@ async fn each_nemesis_bites_and_heals() {
         std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(usual)
     };
     let names: Vec<&str> = match chosen.as_str() {
-        "all" => nemesis::names().iter().map(|(name, _)| *name).collect(),
+        // Lease nemeses require reads, and these clients only write. The cell sets run them.
+        "all" => {
+            let names = nemesis::names().iter().map(|(name, _)| *name);
+            names.filter(|name| !nemesis::needs(name).unwrap().leases).collect()
+        }
         chosen => chosen.split(',').collect(),
     };
     let mut failed = Vec::new();

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::rounds::{PeerRun, RowContender};
 use super::rows::PeerRow;
-use super::{AerodbBuild, DOCUMENT_BYTES, PeerProduct, start_postgres};
+use super::{AerodbBuild, DOCUMENT_BYTES, PeerComparisonArgs, PeerProduct, start_postgres};
 use crate::product::aerodb::build_scan_query;
 use crate::product::mongodb::MongoReplicaSet;
 use crate::product::workload::{
@@ -35,7 +35,7 @@ struct DocumentStores {
 pub(super) async fn measure_rows(run: &mut PeerRun<'_>, rows: &[PeerRow]) -> Result<()> {
     let documents = run.args.documents;
     let uses_table = |table: &str| rows.iter().any(|row| define_workload(*row).table == table);
-    let stores = DocumentStores::start(run, uses_table(RECORDS)).await?;
+    let mut stores = DocumentStores::start(run, uses_table(RECORDS)).await?;
     if uses_table(RECORDS) {
         stores.create_table(RECORDS, &generate_documents(documents)).await?;
         stores.check_scans().await?;
@@ -51,9 +51,30 @@ pub(super) async fn measure_rows(run: &mut PeerRun<'_>, rows: &[PeerRow]) -> Res
     for &row in rows {
         let workload = define_workload(row);
         let keys = if workload.table == RECORDS { documents } else { 1 };
+        if row == PeerRow::GetLease {
+            assert_eq!(rows.last(), Some(&row), "later rows would also use leases");
+            stores.switch_to_leases(run.args).await?;
+        }
         let contenders = stores.list_contenders(row, &workload).await?;
         run.measure_row(row, keys, &contenders)?;
     }
+    Ok(())
+}
+
+async fn load_collection(
+    build: &AerodbBuild,
+    table: &str,
+    documents: &[StoredDocument],
+) -> Result<()> {
+    let client = build.aerodb.cluster.client(1);
+    client.post("/admin/collections", &json!({ "name": table })).await?.ok()?;
+    let mut values = Vec::with_capacity(documents.len());
+    for document in documents {
+        let mut value: Value = serde_json::from_str(&document.json)?;
+        value["id"] = json!(document.id);
+        values.push(value);
+    }
+    insert(&client, table, values.into_iter()).await?;
     Ok(())
 }
 
@@ -65,7 +86,7 @@ fn define_workload(row: PeerRow) -> TableWorkload {
         _ => (RECORDS, ReadKind::Get, WriteKind::Replace),
     };
     let guarantee = match row {
-        PeerRow::GetSingle => ReadGuarantee::Linearizable,
+        PeerRow::GetSingle | PeerRow::GetLease => ReadGuarantee::Linearizable,
         PeerRow::GetSession => ReadGuarantee::Local,
         _ => ReadGuarantee::Typical,
     };
@@ -119,15 +140,7 @@ impl DocumentStores {
     async fn create_table(&self, table: &str, documents: &[StoredDocument]) -> Result<()> {
         eprintln!("loading {} documents into {table}", documents.len());
         for build in &self.builds {
-            let client = build.aerodb.cluster.client(1);
-            client.post("/admin/collections", &json!({ "name": table })).await?.ok()?;
-            let mut values = Vec::with_capacity(documents.len());
-            for document in documents {
-                let mut value: Value = serde_json::from_str(&document.json)?;
-                value["id"] = json!(document.id);
-                values.push(value);
-            }
-            insert(&client, table, values.into_iter()).await?;
+            load_collection(build, table, documents).await?;
         }
         if let Some(mongodb) = &self.mongodb {
             mongodb.load_table(table, documents).await?;
@@ -138,6 +151,17 @@ impl DocumentStores {
         if let Some(etcd) = self.etcd.as_ref().filter(|_| table == RECORDS) {
             etcd.load_table(table, documents).await?;
         }
+        Ok(())
+    }
+
+    /// Replaces the AeroDB clusters with one of the current build that has leader leases. Earlier
+    /// builds may lack the setting.
+    async fn switch_to_leases(&mut self, args: &PeerComparisonArgs) -> Result<()> {
+        let (name, binary) = (self.builds[0].name, self.builds[0].binary.clone());
+        self.builds.clear();
+        let build = args.start_build(name, binary, NODES, &["--leader-leases"]).await?;
+        load_collection(&build, RECORDS, &generate_documents(args.documents)).await?;
+        self.builds.push(build);
         Ok(())
     }
 

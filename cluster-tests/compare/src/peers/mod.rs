@@ -113,13 +113,24 @@ impl PeerComparisonArgs {
     async fn start_builds(&self, nodes: usize) -> Result<Vec<AerodbBuild>> {
         let current = self.binary.clone().map_or_else(cluster_tests::binary, Ok)?;
         let earlier = self.before.clone().map(|binary| (EARLIER_BUILD, binary));
-        let limit = format!("cache_bytes_max={}", self.cache_gib << 30);
         let mut builds = Vec::new();
         for (name, binary) in std::iter::once((CURRENT_BUILD, current)).chain(earlier) {
-            let aerodb = Aerodb::start(Some(&binary), nodes, &["--limit", &limit]).await?;
-            builds.push(AerodbBuild { name, binary, aerodb });
+            builds.push(self.start_build(name, binary, nodes, &[]).await?);
         }
         Ok(builds)
+    }
+
+    async fn start_build(
+        &self,
+        name: &'static str,
+        binary: PathBuf,
+        nodes: usize,
+        flags: &[&str],
+    ) -> Result<AerodbBuild> {
+        let limit = format!("cache_bytes_max={}", self.cache_gib << 30);
+        let flags = [&["--limit", &limit], flags].concat();
+        let aerodb = Aerodb::start(Some(&binary), nodes, &flags).await?;
+        Ok(AerodbBuild { name, binary, aerodb })
     }
 }
 
@@ -148,7 +159,7 @@ pub(crate) async fn run(args: &PeerComparisonArgs, report: &mut ComparisonReport
         let outcome = match group {
             RowGroup::Documents => documents::measure_rows(&mut run, &rows).await,
             RowGroup::Functions => functions::measure_rows(&mut run, &rows).await,
-            RowGroup::Text => text::measure_row(&mut run).await,
+            RowGroup::Text => text::measure_rows(&mut run, &rows).await,
             RowGroup::Vector => vector::measure_row(&mut run).await,
         };
         // Each group starts its own servers, so the others can still run.

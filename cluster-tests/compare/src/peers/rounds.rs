@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use aerodb_load::{KeyDistribution, LoadOptions, LoadRun, LoadTarget};
-use anyhow::Result;
+use aerodb_load::{KeyDistribution, LoadOptions, LoadRequest, LoadRun, LoadSession, LoadTarget};
+use anyhow::{Error, Result, anyhow};
 use serde_json::json;
 
 use super::rows::{PeerRow, RowGroup};
@@ -94,6 +94,33 @@ fn wait_until_idle(pids: &[u32], limit: Duration) {
     }
 }
 
+/// Sends each of `queries` once on one connection, after the server has become idle. Returns the
+/// requests per second.
+pub(super) fn measure_single_pass(
+    target: &impl LoadTarget,
+    pids: &[u32],
+    queries: u64,
+) -> Result<f64> {
+    wait_until_idle(pids, ROW_SETTLE_MAX);
+    // As in the load generator, one thread both sends requests and polls the socket.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let pass = move || runtime.block_on(send_each_query(target, queries));
+    std::thread::scope(|scope| scope.spawn(pass).join())
+        .map_err(|_| anyhow!("the client panicked"))?
+}
+
+async fn send_each_query(target: &impl LoadTarget, queries: u64) -> Result<f64> {
+    let mut session = target.session(0).map_err(Error::msg)?;
+    session.open().await;
+    let started = Instant::now();
+    for number in 0..queries {
+        let request = LoadRequest::Read { number };
+        let outcome = tokio::time::timeout(REQUEST_TIMEOUT, session.perform(&request)).await?;
+        outcome.map_err(|failure| anyhow!("query {number} failed: {failure:?}"))?;
+    }
+    Ok(queries as f64 / started.elapsed().as_secs_f64())
+}
+
 /// The results so far.
 pub(super) struct PeerRun<'a> {
     pub(super) args: &'a PeerComparisonArgs,
@@ -174,6 +201,21 @@ impl<'a> PeerRun<'a> {
         }
         self.summary.row(format_summary(row, &medians));
         Ok(())
+    }
+
+    /// Adds a row that cannot be repeated, from the rate of each contender.
+    pub(super) fn add_single_pass(
+        &mut self,
+        row: PeerRow,
+        contenders: &[RowContender],
+        rates: Vec<f64>,
+    ) {
+        let rates: Vec<_> = contenders.iter().map(|one| one.name).zip(rates).collect();
+        for (name, rate) in &rates {
+            eprintln!("{row:?}: {name} {rate:.0}/s");
+            self.details.measured(json!({ "row": row, "product": name, "per_second": rate }));
+        }
+        self.summary.row(format_summary(row, &rates));
     }
 
     pub(super) fn finish(self) {

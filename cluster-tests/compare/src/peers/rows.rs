@@ -22,12 +22,16 @@ pub(super) enum PeerRow {
     GetSingle,
     /// Reads from the leader without a leadership check on one connection
     GetSession,
+    /// Linearizable reads from a leader with a lease on one connection
+    GetLease,
     /// A JavaScript function that returns a constant
     FunctionConstant,
     /// A JavaScript function that reads one row with supabase-js
     FunctionRead,
     /// Full-text search
     Text,
+    /// The first execution of each full-text query
+    TextCold,
     /// Approximate nearest-neighbor search
     Vector,
 }
@@ -52,9 +56,10 @@ impl PeerRow {
             | Self::Insert
             | Self::InsertSingle
             | Self::GetSingle
-            | Self::GetSession => RowGroup::Documents,
+            | Self::GetSession
+            | Self::GetLease => RowGroup::Documents,
             Self::FunctionConstant | Self::FunctionRead => RowGroup::Functions,
-            Self::Text => RowGroup::Text,
+            Self::Text | Self::TextCold => RowGroup::Text,
             Self::Vector => RowGroup::Vector,
         }
     }
@@ -69,9 +74,11 @@ impl PeerRow {
             Self::Insert | Self::InsertSingle => "insert with a secondary index",
             Self::GetSingle => "get by ID, linearizable",
             Self::GetSession => "get by ID, no leadership check",
+            Self::GetLease => "get by ID, linearizable with leases",
             Self::FunctionConstant => "function that returns a constant",
             Self::FunctionRead => "function that reads a row with supabase-js",
             Self::Text => "full-text top 10",
+            Self::TextCold => "full-text top 10, cold cache",
             Self::Vector => "vector top 10",
         }
     }
@@ -85,9 +92,13 @@ impl PeerRow {
             | Self::Counter
             | Self::Insert => 64,
             Self::FunctionConstant | Self::FunctionRead => 16,
-            Self::InsertSingle | Self::GetSingle | Self::GetSession | Self::Text | Self::Vector => {
-                1
-            }
+            Self::InsertSingle
+            | Self::GetSingle
+            | Self::GetSession
+            | Self::GetLease
+            | Self::Text
+            | Self::TextCold
+            | Self::Vector => 1,
         }
     }
 
@@ -106,8 +117,8 @@ impl PeerRow {
         match self {
             Self::Insert | Self::Vector => Some(1.5),
             Self::InsertSingle | Self::Text => Some(1.0),
-            Self::GetSession => Some(0.8),
-            Self::FunctionRead => Some(0.4),
+            Self::GetSession | Self::GetLease => Some(0.8),
+            Self::FunctionRead | Self::TextCold => Some(0.7),
             Self::FunctionConstant => Some(0.1),
             _ => None,
         }

@@ -1,12 +1,11 @@
 //! Full-text search on one node of AeroDB, Meilisearch and PostgreSQL.
 
-use std::time::Instant;
-
+use aerodb_load::LoadTarget;
 use anyhow::{Result, ensure};
 use cluster_tests::SeededDice;
 use serde_json::{Value, json};
 
-use super::rounds::{PeerRun, RowContender};
+use super::rounds::{PeerRun, RowContender, measure_single_pass};
 use super::rows::PeerRow;
 use super::targets::{HttpQueries, PostgresQueries};
 use super::{AerodbBuild, DATA_SEED, PeerProduct, SEARCH_QUERIES, start_postgres};
@@ -15,9 +14,13 @@ use crate::product::meilisearch::MeilisearchServer;
 use crate::search::descriptions::descriptions;
 use crate::search::texts::{ArticleComposer, SEARCH, define_text_index, load_postgres_articles};
 use crate::search::{RESULTS, build_index, build_search_body, insert, search};
-use crate::table::thousands;
 
 const ARTICLES: &str = "articles";
+/// The number of queries whose results are counted.
+const COUNTED_QUERIES: usize = 100;
+
+/// A product, and the rate of its first pass.
+type WarmedContender = (RowContender, f64);
 
 /// The articles and queries that every product gets.
 struct TextDataset {
@@ -31,27 +34,29 @@ impl TextDataset {
         (0..self.articles).map(|number| self.composer.build_document(number))
     }
 
-    /// Runs every query once, which warms the caches, and describes that first pass. The number of
-    /// results shows that the products do comparable work.
+    /// Measures the first pass, which also warms the caches. The number of results shows that the
+    /// products do comparable work.
     async fn run_first_pass(
         &self,
+        name: &'static str,
         ranking: &str,
+        pids: Vec<u32>,
+        target: impl LoadTarget,
         count_results: impl AsyncFn(&str) -> Result<usize>,
-    ) -> Result<String> {
-        let started = Instant::now();
+    ) -> Result<WarmedContender> {
+        let cold_rate = measure_single_pass(&target, &pids, SEARCH_QUERIES)?;
         let mut results = 0_usize;
-        for words in &self.queries {
+        for words in &self.queries[..COUNTED_QUERIES] {
             results += count_results(words.as_str()).await?;
         }
-        ensure!(results > 0, "{ranking}: no query returned a result");
-        let queries = self.queries.len() as f64;
-        let rate = thousands(queries / started.elapsed().as_secs_f64());
-        let mean = results as f64 / queries;
-        Ok(format!("{ranking}, {mean:.1} results per query, first pass {rate}/s"))
+        ensure!(results > 0, "{name}: no query returned a result");
+        let mean = results as f64 / COUNTED_QUERIES as f64;
+        let setting = format!("{ranking}, {mean:.1} results per query");
+        Ok((RowContender::new(name, &setting, pids, target), cold_rate))
     }
 }
 
-pub(super) async fn measure_row(run: &mut PeerRun<'_>) -> Result<()> {
+pub(super) async fn measure_rows(run: &mut PeerRun<'_>, rows: &[PeerRow]) -> Result<()> {
     let composer = ArticleComposer::new(descriptions()?, DATA_SEED);
     let mut dice = SeededDice(DATA_SEED);
     let queries = (0..SEARCH_QUERIES).map(|_| composer.search(&mut dice)).collect();
@@ -72,10 +77,17 @@ pub(super) async fn measure_row(run: &mut PeerRun<'_>) -> Result<()> {
         run.report.version("PostgreSQL", &server.version);
         contenders.push(prepare_postgres(server, &dataset).await?);
     }
-    run.measure_row(PeerRow::Text, SEARCH_QUERIES, &contenders)
+    let (contenders, cold_rates): (Vec<_>, Vec<_>) = contenders.into_iter().unzip();
+    if rows.contains(&PeerRow::Text) {
+        run.measure_row(PeerRow::Text, SEARCH_QUERIES, &contenders)?;
+    }
+    if rows.contains(&PeerRow::TextCold) {
+        run.add_single_pass(PeerRow::TextCold, &contenders, cold_rates);
+    }
+    Ok(())
 }
 
-async fn prepare_aerodb(build: &AerodbBuild, dataset: &TextDataset) -> Result<RowContender> {
+async fn prepare_aerodb(build: &AerodbBuild, dataset: &TextDataset) -> Result<WarmedContender> {
     eprintln!("indexing articles in {}", build.name);
     let client = build.aerodb.cluster.client(1);
     client.post("/admin/collections", &json!({ "name": ARTICLES })).await?.ok()?;
@@ -90,8 +102,7 @@ async fn prepare_aerodb(build: &AerodbBuild, dataset: &TextDataset) -> Result<Ro
         dataset.queries.iter().map(|words| build_search_body(&build_filter(words), "_relevance"));
     let path = format!("/api/{ARTICLES}/query");
     let target = HttpQueries::build_target(build.aerodb.nodes()?, &path, bodies);
-    let setting = dataset.run_first_pass("BM25", count_results).await?;
-    Ok(RowContender::new(build.name, &setting, build.aerodb.pids(), target))
+    dataset.run_first_pass(build.name, "BM25", build.aerodb.pids(), target, count_results).await
 }
 
 /// Builds a query that requires all words, as in the other products. The trailing space prevents
@@ -106,7 +117,7 @@ fn build_meilisearch_query(words: &str) -> Value {
 async fn prepare_meilisearch(
     server: &MeilisearchServer,
     dataset: &TextDataset,
-) -> Result<RowContender> {
+) -> Result<WarmedContender> {
     eprintln!("indexing articles in Meilisearch");
     let settings =
         json!({ "searchableAttributes": ["title", "body"], "typoTolerance": { "enabled": false } });
@@ -118,11 +129,18 @@ async fn prepare_meilisearch(
     };
     let bodies = dataset.queries.iter().map(|words| build_meilisearch_query(words));
     let target = HttpQueries::build_target(vec![server.endpoint()?], &path, bodies);
-    let setting = dataset.run_first_pass("default ranking, exact words", count_results).await?;
-    Ok(RowContender::new("Meilisearch", &setting, server.pids(), target))
+    dataset
+        .run_first_pass(
+            "Meilisearch",
+            "default ranking, exact words",
+            server.pids(),
+            target,
+            count_results,
+        )
+        .await
 }
 
-async fn prepare_postgres(server: &Postgres, dataset: &TextDataset) -> Result<RowContender> {
+async fn prepare_postgres(server: &Postgres, dataset: &TextDataset) -> Result<WarmedContender> {
     eprintln!("indexing articles in PostgreSQL");
     let client = server.connect().await?;
     load_postgres_articles(&client, dataset.articles, &dataset.composer).await?;
@@ -131,6 +149,7 @@ async fn prepare_postgres(server: &Postgres, dataset: &TextDataset) -> Result<Ro
         anyhow::Ok(rows.len())
     };
     let target = PostgresQueries::new(server, String::new(), SEARCH, dataset.queries.as_slice());
-    let setting = dataset.run_first_pass("GIN and ts_rank", count_results).await?;
-    Ok(RowContender::new("PostgreSQL", &setting, server.pids(), target))
+    dataset
+        .run_first_pass("PostgreSQL", "GIN and ts_rank", server.pids(), target, count_results)
+        .await
 }

@@ -5,6 +5,9 @@
 //! document may restrict a deletion. Documents that lose a reference are written last, once each.
 //! If one of their triggers raises an error, it is reported even if the deletion is also
 //! restricted.
+//!
+//! PostgreSQL works breadth-first instead, so a row that only a deeper cascade deletes still
+//! restricts the deletion or is updated. Under its rules, SQL tables do the same.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +23,7 @@ use crate::decide::refusal;
 use crate::decide::sql::native::refuse_sql;
 use crate::document::body::estimate_parse_steps;
 use crate::document::index::CompiledIndex;
+use crate::document::order::list_sql_columns;
 use crate::prepare::fields_of;
 use crate::storage::error::Error;
 
@@ -29,6 +33,31 @@ type LostReferences = Vec<(Arc<CompiledIndex>, BTreeSet<String>)>;
 /// Visits a referring document: its collection, the reference, and its id.
 type ReferrerVisitor<'v> = dyn FnMut(&mut OverlayWriter<'_>, u32, &Arc<CompiledIndex>, &str) -> Result<(), DecideError>
     + 'v;
+
+/// The references to which a step applies their deletion rule.
+#[derive(Clone, Copy, PartialEq)]
+enum ReferenceScope {
+    All,
+    /// The foreign keys of SQL tables that are not deferred.
+    Immediate,
+    /// All others.
+    Postponed,
+}
+
+impl ReferenceScope {
+    fn includes(self, writer: &OverlayWriter<'_>, referrer: u32, index: &CompiledIndex) -> bool {
+        self == Self::All
+            || (self == Self::Immediate)
+                == (writer.is_sql_table(referrer)
+                    && !writer.defers_reference(referrer, &index.definition.name))
+    }
+}
+
+impl OverlayWriter<'_> {
+    pub(in crate::decide) fn is_sql_table(&self, collection: u32) -> bool {
+        self.overlay.catalog().by_id(collection).is_some_and(|it| !list_sql_columns(it).is_empty())
+    }
+}
 
 impl ReferenceChecks {
     /// Applies the deletion rules to documents that refer to `deleted`, whose deletion is staged.
@@ -40,13 +69,17 @@ impl ReferenceChecks {
         writer: &mut OverlayWriter<'_>,
         mut deleted: Vec<DocKey>,
     ) -> Result<(), DecideError> {
-        let mut at = 0;
+        let (mut at, mut depth) = (0, 0..deleted.len());
         while let Some(target) = deleted.get(at).cloned() {
+            if at == depth.end && writer.overlay.catalog().has_postgres_rules() {
+                self.finish_deletions(writer, &deleted[depth], ReferenceScope::Immediate)?;
+                depth = at..deleted.len();
+            }
             at += 1;
             self.each_referrer(
                 writer,
                 &target,
-                OnDelete::Cascade,
+                (OnDelete::Cascade, ReferenceScope::All),
                 &mut |writer, collection, _, id| {
                     let found = writer.overlay.document(collection, id)?;
                     let to = find_target(writer, collection)?;
@@ -58,10 +91,22 @@ impl ReferenceChecks {
                 },
             )?;
         }
-        if let Err(stop) = self.check_restrictions(writer, &deleted) {
-            return Err(self.prefer_trigger_error(writer, &deleted, stop));
+        let (earlier, last) = deleted.split_at(depth.start);
+        self.finish_deletions(writer, earlier, ReferenceScope::Postponed)?;
+        self.finish_deletions(writer, last, ReferenceScope::All)
+    }
+
+    /// Applies the `restrict` and `set_null` rules of the references in `scope`.
+    fn finish_deletions(
+        &mut self,
+        writer: &mut OverlayWriter<'_>,
+        deleted: &[DocKey],
+        scope: ReferenceScope,
+    ) -> Result<(), DecideError> {
+        if let Err(stop) = self.check_restrictions(writer, deleted, scope) {
+            return Err(self.prefer_trigger_error(writer, deleted, stop));
         }
-        self.clear_references(writer, &deleted)
+        self.clear_references(writer, deleted, scope)
     }
 
     /// Refuses the deletions if a remaining document restricts one of them.
@@ -69,9 +114,11 @@ impl ReferenceChecks {
         &mut self,
         writer: &mut OverlayWriter<'_>,
         deleted: &[DocKey],
+        scope: ReferenceScope,
     ) -> Result<(), DecideError> {
         for target in deleted {
-            self.each_referrer(writer, target, OnDelete::Restrict, &mut |writer, collection, index, id| {
+            let rule = (OnDelete::Restrict, scope);
+            self.each_referrer(writer, target, rule, &mut |writer, collection, index, id| {
                 let catalog = writer.overlay.catalog();
                 let (of, by) = (name(catalog, target.0), name(catalog, collection));
                 let detail = format!(
@@ -113,7 +160,7 @@ impl ReferenceChecks {
         if !fires_triggers {
             return stop;
         }
-        match self.clear_references(writer, deleted) {
+        match self.clear_references(writer, deleted, ReferenceScope::All) {
             Err(DecideError::Refused(found)) if precedes_restriction(&found) => found.into(),
             Err(failed @ DecideError::Failed(_)) => failed,
             _ => stop,
@@ -125,13 +172,14 @@ impl ReferenceChecks {
         &mut self,
         writer: &mut OverlayWriter<'_>,
         deleted: &[DocKey],
+        scope: ReferenceScope,
     ) -> Result<(), DecideError> {
         let mut losses: BTreeMap<DocKey, LostReferences> = BTreeMap::new();
         for target in deleted {
             self.each_referrer(
                 writer,
                 target,
-                OnDelete::SetNull,
+                (OnDelete::SetNull, scope),
                 &mut |writer, collection, index, id| {
                     if losses.len() >= writer.limits.bulk_documents_max {
                         return Err(too_many(writer).into());
@@ -159,14 +207,19 @@ impl ReferenceChecks {
     ) -> Result<(), DecideError> {
         let target = (collection, id.to_owned());
         for kind in [OnDelete::Cascade, OnDelete::Restrict, OnDelete::SetNull] {
-            self.each_referrer(writer, &target, kind, &mut |writer, _, _, _| {
-                let message = format!(
-                    "update on table \"{}\" violates a foreign key constraint: other rows \
+            self.each_referrer(
+                writer,
+                &target,
+                (kind, ReferenceScope::All),
+                &mut |writer, _, _, _| {
+                    let message = format!(
+                        "update on table \"{}\" violates a foreign key constraint: other rows \
                      reference the key",
-                    name(writer.overlay.catalog(), collection)
-                );
-                Err(refuse_sql(SqlError::new("23503", message)))
-            })?;
+                        name(writer.overlay.catalog(), collection)
+                    );
+                    Err(refuse_sql(SqlError::new("23503", message)))
+                },
+            )?;
         }
         Ok(())
     }
@@ -177,11 +230,12 @@ impl ReferenceChecks {
         &mut self,
         writer: &mut OverlayWriter<'_>,
         (collection, target): &DocKey,
-        kind: OnDelete,
+        (kind, scope): (OnDelete, ReferenceScope),
         found: &mut ReferrerVisitor<'_>,
     ) -> Result<(), DecideError> {
-        let leads_here = |(_, index): &&(u32, Arc<CompiledIndex>)| {
+        let leads_here = |(referrer, index): &&(u32, Arc<CompiledIndex>)| {
             index.reference().is_some_and(|it| it.on_delete() == kind)
+                && scope.includes(writer, *referrer, index)
         };
         let references: Vec<_> = writer
             .overlay

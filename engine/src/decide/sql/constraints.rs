@@ -55,6 +55,8 @@ pub(super) struct StatementWrites {
     pub(super) changes: Vec<(u32, String, RowChange)>,
     /// How many of `changes` were searched for cascades.
     searched: usize,
+    /// The `changes` at the depth of cascades that is being searched.
+    depth: std::ops::Range<usize>,
     cascades: VecDeque<PendingCascade>,
     /// The statement's own rows are written, and further ones are cascades.
     pub(super) is_cascading: bool,
@@ -212,6 +214,7 @@ impl OverlayHost<'_, '_> {
                     return Ok(Some(action));
                 }
             }
+            self.finish_depth(meter)?;
             let writes = &mut self.statement.writes;
             let Some((collection, target, change)) = writes.changes.get(writes.searched) else {
                 return Ok(None);
@@ -222,6 +225,36 @@ impl OverlayHost<'_, '_> {
                 self.statement.writes.cascades = self.list_cascades(collection, &target, meter)?;
             }
         }
+    }
+
+    /// Checks the deletions at one depth of cascades before the next begins. In PostgreSQL, a row
+    /// that only a deeper cascade deletes still restricts them.
+    fn finish_depth(&mut self, meter: &mut SqlMeter) -> Result<(), HostError> {
+        let writes = &mut self.statement.writes;
+        let next = writes.searched..writes.changes.len();
+        // The actions of the keys that SQL enforces do not run in the order of their depth.
+        if next.start != writes.depth.end
+            || next.is_empty()
+            || !self.statement.keys.changes.is_empty()
+            || !self.writer.overlay.catalog().has_postgres_rules()
+        {
+            return Ok(());
+        }
+        let finished = std::mem::replace(&mut writes.depth, next);
+        let restricts = |referrer: u32, index: &CompiledIndex| {
+            let name = self.name_constraint(referrer, index);
+            index.reference().is_some_and(|it| it.on_delete() == OnDelete::Restrict)
+                && self.writer.is_sql_table(referrer)
+                && !self.is_deferred(referrer, name, Some(RowOperation::Delete))
+        };
+        for (collection, id, change) in &self.statement.writes.changes[finished] {
+            if matches!(change, RowChange::Removed { cascades: true })
+                && self.writer.overlay.document(*collection, id)?.is_none()
+            {
+                self.check_unreferenced(*collection, id, restricts, meter)?;
+            }
+        }
+        Ok(())
     }
 
     fn list_cascades(

@@ -48,6 +48,9 @@ service:
 httpsSecret: ""
 # An existing secret with the key `service-key`. By default, one is generated on installation.
 serviceKeySecret: ""
+# An existing secret with the key `vault-key`, from `openssl rand -hex 32`. Only Vault needs it.
+# Backups do not contain it, so keep a copy.
+vaultKeySecret: ""
 # An existing secret with the node certificates: ca.crt, and node-N.crt and node-N.key for N = 0 to
 # 2, as created by `aerodb cert node` for RELEASE-N.RELEASE-nodes. By default, certificates that are
 # valid for ten years are generated on installation.

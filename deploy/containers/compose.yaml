@@ -20,6 +20,8 @@ x-node: &node
 
 x-environment: &environment
   AERODB_SERVICE_KEY: ${AERODB_SERVICE_KEY:?set it to the service key}
+  # Needed only for Vault: the output of `openssl rand -hex 32`. Keep a copy.
+  AERODB_VAULT_KEY: ${AERODB_VAULT_KEY:-}
   AERODB_PEERS: 1=127.0.0.1:7501,2=127.0.0.1:7502,3=127.0.0.1:7503
 
 services:

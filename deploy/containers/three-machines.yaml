@@ -24,6 +24,8 @@ services:
       AERODB_PEER_ADDR: 0.0.0.0:7500
       AERODB_CERT_DIR: /etc/aerodb/certs
       AERODB_SERVICE_KEY_FILE: /etc/aerodb/service-key
+      # Needed only for Vault: the output of `openssl rand -hex 32`. Keep a copy.
+      AERODB_VAULT_KEY: ${AERODB_VAULT_KEY:-}
       # For commands: docker compose -f three-machines.yaml exec node aerodb cluster status
       AERODB_URL: https://${AERODB_HTTPS_DOMAIN}
       AERODB_TOKEN_FILE: /etc/aerodb/service-key

@@ -284,6 +284,9 @@ impl RaftNode {
             wants_leadership: self.wants_leadership(),
             recovering,
             feature_level: self.options.feature_level,
+            vault_key_fingerprint: crate::members::vault_keys::compute_fingerprint(
+                &self.storage.engine,
+            ),
             cluster_feature_level: meta.level_in_force(),
             clock_ms: self.upkeep.clock.now_ms(),
             clock_ahead_ms: self.upkeep.time.verdict().ahead_ms(),

@@ -177,6 +177,7 @@ fn note(node: &RaftNode) {
 async fn ask_all(node: Arc<RaftNode>, turn: u64) {
     // A quorum can expire without any event.
     note(&node);
+    members::vault_keys::compare_vault_keys(&node);
     let others: Vec<u64> = node.network.peers.others().into_keys().collect();
     let leader = node.consensus.leadership.borrow().leader;
     let due = |id: &&u64| turn.is_multiple_of(ASK_OTHERS_EVERY) || Some(**id) == leader;

@@ -43,7 +43,7 @@ async fn run_job(state: &ApiState, job: &CronJob, now_ms: u64) -> Result<(), Pro
             let statements = statements.into_iter().map(str::to_owned).collect();
             let sql = proto::RunSql { statements, ..Default::default() };
             match state.run_cron_job(sql, record_run(job, now_ms, None)?).await {
-                Err(problem) if is_final(&problem) => problem.detail().to_owned(),
+                Err(problem) if is_final(&problem) => problem.describe_for_storage(false),
                 // After any other error the job stays due, unless it has run.
                 other => return other.map(drop),
             }

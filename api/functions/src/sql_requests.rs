@@ -12,8 +12,8 @@ use aerodb_raft::ReadConsistency;
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
-use futures::FutureExt;
 use futures::future::BoxFuture;
+use futures::{FutureExt, TryFutureExt};
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -41,6 +41,7 @@ const CONNECTION_HEADERS: [HeaderName; 5] = [
 ];
 /// Failed requests that one write discards.
 const DISCARDED_PER_WRITE_MAX: usize = 100;
+const HIDDEN_HOST: &str = "(hidden)";
 
 /// The data of a job, as the engine stores it.
 #[derive(Deserialize)]
@@ -116,7 +117,15 @@ pub(super) fn send(state: ApiState, job: OutboxJob) -> BoxFuture<'static, JobOut
             return JobOutcome::Hopeless(error.to_owned());
         }
         match FunctionHost::of(&state).serving() {
-            Ok(serving) => send_with(&serving.outgoing, &job.id, job.data, is_sent_once).await,
+            Ok(serving) => {
+                send_with(
+                    &serving.outgoing,
+                    &job.id,
+                    job.data,
+                    (is_sent_once, job.sealed_data.is_some()),
+                )
+                .await
+            }
             Err(problem) => JobOutcome::Failed(problem.detail().to_owned()),
         }
     }
@@ -127,7 +136,7 @@ async fn send_with(
     outgoing: &OutgoingClient,
     id: &str,
     data: Value,
-    is_sent_once: bool,
+    (is_sent_once, is_sealed): (bool, bool),
 ) -> JobOutcome {
     let fail_after_sending = if is_sent_once { JobOutcome::Hopeless } else { JobOutcome::Failed };
     let Ok(queued) = serde_json::from_value::<QueuedRequest>(data) else {
@@ -137,7 +146,8 @@ async fn send_with(
         Ok(request) => request,
         Err(error) => return JobOutcome::Hopeless(error.to_owned()),
     };
-    match timeout(Duration::from_millis(queued.timeout_ms), outgoing.send(request)).await {
+    let sending = outgoing.send(request).map_err(|it| if is_sealed { hide_host(it) } else { it });
+    match timeout(Duration::from_millis(queued.timeout_ms), sending).await {
         Ok(Ok(response)) => judge_status(response.status(), fail_after_sending),
         Ok(Err(error @ (OutgoingError::Url | OutgoingError::Private(_)))) => {
             JobOutcome::Hopeless(error.to_string())
@@ -148,6 +158,16 @@ async fn send_with(
             "the receiver did not respond within {} ms",
             queued.timeout_ms
         )),
+    }
+}
+
+/// Errors are stored, and the host of a sealed request can be a Vault secret.
+fn hide_host(error: OutgoingError) -> OutgoingError {
+    match error {
+        OutgoingError::Unknown(_) => OutgoingError::Unknown(HIDDEN_HOST.to_owned()),
+        OutgoingError::Private(_) => OutgoingError::Private(HIDDEN_HOST.to_owned()),
+        OutgoingError::Tls(error) => OutgoingError::Tls(error.kind().into()),
+        other => other,
     }
 }
 
@@ -205,15 +225,20 @@ pub(crate) async fn list(
     caller: Caller,
     _: NoQuery,
 ) -> Result<Response, Problem> {
-    let items = read_failures(&state, &caller).await?.into_iter().map(|job| FailedSqlRequest {
-        method: job.data["method"].as_str().unwrap_or_default().to_owned(),
-        origin: redact_url(job.data["url"].as_str().unwrap_or_default()),
-        attempts: job.attempts,
-        error: job.error,
-        created_at: aerodb_engine::rfc3339(job.created_ms),
-        next_at: job.due_ms.map(aerodb_engine::rfc3339),
-        id: job.id,
-    });
+    // Only those who can read Vault may see the origin of a sealed request.
+    let unseal = |job: OutboxJob| {
+        if caller.is_developer() { job.unseal(&state).unwrap_or(job) } else { job }
+    };
+    let items =
+        read_failures(&state, &caller).await?.into_iter().map(unseal).map(|job| FailedSqlRequest {
+            method: job.data["method"].as_str().unwrap_or_default().to_owned(),
+            origin: job.data["url"].as_str().map_or_else(|| HIDDEN_HOST.to_owned(), redact_url),
+            attempts: job.attempts,
+            error: job.error,
+            created_at: aerodb_engine::rfc3339(job.created_ms),
+            next_at: job.due_ms.map(aerodb_engine::rfc3339),
+            id: job.id,
+        });
     serialized(StatusCode::OK, &FailedSqlRequests { items: items.collect() })
 }
 
@@ -286,7 +311,7 @@ mod tests {
     async fn private_addresses_and_redirects_fail_permanently_without_secrets() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/sesame", listener.local_addr().unwrap());
-        let refused = send_with(&OutgoingClient::new(&[]), "1", queue(&url), false).await;
+        let refused = send_with(&OutgoingClient::new(&[]), "1", queue(&url), (false, false)).await;
         assert!(matches!(&refused, JobOutcome::Hopeless(why) if why.contains("private_networks")));
         assert!(listener.accept().now_or_never().is_none());
 
@@ -301,7 +326,7 @@ mod tests {
         let opened = OutgoingClient::new(&["127.0.0.0/8".parse().unwrap()]);
         let error = "the receiver returned 307 Temporary Redirect; redirects are not followed";
         assert_eq!(
-            send_with(&opened, "1", queue(&url), false).await,
+            send_with(&opened, "1", queue(&url), (false, false)).await,
             JobOutcome::Hopeless(error.into())
         );
         receiver.abort();

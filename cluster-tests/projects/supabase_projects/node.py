@@ -82,11 +82,12 @@ def start_node(binary: Path) -> Iterator[AeroNode]:
         node = AeroNode(binary, f"http://{http_address}", f"aero_sk_{secrets.token_hex(24)}")
         # Unlike `dev`, `server` creates no admin account, which would be a row of auth.users.
         command = ["server", "--insecure", "--node-id=1", f"--peers=1={peer_address}"]
+        keys = {"AERODB_SERVICE_KEY": node.service_key, "AERODB_VAULT_KEY": secrets.token_hex(32)}
         with log.open("wb") as output:
             process = subprocess.Popen(
                 [binary, *command, "--http-addr", http_address, "--peer-addr", peer_address],
                 cwd=directory,
-                env=_make_environment() | {"AERODB_SERVICE_KEY": node.service_key},
+                env=_make_environment() | keys,
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,

@@ -96,6 +96,11 @@ spec:
               value: /aerodb/certs/$(POD_NAME)
             - name: AERODB_SERVICE_KEY_FILE
               value: /aerodb/key/service-key
+            {{- with .Values.vaultKeySecret }}
+            - name: AERODB_VAULT_KEY
+              valueFrom:
+                secretKeyRef: { name: {{ . | quote }}, key: vault-key }
+            {{- end }}
             - name: AERODB_DATA_DIR
               value: /var/lib/aerodb
             - name: AERODB_HTTP_ADDR

@@ -385,6 +385,10 @@ pub trait SqlHost {
     /// Turns policies off for the code of a definer, or on again.
     fn set_definer(&mut self, is_definer: bool);
 
+    /// Names the table whose trigger function starts outside any other trigger, and `None` when
+    /// that function ends. The host may report another caller in between.
+    fn set_outer_trigger(&mut self, _table: Option<&SqlTable>) {}
+
     /// Says whether a volatile function is running, which sees the writes of the statement that
     /// calls it. Returns the previous value.
     fn set_volatile(&mut self, _is_volatile: bool) -> bool {

@@ -5,10 +5,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chacha20poly1305::aead::{Aead, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
+use hmac::{Hmac, Mac};
 use sha2::{Digest, Sha256};
 
-/// Long enough that random nonces never repeat.
-pub(crate) const NONCE_BYTES: usize = 24;
+/// Long enough that pseudorandom nonces never repeat.
+const NONCE_BYTES: usize = 24;
 
 /// A key for XChaCha20-Poly1305.
 #[derive(Clone, PartialEq, Eq)]
@@ -22,26 +23,43 @@ impl VaultKey {
         )
     }
 
-    /// Returns the nonce and the ciphertext in Base64. They are valid only for the secret `id`.
-    pub(crate) fn encrypt(
-        &self,
-        id: &str,
-        plaintext: &str,
-        nonce: [u8; NONCE_BYTES],
-    ) -> Option<String> {
-        let payload = Payload { msg: plaintext.as_bytes(), aad: id.as_bytes() };
-        let ciphertext =
-            XChaCha20Poly1305::new(&self.0.into()).encrypt(&nonce.into(), payload).ok()?;
-        Some(STANDARD.encode([&nonce[..], &ciphertext].concat()))
+    /// Lets nodes compare their keys without revealing them.
+    pub fn fingerprint(&self) -> String {
+        STANDARD.encode(self.derive_subkey("fingerprint"))
     }
 
-    /// Returns `None` unless this key encrypted `stored` for the secret `id`.
-    pub(crate) fn decrypt(&self, id: &str, stored: &str) -> Option<String> {
-        let bytes = STANDARD.decode(stored).ok()?;
-        let (nonce, ciphertext) = bytes.split_first_chunk::<NONCE_BYTES>()?;
-        let payload = Payload { msg: ciphertext, aad: id.as_bytes() };
-        let cipher = XChaCha20Poly1305::new(&self.0.into());
-        String::from_utf8(cipher.decrypt(&(*nonce).into(), payload).ok()?).ok()
+    fn derive_subkey(&self, purpose: &str) -> [u8; 32] {
+        Sha256::new().chain_update(purpose).chain_update(self.0).finalize().into()
+    }
+
+    /// Returns the nonce and the ciphertext, which are valid only for `context`.
+    ///
+    /// The nonce is an HMAC of the input, as in SIV modes, so the engine needs no randomness. This
+    /// reveals only whether two plaintexts of the same context are equal.
+    pub(crate) fn encrypt_bytes(&self, context: &str, plaintext: &[u8]) -> Option<Vec<u8>> {
+        let mac = <Hmac<Sha256> as Mac>::new_from_slice(&self.derive_subkey("nonce")).ok()?;
+        let digest = mac.chain_update(Sha256::digest(context)).chain_update(plaintext).finalize();
+        let nonce = *digest.into_bytes().first_chunk::<NONCE_BYTES>()?;
+        let payload = Payload { msg: plaintext, aad: context.as_bytes() };
+        let ciphertext =
+            XChaCha20Poly1305::new(&self.0.into()).encrypt(&nonce.into(), payload).ok()?;
+        Some([&nonce[..], &ciphertext].concat())
+    }
+
+    pub(crate) fn decrypt_bytes(&self, context: &str, stored: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, ciphertext) = stored.split_first_chunk::<NONCE_BYTES>()?;
+        let payload = Payload { msg: ciphertext, aad: context.as_bytes() };
+        XChaCha20Poly1305::new(&self.0.into()).decrypt(&(*nonce).into(), payload).ok()
+    }
+
+    /// Encrypts `plaintext` as Base64. `context` identifies the record that will hold it.
+    pub fn encrypt(&self, context: &str, plaintext: impl AsRef<[u8]>) -> Option<String> {
+        Some(STANDARD.encode(self.encrypt_bytes(context, plaintext.as_ref())?))
+    }
+
+    /// Returns `None` unless this key encrypted `stored` for `context`.
+    pub fn decrypt(&self, context: &str, stored: &str) -> Option<String> {
+        String::from_utf8(self.decrypt_bytes(context, &STANDARD.decode(stored).ok()?)?).ok()
     }
 }
 
@@ -58,7 +76,7 @@ mod tests {
     #[test]
     fn decryption_needs_the_same_key_and_id() {
         let key = VaultKey::derive("one");
-        let stored = key.encrypt("a", "sesame", [1; NONCE_BYTES]).unwrap();
+        let stored = key.encrypt("a", "sesame").unwrap();
         assert_eq!(key.decrypt("a", &stored).as_deref(), Some("sesame"));
         assert_eq!(key.decrypt("b", &stored), None);
         assert_eq!(VaultKey::derive("two").decrypt("a", &stored), None);

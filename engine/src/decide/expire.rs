@@ -69,7 +69,9 @@ pub(super) fn expire(
             break;
         }
         if done.kept.is_empty() {
-            done.kept_because = refusal.detail;
+            let hidden = refusal.sql.filter(|it| it.may_quote_secret);
+            done.kept_because =
+                hidden.map_or(refusal.detail, |it| format!("SQL error {}", it.sqlstate));
         }
         done.kept.push(seen.id.clone());
     }

@@ -463,7 +463,8 @@ impl Decider {
         };
         self.building.opens_session |= matches!(result, proto::outcome::Result::Session(_));
         let may_hide_fields = field_checks::may_hide_fields(self.overlay.catalog(), &result);
-        let outcome = Outcome { revision, time_ms, changed, may_hide_fields, result: Some(result) };
+        let mut outcome =
+            Outcome { revision, time_ms, changed, may_hide_fields, result: Some(result) };
         let record = without_bodies(&outcome);
         let seq = self.next_seq();
         let idempotency = remember.map(|key| key.record(time_ms, &record));
@@ -491,6 +492,7 @@ impl Decider {
         };
         self.building.bytes += effects.encoded_len();
         self.building.effects.push(effects);
+        self.overlay.unseal_outcome(&mut outcome);
         CommandVerdict::Proposed(outcome)
     }
 
@@ -507,7 +509,8 @@ impl Decider {
     }
 
     /// A response that depends on everything decided so far.
-    fn read(&self, outcome: Outcome) -> CommandVerdict {
+    fn read(&self, mut outcome: Outcome) -> CommandVerdict {
+        self.overlay.unseal_outcome(&mut outcome);
         let building = !self.building.effects.is_empty();
         CommandVerdict::Read {
             outcome,

@@ -202,6 +202,10 @@ impl Overlay {
         }
     }
 
+    pub(super) fn list_voters_without_vault_key(&self) -> Vec<u64> {
+        self.engine.voters_without_vault_key.lock().clone()
+    }
+
     pub(super) fn limits(&self) -> &Limits {
         self.detached.as_ref().map_or(self.engine.limits(), |state| &state.limits)
     }

@@ -94,7 +94,7 @@ impl ScanSource for StatementState<'_> {
     }
 
     fn vault_key(&self) -> Option<&VaultKey> {
-        self.overlay().limits().vault_key.as_ref()
+        self.overlay().use_vault_key()
     }
 
     fn index_usage(&self) -> &IndexUsage {

@@ -44,6 +44,8 @@ pub struct Engine {
     current: ArcSwap<EngineState>,
     /// Held while apply or install changes the state.
     writing: Mutex<()>,
+    /// The voters that lack this node's Vault key. While there are any, no secret is stored.
+    pub(crate) voters_without_vault_key: Mutex<Vec<u64>>,
     /// Index usage statistics. They are shared with every state, so they survive a snapshot
     /// install.
     pub(crate) uses: Arc<IndexUsage>,
@@ -77,12 +79,18 @@ impl Engine {
             uses: current.uses.clone(),
             current: ArcSwap::from_pointee(current),
             writing: Mutex::new(()),
+            voters_without_vault_key: Mutex::default(),
         })
     }
 
     /// The engine's limits.
     pub fn limits(&self) -> &Limits {
         &self.limits
+    }
+
+    /// Records the voters that could not decrypt a secret that this node stores.
+    pub fn set_voters_without_vault_key(&self, voters: Vec<u64>) {
+        *self.voters_without_vault_key.lock() = voters;
     }
 
     /// Reports all SQL that runs on this node to `observer`. Later calls have no effect.

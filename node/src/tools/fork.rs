@@ -97,6 +97,7 @@ impl TemporaryFork {
         command.args(cors_origins.iter().map(|origin| format!("--cors-origins={origin}")));
         // The environment can hold the source's token and configuration.
         command.env_clear().env("AERODB_SERVICE_KEY", key.expose());
+        command.env("AERODB_VAULT_KEY", random_service_key());
         let log = File::create(directory.path().join(LOG_FILE))?;
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         os::leave_terminal(&mut command);

@@ -20,6 +20,7 @@ mod record;
 mod remove;
 pub(crate) mod reports;
 pub(crate) mod topology;
+pub(crate) mod vault_keys;
 
 pub(crate) use names::CertificateNames;
 pub use pause::PauseError;

@@ -114,6 +114,7 @@ pub(crate) async fn ask(node: Arc<RaftNode>, id: u64) {
             }
         };
         node.upkeep.member_reports.lock().insert(id, MemberReport { status, at, clock });
+        super::vault_keys::compare_vault_keys(&node);
     }
 }
 

@@ -82,6 +82,7 @@ pub(crate) fn data_status(
         zone: options.zone.clone(),
         recovering: true,
         feature_level: options.feature_level,
+        vault_key_fingerprint: crate::members::vault_keys::compute_fingerprint(engine),
         cluster_feature_level: engine.meta().level_in_force(),
         log_loss: if is_blank { LogLoss::Entries } else { marked }.into(),
         integrity: Some(integrity.status()),

@@ -86,7 +86,11 @@ pub struct OutboxJob {
     /// The service that runs it.
     kind: String,
     /// The input for the job's handler.
+    #[serde(default)]
     pub data: Value,
+    /// Replaces `data` if the transaction handled a Vault secret. The Vault key encrypts it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sealed_data: Option<String>,
     /// When the job was enqueued.
     pub created_ms: u64,
     /// When the job is next due. Absent once it has failed permanently.
@@ -106,6 +110,13 @@ pub struct OutboxJob {
 }
 
 impl OutboxJob {
+    /// A copy with readable `data`, which must not be stored. `None` without the right Vault key.
+    pub fn unseal(&self, state: &ApiState) -> Option<Self> {
+        let Some(sealed) = &self.sealed_data else { return Some(self.clone()) };
+        let json = state.limits().vault_key.as_ref()?.decrypt(&self.id, sealed)?;
+        Some(Self { data: serde_json::from_str(&json).ok()?, ..self.clone() })
+    }
+
     /// For the handler of an HTTP request from SQL: whether the previous attempt recorded no
     /// result, so that the request may have been sent.
     pub fn was_interrupted(&self) -> bool {
@@ -119,6 +130,7 @@ impl OutboxJob {
             revision: 0,
             kind: kind.to_owned(),
             data,
+            sealed_data: None,
             created_ms: now_ms,
             due_ms: Some(now_ms),
             attempts: 0,
@@ -353,13 +365,22 @@ impl OutboxWorker {
     }
 }
 
-async fn run_attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
-    let working = AbortOnDropHandle::new(panics::spawn(work(state.clone(), job.clone())));
-    let result = match timeout(ATTEMPT_TIME_MAX, working).await {
+async fn call_handler(state: &ApiState, work: JobHandler, job: &OutboxJob) -> JobOutcome {
+    let Some(unsealed) = job.unseal(state) else {
+        // A retry would forget the interruption, and could send the request twice.
+        let fail = if job.was_interrupted() { JobOutcome::Hopeless } else { JobOutcome::Failed };
+        return fail("the job cannot be decrypted: give every node the original Vault key".into());
+    };
+    let working = AbortOnDropHandle::new(panics::spawn(work(state.clone(), unsealed)));
+    match timeout(ATTEMPT_TIME_MAX, working).await {
         Ok(Ok(result)) => result,
         Ok(Err(error)) => JobOutcome::Failed(error.to_string()),
         Err(_) => JobOutcome::Failed("the attempt timed out".to_owned()),
-    };
+    }
+}
+
+async fn run_attempt(state: &ApiState, work: JobHandler, job: OutboxJob) {
+    let result = call_handler(state, work, &job).await;
     let (now_ms, id, queue) = (state.now_ms(), job.id.clone(), find_queue(&job.kind));
     let unchanged = Condition::IfRevision(job.revision);
     let write = match apply_outcome(job, result, now_ms) {

@@ -17,6 +17,7 @@ use super::model::{
 use super::reader::DefinitionReader;
 use super::records::{describe_definitions, describe_native, describe_table};
 use super::render::{quote_key, render_definitions, render_table};
+use super::roles::is_server_role;
 use super::row_constraints::list_triggered;
 use super::table_changes::{
     CollectionOrigins, TableComparison, WantedTable, list_renamed, remove_notes,
@@ -362,7 +363,7 @@ fn list_table_notices(
     let list = |(table, is_exposed): (&ModelTable, bool)| {
         let mut notices = Vec::new();
         let holders = table.grants.iter().chain(table.column_grants.list_holders());
-        let holders = holders.filter(|(role, _)| role != "service_role");
+        let holders = holders.filter(|(role, _)| !is_server_role(role));
         let roles: BTreeSet<_> = holders.map(|(role, _)| role.as_str()).collect();
         let (roles, others): (Vec<_>, Vec<_>) =
             roles.into_iter().partition(|role| has_postgres_rules || API_ROLES.contains(role));

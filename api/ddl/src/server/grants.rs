@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use aerodb_engine::sql::AUTH_SERVICE_ROLE;
 use aerodb_sql::{SqlError, SqlResult};
 
 use super::cursor::{StatementCursor, exceed, refuse};
@@ -71,11 +72,18 @@ impl PrivilegeChange {
         Ok(Self { privileges, columns, roles: Vec::new(), is_granted })
     }
 
-    /// Reads the rest of the statement. No request runs as one of Supabase's internal roles.
-    fn read_grantees(&mut self, cursor: &mut StatementCursor<'_>) -> SqlResult<()> {
+    /// Reads the rest of the statement. Of Supabase's internal roles, only that of the auth service
+    /// ever runs SQL.
+    fn read_grantees(
+        &mut self,
+        cursor: &mut StatementCursor<'_>,
+        keeps_auth_role: bool,
+    ) -> SqlResult<()> {
         cursor.expect(if self.is_granted { "to" } else { "from" })?;
         self.roles = read_roles(cursor)?;
-        self.roles.retain(|role| !is_internal_role(role));
+        self.roles.retain(|role| {
+            !is_internal_role(role) || (keeps_auth_role && role == AUTH_SERVICE_ROLE)
+        });
         cursor.eat_any(&["with grant option", "cascade", "restrict"]);
         Ok(())
     }
@@ -208,7 +216,7 @@ impl DefinitionReader {
         ];
         let kind = cursor.eat_any(&kinds).unwrap_or("table");
         let mut objects = cursor.read_list(StatementCursor::read_key)?;
-        change.read_grantees(cursor)?;
+        change.read_grantees(cursor, self.model.postgres_rules)?;
         if !["table", "all tables in schema"].contains(&kind) {
             change.refuse_columns()?;
         }
@@ -285,7 +293,8 @@ impl DefinitionReader {
         change: &PrivilegeChange,
     ) -> SqlResult<()> {
         let are_schemas = kind.ends_with("schema");
-        let names_callers = change.roles.iter().any(|role| role != "service_role");
+        let names_callers =
+            change.roles.iter().any(|role| role != "service_role" && role != AUTH_SERVICE_ROLE);
         let skipped =
             objects.extract_if(.., |it| !is_app_schema(if are_schemas { &it.1 } else { &it.0 }));
         for key in skipped.collect::<Vec<_>>().iter().filter(|_| names_callers) {
@@ -383,7 +392,7 @@ impl DefinitionReader {
         change.refuse_columns()?;
         let kind = cursor.eat_any(&["tables", "functions", "routines", "sequences", "types"]);
         let kind = kind.ok_or_else(|| cursor.refuse_next("Grant on each object."))?;
-        change.read_grantees(cursor)?;
+        change.read_grantees(cursor, self.model.postgres_rules)?;
         if verb == "revoke" && change.roles.iter().any(|role| role == "service_role") {
             self.warn_of_service_role();
         }

@@ -6,6 +6,7 @@
 
 mod adoption;
 mod api_settings;
+mod auth_grants;
 mod blocks;
 mod catalog_views;
 mod changes;

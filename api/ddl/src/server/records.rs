@@ -91,6 +91,7 @@ pub(super) fn describe_definitions(model: &DefinitionModel) -> SqlDefinitions {
         has_file_policies: !model.file_policies.is_empty(),
         roles: model.describe_roles(),
         client_rules: model.describe_client_rules(),
+        auth_grants: super::auth_grants::describe_auth_grants(model),
         sequence_usage: model.describe_sequence_usage(),
         unavailable: Default::default(),
         source: String::new(),

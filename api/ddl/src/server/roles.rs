@@ -19,6 +19,11 @@ pub(super) fn is_internal_role(role: &str) -> bool {
     role.starts_with("supabase_") || ["postgres", "authenticator", "dashboard_user"].contains(&role)
 }
 
+/// Whether grants to `role` give an app's clients nothing.
+pub(super) fn is_server_role(role: &str) -> bool {
+    role == "service_role" || is_internal_role(role)
+}
+
 pub(super) fn is_built_in(role: &str) -> bool {
     API_ROLES.contains(&role) || is_internal_role(role)
 }

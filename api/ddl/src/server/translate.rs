@@ -14,6 +14,7 @@ use super::model::{
     format_origin,
 };
 use super::render::quote_key;
+use super::roles::is_server_role;
 use super::routines::list_search_path;
 use super::row_constraints::{adapt_constraints, lacks_native_form};
 use crate::definitions::columns::COMPOSITE_TYPE;
@@ -80,7 +81,7 @@ fn describe_database(model: &DefinitionModel, compiled: &SqlSchema) -> DatabaseS
     for (key, table) in &model.tables {
         schema.tables.push(describe_table(model, key, table));
         schema.grants.extend(table.column_grants.describe(key));
-        let grants = table.grants.iter().filter(|(role, _)| role != "service_role");
+        let grants = table.grants.iter().filter(|(role, _)| !is_server_role(role));
         schema.grants.extend(grants.map(|(role, operation)| TableGrant {
             schema: key.0.clone(),
             table: Some(key.1.clone()),

@@ -22,6 +22,16 @@ impl Problem {
         self.0.sql.as_ref()
     }
 
+    /// The detail for a history of runs. It has only the SQLSTATE if the failed command handled a
+    /// Vault secret, or if the caller knows that it `may_quote_secret`.
+    pub fn describe_for_storage(&self, may_quote_secret: bool) -> String {
+        if !may_quote_secret && !self.sql().is_some_and(|it| it.may_quote_secret) {
+            return self.detail().to_owned();
+        }
+        let code = self.sql().map_or(self.code().name(), |it| &it.sqlstate);
+        format!("error {code}; its message is not stored, because it could quote a Vault secret")
+    }
+
     /// Sets or replaces the SQL error.
     pub fn with_sql(mut self, failure: SqlFailure) -> Self {
         let failure = SqlFailure {

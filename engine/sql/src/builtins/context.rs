@@ -126,8 +126,11 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         }))
     });
     r.add("session_user", "-> text", |c, _| {
-        Ok(SqlValue::text(if c.session.host.caller().is_owner {
+        let caller = c.session.host.caller();
+        Ok(SqlValue::text(if caller.is_owner {
             "postgres"
+        } else if caller.role == "supabase_auth_admin" {
+            &caller.role
         } else {
             "authenticator"
         }))

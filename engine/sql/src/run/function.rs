@@ -196,9 +196,15 @@ impl SqlSession<'_> {
         }
         run.values.splice(first..first + values.len(), values);
         run.types[first..first + 2].fill(row_type.clone());
+        if self.trigger_depth == 0 {
+            self.host.set_outer_trigger(Some(&change.table));
+        }
         self.trigger_depth += 1;
         let returned = self.run_function(function, run);
         self.trigger_depth -= 1;
+        if self.trigger_depth == 0 {
+            self.host.set_outer_trigger(None);
+        }
         returned
     }
 

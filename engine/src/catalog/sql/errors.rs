@@ -44,6 +44,7 @@ pub fn to_failure(error: &SqlError) -> SqlFailure {
         column: position.column,
         is_constraint_declared: error.constraint.is_some() && error.cause != ErrorCause::Raised,
         audited_collections: Vec::new(),
+        may_quote_secret: false,
         message_template: shorten(&error.message_template),
     }
 }

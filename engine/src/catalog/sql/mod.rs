@@ -27,7 +27,10 @@ pub use typed_column::{TypedColumn, translate_like};
 pub(crate) use user_rows::{
     raise_session_epoch, read_identities, refuse_operator, write_identities,
 };
-pub use vault::VAULT_SECRETS;
+pub use vault::{VAULT_SECRETS, require_vault_key};
+
+/// The role of the triggers that the auth service fires under PostgreSQL's rules.
+pub const AUTH_SERVICE_ROLE: &str = "supabase_auth_admin";
 
 /// The system collection whose record holds the SQL definitions, and whose documents hold the last
 /// value of each sequence and the state of each materialized view.

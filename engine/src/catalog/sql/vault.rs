@@ -19,21 +19,28 @@ pub(crate) const PLAINTEXT_COLUMN: usize = 4;
 
 /// The error for a missing or wrong key. SQL cannot catch it, so an exception block cannot mistake
 /// a misconfigured node for a missing secret.
-fn refuse_key(message: &str, hint: &str) -> SqlError {
+pub(crate) fn refuse_key(message: &str, hint: &str) -> SqlError {
     with_hint(SqlError::new("55000", message).with_kind(ErrorKind::Unsupported), hint)
 }
 
-pub(crate) fn require_key(key: Option<&VaultKey>) -> SqlResult<&VaultKey> {
+/// The Vault key of this node.
+///
+/// # Errors
+/// `55000` if it has none.
+pub fn require_vault_key(key: Option<&VaultKey>) -> SqlResult<&VaultKey> {
     key.ok_or_else(|| {
-        refuse_key("this node has no Vault key", "Start every node with the same --vault-key-file.")
+        let hint = "Start every node with the same AERODB_VAULT_KEY or --vault-key-file. Generate \
+                    a first key with `openssl rand -hex 32`, and keep a copy: backups omit it.";
+        refuse_key("this node has no Vault key", hint)
     })
 }
 
 /// The plaintext of a row of either view.
 pub(crate) fn decrypt_secret(key: Option<&VaultKey>, row: &StoredRow) -> SqlResult<SqlValue> {
-    let plaintext = require_key(key)?.decrypt(&row.key, &row.values[CIPHERTEXT_COLUMN].to_string());
+    let plaintext =
+        require_vault_key(key)?.decrypt(&row.key, &row.values[CIPHERTEXT_COLUMN].to_string());
     plaintext.map(SqlValue::text).ok_or_else(|| {
-        let hint = "Start it with the original --vault-key-file, or delete from vault.secrets.";
+        let hint = "Start it with the original key, or delete from vault.secrets.";
         refuse_key("the Vault key of this node does not decrypt the stored secrets", hint)
     })
 }

@@ -92,6 +92,8 @@ pub(super) struct OverlayHost<'h, 'w> {
     pub(super) applied: AppliedState,
     /// The running code has its owner's rights, as in a `SECURITY DEFINER` function.
     pub(super) is_definer: bool,
+    /// A trigger is running as `supabase_auth_admin`.
+    pub(super) has_auth_role: bool,
     /// Set for a script that may switch roles.
     pub(super) assumed: Option<super::AssumedCallers<'w>>,
     /// The innermost statement, and those that enclose it.
@@ -124,6 +126,7 @@ impl<'h, 'w> OverlayHost<'h, 'w> {
             request,
             applied: AppliedState::new(),
             is_definer: false,
+            has_auth_role: false,
             assumed: None,
             statement: RunningStatement::default(),
             outer_statements: Vec::new(),
@@ -267,6 +270,7 @@ impl SqlHost for OverlayHost<'_, '_> {
     fn caller(&self) -> &SqlCaller {
         match self.writer.who {
             Some(who) => self.writer.overlay.sql.caller.get_or_init(|| sql::describe_caller(who)),
+            None if self.has_auth_role => &super::auth_role::AUTH_CALLER,
             None => &NODE_CALLER,
         }
     }
@@ -298,6 +302,10 @@ impl SqlHost for OverlayHost<'_, '_> {
 
     fn set_definer(&mut self, is_definer: bool) {
         self.is_definer = is_definer;
+    }
+
+    fn set_outer_trigger(&mut self, table: Option<&SqlTable>) {
+        self.has_auth_role = table.is_some_and(|table| self.is_written_by_auth_service(table));
     }
 
     fn estimate_rows(

@@ -5,6 +5,7 @@
 //! other writes. Both use an [`OverlayHost`], and all SQL of one command has one budget.
 
 mod assumed_callers;
+mod auth_role;
 mod constraints;
 mod cron;
 mod deferred;
@@ -14,6 +15,7 @@ mod host;
 pub(super) mod native;
 mod outbox;
 mod rows;
+mod sealing;
 mod sequences;
 mod shares;
 pub(super) mod source;
@@ -21,7 +23,7 @@ mod statistics;
 mod users;
 mod vault;
 
-use std::cell::{LazyCell, OnceCell, RefCell};
+use std::cell::{Cell, LazyCell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_proto as proto;
@@ -76,6 +78,8 @@ pub(super) struct SqlState {
     pub(super) audited_users: BTreeSet<String>,
     /// The HTTP requests that were queued.
     request_count: usize,
+    /// The command has encrypted or decrypted a Vault secret. No savepoint resets this.
+    has_secrets: Cell<bool>,
     /// The effects that create the system collections that the command is the first to use.
     catalog_effects: Vec<Effect>,
 }
@@ -92,6 +96,7 @@ impl SqlState {
             *self = Self { random, shares, ..Self::default() };
         }
         self.native = native::NativeState::default();
+        self.has_secrets.set(false);
         self.skips_triggers = command.skips_triggers;
         self.request_settings = match &command.op {
             Some(Op::RunSql(run)) => Some(run.settings.clone()),
@@ -185,6 +190,7 @@ fn with_host<'w, T>(
     let mut result = host.finish(result);
     writer.overlay.sql.trace = trace;
     if let Err(DecideError::Refused(proto::Refusal { sql: Some(sql), .. })) = &mut result {
+        sql.may_quote_secret = writer.overlay.sql.has_secrets.get();
         sql.audited_collections = writer.overlay.sql.audited_reads.keys().cloned().collect();
     }
     if failure == Some(ErrorKind::Panic) {
@@ -281,7 +287,9 @@ pub(super) fn run(
     }
     // References were checked after each statement. A remaining refusal can be about a row that
     // the caller is not allowed to see.
-    let results = proto::SqlResults { results, notices: notices.into_notices() };
+    let results =
+        proto::SqlResults { results, notices: notices.into_notices(), ..Default::default() };
+    let results = writer.overlay.seal_results(results)?;
     let decision = writer.finish(outcome::Result::Sql(results));
     Ok(match decision.map_err(|stop| stop.of_document(""))? {
         OperationDecision::Change { effects: documents, result } => {

@@ -48,7 +48,7 @@ pub(in crate::decide) struct NativeState {
     file_move: Option<moves::FileMove>,
     /// The command writes a user. Its triggers run without a caller, as they do in Supabase, whose
     /// auth server has its own database role.
-    writes_user: bool,
+    pub(super) writes_user: bool,
     /// The first table and operation that can run SQL, which name the command in the statistics.
     pub(super) first_write: Option<(u32, RowOperation)>,
     /// Whether any SQL has run for the command's rows.

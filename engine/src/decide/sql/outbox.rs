@@ -160,6 +160,7 @@ impl OverlayHost<'_, '_> {
             let id =
                 format!("{:016}{separator}{:05}", self.writer.stamp.revision, state.request_count);
             state.request_count += 1;
+            let fields = self.writer.overlay.seal_job(&id, fields)?;
             stage_system_document(self.writer, &to, (id, fields), None)?;
         }
         // The triggers of one command run in many sessions, each with its own memory limit.

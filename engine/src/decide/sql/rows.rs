@@ -66,6 +66,9 @@ impl OverlayHost<'_, '_> {
         operation: AccessOperation,
         side: PolicySide,
     ) -> Result<Rc<DocumentAccess>, HostError> {
+        if self.has_auth_role && !self.is_definer && !self.admits_auth_role(table, operation)? {
+            return Ok(Rc::new(DocumentAccess::Closed));
+        }
         let who = self.writer.who.unwrap_or(&Principal::Service);
         if let Some(access) = sql::decide_access(table, who, operation, self.is_definer)? {
             return Ok(Rc::new(access));

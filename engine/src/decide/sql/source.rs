@@ -37,7 +37,7 @@ impl ScanSource for OverlaySource<'_> {
     }
 
     fn vault_key(&self) -> Option<&VaultKey> {
-        self.overlay.limits().vault_key.as_ref()
+        self.overlay.use_vault_key()
     }
 
     fn index_usage(&self) -> &IndexUsage {

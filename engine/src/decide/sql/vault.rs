@@ -4,10 +4,9 @@ use aerodb_proto::FEATURE_LEVEL_9;
 use aerodb_sql::{ScanRequest, SecretChange, SqlError, SqlHost, SqlMeter, SqlType, SqlValue};
 
 use super::host::{HostError, OverlayHost, stage_system_document};
-use crate::base::vault_key::NONCE_BYTES;
 use crate::catalog::policy::DocumentAccess;
 use crate::catalog::sql::rows::parse_document;
-use crate::catalog::sql::vault::{decrypt_secret, require_key};
+use crate::catalog::sql::vault::{decrypt_secret, refuse_key, require_vault_key};
 use crate::catalog::sql::{TableKind, VAULT_SECRETS};
 use crate::document::json::Value;
 use crate::query::sql;
@@ -72,8 +71,7 @@ impl OverlayHost<'_, '_> {
         let fields = Value::Object(members.collect()).to_bytes();
         meter.spend(SECRET_STEPS + fields.len() / SECRET_BYTES_PER_STEP)?;
         if self.writer.overlay.catalog().get(VAULT_SECRETS.name).is_none() {
-            let advice = "backups do not contain the Vault key: keep a copy of --vault-key-file \
-                          (by default vault-key in the data directory), and give it to every node";
+            let advice = "backups do not contain the Vault key: keep a copy of it";
             self.report_notice("warning", advice);
         }
         let to = self.ensure_collection(&VAULT_SECRETS)?;
@@ -89,14 +87,12 @@ impl OverlayHost<'_, '_> {
     /// Encrypts `plaintext`. Fails if this node's key cannot decrypt an existing secret, so that a
     /// misconfigured leader cannot leave secrets under two keys.
     fn encrypt_secret(
-        &mut self,
+        &self,
         id: &str,
         plaintext: &str,
         meter: &mut SqlMeter,
     ) -> Result<String, HostError> {
-        let mut nonce = [0; NONCE_BYTES];
-        self.fill_random(&mut nonce);
-        let key = self.writer.overlay.limits().vault_key.as_ref();
+        let key = self.writer.overlay.use_vault_key();
         if let Some(table) = self.schema.tables().find(|it| it.kind == TableKind::VaultSecrets) {
             let request = ScanRequest {
                 limit: Some(1),
@@ -107,7 +103,13 @@ impl OverlayHost<'_, '_> {
                 sql::scan_page(&self.source(), table, &request, &DocumentAccess::Open, meter)?;
             page.rows.first().map(|row| decrypt_secret(key, row)).transpose()?;
         }
-        let ciphertext = require_key(key)?.encrypt(id, plaintext, nonce);
+        let ciphertext = require_vault_key(key)?.encrypt(id, plaintext);
+        let voters = self.writer.overlay.list_voters_without_vault_key();
+        if !voters.is_empty() {
+            let message = format!("nodes {voters:?} have not reported the leader's Vault key");
+            let hint = "Start every node with the same AERODB_VAULT_KEY or --vault-key-file.";
+            return Err(refuse_key(&message, hint).into());
+        }
         Ok(ciphertext.ok_or_else(|| SqlError::new("XX000", "cannot encrypt the secret"))?)
     }
 }

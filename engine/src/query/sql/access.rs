@@ -8,6 +8,7 @@ use crate::catalog::credential::{AccessOperation, Principal};
 use crate::catalog::policy::{
     ANON, AUTHENTICATED, DocumentAccess, PolicyVariables, find_custom_role,
 };
+use crate::catalog::sql::AUTH_SERVICE_ROLE;
 use crate::catalog::sql::errors::{refuse_object_write, unsupported, with_hint};
 use crate::catalog::sql::tables::{MappedTable, TableKind};
 use crate::document::json::Value;
@@ -29,7 +30,9 @@ pub fn describe_caller(who: &Principal) -> SqlCaller {
         Principal::Service => SERVICE_ROLE,
         // Naming a user's role after a built-in one must not confer its grants.
         Principal::User(user) => match user.role.as_str() {
-            "" | ANON | SERVICE_ROLE | OWNER_ROLE | SCOPED_KEY_ROLE => AUTHENTICATED,
+            "" | ANON | SERVICE_ROLE | OWNER_ROLE | SCOPED_KEY_ROLE | AUTH_SERVICE_ROLE => {
+                AUTHENTICATED
+            }
             role => role,
         },
     };

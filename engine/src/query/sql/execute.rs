@@ -76,7 +76,7 @@ impl SqlOutput {
     /// The refusal if it failed, with the position of the statement as its index.
     pub fn into_result(self, notices: Vec<SqlNotice>) -> Result<SqlResults, Refusal> {
         match self.result {
-            Ok(results) => Ok(SqlResults { results, notices }),
+            Ok(results) => Ok(SqlResults { results, notices, ..Default::default() }),
             Err(error) => Err(Refusal { index: self.failed_statement, ..to_refusal(&error) }),
         }
     }

@@ -69,7 +69,7 @@ pub(crate) struct ConfigLayer {
     #[arg(long, env = "AERODB_JOIN_TOKEN_FILE", value_name = "FILE")]
     pub(crate) join_token_file: Option<PathBuf>,
     /// File with the key that encrypts the secrets of Vault. Must be the same on all nodes, and is
-    /// not part of backups. Defaults to vault-key in the data directory
+    /// not part of backups. Defaults to $AERODB_VAULT_KEY, or vault-key in the data directory
     #[arg(long, env = "AERODB_VAULT_KEY_FILE", value_name = "FILE")]
     pub(crate) vault_key_file: Option<PathBuf>,
     /// PEM file with the server certificate followed by its CA chain. Enables HTTPS on --http-addr

@@ -14,6 +14,7 @@ use crate::server::lenient::{
 };
 use crate::server::model::{ModelCheck, ModelColumn, ModelTable, ObjectKey, ValueSource, is_key};
 use crate::server::render::{quote_key, quote_name};
+use crate::server::roles::is_server_role;
 use crate::server::rules::RULE_PREFIX;
 use crate::server::translate::{describe_index, describe_type};
 use crate::server::triggers::DISABLED;
@@ -269,7 +270,7 @@ impl SourceDatabase {
             let operations = ROW_OPERATIONS.into_iter().filter(is_revoked);
             grants.extend(operations.map(|operation| describe(role, operation, true)));
         }
-        for (role, operation) in table.grants.iter().filter(|(role, _)| role != "service_role") {
+        for (role, operation) in table.grants.iter().filter(|(role, _)| !is_server_role(role)) {
             if !self.assumes_grants(key, table) || self.is_stated(key, role, operation, true) {
                 grants.push(describe(role, operation, false));
             }

@@ -15,8 +15,8 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::super::redaction::{RedactedValues, contains_word, redact_literals};
-use super::SqlMigrationFile;
 use super::records::{MigrationLedger, compute_checksum, read_progress};
+use super::{SqlMigrationFile, vault_use};
 use aerodb_api_core::access::TypedCollection;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::state::ApiState;
@@ -71,6 +71,9 @@ struct StoredRuns {
 #[derive(Serialize, Deserialize)]
 struct StoredSql {
     sql: String,
+    /// Whether the file's errors can quote a Vault secret.
+    #[serde(default)]
+    uses_vault: bool,
 }
 
 /// What a request has done.
@@ -117,9 +120,10 @@ impl HistoryRecorder<'_> {
         let mut list: StoredRuns = HISTORY.get(&view, LIST_ID)?.unwrap_or_default();
         let (before, mut write) = (list.runs.clone(), SystemWrite::new());
         let applied = MigrationLedger::read(&view)?.applied;
-        let update = |run: &mut MigrationRun| {
+        let update = |run: &mut MigrationRun, uses_vault: bool| {
             let entry = applied.iter().find(|it| it.version == run.version);
-            run.failure = error.filter(|_| entry.is_none()).map(describe_failure);
+            run.failure =
+                error.filter(|_| entry.is_none()).map(|it| describe_failure(it, uses_vault));
             if entry.is_some_and(|it| !it.is_marked) && run.duration_ms.is_none() {
                 run.duration_ms = Some(self.state.now_ms().saturating_sub(run.started_at_ms));
             }
@@ -127,12 +131,11 @@ impl HistoryRecorder<'_> {
         match event {
             MigrationEvent::Started(files) => {
                 for file in files {
-                    let sql =
-                        remove_secrets(&file.sql[..file.sql.floor_char_boundary(SQL_BYTES_MAX)]);
+                    let stored = prepare_sql(&view, &file.sql);
                     let id = compute_checksum(&file.version);
-                    write = write.put(&HISTORY, &id, &StoredSql { sql })?;
+                    write = write.put(&HISTORY, &id, &stored)?;
                     let mut run = self.describe_start(&view, file)?;
-                    update(&mut run);
+                    update(&mut run, stored.uses_vault);
                     list.runs.retain(|it| it.version != file.version);
                     list.runs.push(run);
                 }
@@ -141,7 +144,10 @@ impl HistoryRecorder<'_> {
                 // A reverted migration keeps its error.
                 let is_live = applied.iter().any(|it| it.version == version)
                     || read_progress(&view)?.is_some_and(|it| it.version == version);
-                list.runs.iter_mut().filter(|it| is_live && it.version == version).for_each(update);
+                let stored = HISTORY.get::<StoredSql>(&view, &compute_checksum(version))?;
+                for run in list.runs.iter_mut().filter(|it| is_live && it.version == version) {
+                    update(run, stored.as_ref().is_none_or(|it| it.uses_vault));
+                }
                 if list.runs == before {
                     return Ok(());
                 }
@@ -174,18 +180,20 @@ impl HistoryRecorder<'_> {
     }
 }
 
-/// Removes the strings of statements whose values the cluster otherwise encrypts or discards: Vault
-/// secrets, database settings, passwords of roles and the credentials of foreign servers.
+/// A file that can store a Vault secret loses all literals, because a variable, a table or a
+/// function can carry one to the statement that stores it.
+fn prepare_sql(view: &StateView, sql: &str) -> StoredSql {
+    let kept = &sql[..sql.floor_char_boundary(SQL_BYTES_MAX)];
+    if vault_use::may_store_secrets(view, sql) {
+        return StoredSql { sql: remove_values(kept), uses_vault: true };
+    }
+    StoredSql { sql: remove_secrets(kept), uses_vault: vault_use::may_read_secrets(view, sql) }
+}
+
+/// Removes the strings of statements whose values the cluster otherwise discards: database
+/// settings, passwords of roles and the credentials of foreign servers.
 fn remove_secrets(sql: &str) -> String {
-    let markers = [
-        "create_secret",
-        "update_secret",
-        "vault secrets",
-        "alter database",
-        "role password",
-        "user password",
-        "server options",
-    ];
+    let markers = ["alter database", "role password", "user password", "server options"];
     let redact = |text: &str| {
         if markers.iter().any(|words| words.split(' ').all(|word| contains_word(text, word))) {
             redact_literals(text, RedactedValues::Strings)
@@ -203,10 +211,12 @@ fn remove_secrets(sql: &str) -> String {
     kept + &redact(rest)
 }
 
-fn describe_failure(problem: &Problem) -> MigrationFailure {
+fn describe_failure(problem: &Problem, uses_vault: bool) -> MigrationFailure {
     let planned_line = problem.sql().map(|it| it.line).filter(|line| *line > 0);
     MigrationFailure {
-        message: Some(problem.detail().chars().take(MESSAGE_CHARACTERS_MAX).collect()),
+        message: Some(
+            problem.describe_for_storage(uses_vault).chars().take(MESSAGE_CHARACTERS_MAX).collect(),
+        ),
         sqlstate: problem.sql().map(|it| it.sqlstate.clone()),
         line: problem.member("step_line").and_then(Value::as_u64).or(planned_line),
     }
@@ -228,22 +238,26 @@ pub(super) fn read_sql(
     caller: &Caller,
     version: &str,
 ) -> Result<String, Problem> {
-    let Some(StoredSql { sql }) = HISTORY.get(view, &compute_checksum(version))? else {
+    let Some(StoredSql { sql, .. }) = HISTORY.get(view, &compute_checksum(version))? else {
         return Ok(String::new());
     };
     if caller.is_developer() {
         return Ok(sql);
     }
     // In a file that is not valid, a value can look like a name, as in `values ("secret")`.
-    if MigrationLedger::read(view)?.applied.iter().all(|it| it.version != version) {
+    if MigrationLedger::read(view)?.applied.iter().all(|it| it.version != version || it.is_marked) {
         return Ok(String::new());
     }
-    let mut redacted = redact_literals(&sql, RedactedValues::All);
+    Ok(remove_values(&sql))
+}
+
+fn remove_values(sql: &str) -> String {
+    let mut redacted = redact_literals(sql, RedactedValues::All);
     // The rows after `COPY ... FROM stdin` are values without quotes.
     if let Some(start) = redacted.to_ascii_lowercase().find("stdin") {
         redacted.replace_range(start.., "stdin;\n-- The rest of the file is hidden.");
     }
-    Ok(redacted)
+    redacted
 }
 
 #[cfg(test)]
@@ -253,8 +267,7 @@ mod tests {
     #[test]
     fn secrets_are_not_kept() {
         for sql in [
-            "select 'a';\nselect vault.create_secret('hush');\nselect 'b';\n",
-            "do $$ declare s text := 'hush'; begin perform vault.create_secret(s); end $$",
+            "select 'a';\ncreate role r password 'hush';\nselect 'b';\n",
             "ALTER DATABASE postgres SET app.key = 'hush'",
         ] {
             assert_eq!(remove_secrets(sql), sql.replace("hush", "?"));

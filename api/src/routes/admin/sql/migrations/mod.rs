@@ -17,6 +17,7 @@ mod planning;
 mod records;
 mod runner;
 mod samples;
+mod vault_use;
 
 use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;

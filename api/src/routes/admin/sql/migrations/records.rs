@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aerodb_ddl::MigrationSteps;
-use aerodb_engine::StateView;
 use aerodb_engine::prepare::SystemWrite;
 use aerodb_engine::sql::{MIGRATION_LEDGER_ID, MIGRATIONS};
+use aerodb_engine::{StateView, VaultKey};
 use aerodb_proto::precondition::Kind as Condition;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use utoipa::ToSchema;
 
@@ -113,6 +113,10 @@ pub(super) struct RunState {
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct MigrationPlan {
     pub(super) script: MigrationSteps,
+    /// Replaces `script` in the stored plan of a file that can contain Vault secrets, and stays set
+    /// on a node that cannot decrypt it. A revert needs no steps, so it works without the key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) sealed_script: Option<String>,
     /// The earlier SQL files that the migration changes; `None` for those that it creates.
     pub(super) originals: BTreeMap<String, Option<String>>,
     /// The collections that clients cannot access until the last step.
@@ -205,8 +209,16 @@ impl RunState {
     pub(super) fn create(
         progress: MigrationProgress,
         plan: &MigrationPlan,
+        sealing_key: Option<&VaultKey>,
     ) -> Result<SystemWrite, Problem> {
-        let (encoded, mut write, mut chunk_count) = (encode(plan)?, SystemWrite::new(), 0_usize);
+        let mut stored = serde_json::to_value(plan).map_err(Problem::internal)?;
+        if let Some(key) = sealing_key {
+            let script = std::mem::replace(&mut stored["script"], json!(MigrationSteps::default()));
+            let sealed = key.encrypt(&progress.checksum, script.to_string());
+            stored["sealed_script"] =
+                sealed.ok_or_else(|| Problem::internal("cannot encrypt the plan"))?.into();
+        }
+        let (encoded, mut write, mut chunk_count) = (encode(&stored)?, SystemWrite::new(), 0_usize);
         let mut rest = encoded.json.as_str();
         while !rest.is_empty() {
             let (chunk, after) = rest.split_at(rest.floor_char_boundary(CHUNK_BYTES_MAX));
@@ -218,13 +230,23 @@ impl RunState {
         Ok(write.insert(&MIGRATIONS, PROGRESS_ID, &encode(&run)?)?)
     }
 
-    pub(super) fn read_plan(&self, view: &StateView) -> Result<MigrationPlan, Problem> {
+    pub(super) fn read_plan(
+        &self,
+        view: &StateView,
+        key: Option<&VaultKey>,
+    ) -> Result<MigrationPlan, Problem> {
         let mut json = String::new();
         for chunk in 0..self.chunk_count {
             let stored = MIGRATIONS.get::<StoredJson>(view, &format!("plan-{chunk}"))?;
             json.extend(stored.map(|it| it.json));
         }
-        serde_json::from_str(&json).map_err(Problem::internal)
+        let mut plan: MigrationPlan = serde_json::from_str(&json).map_err(Problem::internal)?;
+        let sealed = plan.sealed_script.as_ref();
+        if let Some(script) = sealed.and_then(|it| key?.decrypt(&self.progress.checksum, it)) {
+            plan.script = serde_json::from_str(&script).map_err(Problem::internal)?;
+            plan.sealed_script = None;
+        }
+        Ok(plan)
     }
 
     /// The state after the current step.

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use aerodb_ddl::{DefinitionPlan, RowSelection, StepAction};
-use aerodb_engine::StateView;
 use aerodb_engine::credential::USERS;
 use aerodb_engine::prepare::SystemWrite;
+use aerodb_engine::sql::{require_vault_key, to_failure};
+use aerodb_engine::{StateView, VaultKey};
 use aerodb_proto as proto;
 use aerodb_raft::ReadConsistency;
 use proto::catalog_change::Change;
@@ -20,7 +21,7 @@ use super::atomic::AtomicOutcome;
 use super::records::{
     MigrationLedger, MigrationPhase, MigrationPlan, MigrationProgress, RunState, compute_checksum,
 };
-use super::{SqlMigrationFile, definitions, planning, report_unfinished};
+use super::{SqlMigrationFile, definitions, planning, report_unfinished, vault_use};
 use aerodb_api_core::audit::{with_audit_entry, write_with_audit_entry};
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::sql::{SqlMode, SqlRequest, run_sql};
@@ -66,7 +67,7 @@ impl MigrationRunner<'_> {
         version: &str,
     ) -> Result<Option<CurrentMigration>, Problem> {
         let Some((view, run)) = self.read_run(version).await? else { return Ok(None) };
-        let plan = Arc::new(run.read_plan(&view)?);
+        let plan = Arc::new(run.read_plan(&view, self.state.limits().vault_key.as_ref())?);
         Ok(Some(CurrentMigration { view, run, plan }))
     }
 
@@ -111,7 +112,7 @@ impl MigrationRunner<'_> {
         mut progress: MigrationProgress,
     ) -> Result<Vec<String>, Problem> {
         let (state, caller) = (self.state.clone(), self.caller.clone());
-        let (planned, file) = (view.clone(), file.clone());
+        let (planned, sql, file) = (view.clone(), &file.sql, file.clone());
         let plan = move || planning::plan_start(&state, &caller, &planned, &file);
         let plan = Arc::new(run_planner(self.state, self.caller, plan).await?);
         let warnings = match self.apply_atomically(&view, &plan, &progress).await? {
@@ -121,18 +122,39 @@ impl MigrationRunner<'_> {
                 vec![format!("migration {} runs in steps: {reason}", progress.version)]
             }
         };
+        let key = self.find_sealing_key(&view, sql)?;
         progress.step_count = plan.script.steps.len();
         progress.affected = plan.affected.iter().cloned().collect();
         // The ledger's condition fails if another client has applied a file since the view.
-        self.submit(MigrationLedger::read(&view)?.save(RunState::create(progress, &plan)?)?)
+        self.submit(MigrationLedger::read(&view)?.save(RunState::create(progress, &plan, key)?)?)
             .await?;
         Ok(warnings)
+    }
+
+    /// The key that encrypts the stored steps of `sql`, if these can contain secrets.
+    fn find_sealing_key(&self, view: &StateView, sql: &str) -> Result<Option<&VaultKey>, Problem> {
+        if !vault_use::may_store_secrets(view, sql) {
+            return Ok(None);
+        }
+        if view.feature_level() < proto::FEATURE_LEVEL_9 {
+            return Err(sql_problem(
+                "0A000",
+                "Vault needs feature level 9: upgrade all nodes".to_owned(),
+            ));
+        }
+        let key = require_vault_key(self.state.limits().vault_key.as_ref());
+        Ok(Some(key.map_err(|error| to_failure(&error))?))
     }
 
     /// Runs steps for a while. Returns the buckets to create once all have run.
     pub(super) async fn advance(&self, version: &str) -> Result<Vec<Value>, Problem> {
         let started = Instant::now();
         let Some(mut current) = self.read_current(version).await? else { return Ok(Vec::new()) };
+        if current.plan.sealed_script.is_some() {
+            let message = "this node cannot decrypt the steps of the migration: start it with the \
+                           original Vault key, or run `aerodb migration revert`";
+            return Err(sql_problem("55000", message.to_owned()));
+        }
         while current.run.progress.phase == MigrationPhase::Running
             && started.elapsed() < ADVANCE_TIME_MAX
         {

@@ -1,0 +1,55 @@
+//! Under PostgreSQL's rules, the triggers that the auth service fires on its tables run as
+//! `supabase_auth_admin`. Triggers that a foreign key action fires on other tables keep the owner's
+//! rights, as in PostgreSQL 18.
+
+use std::sync::LazyLock;
+
+use aerodb_sql::{SqlCaller, SqlError, SqlResult, SqlTable};
+
+use super::host::OverlayHost;
+use crate::catalog::credential::AccessOperation;
+use crate::catalog::sql::errors::{unsupported, with_hint};
+use crate::catalog::sql::{AUTH_SERVICE_ROLE, MappedTable};
+
+pub(super) static AUTH_CALLER: LazyLock<SqlCaller> = LazyLock::new(|| SqlCaller {
+    role: AUTH_SERVICE_ROLE.to_owned(),
+    claims: None,
+    is_owner: false,
+});
+
+const HINT: &str = "Make the trigger function SECURITY DEFINER.";
+
+fn is_auth_table(table: &SqlTable) -> bool {
+    &*table.definition.schema == "auth"
+}
+
+impl OverlayHost<'_, '_> {
+    pub(super) fn is_written_by_auth_service(&self, table: &SqlTable) -> bool {
+        let overlay = &*self.writer.overlay;
+        overlay.sql.native.writes_user
+            && self.request.is_none()
+            && overlay.catalog().has_postgres_rules()
+            && is_auth_table(table)
+    }
+
+    /// Whether the role may apply `operation` to all rows or to none. Fails without the privilege.
+    pub(super) fn admits_auth_role(
+        &self,
+        table: &MappedTable,
+        operation: AccessOperation,
+    ) -> SqlResult<bool> {
+        if is_auth_table(&table.table) {
+            return Ok(true);
+        }
+        let definitions = self.writer.overlay.catalog().sql_definitions();
+        let mut grants = definitions.into_iter().flat_map(|it| &it.auth_grants);
+        let grant =
+            grants.find(|it| it.collection == table.collection && it.operation == operation.name());
+        let Some(grant) = grant else {
+            let message = format!("permission denied for table {}", table.table.definition.name);
+            return Err(with_hint(SqlError::new("42501", message), HINT));
+        };
+        let message = "supabase_auth_admin cannot use column grants or conditional policies";
+        grant.admits_rows.ok_or_else(|| unsupported(message, HINT))
+    }
+}

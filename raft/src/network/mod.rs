@@ -10,6 +10,7 @@
 
 mod channels;
 mod client;
+mod commit_delay;
 mod connector;
 mod consensus;
 mod errors;

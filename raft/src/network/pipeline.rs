@@ -18,6 +18,7 @@ use tonic::Streaming;
 
 use super::channels::PeerRpcClient;
 use super::client::PeerLink;
+use super::commit_delay::CommitDelay;
 use super::errors::{self, RpcError};
 use super::wire::{self, Append, AppendResult};
 
@@ -50,6 +51,8 @@ where
         in_flight_bytes: 0,
         heard: Instant::now(),
         stall,
+        commit_delay: CommitDelay::default(),
+        delayed_notice: None,
     };
     pipeline.send(&first);
     Ok(stream::unfold(Some(pipeline), |pipeline| async move {
@@ -77,6 +80,9 @@ struct Pipeline<S> {
     /// When the last response arrived.
     heard: Instant,
     stall: Duration,
+    commit_delay: CommitDelay,
+    /// A request without entries that the next request replaces, and when to send it otherwise.
+    delayed_notice: Option<(Append, Instant)>,
 }
 
 /// A request that awaits a response.
@@ -89,6 +95,7 @@ struct PendingAppend {
 enum PipelineEvent {
     Request(Option<Append>),
     Answer(Result<Option<proto::AppendResponse>, tonic::Status>),
+    NoticeDue,
     Stalled,
 }
 
@@ -104,8 +111,12 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
                          been purged",
                     )));
                 }
-                PipelineEvent::Request(Some(request)) => self.send(&request),
-                PipelineEvent::Request(None) => (self.input, self.requests) = (None, None),
+                PipelineEvent::Request(Some(request)) => self.send_or_delay(request),
+                PipelineEvent::Request(None) => {
+                    self.send_delayed_notice();
+                    (self.input, self.requests) = (None, None);
+                }
+                PipelineEvent::NoticeDue => self.send_delayed_notice(),
                 PipelineEvent::Answer(Ok(Some(answer))) => return Some(self.answered(&answer)),
                 PipelineEvent::Answer(Ok(None))
                     if self.input.is_none() && self.in_flight.is_empty() =>
@@ -134,7 +145,8 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
                 _ => std::future::pending().await,
             }
         };
-        let stalled = async {
+        let notice_due = self.delayed_notice.as_ref().map(|(_, due)| *due);
+        let sleep_until = |deadline: Option<Instant>| async move {
             match deadline {
                 Some(deadline) => tokio::time::sleep_until(deadline).await,
                 None => std::future::pending().await,
@@ -144,7 +156,8 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
             biased;
             answer = answers.message() => PipelineEvent::Answer(answer),
             request = request => PipelineEvent::Request(request),
-            () = stalled => PipelineEvent::Stalled,
+            () = sleep_until(notice_due) => PipelineEvent::NoticeDue,
+            () = sleep_until(deadline) => PipelineEvent::Stalled,
         }
     }
 
@@ -169,6 +182,25 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
         self.in_flight.is_empty()
             || (self.in_flight.len() < options.append_in_flight_max
                 && self.in_flight_bytes < options.append_in_flight_bytes_max)
+    }
+
+    /// openraft matches responses to requests by log ID, so it does not miss a replaced notice.
+    fn send_or_delay(&mut self, request: Append) {
+        self.delayed_notice = None;
+        if !request.entries.is_empty() {
+            self.commit_delay.record_entries(Instant::now());
+        } else if let Some(due) = self.commit_delay.record_notice(Instant::now()) {
+            self.delayed_notice = Some((request, due));
+            return;
+        }
+        self.send(&request);
+    }
+
+    /// There is room for the notice, because nothing has been sent since it was accepted.
+    fn send_delayed_notice(&mut self) {
+        if let Some((notice, _)) = self.delayed_notice.take() {
+            self.send(&notice);
+        }
     }
 
     fn send(&mut self, request: &Append) {

@@ -58,6 +58,31 @@ async fn append_stream_ends_when_its_next_entry_was_purged() {
 }
 
 #[tokio::test]
+async fn entries_replace_commit_notices_and_the_last_notice_arrives() {
+    const WRITES: u64 = 2_000;
+    for is_left_open in [true, false] {
+        let server = TestPeerServer::start(FakeRaft::default()).await;
+        let mut node = client(&server).await;
+        let notice = |index| Append {
+            entries: Vec::new(),
+            leader_commit: Some(log_id(index)),
+            ..append(index + 1, 1)
+        };
+        let writes = (0..WRITES).flat_map(move |index| [append(index, 1), notice(index)]);
+        let input = stream::iter(writes).chain(stream::pending().take(usize::from(is_left_open)));
+        let mut answers = node.stream_append(input, soft_ttl(5000)).await.unwrap();
+        let is_last = |it: &Append| it.leader_commit == Some(log_id(WRITES - 1));
+        while !server.raft.appended.lock().last().is_some_and(is_last) {
+            answers.next().await.unwrap().unwrap().unwrap();
+        }
+        let appended = server.raft.appended.lock();
+        let notices = appended.iter().filter(|it| it.entries.is_empty()).count() as u64;
+        assert_eq!(appended.len() as u64 - notices, WRITES);
+        assert!(notices < WRITES, "no notice was replaced");
+    }
+}
+
+#[tokio::test]
 async fn append_requests_in_flight_are_bounded() {
     let server = TestPeerServer::start(FakeRaft::default()).await;
     server.raft.answers_after.store(usize::MAX, Ordering::SeqCst);

@@ -126,6 +126,12 @@ impl QueryPlanner<'_> {
             Ok(Some((PlannedAccess::Index(scan.clone()), entries)))
         };
         let has_unions = filter.is_some_and(has_disjunction);
+        // A page of a range of IDs, for which there is no other path.
+        let is_only_path = scans.is_empty() && !has_unions && !self.explains;
+        let is_page = by_id.ordered && cost::count_page_entries(self.query).is_some();
+        if is_only_path && is_page && by_id.alone {
+            return Ok(Some((PlannedAccess::Ids(by_id.clone()), 0.0)));
+        }
         if let ([scan], false) = (scans, has_unions || by_id.bounded || self.explains) {
             let is_best = if self.is_for_sql() {
                 let is_lookup = scan.equal_fields > 0 || scan.ranges.len() > 1;

@@ -92,11 +92,16 @@ async fn statements_and_requests_are_grouped_without_their_values() {
         let path = format!("/rest/v1/all_notes?topic=eq.hush{number}");
         api.done("GET", &path, Some(KEY), &Value::Null).await;
     }
+    // The audit entry of this write is not one of its rows.
+    api.run_sql("update notes set stars = 1 where topic = 'hush1'").await;
+    let is_update = |it: &Value| it["statement"].as_str().unwrap().starts_with("update");
+    let statements = list_items(&api, "/admin/slow-queries", "sql").await;
+    assert_eq!(statements.into_iter().find(is_update).unwrap()["returned"], 1);
     let create = "create index on public.notes (topic);";
     for kind in ["sql", "rest"] {
         let queries = list_items(&api, "/admin/slow-queries", kind).await;
         assert!(!json!(queries).to_string().contains("hush"), "{queries:?}");
-        let query = queries.iter().find(|it| it["index_sql"] == create).unwrap();
+        let query = queries.iter().find(|it| it["index_sql"] == create && !is_update(it)).unwrap();
         let counts = json!([query["calls"], query["examined"], query["returned"]]);
         assert_eq!(counts, json!([3, 1_800, 3]), "{query}");
     }

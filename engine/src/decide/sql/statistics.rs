@@ -9,6 +9,7 @@ use aerodb_sql::SqlLimits;
 
 use crate::base::work::WorkMeter;
 use crate::catalog::credential::Principal;
+use crate::catalog::is_system;
 use crate::decide::Decider;
 use crate::decide::detached::{can_detach, may_write_large};
 use crate::query::sql::SqlOrigin;
@@ -38,7 +39,12 @@ impl Decider {
         let may_be_large = may_write_large(who, overlay.feature_level());
         let limits = if may_be_large { SqlLimits::LARGE } else { SqlLimits::DETACHED };
         let written = overlay.staged_count() as u64;
-        trace.returned = written;
+        // Audit entries and other system documents are not rows of the query.
+        let target = overlay.sql.native.first_write.map(|(id, _)| id);
+        let is_row = |id: u32| {
+            target == Some(id) || overlay.catalog().by_id(id).is_some_and(|it| !is_system(&it.name))
+        };
+        trace.returned = overlay.staged_documents().filter(|(id, ..)| is_row(*id)).count() as u64;
         trace.compare_session_limits(&limits);
         let (steps, steps_max) = overlay.sql.budget.measure_steps(&limits);
         trace.compare_limit("steps_max", steps, steps_max);

@@ -64,6 +64,7 @@ mod sql;
 mod sql_columns;
 mod sql_confirmation;
 mod sql_inspection;
+mod sql_literals;
 mod starting;
 mod storage;
 mod stored_queries;

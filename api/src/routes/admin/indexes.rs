@@ -16,6 +16,7 @@ use utoipa::ToSchema;
 use super::only_freshness;
 use super::references::{IndexReference, state_name};
 use super::settle::wait_until_done;
+use super::sql_literals::redact_indexes;
 use aerodb_api_core::audit::write_with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::described::{FreshnessParams, IdempotencyParam};
@@ -422,9 +423,9 @@ pub(super) async fn list(
     request: Request,
 ) -> Result<Response, Problem> {
     let reading = state.read_collection(&caller, only_freshness(&request)?, &name).await?;
-    let items =
-        reading.view.indexes(&reading.collection)?.into_iter().map(IndexDescription::try_from);
-    let items = items.collect::<Result<_, _>>()?;
+    let found = reading.view.indexes(&reading.collection)?;
+    let found = redact_indexes(&caller, &reading.collection, found)?;
+    let items = found.into_iter().map(IndexDescription::try_from).collect::<Result<_, _>>()?;
     let indexes = IndexList { items, next_cursor: None, revision: reading.at.revision };
     Ok(reading.at.add_to(serialized(StatusCode::OK, &indexes)?))
 }
@@ -447,6 +448,7 @@ pub(super) async fn describe(
     let reading =
         state.read_collection(&caller, only_freshness(&request)?, &path.collection).await?;
     let found = reading.view.indexes(&reading.collection)?;
+    let found = redact_indexes(&caller, &reading.collection, found)?;
     let Some(info) = found.into_iter().find(|info| info.definition.name == path.index) else {
         let detail =
             format!("collection {:?} has no index named {:?}", path.collection, path.index);

@@ -16,6 +16,7 @@ mod revision;
 mod settings;
 mod settle;
 mod sql;
+mod sql_literals;
 mod trusted_fields;
 
 use aerodb_engine::view::CollectionStats;
@@ -33,6 +34,7 @@ use serde::{Deserialize, Serialize};
 pub use sql::restore::SqlBackupScripts;
 pub(super) use sql::snapshot_tables::plan_restored_tables;
 pub(super) use sql::stored::read_catalog;
+use sql_literals::{redact_collection, redact_indexes};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -193,8 +195,9 @@ async fn list(
     let freshness = only_freshness(&request)?;
     let (view, age) = state.read(&caller, freshness.consistency()).await?;
     let collections = view.collections();
-    let items =
-        collections.iter().map(|collection| CollectionDescription::described(&view, collection));
+    let items = collections.iter().map(|collection| {
+        CollectionDescription::described(&view, &redact_collection(&caller, collection)?)
+    });
     let items = items.collect::<Result<_, _>>()?;
     let answer = serialized(
         StatusCode::OK,
@@ -227,7 +230,8 @@ async fn describe(
     request: Request,
 ) -> Result<Response, Problem> {
     let reading = state.read_collection(&caller, only_freshness(&request)?, &name).await?;
-    let described = CollectionDescription::described(&reading.view, &reading.collection)?;
+    let shown = redact_collection(&caller, &reading.collection)?;
+    let described = CollectionDescription::described(&reading.view, &shown)?;
     Ok(reading.at.add_to(serialized(StatusCode::OK, &described)?))
 }
 
@@ -247,7 +251,7 @@ async fn stats(
     request: Request,
 ) -> Result<Response, Problem> {
     let reading = state.read_collection(&caller, only_freshness(&request)?, &name).await?;
-    let (view, collection) = (reading.view, reading.collection);
+    let (view, collection) = (reading.view, reading.collection.clone());
     let figures = state.blocking(move |_| {
         Ok((
             view.stats(&collection)?,
@@ -257,6 +261,7 @@ async fn stats(
     });
     let (CollectionStats { documents, bytes, history_bytes }, indexes, distinct_values) =
         figures.await?;
+    let indexes = redact_indexes(&caller, &reading.collection, indexes)?;
     let index = |(info, values)| indexes::IndexDescription::with_distinct_values(info, values);
     let indexes = indexes.into_iter().zip(distinct_values).map(index).collect::<Result<_, _>>()?;
     let stats = CollectionFigures {

@@ -1,5 +1,7 @@
 //! `/admin/collections/{collection}/policies`: which callers may see and change which documents.
 
+use std::sync::Arc;
+
 use aerodb_engine::json::{self, Value};
 use aerodb_engine::policy::{NESTED_LISTS, SYSTEM_COLLECTIONS, has_nested_lists};
 use aerodb_engine::prepare::{self, check_collection_name};
@@ -20,6 +22,7 @@ use utoipa::ToSchema;
 use super::only_freshness;
 use super::policy_warnings::{PolicyCatalog, PolicyWarning};
 use super::settings::raw;
+use super::sql_literals::redact_collection;
 use aerodb_api_core::audit::command_with_audit_entry;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body::{self, BufferedBody};
@@ -176,8 +179,8 @@ pub(super) async fn list(
     request: Request,
 ) -> Result<Response, Problem> {
     let (view, age) = state.read(&caller, only_freshness(&request)?.consistency()).await?;
-    let items =
-        policies(&view, &name)?.iter().map(PolicyDescription::of).collect::<Result<_, _>>()?;
+    let shown = list_redacted_policies(&view, &caller, &name)?;
+    let items = shown.iter().map(PolicyDescription::of).collect::<Result<_, _>>()?;
     let answer = serialized(
         StatusCode::OK,
         &PolicyList { items, next_cursor: None, revision: view.revision() },
@@ -199,7 +202,8 @@ pub(super) async fn describe(
     request: Request,
 ) -> Result<Response, Problem> {
     let (view, _) = state.read(&caller, only_freshness(&request)?.consistency()).await?;
-    let found = policies(&view, &name)?.into_iter().find(|found| found.name == policy);
+    let shown = list_redacted_policies(&view, &caller, &name)?;
+    let found = shown.into_iter().find(|found| found.name == policy);
     let found = found.ok_or_else(|| unknown(&name, &policy))?;
     Ok(ReadRevision::revision(view.revision())
         .add_to(serialized(StatusCode::OK, &PolicyDescription::of(&found)?)?))
@@ -332,15 +336,28 @@ pub(super) async fn delete(
 
 /// The policies of a collection, which may be one of the system's that has some.
 pub(super) fn policies(view: &StateView, name: &str) -> Result<Vec<proto::Policy>, Problem> {
+    Ok(find_collection(view, name)?.policies.clone())
+}
+
+fn list_redacted_policies(
+    view: &StateView,
+    caller: &Caller,
+    name: &str,
+) -> Result<Vec<proto::Policy>, Problem> {
+    let collection = find_collection(view, name)?;
+    Ok(redact_collection(caller, &collection)?.policies)
+}
+
+/// A collection that can have policies.
+pub(super) fn find_collection(
+    view: &StateView,
+    name: &str,
+) -> Result<Arc<proto::Collection>, Problem> {
     if SYSTEM_COLLECTIONS.contains(&name) {
         // Before the first file or message there is none.
-        return Ok(view
-            .system_collection(name)
-            .map(|found| found.policies.clone())
-            .unwrap_or_default());
+        return Ok(view.system_collection(name).unwrap_or_default());
     }
-    let found = view.collection(name).ok_or_else(|| Problem::collection_not_found(name))?;
-    Ok(found.policies.clone())
+    view.collection(name).ok_or_else(|| Problem::collection_not_found(name))
 }
 
 async fn read(state: &ApiState, request: Request) -> Result<(Parts, BufferedBody), Problem> {

@@ -23,9 +23,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::policies::policies;
+use super::policies::{find_collection, policies};
 use super::policy_warnings::{PolicyCatalog, PolicyWarning};
 use super::settings::raw;
+use super::sql_literals::{hides_literals, redact_filter, rewrite_json};
 use aerodb_api_core::access::assumed_identity;
 use aerodb_api_core::caller::Caller;
 use aerodb_api_core::request::body;
@@ -171,6 +172,22 @@ impl TrialItem {
             deciding,
         })
     }
+
+    /// Removes the literals of the policies that led to `verdict`.
+    fn redact(&mut self, mut verdict: TrialVerdict) -> Result<(), Problem> {
+        for clause in self.deciding.iter_mut().filter_map(|finding| finding.clause.as_mut()) {
+            let json: Vec<u8> = rewrite_json(clause.get().as_bytes(), redact_filter)?;
+            *clause = raw(&json)?;
+        }
+        for unmet in self.deciding.iter_mut().filter_map(|finding| finding.unmet.as_mut()) {
+            "the policy cannot be evaluated for this caller".clone_into(unmet);
+        }
+        for finding in &mut verdict.findings {
+            (finding.clause, finding.unmet) = (None, None);
+        }
+        self.reason = verdict.to_string();
+        Ok(())
+    }
 }
 
 /// Tests an operation against row-level security policies.
@@ -197,9 +214,11 @@ pub(super) async fn test(
     let (at, limits, now_ms) =
         (ReadRevision::revision(view.revision()), state.limits().clone(), state.now_ms());
     let is_restricted = caller.is_read_only_key();
+    let is_redacted = wanted.policies.is_none()
+        && find_collection(&view, &wanted.collection).is_ok_and(|it| hides_literals(&caller, &it));
     let trying = state.blocking(move |_| {
         let allowed = if is_restricted { check_read_only_key(&wanted, &limits) } else { Ok(()) };
-        Ok(allowed.and_then(|()| tried(&view, &wanted, &limits, now_ms)))
+        Ok(allowed.and_then(|()| tried(&view, &wanted, &limits, now_ms, is_redacted)))
     });
     Ok(at.add_to(serialized(StatusCode::OK, &trying.await??)?))
 }
@@ -225,6 +244,7 @@ fn tried(
     wanted: &NewTrial,
     limits: &aerodb_engine::Limits,
     now_ms: u64,
+    is_redacted: bool,
 ) -> Result<TrialResult, Problem> {
     let parsed = |place: &str, value: &RawValue| {
         json::parse(value.get().as_bytes(), &prepare::json_limits(limits))
@@ -284,7 +304,12 @@ fn tried(
             after: &after,
             now_ms,
         };
-        items.push(TrialItem::of(id, &view.verdict(&policies, &trial, &others)?, &who)?);
+        let verdict = view.verdict(&policies, &trial, &others)?;
+        let mut item = TrialItem::of(id, &verdict, &who)?;
+        if is_redacted {
+            item.redact(verdict)?;
+        }
+        items.push(item);
     }
     Ok(TrialResult { allowed: items.iter().all(|item| item.allowed), items, warnings })
 }

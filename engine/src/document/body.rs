@@ -10,7 +10,7 @@ use crate::document::json::{self, MemberNames, MembersReader, SpliceResult, Valu
 use crate::storage::error::Error;
 
 /// The maximum size of the system fields and the enclosing braces.
-const HEAD_BYTES: usize = 128;
+const HEADER_BYTES: usize = 128;
 
 /// The final JSON of a document that is written at a time and a revision.
 pub(crate) fn render(
@@ -42,7 +42,7 @@ pub(crate) fn render_new(
 }
 
 fn bytes_max(document: &NewDocument) -> usize {
-    document.fields.len() + document.id.len() + HEAD_BYTES
+    document.fields.len() + document.id.len() + HEADER_BYTES
 }
 
 fn append(
@@ -124,25 +124,25 @@ pub(crate) fn restamp(
 }
 
 /// The end of a document's header, if it has one.
-fn head_end(body: &[u8]) -> Option<usize> {
+fn find_header_end(body: &[u8]) -> Option<usize> {
     BodyHeader::of(body).map(|head| head.end)
 }
 
 /// Applies a merge patch to the stored text of a document. `None` if the result cannot be computed
 /// without parsing values (see [`json::splice`]).
 pub(crate) fn splice(body: &[u8], changes: &[(String, Value)]) -> Option<SpliceResult> {
-    json::splice(body, head_end(body)?, changes)
+    json::splice(body, find_header_end(body)?, changes)
 }
 
 /// Reads the same members of successive documents.
 pub(crate) struct BodyReader {
     members: MembersReader,
-    passes_head: bool,
+    skips_header: bool,
 }
 
 impl BodyReader {
     pub(crate) fn new(wanted: MemberNames) -> Self {
-        Self { passes_head: passes_head(&wanted), members: MembersReader::new(wanted) }
+        Self { skips_header: skips_header(&wanted), members: MembersReader::new(wanted) }
     }
 
     /// Reads the wanted members of a document. The result is valid until the next call.
@@ -150,7 +150,7 @@ impl BodyReader {
     /// # Errors
     /// When it is damaged.
     pub(crate) fn read(&mut self, body: &[u8]) -> Result<&Value, json::Error> {
-        self.members.read(body, find_start(body, self.passes_head))
+        self.members.read(body, find_start(body, self.skips_header))
     }
 }
 
@@ -159,15 +159,15 @@ impl BodyReader {
 /// # Errors
 /// When it is damaged.
 pub(crate) fn read(body: &[u8], wanted: &MemberNames) -> Result<Value, json::Error> {
-    json::parse_members(body, find_start(body, passes_head(wanted)), wanted)
+    json::parse_members(body, find_start(body, skips_header(wanted)), wanted)
 }
 
-fn passes_head(wanted: &MemberNames) -> bool {
+fn skips_header(wanted: &MemberNames) -> bool {
     !wanted.names().any(|name| name == "id" || SYSTEM_FIELDS.contains(&name))
 }
 
-fn find_start(body: &[u8], passes_head: bool) -> usize {
-    if passes_head { head_end(body).unwrap_or(0) } else { 0 }
+fn find_start(body: &[u8], skips_header: bool) -> usize {
+    if skips_header { find_header_end(body).unwrap_or(0) } else { 0 }
 }
 
 /// Documents up to this size are charged by their length, which saves counting their values.
@@ -209,7 +209,7 @@ mod tests {
                 let rest =
                     if fields == "{}" { "}".to_owned() } else { format!(",{}", &fields[1..]) };
                 assert_eq!(
-                    head_end(&body).map(|end| &body[end..]),
+                    find_header_end(&body).map(|end| &body[end..]),
                     passed.then_some(rest.as_bytes()),
                     "{id}"
                 );
@@ -245,7 +245,7 @@ mod tests {
         for damaged in
             ["", "{}", r#"{"id":"a"}"#, r#"{"id":"a","_revision":1,"_created_at":"2026""#]
         {
-            assert_eq!(head_end(damaged.as_bytes()), None, "{damaged}");
+            assert_eq!(find_header_end(damaged.as_bytes()), None, "{damaged}");
         }
     }
 }

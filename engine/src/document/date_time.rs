@@ -28,27 +28,31 @@ const SCHEMA_PARTS_MAX: usize = 10_000;
 pub(crate) fn comparable(value: &Value) -> Cow<'_, Value> {
     match value {
         Value::String(text) => normalize_timestamp(text).map_or(Cow::Borrowed(value), Cow::Owned),
-        Value::Array(items) if items.iter().any(|item| sortable_item(item).is_some()) => {
-            let items = items.iter().map(|item| sortable_item(item).unwrap_or(item.clone()));
+        Value::Array(items) if items.iter().any(|item| normalize_item(item).is_some()) => {
+            let items = items.iter().map(|item| normalize_item(item).unwrap_or(item.clone()));
             Cow::Owned(Value::Array(items.collect()))
         }
         _ => Cow::Borrowed(value),
     }
 }
 
-fn sortable_item(item: &Value) -> Option<Value> {
+fn normalize_item(item: &Value) -> Option<Value> {
     item.as_str().and_then(normalize_timestamp)
 }
 
 /// The normalized form of a timestamp, or `None` if `text` is not a timestamp or is already
 /// normalized.
 fn normalize_timestamp(text: &str) -> Option<Value> {
-    if has_form(text) { None } else { Some(Value::String(ParsedTime::parse(text)?.sortable())) }
+    if has_normalized_form(text) {
+        None
+    } else {
+        Some(Value::String(ParsedTime::parse(text)?.sortable()))
+    }
 }
 
 /// Whether `text` looks like `2026-01-02T03:04:05.678Z`, which most clients write. It is then
 /// either normalized already or not a timestamp.
-fn has_form(text: &str) -> bool {
+fn has_normalized_form(text: &str) -> bool {
     const FORM: &[u8; RFC3339_BYTES] = b"0000-00-00T00:00:00.000Z";
     let fits = |(found, wanted): (u8, &u8)| {
         if *wanted == b'0' { found.is_ascii_digit() } else { found == *wanted }
@@ -79,7 +83,7 @@ pub(crate) fn fields_of_schema(schema: &[u8]) -> Vec<String> {
             }
         }
         let members = part.get("properties").and_then(Json::as_object).into_iter().flatten();
-        parts.extend(members.filter_map(|(name, part)| Some((part, path_of(&path, name)?))));
+        parts.extend(members.filter_map(|(name, part)| Some((part, join_path(&path, name)?))));
         let same = ["items", "then", "else"].into_iter().filter_map(|keyword| part.get(keyword));
         let lists = ["prefixItems", "allOf", "anyOf", "oneOf"].into_iter();
         let lists = lists.filter_map(|keyword| part.get(keyword)?.as_array()).flatten();
@@ -93,10 +97,10 @@ pub(crate) fn fields_of_schema(schema: &[u8]) -> Vec<String> {
 
 /// The path of a member of the objects at `parent`, or `None` if it has no valid path or is a
 /// system field.
-fn path_of(parent: &str, name: &str) -> Option<String> {
+fn join_path(parent: &str, name: &str) -> Option<String> {
     if parent.is_empty() {
-        let is_theirs = name != "id" && !SYSTEM_FIELDS.contains(&name);
-        return (is_theirs && !name.contains('.') && FieldPath::parse(name).is_ok())
+        let is_user_field = name != "id" && !SYSTEM_FIELDS.contains(&name);
+        return (is_user_field && !name.contains('.') && FieldPath::parse(name).is_ok())
             .then(|| name.to_owned());
     }
     let path = format!("{parent}.{name}");

@@ -132,7 +132,7 @@ impl DocumentUpdate {
                 });
             }
         }
-        check_apart(&edits)?;
+        check_disjoint(&edits)?;
         Ok(Self { edits })
     }
 
@@ -205,7 +205,7 @@ fn invalid(operator: &str, path: Option<&str>, message: impl Into<String>) -> Er
 }
 
 /// Checks that no path equals another or is a prefix of it.
-fn check_apart(edits: &[FieldEdit]) -> Result<(), Error> {
+fn check_disjoint(edits: &[FieldEdit]) -> Result<(), Error> {
     let mut paths: Vec<&FieldPath> = edits.iter().map(|edit| &edit.path).collect();
     // When sorted by segments, a path is directly followed by those that it is a prefix of.
     paths.sort_unstable();
@@ -275,8 +275,8 @@ fn expand_each(operand: &Value) -> Option<Vec<Value>> {
 }
 
 fn filter_error(operator: &str, path: &str, error: filter::Error) -> Error {
-    let place = invalid(operator, Some(path), error.message.clone());
-    Error { code: error.code(), path: format!("{}{}", place.path, error.path), ..place }
+    let outer = invalid(operator, Some(path), error.message.clone());
+    Error { code: error.code(), path: format!("{}{}", outer.path, error.path), ..outer }
 }
 
 impl FieldEdit {

@@ -13,7 +13,7 @@ use crate::document::order::list_sql_columns;
 impl InCollection for Filter {
     fn in_collection(self, collection: &Collection) -> Self {
         let fields = collection.date_time_fields();
-        let filter = self.searching_as(collection).comparing_date_times(fields);
+        let filter = self.bind_searches(collection).comparing_date_times(fields);
         filter.with_column_types(list_sql_columns(collection))
     }
 
@@ -38,7 +38,7 @@ fn mark_date_time_fields(filter: &mut Filter, fields: &[String], parent: &str) {
             FilterCondition::Field { path, tests } => {
                 if is_among(fields, parent, path) {
                     *path = path.clone().into_date_time();
-                    tests.iter_mut().for_each(compare);
+                    tests.iter_mut().for_each(normalize_operands);
                 } else {
                     let dot = if parent.is_empty() { "" } else { "." };
                     let within = format!("{parent}{dot}{path}");
@@ -64,20 +64,20 @@ fn mark_elements(test: &mut FieldTest, fields: &[String], parent: &str) {
 }
 
 /// Normalizes the operands of a test for comparison.
-fn compare(test: &mut FieldTest) {
-    let form = |value: &Value| comparable(value).into_owned();
+fn normalize_operands(test: &mut FieldTest) {
+    let normalize = |value: &Value| comparable(value).into_owned();
     match test {
         FieldTest::Eq(value)
         | FieldTest::Ne(value)
         | FieldTest::Gt(value)
         | FieldTest::Gte(value)
         | FieldTest::Lt(value)
-        | FieldTest::Lte(value) => *value = form(value),
+        | FieldTest::Lte(value) => *value = normalize(value),
         FieldTest::In(values) | FieldTest::Nin(values) | FieldTest::All(values) => {
-            *values = ValueSet::new(values.as_slice().iter().map(form).collect());
+            *values = ValueSet::new(values.as_slice().iter().map(normalize).collect());
         }
         FieldTest::Not(tests) | FieldTest::ElemMatch(ElemMatch::Value(tests)) => {
-            tests.iter_mut().for_each(compare);
+            tests.iter_mut().for_each(normalize_operands);
         }
         // These tests use the original string, or do not compare strings.
         FieldTest::Exists(_)

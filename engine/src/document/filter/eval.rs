@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use super::{ElemMatch, FieldTest, Filter, FilterCondition, TextTest, ValueSet};
 use crate::base::work::{Metering, Unmetered, WorkExceeded, WorkMeter};
 use crate::document::date_time::comparable;
-use crate::document::index::{read_place, texts_at};
+use crate::document::index::{collect_strings_at, read_place};
 use crate::document::json::{FieldPath, Value};
 
 /// Steps that a test costs for each value that it compares.
@@ -42,18 +42,18 @@ impl Filter {
     }
 
     /// Whether every condition treats a missing field like null.
-    pub(crate) fn takes_missing_for_null(&self) -> bool {
-        self.conditions.iter().all(FilterCondition::takes_missing_for_null)
+    pub(crate) fn treats_missing_as_null(&self) -> bool {
+        self.conditions.iter().all(FilterCondition::treats_missing_as_null)
     }
 }
 
 impl FilterCondition {
-    fn takes_missing_for_null(&self) -> bool {
+    fn treats_missing_as_null(&self) -> bool {
         match self {
             FilterCondition::And(filters)
             | FilterCondition::Or(filters)
-            | FilterCondition::Nor(filters) => filters.iter().all(Filter::takes_missing_for_null),
-            FilterCondition::Not(filter) => filter.takes_missing_for_null(),
+            | FilterCondition::Nor(filters) => filters.iter().all(Filter::treats_missing_as_null),
+            FilterCondition::Not(filter) => filter.treats_missing_as_null(),
             FilterCondition::Field { path, tests } => {
                 let (document, meter) = (&Value::Null, Unmetered);
                 let missing = FilterOperand::Field { path, document, meter };
@@ -84,7 +84,8 @@ impl FilterCondition {
                 all_hold(tests, FilterOperand::Field { path, document, meter })
             }
             FilterCondition::Text(condition) => {
-                let texts = condition.fields.iter().flat_map(|path| texts_at(path, document));
+                let texts =
+                    condition.fields.iter().flat_map(|path| collect_strings_at(path, document));
                 has_words(&condition.test, texts.collect(), meter)
             }
         }
@@ -125,7 +126,7 @@ impl<'v, M: Metering> FilterOperand<'v, M> {
     /// All strings among the operand's values.
     fn collect_strings(self) -> Vec<&'v str> {
         match self {
-            FilterOperand::Field { path, document, .. } => texts_at(path, document),
+            FilterOperand::Field { path, document, .. } => collect_strings_at(path, document),
             FilterOperand::Element { value, .. } => value.as_str().into_iter().collect(),
         }
     }

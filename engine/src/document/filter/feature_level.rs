@@ -41,7 +41,7 @@ impl Filter {
             return Ok(());
         }
         let is_newer = |version: TokenizerVersion| version != TokenizerVersion::V1;
-        if has_tokenizer(&self.clone().searching_as(collection), is_newer, false) {
+        if has_tokenizer(&self.clone().bind_searches(collection), is_newer, false) {
             let what = "A bulk write with `$text` on a field without a text index";
             return levels::check(level, FEATURE_LEVEL_8, what);
         }

@@ -5,7 +5,7 @@ use aerodb_search::vectors::{DIMENSIONS_MAX, VectorDistance, is_measurable};
 
 use super::{FieldTest, FilterCondition};
 use crate::document::index::{
-    read_coordinates, read_number, read_place, read_vector, vector_mistake,
+    describe_invalid_vector, read_coordinates, read_number, read_place, read_vector,
 };
 use crate::document::json::{FieldPath, Value, read_floats};
 
@@ -50,7 +50,7 @@ impl NearTest {
             match (name.as_str(), value) {
                 ("place", value) => place = Some(read_center(value)?),
                 ("vector", value) => {
-                    vector = Some(read_vector(value).ok_or_else(|| no_vector(value))?);
+                    vector = Some(read_vector(value).ok_or_else(|| format_vector_error(value))?);
                 }
                 ("max_distance", value) => {
                     distance_max = Some(read_number(value).ok_or(NEAR_SHAPE)?);
@@ -182,8 +182,8 @@ fn read_probes(value: &Value) -> Result<u16, String> {
 
 /// Parses the center of a search. Its longitude may exceed ±180, like the center of a panned map.
 fn read_center(value: &Value) -> Result<Place, String> {
-    let (longitude, latitude) = read_coordinates(value).ok_or_else(|| no_place(value))?;
-    Place::wrapping(longitude, latitude).map_err(|_| no_place(value))
+    let (longitude, latitude) = read_coordinates(value).ok_or_else(|| format_point_error(value))?;
+    Place::wrapping(longitude, latitude).map_err(|_| format_point_error(value))
 }
 
 /// Parses the operand of `$within`.
@@ -225,7 +225,8 @@ fn read_rings(value: &Value, points_left: &mut usize) -> Result<Vec<Vec<Place>>,
         *points_left = points_left.checked_sub(points.len()).ok_or_else(|| {
             format!("a Polygon or MultiPolygon can have at most {AREA_POINTS_MAX} points")
         })?;
-        let points = points.iter().map(|point| read_place(point).ok_or_else(|| no_place(point)));
+        let points =
+            points.iter().map(|point| read_place(point).ok_or_else(|| format_point_error(point)));
         let ring = points.collect::<Result<Vec<Place>, String>>()?;
         if ring.len() < 3 {
             return Err("a polygon ring must have at least three points".to_owned());
@@ -270,11 +271,11 @@ fn place_to_value(place: Place) -> Value {
     Value::Array(vec![Value::Float(place.longitude()), Value::Float(place.latitude())])
 }
 
-fn no_vector(value: &Value) -> String {
-    format!("the $near vector must be an array of numbers: {}", vector_mistake(value))
+fn format_vector_error(value: &Value) -> String {
+    format!("the $near vector must be an array of numbers: {}", describe_invalid_vector(value))
 }
 
-fn no_place(value: &Value) -> String {
+fn format_point_error(value: &Value) -> String {
     let shown: String = value.to_string().chars().take(64).collect();
     format!(
         "invalid geo point {shown}: expected [longitude, latitude], from -180 to 180 and from -90 \

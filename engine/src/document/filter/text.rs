@@ -105,7 +105,7 @@ impl TextTest {
     }
 
     /// Adopts the analyzer of `index`.
-    fn follow(&mut self, index: &TextIndex) {
+    fn bind_to_index(&mut self, index: &TextIndex) {
         // The catalog was checked when it was read.
         if let Ok(analysis) = analysis(index) {
             self.search = self.search.clone().with_analysis(&Arc::new(analysis));
@@ -124,8 +124,8 @@ pub(crate) fn read_language(name: &str) -> Result<Arc<TextAnalysis>, String> {
 
 impl TextCondition {
     /// Searches the fields of `index`.
-    fn follow(&mut self, index: &TextIndex) {
-        self.test.follow(index);
+    fn bind_to_index(&mut self, index: &TextIndex) {
+        self.test.bind_to_index(index);
         let paths = index.fields.iter().map(|field| FieldPath::parse(&field.path));
         self.fields = paths.filter_map(Result::ok).collect();
     }
@@ -160,12 +160,12 @@ impl Filter {
     }
 
     /// Whether it has a fuzzy search.
-    pub(crate) fn forgives(&self) -> bool {
+    pub(crate) fn has_fuzzy_search(&self) -> bool {
         self.conditions.iter().any(|condition| match condition {
             FilterCondition::And(filters)
             | FilterCondition::Or(filters)
-            | FilterCondition::Nor(filters) => filters.iter().any(Filter::forgives),
-            FilterCondition::Not(filter) => filter.forgives(),
+            | FilterCondition::Nor(filters) => filters.iter().any(Filter::has_fuzzy_search),
+            FilterCondition::Not(filter) => filter.has_fuzzy_search(),
             FilterCondition::Field { tests, .. } => {
                 tests.iter().any(|test| matches!(test, FieldTest::Text(test) if test.is_forgiving))
             }
@@ -205,7 +205,7 @@ impl Filter {
             }
             Ok(())
         };
-        let Ok(()) = self.clone().searching_as(collection).each_search(&mut add);
+        let Ok(()) = self.clone().bind_searches(collection).each_search(&mut add);
         found
     }
 
@@ -223,7 +223,7 @@ impl Filter {
 
     /// Binds this filter's searches to the settings of `collection`'s indexes.
     #[must_use]
-    pub(crate) fn searching_as(mut self, collection: &Collection) -> Self {
+    pub(crate) fn bind_searches(mut self, collection: &Collection) -> Self {
         if self.has_search() {
             let kept = || list_search_indexes(collection);
             // A SQL column hides the name of an index.
@@ -231,10 +231,10 @@ impl Filter {
                 let is_hidden = list_sql_columns(collection).iter().any(|it| it.name == index.name);
                 Some((if is_hidden { "" } else { index.name.as_str() }, index.text.as_ref()?))
             });
-            follow(&mut self, &texts.collect::<Vec<_>>());
+            bind_text_searches(&mut self, &texts.collect::<Vec<_>>());
             let vectors: Vec<&VectorIndex> =
                 kept().filter_map(|index| index.vector.as_ref()).collect();
-            compare_as(&mut self, &vectors);
+            bind_vector_searches(&mut self, &vectors);
         }
         self
     }
@@ -259,7 +259,7 @@ fn list_search_indexes(collection: &Collection) -> impl Iterator<Item = &Index> 
 
 /// Binds each text search in `filter` to the analyzer of its index. `indexes` are the text indexes
 /// of the collection, with their names.
-fn follow(filter: &mut Filter, indexes: &[(&str, &TextIndex)]) {
+fn bind_text_searches(filter: &mut Filter, indexes: &[(&str, &TextIndex)]) {
     for condition in &mut filter.conditions {
         // An index name used as a field refers to the indexed fields, like a `tsvector` column in
         // PostgreSQL.
@@ -268,7 +268,7 @@ fn follow(filter: &mut Filter, indexes: &[(&str, &TextIndex)]) {
             && let Some(index) = find_named_index(indexes, path)
         {
             let mut condition_of_index = TextCondition { test: test.clone(), fields: Vec::new() };
-            condition_of_index.follow(index);
+            condition_of_index.bind_to_index(index);
             *condition = FilterCondition::Text(condition_of_index);
             continue;
         }
@@ -276,19 +276,19 @@ fn follow(filter: &mut Filter, indexes: &[(&str, &TextIndex)]) {
             FilterCondition::And(filters)
             | FilterCondition::Or(filters)
             | FilterCondition::Nor(filters) => {
-                filters.iter_mut().for_each(|filter| follow(filter, indexes));
+                filters.iter_mut().for_each(|filter| bind_text_searches(filter, indexes));
             }
-            FilterCondition::Not(filter) => follow(filter, indexes),
+            FilterCondition::Not(filter) => bind_text_searches(filter, indexes),
             FilterCondition::Field { path, tests } => {
                 let path = path.to_string();
                 let all = indexes.iter().map(|(_, index)| *index);
                 let all = all.filter(|index| index.fields.iter().any(|own| own.path == path));
                 let indexes: Vec<&TextIndex> = all.collect();
-                tests.iter_mut().for_each(|test| follow_test(test, &indexes));
+                tests.iter_mut().for_each(|test| bind_text_test(test, &indexes));
             }
             FilterCondition::Text(condition) if condition.fields.is_empty() => {
                 let fitting = indexes.iter().find(|(_, index)| condition.test.can_use_index(index));
-                fitting.into_iter().for_each(|(_, index)| condition.follow(index));
+                fitting.into_iter().for_each(|(_, index)| condition.bind_to_index(index));
             }
             FilterCondition::Text(_) | FilterCondition::Predicate(_) => {}
         }
@@ -296,15 +296,15 @@ fn follow(filter: &mut Filter, indexes: &[(&str, &TextIndex)]) {
 }
 
 /// Defaults the distance metric of each vector search to that of its field's index.
-fn compare_as(filter: &mut Filter, indexes: &[&VectorIndex]) {
+fn bind_vector_searches(filter: &mut Filter, indexes: &[&VectorIndex]) {
     for condition in &mut filter.conditions {
         match condition {
             FilterCondition::And(filters)
             | FilterCondition::Or(filters)
             | FilterCondition::Nor(filters) => {
-                filters.iter_mut().for_each(|filter| compare_as(filter, indexes));
+                filters.iter_mut().for_each(|filter| bind_vector_searches(filter, indexes));
             }
-            FilterCondition::Not(filter) => compare_as(filter, indexes),
+            FilterCondition::Not(filter) => bind_vector_searches(filter, indexes),
             FilterCondition::Field { path, tests } => {
                 let path = path.to_string();
                 let index = indexes.iter().find(|index| index.path == path);
@@ -331,15 +331,15 @@ fn find_named_index<'i>(
     (!indexes.iter().any(is_read)).then_some(found.1)
 }
 
-fn follow_test(test: &mut FieldTest, indexes: &[&TextIndex]) {
+fn bind_text_test(test: &mut FieldTest, indexes: &[&TextIndex]) {
     match test {
         FieldTest::Text(test) => {
             if let Some(index) = indexes.iter().find(|index| test.can_use_index(index)) {
-                test.follow(index);
+                test.bind_to_index(index);
             }
         }
         FieldTest::Not(tests) | FieldTest::ElemMatch(ElemMatch::Value(tests)) => {
-            tests.iter_mut().for_each(|test| follow_test(test, indexes));
+            tests.iter_mut().for_each(|test| bind_text_test(test, indexes));
         }
         _ => {}
     }

@@ -17,48 +17,48 @@ pub(super) fn is_system_time(path: &FieldPath) -> bool {
 
 /// Normalizes the operands of `tests` to the system timestamp format. Invalid ones are left
 /// unchanged, and the first is reported as the error.
-pub(super) fn read(tests: &mut [FieldTest]) -> Result<(), String> {
+pub(super) fn normalize_operands(tests: &mut [FieldTest]) -> Result<(), String> {
     let mut problem = Ok(());
     for test in tests {
-        let read = match test {
-            FieldTest::Gte(value) | FieldTest::Lt(value) => at_or_after(value),
-            FieldTest::Gt(value) | FieldTest::Lte(value) => at_or_before(value),
+        let result = match test {
+            FieldTest::Gte(value) | FieldTest::Lt(value) => round_up(value),
+            FieldTest::Gt(value) | FieldTest::Lte(value) => round_down(value),
             FieldTest::Eq(value) | FieldTest::Ne(value) => normalize_exact(value),
             FieldTest::In(values) | FieldTest::Nin(values) | FieldTest::All(values) => {
                 normalize_set(values)
             }
-            FieldTest::Not(tests) => read(tests),
+            FieldTest::Not(tests) => normalize_operands(tests),
             _ => Ok(()),
         };
-        problem = problem.and(read);
+        problem = problem.and(result);
     }
     problem
 }
 
 /// Rounds `value` up to a system timestamp.
-fn at_or_after(value: &mut Value) -> Result<(), String> {
-    replace(value, |time| Some(if time.is_whole_ms() { time } else { time.next_ms() }))
+fn round_up(value: &mut Value) -> Result<(), String> {
+    normalize_with(value, |time| Some(if time.is_whole_ms() { time } else { time.next_ms() }))
 }
 
 /// Rounds `value` down to a system timestamp.
-fn at_or_before(value: &mut Value) -> Result<(), String> {
-    replace(value, Some)
+fn round_down(value: &mut Value) -> Result<(), String> {
+    normalize_with(value, Some)
 }
 
 /// Normalizes `value` without rounding. System timestamps have millisecond precision, so a finer
 /// value is left unchanged and matches nothing.
 fn normalize_exact(value: &mut Value) -> Result<(), String> {
-    replace(value, |time| Some(time).filter(|time| time.is_whole_ms()))
+    normalize_with(value, |time| Some(time).filter(|time| time.is_whole_ms()))
 }
 
 fn normalize_set(values: &mut ValueSet) -> Result<(), String> {
     let mut items = values.as_slice().to_vec();
-    let read = items.iter_mut().map(normalize_exact).fold(Ok(()), Result::and);
+    let result = items.iter_mut().map(normalize_exact).fold(Ok(()), Result::and);
     *values = ValueSet::new(items);
-    read
+    result
 }
 
-fn replace(
+fn normalize_with(
     value: &mut Value,
     rounded: impl Fn(ParsedTime) -> Option<ParsedTime>,
 ) -> Result<(), String> {

@@ -66,7 +66,7 @@ impl PartialEq for TypedTest {
 }
 
 /// The element type of an array type. Any other type is returned unchanged.
-fn find_element(column_type: &SqlType) -> &SqlType {
+fn find_element_type(column_type: &SqlType) -> &SqlType {
     if let SqlType::Array(element) = column_type { element } else { column_type }
 }
 
@@ -96,7 +96,7 @@ impl TypedComparison {
         comparison: ColumnComparison,
         is_negated: bool,
     ) -> SqlResult<Self> {
-        let column_type = match find_element(column_type) {
+        let column_type = match find_element_type(column_type) {
             SqlType::Row(_) | SqlType::Record | SqlType::Dynamic => SqlType::Jsonb,
             _ => column_type.base(),
         };
@@ -179,7 +179,7 @@ impl TypedComparison {
     /// The inverse of [`Self::parse`].
     pub(crate) fn to_value(&self) -> Value {
         let ColumnComparison { steps, as_text, operator, literal } = &self.comparison;
-        let element = find_element(&self.column_type);
+        let element = find_element_type(&self.column_type);
         let name = match element {
             SqlType::Structured(StructuredType::Bits(length)) => format!("bit({length})"),
             other => other.to_string(),
@@ -208,7 +208,7 @@ impl TypedComparison {
     }
 
     /// The field as a SQL value, unless it has another type or `meter` stops the conversion.
-    fn read(&self, stored: &Value, meter: impl Metering) -> Option<SqlValue> {
+    fn convert_field(&self, stored: &Value, meter: impl Metering) -> Option<SqlValue> {
         if self.has_json_null && stored.is_null() {
             return Some(SqlValue::Json(JsonValue::Null));
         }
@@ -245,7 +245,7 @@ impl TypedTest {
         {
             return result;
         }
-        let Some(input) = bound.read(stored, meter) else { return false };
+        let Some(input) = bound.convert_field(stored, meter) else { return false };
         let mut steps = SQL_STEPS_MIN;
         // The interpreter cannot consult `meter`, so its step limit is charged in advance. If it
         // reaches that limit (`54000`), retry with four times as many steps.

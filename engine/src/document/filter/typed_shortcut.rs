@@ -35,7 +35,7 @@ pub(super) enum TypedShortcut {
 }
 
 /// The test of an [`Ordering`] that a comparison operator stands for.
-fn find_acceptor(operator: &str) -> Option<fn(Ordering) -> bool> {
+fn find_ordering_test(operator: &str) -> Option<fn(Ordering) -> bool> {
     let accepts: fn(Ordering) -> bool = match operator {
         "=" => Ordering::is_eq,
         "<" => Ordering::is_lt,
@@ -74,7 +74,7 @@ impl TypedShortcut {
         if !*as_text || steps.is_empty() {
             return match (operator.as_str(), json::parse(literal.as_bytes(), &json::STORED).ok()?) {
                 ("@>", all @ (Value::Object(_) | Value::Array(_))) => Some(Self::JsonContains(all)),
-                (_, value) => Some(Self::JsonCompares(value, find_acceptor(operator)?)),
+                (_, value) => Some(Self::JsonCompares(value, find_ordering_test(operator)?)),
             };
         }
         Some(match operator.as_str() {
@@ -84,7 +84,7 @@ impl TypedShortcut {
             }
             "like" | "ilike" => Self::TextLike(SubstringSet::from_literals(&split_like(literal))?),
             "is" if literal.ends_with("null") => Self::TextIsNull(literal == "null"),
-            _ => Self::TextCompares(literal.clone(), find_acceptor(operator)?),
+            _ => Self::TextCompares(literal.clone(), find_ordering_test(operator)?),
         })
     }
 
@@ -133,22 +133,22 @@ impl TypedShortcut {
     }
 
     fn compare_array(&self, items: &[Value], meter: impl Metering) -> Option<bool> {
-        let is_like = |literal: &[Value]| {
+        let has_same_type = |literal: &[Value]| {
             meter.allows(items.len() * ELEMENT_STEPS)
                 && items.iter().all(|item| discriminant(item) == discriminant(&literal[0]))
         };
         Some(match self {
-            Self::ArrayContains(all) if is_like(all.as_slice()) => {
+            Self::ArrayContains(all) if has_same_type(all.as_slice()) => {
                 let has = |it| meter.allows(items.len() * ELEMENT_STEPS) && items.contains(it);
                 all.as_slice().iter().all(has)
             }
-            Self::ArrayContained(all) if is_like(all.as_slice()) => {
+            Self::ArrayContained(all) if has_same_type(all.as_slice()) => {
                 items.iter().all(|item| all.contains(item))
             }
-            Self::ArrayOverlaps(all) if is_like(all.as_slice()) => {
+            Self::ArrayOverlaps(all) if has_same_type(all.as_slice()) => {
                 items.iter().any(|item| all.contains(item))
             }
-            Self::ArrayEquals(all) if is_like(all.as_slice()) => items == all.as_slice(),
+            Self::ArrayEquals(all) if has_same_type(all.as_slice()) => items == all.as_slice(),
             _ => return None,
         })
     }

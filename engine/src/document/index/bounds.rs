@@ -12,35 +12,39 @@ use crate::storage::state::keys;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeyBound {
     bytes: Vec<u8>,
-    behind: bool,
+    is_after: bool,
 }
 
 impl KeyBound {
     fn before(bytes: Vec<u8>) -> Self {
-        Self { bytes, behind: false }
+        Self { bytes, is_after: false }
     }
 
-    fn behind(bytes: Vec<u8>) -> Self {
-        Self { bytes, behind: true }
+    fn after(bytes: Vec<u8>) -> Self {
+        Self { bytes, is_after: true }
     }
 
     /// The smallest key at or after this position, among the keys that start with `prefix`.
     pub(crate) fn key(&self, prefix: &[u8]) -> Vec<u8> {
         let key = [prefix, &self.bytes].concat();
         // An encoded value never consists only of 0xff, so a greater key exists.
-        if self.behind { prefix_end(&key).unwrap_or(key) } else { key }
+        if self.is_after { prefix_end(&key).unwrap_or(key) } else { key }
     }
 
     /// The equivalent position among IDs, which are not encoded.
-    fn among_ids(&self) -> Vec<u8> {
-        let ended = self.bytes.len() > 1 && self.bytes.ends_with(encode::STRING_END);
+    fn to_id_bound(&self) -> Vec<u8> {
+        let is_terminated = self.bytes.len() > 1 && self.bytes.ends_with(encode::STRING_END);
         let text = self.bytes.get(1..).unwrap_or_default();
-        let text = if ended { text.strip_suffix(encode::STRING_END).unwrap_or(text) } else { text };
+        let text = if is_terminated {
+            text.strip_suffix(encode::STRING_END).unwrap_or(text)
+        } else {
+            text
+        };
         // No ID contains NUL, so nothing after it matters.
         if let Some(end) = memchr::memchr(0, text) {
             return [&text[..end], &[keys::BEHIND_ID]].concat();
         }
-        match (ended, self.behind) {
+        match (is_terminated, self.is_after) {
             (_, false) => text.to_vec(),
             (true, true) => [text, &[keys::BEHIND_ID]].concat(),
             (false, true) => prefix_end(text).unwrap_or_else(keys::ids_end),
@@ -49,7 +53,7 @@ impl KeyBound {
 
     /// The equivalent position in a descending field, where every byte is inverted.
     fn inverted(&self) -> Self {
-        Self { bytes: self.bytes.iter().map(|byte| !byte).collect(), behind: !self.behind }
+        Self { bytes: self.bytes.iter().map(|byte| !byte).collect(), is_after: !self.is_after }
     }
 }
 
@@ -68,13 +72,13 @@ impl KeyInterval {
 
     /// All values whose encoding starts with `bytes`.
     pub(super) fn with_prefix(bytes: Vec<u8>) -> Self {
-        Self { from: KeyBound::before(bytes.clone()), to: KeyBound::behind(bytes) }
+        Self { from: KeyBound::before(bytes.clone()), to: KeyBound::after(bytes) }
     }
 
     /// The encoded value, if it is the only one in the interval. `inverted`: the field is
     /// descending.
     pub(crate) fn as_point(&self, inverted: bool) -> Option<&[u8]> {
-        let same = self.from.bytes == self.to.bytes && !self.from.behind && self.to.behind;
+        let same = self.from.bytes == self.to.bytes && !self.from.is_after && self.to.is_after;
         let whole = encode::length(&self.from.bytes, inverted) == Some(self.from.bytes.len());
         (same && whole).then_some(&*self.from.bytes)
     }
@@ -91,12 +95,12 @@ impl KeyInterval {
 
     /// Its half-open range of IDs, or `None` if that is empty.
     pub(crate) fn ids(&self) -> Option<(Vec<u8>, Vec<u8>)> {
-        let texts = beginning_with("").and(self)?;
-        let (from, to) = (texts.from.among_ids(), texts.to.among_ids());
+        let strings = match_string_prefix("").intersect(self)?;
+        let (from, to) = (strings.from.to_id_bound(), strings.to.to_id_bound());
         (from < to).then_some((from, to))
     }
 
-    fn and(&self, other: &Self) -> Option<Self> {
+    fn intersect(&self, other: &Self) -> Option<Self> {
         let later = |a: &KeyBound, b: &KeyBound| {
             if a.key(&[]) >= b.key(&[]) { a.clone() } else { b.clone() }
         };
@@ -117,7 +121,7 @@ pub(crate) fn tests_of<'f>(filter: &'f Filter, path: &FieldPath) -> Vec<&'f Fiel
     for condition in &filter.conditions {
         match condition {
             FilterCondition::Field { path: other, tests } if other == path => {
-                found.extend(tests.iter().filter(|test| asks_of_entries(test, path)));
+                found.extend(tests.iter().filter(|test| is_indexable_test(test, path)));
             }
             FilterCondition::And(filters) => {
                 found.extend(filters.iter().flat_map(|filter| tests_of(filter, path)))
@@ -130,14 +134,14 @@ pub(crate) fn tests_of<'f>(filter: &'f Filter, path: &FieldPath) -> Vec<&'f Fiel
 
 /// Whether index entries can serve a test. A date-time field's entries hold normalized timestamps,
 /// so they cannot serve string matching.
-fn asks_of_entries(test: &FieldTest, path: &FieldPath) -> bool {
+fn is_indexable_test(test: &FieldTest, path: &FieldPath) -> bool {
     !path.is_date_time() || !matches!(test, FieldTest::StartsWith(_) | FieldTest::Regex(_))
 }
 
 /// The intervals of the values that can pass all `tests`, or `None` if an index can use none of the
 /// tests. `single` means that no document has several values, so one value must pass all tests.
 pub(crate) fn intervals(tests: &[&FieldTest], single: bool) -> Option<IntervalSet> {
-    combine(tests.iter().filter_map(|test| of_test(test)), single)
+    combine(tests.iter().filter_map(|test| translate_test(test)), single)
 }
 
 /// Like [`intervals`], given the intervals of each test.
@@ -154,7 +158,7 @@ pub(super) fn combine(
 
 /// The tests that [`intervals`] uses.
 pub(crate) fn used<'f>(tests: &[&'f FieldTest], single: bool) -> Vec<&'f FieldTest> {
-    select(tests.iter().filter_map(|test| Some((*test, of_test(test)?))), single)
+    select(tests.iter().filter_map(|test| Some((*test, translate_test(test)?))), single)
 }
 
 /// The tests whose intervals [`combine`] uses.
@@ -177,7 +181,7 @@ fn estimate_width(intervals: &IntervalSet) -> (bool, usize) {
     (!intervals.iter().all(|one| one.as_point(false).is_some()), intervals.len())
 }
 
-pub(super) fn of_test(test: &FieldTest) -> Option<IntervalSet> {
+pub(super) fn translate_test(test: &FieldTest) -> Option<IntervalSet> {
     let operands = match test {
         FieldTest::Eq(value)
         | FieldTest::Gt(value)
@@ -196,17 +200,25 @@ pub(super) fn of_test(test: &FieldTest) -> Option<IntervalSet> {
         FieldTest::In(values) => values.as_slice().iter().map(KeyInterval::point).collect(),
         // Numbers with the same float can be out of order: see `encode::is_misplaced`.
         FieldTest::Gt(value) | FieldTest::Gte(value) if encode::shares_float(value) => {
-            of_kind(value, Some(KeyBound::before(encode_float(value))), None)
+            restrict_to_type(value, Some(KeyBound::before(encode_float(value))), None)
         }
         FieldTest::Lt(value) | FieldTest::Lte(value) if encode::shares_float(value) => {
-            of_kind(value, None, Some(KeyBound::behind(encode_float(value))))
+            restrict_to_type(value, None, Some(KeyBound::after(encode_float(value))))
         }
-        FieldTest::Gt(value) => of_kind(value, Some(KeyBound::behind(encode_value(value))), None),
-        FieldTest::Gte(value) => of_kind(value, Some(KeyBound::before(encode_value(value))), None),
-        FieldTest::Lt(value) => of_kind(value, None, Some(KeyBound::before(encode_value(value)))),
-        FieldTest::Lte(value) => of_kind(value, None, Some(KeyBound::behind(encode_value(value)))),
-        FieldTest::StartsWith(start) => vec![beginning_with(start)],
-        FieldTest::Regex(pattern) => vec![beginning_with(&pattern.start()?)],
+        FieldTest::Gt(value) => {
+            restrict_to_type(value, Some(KeyBound::after(encode_value(value))), None)
+        }
+        FieldTest::Gte(value) => {
+            restrict_to_type(value, Some(KeyBound::before(encode_value(value))), None)
+        }
+        FieldTest::Lt(value) => {
+            restrict_to_type(value, None, Some(KeyBound::before(encode_value(value))))
+        }
+        FieldTest::Lte(value) => {
+            restrict_to_type(value, None, Some(KeyBound::after(encode_value(value))))
+        }
+        FieldTest::StartsWith(start) => vec![match_string_prefix(start)],
+        FieldTest::Regex(pattern) => vec![match_string_prefix(&pattern.start()?)],
         // A missing field is indexed as null.
         FieldTest::Exists(false) => vec![KeyInterval::point(&Value::Null)],
         FieldTest::All(values) => vec![KeyInterval::point(values.as_slice().first()?)],
@@ -227,13 +239,13 @@ pub(crate) fn is_exact(test: &FieldTest, path: &FieldPath) -> bool {
         | FieldTest::Gte(value)
         | FieldTest::Lt(value)
         | FieldTest::Lte(value) => compared(value),
-        FieldTest::StartsWith(_) => asks_of_entries(test, path),
+        FieldTest::StartsWith(_) => is_indexable_test(test, path),
         _ => false,
     }
 }
 
 /// The strings that begin with `start`.
-pub(super) fn beginning_with(start: &str) -> KeyInterval {
+pub(super) fn match_string_prefix(start: &str) -> KeyInterval {
     let mut bytes = Vec::new();
     encode::string_start(start, &mut bytes);
     KeyInterval::with_prefix(bytes)
@@ -248,33 +260,33 @@ pub(super) fn unite(mut prefixes: Vec<KeyInterval>) -> IntervalSet {
 
 /// The values of the same type as `value` between two encodings, inclusively.
 pub(super) fn between(value: &Value, first: Option<Vec<u8>>, last: Option<Vec<u8>>) -> IntervalSet {
-    of_kind(value, first.map(KeyBound::before), last.map(KeyBound::behind))
+    restrict_to_type(value, first.map(KeyBound::before), last.map(KeyBound::after))
 }
 
 /// The strings up to `last`, and that one.
 pub(super) fn strings_until(last: &str) -> KeyInterval {
     let last = Value::from(last);
     let (first, _) = encode::tags(&last);
-    KeyInterval { from: KeyBound::before(vec![first]), to: KeyBound::behind(encode_value(&last)) }
+    KeyInterval { from: KeyBound::before(vec![first]), to: KeyBound::after(encode_value(&last)) }
 }
 
 /// The values of the same type as `value` between two bounds.
-fn of_kind(value: &Value, from: Option<KeyBound>, to: Option<KeyBound>) -> IntervalSet {
+fn restrict_to_type(value: &Value, from: Option<KeyBound>, to: Option<KeyBound>) -> IntervalSet {
     let (first, last) = encode::tags(value);
     let whole =
-        KeyInterval { from: KeyBound::before(vec![first]), to: KeyBound::behind(vec![last]) };
+        KeyInterval { from: KeyBound::before(vec![first]), to: KeyBound::after(vec![last]) };
     let wanted = KeyInterval {
         from: from.unwrap_or(whole.from.clone()),
         to: to.unwrap_or(whole.to.clone()),
     };
-    whole.and(&wanted).into_iter().collect()
+    whole.intersect(&wanted).into_iter().collect()
 }
 
 /// Intersects two sorted lists of disjoint intervals in one pass.
 fn intersection(a: &[KeyInterval], b: &[KeyInterval]) -> IntervalSet {
     let (mut i, mut j, mut both) = (0, 0, Vec::new());
     while let (Some(x), Some(y)) = (a.get(i), b.get(j)) {
-        both.extend(x.and(y));
+        both.extend(x.intersect(y));
         if x.to.key(&[]) <= y.to.key(&[]) { i += 1 } else { j += 1 }
     }
     both

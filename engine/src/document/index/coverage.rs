@@ -15,9 +15,9 @@ impl IndexScan {
     /// Whether a condition on `path` can narrow the scan.
     pub(crate) fn is_narrowed_by(&self, path: &FieldPath) -> bool {
         let mut bounded = self.index.fields.iter().take(self.bounded);
-        let mut is_used = self.search.is_some() || bounded.any(|it| it.path.has_place_of(path));
+        let mut is_used = self.search.is_some() || bounded.any(|it| it.path.is_same_field(path));
         if let Some(filter) = &self.index.filter {
-            filter.each_path(&mut |own| is_used |= own.has_place_of(path));
+            filter.each_path(&mut |own| is_used |= own.is_same_field(path));
         }
         is_used
     }
@@ -70,7 +70,7 @@ impl IndexScan {
         if holds_all {
             let residual = self.find_residual(filter);
             residual.each_path(&mut |path| holds_all &= fields.iter().any(|it| it.stores(path)));
-            holds_all &= !residual.has_typed_test() && residual.takes_missing_for_null();
+            holds_all &= !residual.has_typed_test() && residual.treats_missing_as_null();
         }
         holds_all
     }

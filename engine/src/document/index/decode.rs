@@ -8,18 +8,18 @@ pub(crate) struct EntryDecoder<'a> {
     index: &'a CompiledIndex,
     document: Value,
     /// For each field, the member positions that lead to it in `document`, outermost first.
-    places: Vec<Vec<usize>>,
+    field_positions: Vec<Vec<usize>>,
 }
 
 impl<'a> EntryDecoder<'a> {
     pub(crate) fn new(index: &'a CompiledIndex) -> Self {
         let mut document = Value::empty_object();
-        let places = index
+        let field_positions = index
             .fields
             .iter()
             .map(|field| resolve_positions(&mut document, &field.path))
             .collect();
-        Self { index, document, places }
+        Self { index, document, field_positions }
     }
 
     /// The id at the end of `key`, and the indexed fields as the document has them; missing fields
@@ -31,9 +31,11 @@ impl<'a> EntryDecoder<'a> {
     ) -> Option<(&'k [u8], &Value)> {
         let EntryRole::Whole(floats) = role else { return None };
         let mut rest = key;
-        for (at, (field, place)) in self.index.fields.iter().zip(&self.places).enumerate() {
+        for (at, (field, positions)) in
+            self.index.fields.iter().zip(&self.field_positions).enumerate()
+        {
             let mut value = &mut self.document;
-            for member in place {
+            for member in positions {
                 let Value::Object(members) = value else { return None };
                 value = &mut members.get_mut(*member)?.1;
             }
@@ -46,7 +48,7 @@ impl<'a> EntryDecoder<'a> {
 
 /// The member positions that lead to `path` in `value`. Creates missing objects.
 fn resolve_positions(mut value: &mut Value, path: &FieldPath) -> Vec<usize> {
-    let mut place = Vec::new();
+    let mut positions = Vec::new();
     for segment in path.segments() {
         if !matches!(value, Value::Object(_)) {
             *value = Value::empty_object();
@@ -56,8 +58,8 @@ fn resolve_positions(mut value: &mut Value, path: &FieldPath) -> Vec<usize> {
             members.push((segment.name().to_owned(), Value::Null));
             members.len() - 1
         });
-        place.push(at);
+        positions.push(at);
         value = &mut members[at].1;
     }
-    place
+    positions
 }

@@ -142,7 +142,7 @@ pub(crate) fn decode(
             if rest ^ flip_rest == DECIMAL_REST {
                 return None;
             }
-            (number_of(float ^ flip_float, rest ^ flip_rest, whole_float), 11)
+            (decode_number(float ^ flip_float, rest ^ flip_rest, whole_float), 11)
         }
         STRING => return decode_string(bytes, flip, value),
         ARRAY if byte(1)? == END => (Value::Array(Vec::new()), 2),
@@ -154,7 +154,7 @@ pub(crate) fn decode(
 }
 
 /// The inverse of [`encode_number`].
-fn number_of(ordered: u64, rest: u16, whole_float: bool) -> Value {
+fn decode_number(ordered: u64, rest: u16, whole_float: bool) -> Value {
     let float = f64::from_bits(if ordered >> 63 == 1 { ordered ^ (1 << 63) } else { !ordered });
     // The fast path for nearly all integers avoids 128-bit arithmetic. The cast saturates, so
     // `i64::MAX` is excluded.

@@ -31,7 +31,7 @@ impl CompiledIndex {
         if self.filter.as_ref().is_some_and(|filter| !filter.matches(document)) {
             return None;
         }
-        let read = |text: &str| match self.reads_any_time() {
+        let read = |text: &str| match self.accepts_any_format() {
             true => ParsedTime::parse(text)?.unix_ms(),
             false => unix_ms(text),
         };
@@ -40,14 +40,14 @@ impl CompiledIndex {
 
     /// The values of the extra entry of a `document` whose timestamp is not in the canonical form.
     #[inline]
-    pub(super) fn entry_of_end(&self, document: &Value) -> Option<Vec<u8>> {
-        match self.reads_any_time() && !self.is_of_date_time() {
-            true => self.entry_of_other_form(document),
+    pub(super) fn build_expiry_entry(&self, document: &Value) -> Option<Vec<u8>> {
+        match self.accepts_any_format() && !self.has_date_time_field() {
+            true => self.build_canonical_entry(document),
             false => None,
         }
     }
 
-    fn entry_of_other_form(&self, document: &Value) -> Option<Vec<u8>> {
+    fn build_canonical_entry(&self, document: &Value) -> Option<Vec<u8>> {
         let earliest = self.find_earliest(document, |text| ParsedTime::parse(text)?.unix_ms())?;
         if self.find_earliest(document, unix_ms) == Some(earliest) {
             return None;
@@ -59,27 +59,27 @@ impl CompiledIndex {
 
     /// Whether the entry at `key` can be the one that determines when its document expires. If the
     /// index has extra entries, only canonical timestamps can.
-    pub(crate) fn may_lead_to_end(&self, key: &[u8]) -> bool {
+    pub(crate) fn may_determine_expiry(&self, key: &[u8]) -> bool {
         let mut value = Value::Null;
         let is_descending = self.fields.first().is_some_and(|field| field.is_descending());
-        let is_time = |text: &str| match self.is_of_date_time() {
+        let is_time = |text: &str| match self.has_date_time_field() {
             true => text.get(..RFC3339_BYTES).and_then(unix_ms).is_some(),
             false => unix_ms(text).is_some(),
         };
-        !self.reads_any_time()
+        !self.accepts_any_format()
             || (encode::decode(key, is_descending, false, &mut value).is_some()
                 && value.as_str().is_some_and(is_time))
     }
 
     /// Whether timestamps can have any form. In a unique index, an extra entry would reserve a
     /// value that the document does not have.
-    fn reads_any_time(&self) -> bool {
+    fn accepts_any_format(&self) -> bool {
         self.definition.reads_times
             && self.definition.ttl_seconds.is_some()
-            && (!self.definition.unique || self.is_of_date_time())
+            && (!self.definition.unique || self.has_date_time_field())
     }
 
-    fn is_of_date_time(&self) -> bool {
+    fn has_date_time_field(&self) -> bool {
         self.fields.first().is_some_and(|field| field.path.is_date_time())
     }
 
@@ -180,7 +180,8 @@ mod tests {
             all.extend(more.map(|text| entry(text, EntryRole::Member)));
             let index = index(false, 0);
             assert_eq!(index.entries(&document), Ok(all.clone()), "{at}");
-            let may_lead = |(values, _): &(&Vec<u8>, &EntryRole)| index.may_lead_to_end(values);
+            let may_lead =
+                |(values, _): &(&Vec<u8>, &EntryRole)| index.may_determine_expiry(values);
             assert_eq!(all.iter().filter(may_lead).count(), usize::from(at != "soon"), "{at}");
             let unique = aerodb_proto::Index { unique: true, ..index.definition.clone() };
             assert_eq!(
@@ -214,7 +215,7 @@ mod tests {
                 let entries = index.entries(&document).unwrap();
                 let found = entries
                     .keys()
-                    .filter(|key| from <= **key && **key < to && index.may_lead_to_end(key));
+                    .filter(|key| from <= **key && **key < to && index.may_determine_expiry(key));
                 assert_eq!(found.count(), 1, "{elsewhere}");
             }
             let later = value(&format!(r#"{{"at":"{}"}}"#, rfc3339(now_ms + 1_000)));

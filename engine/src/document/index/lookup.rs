@@ -71,7 +71,7 @@ impl IndexedField {
             return self.translate_hint(&hint.0, roles);
         }
         if !self.is_transformed() && !self.is_collated() {
-            return bounds::of_test(test);
+            return bounds::translate_test(test);
         }
         let encode = |value: &Value| {
             let mut key = Vec::new();
@@ -136,7 +136,7 @@ impl IndexedField {
             let mut ambiguous = result.match_indices(['i', 'σ']);
             for (at, letter) in ambiguous.by_ref().take(SPELLINGS_MAX) {
                 let other = if letter == "i" { "i\u{307}" } else { "ς" };
-                intervals.push(bounds::beginning_with(&[&result[..at], other].concat()));
+                intervals.push(bounds::match_string_prefix(&[&result[..at], other].concat()));
             }
             if let Some((at, _)) = ambiguous.next() {
                 key.truncate(at);
@@ -144,7 +144,7 @@ impl IndexedField {
             }
         }
         intervals.push(if is_prefix {
-            bounds::beginning_with(&key)
+            bounds::match_string_prefix(&key)
         } else {
             KeyInterval::point(&Value::String(key))
         });

@@ -33,15 +33,13 @@ pub(crate) use functions::{
     split_key_functions,
 };
 pub(crate) use implication::FilterPremises;
-pub(crate) use place::{
-    PlaceField, entries_of_area, number as read_number, read_coordinates, read_place,
-};
+pub(crate) use place::{PlaceField, list_area_ranges, read_coordinates, read_number, read_place};
 pub(crate) use scan::{EntryRange, IndexScan};
 pub(crate) use search::SearchIndex;
 pub(crate) use substring::SubstringSet;
 pub use text::name_analysis;
-pub(crate) use text::{TextFields, analysis, entries_of_terms, texts_at};
-pub(crate) use vector::{VectorField, entries_of_group, read_vector, vector_mistake};
+pub(crate) use text::{TextFields, analysis, collect_strings_at, list_term_ranges};
+pub(crate) use vector::{VectorField, describe_invalid_vector, find_ivf_list_range, read_vector};
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -173,16 +171,16 @@ impl CompiledIndex {
         search.iter().for_each(|search| search.each_path(&mut |path| members.add(path)));
         filter.iter().for_each(|filter: &Filter| filter.each_path(&mut |path| members.add(path)));
         // Two fields cannot be decoded into one document if one contains the other.
-        let apart = |at: usize| {
+        let is_disjoint = |at: usize| {
             fields
                 .iter()
                 .enumerate()
-                .all(|(other, field)| other == at || !fields[at].path.leads_through(&field.path))
+                .all(|(other, field)| other == at || !fields[at].path.starts_with(&field.path))
         };
         let holds_values = search.is_none()
             && definition.tells_values
             && fields.iter().all(|field| field.functions.is_empty())
-            && (0..fields.len()).all(apart);
+            && (0..fields.len()).all(is_disjoint);
         Ok(Self { definition, fields, filter, search, members, holds_values })
     }
 
@@ -221,9 +219,9 @@ impl CompiledIndex {
             return search.entries(&self.definition.name, document);
         }
         let mut only = Vec::with_capacity(TYPICAL_VALUES_BYTES);
-        match self.only_entry(document, &mut only) {
+        match self.encode_single_entry(document, &mut only) {
             Some(role) => Ok(IndexEntries::from([(only, role)])),
-            None => self.all_entries(document),
+            None => self.list_all_entries(document),
         }
     }
 
@@ -236,35 +234,35 @@ impl CompiledIndex {
         if self.filter.as_ref().is_some_and(|filter| !filter.matches(document)) {
             return Ok(Vec::new());
         }
-        let in_log = |entries: IndexEntries| {
+        let to_log_format = |entries: IndexEntries| {
             entries.iter().map(|(values, role)| role.entry(values)).collect()
         };
         if let Some(search) = &self.search {
-            return search.entries(&self.definition.name, document).map(in_log);
+            return search.entries(&self.definition.name, document).map(to_log_format);
         }
         entry.clear();
         entry.push(EntryRole::WHOLE.byte());
-        match self.only_entry(document, entry) {
+        match self.encode_single_entry(document, entry) {
             Some(role) => {
                 entry[0] = role.byte();
                 Ok(vec![Bytes::copy_from_slice(entry)])
             }
-            None => self.all_entries(document).map(in_log),
+            None => self.list_all_entries(document).map(to_log_format),
         }
     }
 
     /// The entries of a document that matches the filter of the index.
-    fn all_entries(&self, document: &Value) -> Result<IndexEntries, IndexingError> {
+    fn list_all_entries(&self, document: &Value) -> Result<IndexEntries, IndexingError> {
         let mut entries = IndexEntries::new();
-        entries.extend(self.entry_of_end(document).map(|values| (values, EntryRole::Member)));
+        entries.extend(self.build_expiry_entry(document).map(|values| (values, EntryRole::Member)));
         let (mut whole, mut sortable) = (Vec::new(), true);
         let mut combinations: Vec<Vec<u8>> = vec![Vec::new()];
         for field in &self.fields {
-            let Some((values, own)) = field.encode_values(document) else {
+            let Some((values, sort_value)) = field.encode_values(document) else {
                 return Err(IndexingError::TooLarge(self.definition.name.clone()));
             };
-            sortable &= own.is_some();
-            whole.extend(own.as_ref().or(values.first()).into_iter().flatten());
+            sortable &= sort_value.is_some();
+            whole.extend(sort_value.as_ref().or(values.first()).into_iter().flatten());
             if combinations.len() * values.len() > INDEX_ENTRIES_MAX {
                 return Err(IndexingError::TooMany(self.definition.name.clone()));
             }
@@ -299,8 +297,8 @@ impl CompiledIndex {
     /// Fast path for a document with a single entry: appends its values and returns its role.
     /// `None` if a path reaches several values or an array, or the entry is too long; what was
     /// appended is then useless.
-    fn only_entry(&self, document: &Value, values: &mut Vec<u8>) -> Option<EntryRole> {
-        if self.entry_of_end(document).is_some() {
+    fn encode_single_entry(&self, document: &Value, values: &mut Vec<u8>) -> Option<EntryRole> {
+        if self.build_expiry_entry(document).is_some() {
             return None;
         }
         let (begin, mut role) = (values.len(), EntryRole::WHOLE);
@@ -453,12 +451,12 @@ impl IndexedField {
         }
         values.sort_unstable();
         values.dedup();
-        let own = match self.path.single(document) {
+        let sort_value = match self.path.single(document) {
             PathMatch::One(value) => encoded(value),
             PathMatch::Missing => encoded(&Value::Null),
             PathMatch::Many => None,
         };
-        Some((values, own))
+        Some((values, sort_value))
     }
 }
 
@@ -539,11 +537,11 @@ mod tests {
             for fields in [&[("a", descending)][..], &[("a.b", false)], &[("a.0", false), ("c", descending)], &[("b", true), ("a.b.0", false)]] {
                 let index = index(fields, "");
                 let mut only = Vec::new();
-                if let Some(role) = index.only_entry(&document, &mut only) {
-                    prop_assert_eq!(index.all_entries(&document), Ok(IndexEntries::from([(only, role)])));
+                if let Some(role) = index.encode_single_entry(&document, &mut only) {
+                    prop_assert_eq!(index.list_all_entries(&document), Ok(IndexEntries::from([(only, role)])));
                 }
-                let in_log = index.entries(&document).map(|all| all.iter().map(|(values, role)| role.entry(values)).collect());
-                prop_assert_eq!(index.new_entries(&document, &mut b"left".to_vec()), in_log);
+                let to_log_format = index.entries(&document).map(|all| all.iter().map(|(values, role)| role.entry(values)).collect());
+                prop_assert_eq!(index.new_entries(&document, &mut b"left".to_vec()), to_log_format);
             }
         }
     }
@@ -598,7 +596,7 @@ mod tests {
                 .flat_map(|before| documents.iter().flat_map(move |text| [before, text]))
             {
                 let (document, mut key) = (value(text), Vec::new());
-                let role = ab.only_entry(&document, &mut key).unwrap();
+                let role = ab.encode_single_entry(&document, &mut key).unwrap();
                 key.extend(b"id");
                 assert_eq!(decoder.read(&key, role), Some((&b"id"[..], &document)), "{text}");
             }
@@ -620,7 +618,8 @@ mod tests {
         ] {
             let (mut key, mut decoder) = (Vec::new(), EntryDecoder::new(&ab));
             assert!(
-                ab.only_entry(&value(document), &mut key).is_some() || document.contains("[]"),
+                ab.encode_single_entry(&value(document), &mut key).is_some()
+                    || document.contains("[]"),
                 "{document}"
             );
             if document.contains("[]") {

@@ -27,7 +27,7 @@ pub(crate) struct EntrySequence {
 
 impl IndexScan {
     /// Chooses the direction and the segments that yield as much of `order` as possible.
-    pub(crate) fn order(&mut self, order: &SortOrder) {
+    pub(crate) fn fit_order(&mut self, order: &SortOrder) {
         if self.search.is_some() {
             self.ordered = !self.repeats && order.is_by_id();
             return;
@@ -82,7 +82,7 @@ impl IndexScan {
             if reverse == Some(!is_backward) {
                 break;
             }
-            if !(field.sorts_as(&key.path) && key.has_nulls_in_place()) {
+            if !(field.sorts_as(&key.path) && key.has_index_null_order()) {
                 // A later field would need segments for each value of the earlier ones.
                 match reverse.is_none().then(|| list_segments(field, key, &self.prefix)) {
                     Some(Some(segments)) => sequence.segments = segments,
@@ -124,10 +124,10 @@ impl IndexScan {
     /// Resumes this scan after the document with these sort values and this ID. If the scan
     /// provides only a prefix of the order, it resumes at the first document that ties with that
     /// one.
-    pub(crate) fn behind(mut self, order: &SortOrder, values: &[Value], id: &str) -> Self {
+    pub(crate) fn resume_after(mut self, order: &SortOrder, values: &[Value], id: &str) -> Self {
         let mut key = self.prefix.clone();
         for field in &self.index.fields[self.equal_fields..][..self.sequence.sorted_fields] {
-            match order.keys().iter().position(|key| key.path.has_place_of(&field.path)) {
+            match order.keys().iter().position(|key| key.path.is_same_field(&field.path)) {
                 Some(at) => field.encode(values.get(at).unwrap_or(&Value::Null), &mut key),
                 // An order leaves out its last key if that is the ascending ID.
                 None => field.encode(&Value::from(id), &mut key),
@@ -159,7 +159,9 @@ impl IndexScan {
 impl IndexedField {
     /// Whether its keys are the unchanged values at `path`.
     pub(super) fn stores(&self, path: &FieldPath) -> bool {
-        !self.is_transformed() && self.path.string_order().is_none() && self.path.has_place_of(path)
+        !self.is_transformed()
+            && self.path.string_order().is_none()
+            && self.path.is_same_field(path)
     }
 
     /// Whether its keys sort as the values at `path` do, apart from null.

@@ -63,12 +63,13 @@ pub(crate) fn read_place(value: &Value) -> Option<Place> {
 
 /// The longitude and latitude of a point in any format of [`read_place`], without a range check.
 pub(crate) fn read_coordinates(value: &Value) -> Option<(f64, f64)> {
-    let pair = |longitude: &Value, latitude: &Value| number(longitude).zip(number(latitude));
+    let pair =
+        |longitude: &Value, latitude: &Value| read_number(longitude).zip(read_number(latitude));
     match value {
         // A third number is the altitude.
         Value::Array(items) => match &items[..] {
             [longitude, latitude] => pair(longitude, latitude),
-            [longitude, latitude, height] => number(height).and(pair(longitude, latitude)),
+            [longitude, latitude, height] => read_number(height).and(pair(longitude, latitude)),
             _ => None,
         },
         Value::Object(_) if value.get("type").and_then(Value::as_str) == Some("Point") => {
@@ -82,18 +83,12 @@ pub(crate) fn read_coordinates(value: &Value) -> Option<(f64, f64)> {
     }
 }
 
-pub(crate) fn number(value: &Value) -> Option<f64> {
-    match value {
-        Value::Int(number) => Some(*number as f64),
-        Value::UInt(number) => Some(*number as f64),
-        Value::Float(number) => Some(*number),
-        Value::Decimal(number) => Some(number.to_float()),
-        _ => None,
-    }
+pub(crate) fn read_number(value: &Value) -> Option<f64> {
+    value.to_float()
 }
 
 /// The sorted, disjoint key ranges that cover an area.
-pub(crate) fn entries_of_area(area: &PlaceArea) -> Vec<EntryRange> {
+pub(crate) fn list_area_ranges(area: &PlaceArea) -> Vec<EntryRange> {
     let range = |(first, last): (u64, u64)| {
         let end = last.checked_add(1).map(|end| end.to_be_bytes().to_vec());
         // No ID starts with this byte.

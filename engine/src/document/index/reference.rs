@@ -73,11 +73,11 @@ impl ReferencedIds {
 
 /// Traverses the path as [`FieldPath`](crate::document::json::FieldPath) does.
 fn remove_ids(segments: &[PathSegment], value: &mut Value, ids: &BTreeSet<String>) {
-    let goes = |value: &Value| value.as_str().is_some_and(|id| ids.contains(id));
+    let is_removed = |value: &Value| value.as_str().is_some_and(|id| ids.contains(id));
     let Some((first, rest)) = segments.split_first() else {
         match value {
-            Value::Array(items) => items.retain(|item| !goes(item)),
-            value if goes(value) => *value = Value::Null,
+            Value::Array(items) => items.retain(|item| !is_removed(item)),
+            value if is_removed(value) => *value = Value::Null,
             _ => {}
         }
         return;

@@ -11,8 +11,8 @@ use super::bounds::{self, KeyInterval};
 use super::implication::FilterPremises;
 use super::order::EntrySequence;
 use super::{
-    CompiledIndex, EntryRoles, IndexedField, PlaceField, SearchIndex, TextFields, entries_of_area,
-    entries_of_terms,
+    CompiledIndex, EntryRoles, IndexedField, PlaceField, SearchIndex, TextFields, list_area_ranges,
+    list_term_ranges,
 };
 use crate::document::filter::{FieldTest, Filter, FilterCondition, HintKind, KeyHint, NearTest};
 use crate::document::json::FieldPath;
@@ -111,15 +111,19 @@ impl IndexScan {
 
     /// Scans of a search index, each of which finds all matches of `filter`, or the reason why
     /// there are none.
-    pub(crate) fn of_search(
+    pub(crate) fn find_search_scans(
         index: &Arc<CompiledIndex>,
         filter: Option<&Filter>,
         revision: u64,
     ) -> Result<Vec<Self>, &'static str> {
         Self::check_served(index, filter, revision)?;
         match (&index.search, filter) {
-            (Some(SearchIndex::Text(text)), Some(filter)) => Self::of_words(index, text, filter),
-            (Some(SearchIndex::Place(place)), Some(filter)) => Self::of_areas(index, place, filter),
+            (Some(SearchIndex::Text(text)), Some(filter)) => {
+                Self::find_word_scans(index, text, filter)
+            }
+            (Some(SearchIndex::Place(place)), Some(filter)) => {
+                Self::find_area_scans(index, place, filter)
+            }
             (Some(SearchIndex::Substring(path)), Some(filter)) => {
                 Self::find_substrings(index, path, filter)
             }
@@ -153,7 +157,7 @@ impl IndexScan {
     }
 
     /// A scan for each area that all matching documents must have a point in.
-    fn of_areas(
+    fn find_area_scans(
         index: &Arc<CompiledIndex>,
         place: &PlaceField,
         filter: &Filter,
@@ -174,7 +178,7 @@ impl IndexScan {
                 text: format!("points in or near the requested area of `{}`", place.path),
                 filter: Filter { conditions: vec![condition] },
             };
-            Self::for_search(index, entries_of_area(&area), bound)
+            Self::for_search(index, list_area_ranges(&area), bound)
         };
         let scans: Vec<Self> =
             tests.into_iter().filter_map(|test| Some((test, area(&test)?))).map(scan).collect();
@@ -207,7 +211,7 @@ impl IndexScan {
     }
 
     /// A scan for each word that all documents must have.
-    fn of_words(
+    fn find_word_scans(
         index: &Arc<CompiledIndex>,
         text: &TextFields,
         filter: &Filter,
@@ -215,7 +219,7 @@ impl IndexScan {
         let mut scans = Vec::new();
         for (search, is_whole) in text.searches(&filter.conditions) {
             for group in search.groups() {
-                let ranges = entries_of_terms(&group.ranges);
+                let ranges = list_term_ranges(&group.ranges);
                 let prefix = match &ranges[..] {
                     [(only, _)] if group.is_exact => only.clone(),
                     _ => Vec::new(),
@@ -267,16 +271,16 @@ impl IndexScan {
                         equal += 1;
                         prefix = [&prefixes[0][..], points[0]].concat();
                     }
-                    let with = |before: &Vec<u8>| {
+                    let extend_prefix = |before: &Vec<u8>| {
                         points.iter().map(|point| [&before[..], point].concat()).collect::<Vec<_>>()
                     };
-                    prefixes = prefixes.iter().flat_map(with).collect();
+                    prefixes = prefixes.iter().flat_map(extend_prefix).collect();
                 }
                 None => {
-                    let with = |prefix: &Vec<u8>| {
+                    let extend_prefix = |prefix: &Vec<u8>| {
                         intervals.iter().map(|interval| interval.keys(prefix)).collect::<Vec<_>>()
                     };
-                    ranges = Some(prefixes.iter().flat_map(with).collect());
+                    ranges = Some(prefixes.iter().flat_map(extend_prefix).collect());
                     break;
                 }
             }
@@ -318,26 +322,26 @@ impl IndexScan {
         distinct: bool,
     ) {
         let fields = &self.index.fields;
-        let place =
-            |path: &FieldPath| fields.iter().position(|field| field.path.has_place_of(path));
+        let find_position =
+            |path: &FieldPath| fields.iter().position(|field| field.path.is_same_field(path));
         let holds_filter = |filter: &Filter| {
             let mut all = true;
-            filter.each_path(&mut |path| all &= place(path).is_some());
+            filter.each_path(&mut |path| all &= find_position(path).is_some());
             // `$typed` needs the stored value, and a missing field is indexed as null.
-            all && !filter.has_typed_test() && filter.takes_missing_for_null()
+            all && !filter.has_typed_test() && filter.treats_missing_as_null()
         };
         let EntryRoles { members, unsortable, inexact, whole_floats } = self.roles;
-        let each_entry = self.index.holds_values && !members && !unsortable && !inexact;
-        let places: Option<Vec<usize>> = paths.iter().map(|path| place(path)).collect();
-        let Some(places) = places
-            .filter(|_| each_entry && (self.covers_filter || filter.is_none_or(holds_filter)))
-        else {
+        let has_exact_entries = self.index.holds_values && !members && !unsortable && !inexact;
+        let positions: Option<Vec<usize>> = paths.iter().map(|path| find_position(path)).collect();
+        let Some(positions) = positions.filter(|_| {
+            has_exact_entries && (self.covers_filter || filter.is_none_or(holds_filter))
+        }) else {
             return;
         };
         self.index_only = true;
         // One document represents others only if all of them match, and equal values are identical.
-        let leading = places.iter().max().map_or(0, |last| last + 1);
-        let has_all = (0..leading).all(|place| places.contains(&place));
+        let leading = positions.iter().max().map_or(0, |last| last + 1);
+        let has_all = (0..leading).all(|at| positions.contains(&at));
         self.distinct = Some(leading)
             .filter(|_| distinct && leading > 0 && has_all && self.covers_filter && !whole_floats);
     }
@@ -346,13 +350,13 @@ impl IndexScan {
     pub(crate) fn bounds(&self, filter: &Filter) -> Vec<Filter> {
         let of_field = |field: &IndexedField| {
             let tests = field.list_used(filter, self.roles);
-            let alone = |test: &FieldTest| FilterCondition::Field {
+            let to_condition = |test: &FieldTest| FilterCondition::Field {
                 path: field.path.clone(),
                 tests: vec![test.clone()],
             };
             tests
                 .into_iter()
-                .map(|test| Filter { conditions: vec![alone(test)] })
+                .map(|test| Filter { conditions: vec![to_condition(test)] })
                 .collect::<Vec<_>>()
         };
         if let Some(search) = &self.search {
@@ -363,13 +367,13 @@ impl IndexScan {
 
     /// A scan of the whole index in `order`, for when documents have several values and the
     /// filter's key ranges therefore cannot provide that order.
-    pub(crate) fn all_in_order(&self, order: &SortOrder) -> Option<Self> {
+    pub(crate) fn find_full_ordered_scan(&self, order: &SortOrder) -> Option<Self> {
         if self.ordered || self.bounded == 0 || !self.roles.members || self.search.is_some() {
             return None;
         }
         let mut all =
             Self { covers_filter: false, ..Self::for_filter(&self.index, None, self.roles) };
-        all.order(order);
+        all.fit_order(order);
         all.ordered.then_some(all)
     }
 }
@@ -377,18 +381,19 @@ impl IndexScan {
 /// Whether the key ranges decide the filter: each condition is either exactly a bound of the first
 /// `bounded` fields, or a condition of the partial index.
 pub(super) fn covers(filter: &Filter, index: &CompiledIndex, bounded: usize) -> bool {
-    let met = |condition: &FilterCondition| {
+    let is_implied = |condition: &FilterCondition| {
         index.filter.as_ref().is_some_and(|filter| FilterPremises::of(filter).imply(condition))
     };
     filter.conditions.iter().all(|condition| match condition {
         FilterCondition::Field { path, tests } => {
             let is_exact = |field: &IndexedField| field.path == *path && field.functions.is_empty();
-            let said = index.fields[..bounded].iter().any(is_exact);
-            (said && tests.iter().all(|test| bounds::is_exact(test, path))) || met(condition)
+            let is_bounded = index.fields[..bounded].iter().any(is_exact);
+            (is_bounded && tests.iter().all(|test| bounds::is_exact(test, path)))
+                || is_implied(condition)
         }
         FilterCondition::And(filters) => {
             filters.iter().all(|filter| covers(filter, index, bounded))
         }
-        _ => met(condition),
+        _ => is_implied(condition),
     })
 }

@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use aerodb_search::text::WordWeight;
 use regex_syntax::hir::{Class, Hir, HirKind};
 
-use super::{EntryRange, EntryRole, IndexEntries, texts_at};
+use super::{EntryRange, EntryRole, IndexEntries, collect_strings_at};
 use crate::base::work::Metering;
 use crate::document::json::{FieldPath, Value};
 use crate::storage::kv::prefix_end;
@@ -46,7 +46,7 @@ fn fold_text(text: &str) -> Vec<u8> {
 
 pub(super) fn list_entries(path: &FieldPath, document: &Value) -> IndexEntries {
     let role = EntryRole::Word(WordWeight::new(1, 1));
-    let folded = match texts_at(path, document)[..] {
+    let folded = match collect_strings_at(path, document)[..] {
         [] => Vec::new(),
         [text] if text.chars().nth(INDEXED_CHARS_MAX).is_none() => fold_text(text),
         _ => return IndexEntries::from([(UNINDEXED.to_vec(), role)]),

@@ -79,7 +79,7 @@ impl TextFields {
     pub(crate) fn entries(&self, document: &Value) -> Option<IndexEntries> {
         let mut found: HashMap<String, u32> = HashMap::new();
         for (path, weight) in &self.fields {
-            for text in texts_at(path, document) {
+            for text in collect_strings_at(path, document) {
                 self.analysis.each_word(text, &mut |word| {
                     // Stop collecting words beyond the limit, to bound memory.
                     if found.len() > TEXT_WORDS_MAX {
@@ -122,7 +122,7 @@ pub fn name_analysis(definition: &proto::TextIndex) -> String {
 }
 
 /// The strings that `path` reaches, including array elements.
-pub(crate) fn texts_at<'v>(path: &FieldPath, document: &'v Value) -> Vec<&'v str> {
+pub(crate) fn collect_strings_at<'v>(path: &FieldPath, document: &'v Value) -> Vec<&'v str> {
     let mut texts = Vec::new();
     path.any(document, &mut |value| {
         texts.extend(value.as_str());
@@ -133,7 +133,7 @@ pub(crate) fn texts_at<'v>(path: &FieldPath, document: &'v Value) -> Vec<&'v str
 }
 
 /// The sorted, disjoint key ranges of `terms`.
-pub(crate) fn entries_of_terms(terms: &[TermRange]) -> Vec<EntryRange> {
+pub(crate) fn list_term_ranges(terms: &[TermRange]) -> Vec<EntryRange> {
     let range = |term: &TermRange| {
         let from = match term {
             TermRange::Exact(term) => encode_term(term.clone()),
@@ -148,14 +148,14 @@ pub(crate) fn entries_of_terms(terms: &[TermRange]) -> Vec<EntryRange> {
     };
     let mut ranges: Vec<EntryRange> = terms.iter().map(range).collect();
     ranges.sort();
-    let mut apart: Vec<EntryRange> = Vec::with_capacity(ranges.len());
+    let mut disjoint: Vec<EntryRange> = Vec::with_capacity(ranges.len());
     for (from, to) in ranges {
-        match apart.last_mut() {
+        match disjoint.last_mut() {
             Some((_, end)) if from < *end => *end = to.max(std::mem::take(end)),
-            _ => apart.push((from, to)),
+            _ => disjoint.push((from, to)),
         }
     }
-    apart
+    disjoint
 }
 
 fn encode_term(term: String) -> Vec<u8> {
@@ -185,7 +185,7 @@ mod tests {
             (encode_term(term.into()), EntryRole::Word(WordWeight::new(count, 2)))
         });
         assert_eq!(entries, IndexEntries::from(expected));
-        let ranges = entries_of_terms(&[
+        let ranges = list_term_ranges(&[
             TermRange::Beginning("ra".into()),
             TermRange::Exact("raft".into()),
             TermRange::Exact("log".into()),

@@ -1,16 +1,16 @@
 //! Vector indexes: one entry for each document's vector, prefixed by the number of its IVF list
-//! (called a group in the code).
+//! (called a group in `aerodb-search`).
 
 use aerodb_proto as proto;
 use aerodb_search::vectors::{PackedVector, VectorCenters, VectorDistance, is_measurable};
 
-use super::place::number;
+use super::place::read_number;
 use super::{EntryRange, EntryRole, IndexEntries, IndexingError};
 use crate::document::json::{FieldPath, Value};
 use crate::storage::error::Error;
 
 /// The size of the IVF list number in a key.
-const GROUP_BYTES: usize = size_of::<u16>();
+const LIST_NUMBER_BYTES: usize = size_of::<u16>();
 
 /// The indexed field of a vector index.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ impl VectorField {
 
     /// The size of an entry without the document ID.
     pub(super) fn entry_bytes(&self) -> usize {
-        GROUP_BYTES + PackedVector::bytes_of(self.dimensions)
+        LIST_NUMBER_BYTES + PackedVector::bytes_of(self.dimensions)
     }
 
     /// The entry of a document; none if the field is missing or null.
@@ -55,7 +55,7 @@ impl VectorField {
                     entries.insert(key, EntryRole::Member);
                 }
                 (Some(vector), _) => wrong = Some(format!("its length is {}", vector.len())),
-                _ => wrong = Some(vector_mistake(value)),
+                _ => wrong = Some(describe_invalid_vector(value)),
             }
             wrong.is_some()
         });
@@ -72,13 +72,13 @@ impl VectorField {
 
     /// The packed vector in the values of an entry.
     pub(crate) fn packed<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
-        key.get(GROUP_BYTES..self.entry_bytes())
+        key.get(LIST_NUMBER_BYTES..self.entry_bytes())
     }
 
     /// Splits the key of an entry into the packed vector and the document ID.
     #[inline]
     pub(crate) fn split_key<'k>(&self, key: &'k [u8]) -> Option<(&'k [u8], &'k [u8])> {
-        key.get(GROUP_BYTES..)?.split_at_checked(PackedVector::bytes_of(self.dimensions))
+        key.get(LIST_NUMBER_BYTES..)?.split_at_checked(PackedVector::bytes_of(self.dimensions))
     }
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn read_vector(value: &Value) -> Option<Vec<f32>> {
     let single = |number: f64| Some(number as f32).filter(|number| number.is_finite());
     let vector: Option<Vec<f32>> = match value {
         Value::Array(items) if !items.is_empty() => {
-            items.iter().map(|item| single(number(item)?)).collect()
+            items.iter().map(|item| single(read_number(item)?)).collect()
         }
         Value::String(text) => {
             let numbers = text.trim().strip_prefix('[')?.strip_suffix(']')?;
@@ -100,9 +100,9 @@ pub(crate) fn read_vector(value: &Value) -> Option<Vec<f32>> {
 }
 
 /// Explains why a value is not a valid vector.
-pub(crate) fn vector_mistake(value: &Value) -> String {
+pub(crate) fn describe_invalid_vector(value: &Value) -> String {
     let Value::Array(items) = value else { return format!("it is {}", value.kind().name()) };
-    match items.iter().enumerate().find(|(_, item)| number(item).is_none()) {
+    match items.iter().enumerate().find(|(_, item)| read_number(item).is_none()) {
         Some((at, item)) => format!("its element [{at}] is {}", item.kind().name()),
         None if items.is_empty() => "it is empty".to_owned(),
         None => "its numbers are too large".to_owned(),
@@ -110,11 +110,11 @@ pub(crate) fn vector_mistake(value: &Value) -> String {
 }
 
 /// The key range of an IVF list.
-pub(crate) fn entries_of_group(group: u16) -> EntryRange {
-    let end = group
+pub(crate) fn find_ivf_list_range(list: u16) -> EntryRange {
+    let end = list
         .checked_add(1)
-        .map_or_else(|| vec![u8::MAX; GROUP_BYTES + 1], |end| end.to_be_bytes().to_vec());
-    (group.to_be_bytes().to_vec(), end)
+        .map_or_else(|| vec![u8::MAX; LIST_NUMBER_BYTES + 1], |end| end.to_be_bytes().to_vec());
+    (list.to_be_bytes().to_vec(), end)
 }
 
 #[cfg(test)]

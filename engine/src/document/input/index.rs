@@ -39,7 +39,7 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
                     .map_err(|_| invalid("/name", format!("an index name {NAME_RULE}")))?;
                 index.name = text.to_owned();
             }
-            "fields" => index.fields = fields(&value)?,
+            "fields" => index.fields = parse_fields(&value)?,
             "text" if value.is_null() => {}
             "text" => index.text = Some(text::text_index(&value)?),
             "geo" | "place" if value.is_null() => {}
@@ -99,7 +99,7 @@ pub fn index(bytes: &[u8], limits: &Limits) -> Result<proto::Index, Error> {
             }
         }
     }
-    if search::is_for_searches(&index) {
+    if search::is_search_index(&index) {
         check_name(&index)?;
         search::check(&index)?;
         return Ok(index);
@@ -133,7 +133,7 @@ fn check_name(index: &proto::Index) -> Result<(), Error> {
     }
 }
 
-fn fields(value: &Value) -> Result<Vec<proto::IndexField>, Error> {
+fn parse_fields(value: &Value) -> Result<Vec<proto::IndexField>, Error> {
     let items = value.as_array().ok_or_else(|| invalid("/fields", "`fields` must be an array"))?;
     if items.len() > INDEX_FIELDS_MAX {
         return Err(invalid(
@@ -143,7 +143,7 @@ fn fields(value: &Value) -> Result<Vec<proto::IndexField>, Error> {
     }
     let mut fields: Vec<proto::IndexField> = Vec::new();
     for (at, item) in items.iter().enumerate() {
-        let field = field(item)
+        let field = parse_field(item)
             .map_err(|error| Error { path: format!("/fields/{at}{}", error.path), ..error })?;
         if fields.iter().any(|other| other.path == field.path) {
             return Err(invalid(
@@ -157,8 +157,8 @@ fn fields(value: &Value) -> Result<Vec<proto::IndexField>, Error> {
 }
 
 /// `{"path":"age","order":"desc"}`, or `"age.desc"` as in an order.
-fn field(value: &Value) -> Result<proto::IndexField, Error> {
-    let shape = || {
+fn parse_field(value: &Value) -> Result<proto::IndexField, Error> {
+    let shape_error = || {
         invalid(
             "",
             "an index field must be an object such as `{\"path\":\"age\",\"order\":\"asc\"}` or a \
@@ -167,10 +167,10 @@ fn field(value: &Value) -> Result<proto::IndexField, Error> {
     };
     if let Some(text) = value.as_str() {
         if text.is_empty() || text.contains(',') {
-            return Err(shape());
+            return Err(shape_error());
         }
         let key = SortKey::parse(text).map_err(|error| invalid("", error.to_string()))?;
-        if !key.has_nulls_in_place() {
+        if !key.has_index_null_order() {
             return Err(invalid(
                 "",
                 "an index always sorts null below all other values: remove `nullsfirst` and \
@@ -183,7 +183,7 @@ fn field(value: &Value) -> Result<proto::IndexField, Error> {
         });
     }
     let mut field = proto::IndexField::default();
-    for (name, value) in value.as_object().ok_or_else(shape)? {
+    for (name, value) in value.as_object().ok_or_else(shape_error)? {
         match (name.as_str(), value.as_str()) {
             ("path", Some(path)) => {
                 FieldPath::parse(split_key_functions(path).0).map_err(|error| {
@@ -193,10 +193,10 @@ fn field(value: &Value) -> Result<proto::IndexField, Error> {
             }
             ("order", Some(order @ ("asc" | "desc"))) => field.descending = order == "desc",
             ("order", _) => return Err(invalid("/order", "`order` must be `asc` or `desc`")),
-            _ => return Err(shape()),
+            _ => return Err(shape_error()),
         }
     }
-    if field.path.is_empty() { Err(shape()) } else { Ok(field) }
+    if field.path.is_empty() { Err(shape_error()) } else { Ok(field) }
 }
 
 fn invalid(path: impl Into<String>, message: impl Into<String>) -> Error {

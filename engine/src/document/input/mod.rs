@@ -233,7 +233,7 @@ pub(crate) fn change(value: Value, id: Option<&str>, limits: &Limits) -> Result<
         check_update(&update, limits)?;
         return Ok(Value::Object(fields).to_bytes().into());
     }
-    let named = take(&mut fields, "id");
+    let named = remove_field(&mut fields, "id");
     match id {
         Some(_) => check_body_id(named, id, limits)?,
         None if named.is_some() => {
@@ -250,24 +250,28 @@ pub(crate) fn change(value: Value, id: Option<&str>, limits: &Limits) -> Result<
 /// names.
 fn check_update(update: &DocumentUpdate, limits: &Limits) -> Result<(), Error> {
     for (path, values) in update.writes() {
-        let place = format!("/{}", escape(&path.to_string()));
+        let pointer = format!("/{}", escape(&path.to_string()));
         let top = path.segments().first().map_or("", |segment| segment.name());
         if top.starts_with('_') {
             let message = format!("{top:?}: names that start with `_` are reserved");
-            return Err(Error::invalid("reserved_field", place, message));
+            return Err(Error::invalid("reserved_field", pointer, message));
         }
         if top == "id" {
-            return Err(Error::invalid("id_mismatch", place, "a document's ID cannot be changed"));
+            return Err(Error::invalid(
+                "id_mismatch",
+                pointer,
+                "a document's ID cannot be changed",
+            ));
         }
         if limits.allows_any_nested_names {
             continue;
         }
         for value in values {
-            check_nested(value).map_err(|misnamed| {
+            check_nested(value).map_err(|error| {
                 Error::invalid(
                     "invalid_field_name",
-                    format!("{place}{}", misnamed.path),
-                    misnamed.message,
+                    format!("{pointer}{}", error.path),
+                    error.message,
                 )
             })?;
         }
@@ -283,7 +287,7 @@ pub(crate) fn document(
     limits: &Limits,
 ) -> Result<NewDocument, Error> {
     let mut fields = object(value)?;
-    let id = match (check_body_id(take(&mut fields, "id"), id, limits)?, id) {
+    let id = match (check_body_id(remove_field(&mut fields, "id"), id, limits)?, id) {
         (_, Some(id)) => id.to_owned(),
         (Some(id), None) => id,
         (None, None) => new_id(),
@@ -314,7 +318,7 @@ fn object(value: Value) -> Result<Vec<(String, Value)>, Error> {
     }
 }
 
-fn take(fields: &mut Vec<(String, Value)>, name: &str) -> Option<Value> {
+fn remove_field(fields: &mut Vec<(String, Value)>, name: &str) -> Option<Value> {
     let at = fields.iter().position(|(found, _)| found == name)?;
     Some(fields.remove(at).1)
 }
@@ -420,21 +424,21 @@ struct FieldNameError {
 }
 
 impl FieldNameError {
-    fn below(self, segment: impl Display) -> Self {
+    fn prepend_segment(self, segment: impl Display) -> Self {
         Self { path: format!("/{segment}{}", self.path), ..self }
     }
 }
 
 fn check_names(name: &str, value: &Value) -> Result<(), FieldNameError> {
-    let fine = !name.starts_with('$') && !name.contains('.');
-    let checked = match fine {
+    let is_valid = !name.starts_with('$') && !name.contains('.');
+    let checked = match is_valid {
         true => check_nested(value),
         false => {
             let message = format!("{name:?}: a field name must not contain `.` or start with `$`");
             Err(FieldNameError { path: String::new(), message })
         }
     };
-    checked.map_err(|misnamed| misnamed.below(escape(name)))
+    checked.map_err(|error| error.prepend_segment(escape(name)))
 }
 
 /// Whether a document can hold `value`. Values that do not come from a request can have invalid
@@ -451,7 +455,7 @@ fn check_nested(value: &Value) -> Result<(), FieldNameError> {
         Value::Array(items) => {
             let mut items = items.iter().enumerate();
             items.try_for_each(|(index, item)| {
-                check_nested(item).map_err(|misnamed| misnamed.below(index))
+                check_nested(item).map_err(|error| error.prepend_segment(index))
             })
         }
         _ => Ok(()),

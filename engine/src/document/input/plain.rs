@@ -92,7 +92,7 @@ impl PlainParser<'_> {
             return None;
         }
         self.levels_left = self.levels_left.checked_sub(1)?;
-        let (mut id, mut passed) = (None, [false; SYSTEM_FIELDS.len()]);
+        let (mut id, mut is_seen) = (None, [false; SYSTEM_FIELDS.len()]);
         out.push(b'{');
         let mut name = self.jiter.known_object().ok()?;
         while let Some(known) = name {
@@ -104,8 +104,9 @@ impl PlainParser<'_> {
                 let text = self.jiter.known_str().ok()?;
                 check_id(text).ok()?;
                 id = Some(text.to_owned());
-            } else if let Some(place) = SYSTEM_FIELDS.iter().position(|system| *system == known) {
-                if std::mem::replace(&mut passed[place], true) {
+            } else if let Some(position) = SYSTEM_FIELDS.iter().position(|system| *system == known)
+            {
+                if std::mem::replace(&mut is_seen[position], true) {
                     return None;
                 }
                 let (begin, peek) = (out.len(), self.jiter.peek().ok()?);
@@ -209,8 +210,8 @@ fn write_name(
     write_string(name, out);
     let written = begin..out.len();
     let of_object = &names[outer..];
-    let is_there = of_object.iter().any(|other| out[other.clone()] == out[written.clone()]);
-    if is_there || of_object.len() >= MEMBERS_MAX {
+    let is_duplicate = of_object.iter().any(|other| out[other.clone()] == out[written.clone()]);
+    if is_duplicate || of_object.len() >= MEMBERS_MAX {
         return None;
     }
     names.push(written);

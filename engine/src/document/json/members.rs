@@ -33,8 +33,8 @@ impl MemberNames {
 
     /// Adds the member called `name`.
     pub fn add_name(&mut self, name: &str) {
-        if let Err(place) = self.find(name) {
-            self.names.insert(place, name.to_owned());
+        if let Err(position) = self.find(name) {
+            self.names.insert(position, name.to_owned());
         }
     }
 
@@ -91,7 +91,7 @@ struct MemberShape {
 struct ExpectedMember {
     name: RawMemberName,
     /// Its position among the wanted members.
-    place: Option<usize>,
+    position: Option<usize>,
 }
 
 impl MemberShape {
@@ -103,9 +103,9 @@ impl MemberShape {
         nth: &mut usize,
     ) -> Option<Option<usize>> {
         for (ahead, expected) in self.expected.iter().skip(*nth).take(2).enumerate() {
-            if walk.passes_name(&expected.name) {
+            if walk.skip_name_if(&expected.name) {
                 *nth += ahead + 1;
-                return Some(expected.place);
+                return Some(expected.position);
             }
         }
         None
@@ -113,11 +113,11 @@ impl MemberShape {
 
     /// Appends a predicted member. Returns false if this position already has one or a limit is
     /// reached.
-    fn add_prediction(&mut self, nth: &mut usize, name: &[u8], place: Option<usize>) -> bool {
+    fn add_prediction(&mut self, nth: &mut usize, name: &[u8], position: Option<usize>) -> bool {
         let learns =
             *nth == self.expected.len() && *nth < EXPECTED_MAX && name.len() <= EXPECTED_BYTES_MAX;
         if learns {
-            self.expected.push(ExpectedMember { name: RawMemberName::new(name), place });
+            self.expected.push(ExpectedMember { name: RawMemberName::new(name), position });
             *nth += 1;
         }
         learns
@@ -168,52 +168,53 @@ fn read_fast(
     members: &mut Vec<(String, Value)>,
 ) -> Result<(), FastPathMiss> {
     let mut walk = MemberScanner::new(bytes, begin)?;
-    let (mut found, mut nth, mut others) = (0, 0, 0);
+    let (mut found, mut nth, mut mispredictions) = (0, 0, 0);
     while found < wanted.names.len() {
-        let place =
+        let position =
             match shape.as_deref().and_then(|shape| shape.skip_predicted(&mut walk, &mut nth)) {
-                Some(place) => place,
+                Some(position) => position,
                 None => {
                     // Predicted names include the preceding comma, which the first member lacks.
                     let is_first = walk.is_at_begin();
                     let Some(name) = walk.name()? else { break };
-                    let place = wanted.find_position(name);
+                    let position = wanted.find_position(name);
                     if let Some(shape) = shape.as_deref_mut().filter(|_| !is_first) {
-                        others += usize::from(!shape.add_prediction(&mut nth, name, place));
+                        mispredictions +=
+                            usize::from(!shape.add_prediction(&mut nth, name, position));
                     }
-                    place
+                    position
                 }
             };
         let value = walk.value()?;
-        if let Some(place) = place {
-            put(&wanted.names[place], value, found, members)?;
+        if let Some(position) = position {
+            store_member(&wanted.names[position], value, found, members)?;
             found += 1;
         }
     }
-    if let Some(shape) = shape.filter(|_| others > nth) {
+    if let Some(shape) = shape.filter(|_| mispredictions > nth) {
         shape.expected.clear();
     }
     members.truncate(found);
     Ok(())
 }
 
-/// Stores the member `name` at position `place`.
-fn put(
+/// Stores the member `name` at `position`.
+fn store_member(
     name: &str,
     value: &[u8],
-    place: usize,
+    position: usize,
     members: &mut Vec<(String, Value)>,
 ) -> Result<(), FastPathMiss> {
-    let Some((former_name, former)) = members.get_mut(place) else {
+    let Some((previous_name, previous)) = members.get_mut(position) else {
         members.push((name.to_owned(), stored::value(value)?));
         return Ok(());
     };
-    if former_name != name {
-        name.clone_into(former_name);
+    if previous_name != name {
+        name.clone_into(previous_name);
     }
-    match (stored::plain_text(value), former) {
-        (Some(text), Value::String(former)) => text.clone_into(former),
-        (_, former) => *former = stored::value(value)?,
+    match (stored::plain_text(value), previous) {
+        (Some(text), Value::String(previous)) => text.clone_into(previous),
+        (_, previous) => *previous = stored::value(value)?,
     }
     Ok(())
 }
@@ -229,17 +230,17 @@ fn parse(
     let mut found = 0;
     let mut name = if begin == 0 { parser.jiter.next_object() } else { parser.jiter.next_key() };
     while found < wanted.names.len() {
-        let place = match name {
+        let position = match name {
             Ok(Some(name)) => wanted.find_position(name.as_bytes()),
             Ok(None) => break,
             Err(error) => return Err(parser.error(error)),
         };
         let peek = parser.jiter.peek().map_err(|error| parser.error(error))?;
-        match place {
-            Some(place) => {
+        match position {
+            Some(position) => {
                 let value = parser.value(peek)?;
                 members.truncate(found);
-                members.push((wanted.names[place].clone(), value));
+                members.push((wanted.names[position].clone(), value));
                 found += 1;
             }
             None => parser.jiter.known_skip(peek).map_err(|error| parser.error(error))?,

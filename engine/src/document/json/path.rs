@@ -165,12 +165,12 @@ impl FieldPath {
     }
 
     /// Whether both paths name the same field, regardless of how its strings are compared.
-    pub(crate) fn has_place_of(&self, other: &Self) -> bool {
+    pub(crate) fn is_same_field(&self, other: &Self) -> bool {
         self.segments == other.segments
     }
 
     /// Whether `other` is a prefix of this path.
-    pub(crate) fn leads_through(&self, other: &Self) -> bool {
+    pub(crate) fn starts_with(&self, other: &Self) -> bool {
         self.segments.starts_with(&other.segments)
     }
 

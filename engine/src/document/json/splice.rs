@@ -42,33 +42,36 @@ fn merge_members(
 ) -> Result<SpliceResult, FastPathMiss> {
     let mut walk = MemberScanner::new(bytes, begin)?;
     let mut out = Vec::with_capacity(bytes.len() + 64);
-    let (mut met, mut changed) = ([false; CHANGES_MAX], false);
+    let (mut is_applied, mut changed) = ([false; CHANGES_MAX], false);
     out.push(b'{');
     while let Some(RawMember { name, value, text }) = walk.member()? {
-        let place = changes.iter().position(|(member, _)| member.as_bytes() == name);
-        let Some((place, change)) = place.and_then(|place| Some((place, &changes.get(place)?.1)))
+        let position = changes.iter().position(|(member, _)| member.as_bytes() == name);
+        let Some((position, change)) =
+            position.and_then(|position| Some((position, &changes.get(position)?.1)))
         else {
-            add(&mut out, |out| out.extend_from_slice(text));
+            append_member(&mut out, |out| out.extend_from_slice(text));
             continue;
         };
-        met[place] = true;
+        is_applied[position] = true;
         if change.is_null() {
             // A null in the patch removes the member, even if its value is null.
             changed = true;
             continue;
         }
-        add(&mut out, |out| {
+        append_member(&mut out, |out| {
             out.extend_from_slice(&text[..text.len() - value.len()]);
             let begin = out.len();
             change.write(out);
             changed |= out[begin..] != *value;
         });
     }
-    for ((name, change), _) in
-        changes.iter().zip(met).filter(|((_, change), met)| !met && !change.is_null())
+    for ((name, change), _) in changes
+        .iter()
+        .zip(is_applied)
+        .filter(|((_, change), is_applied)| !is_applied && !change.is_null())
     {
         changed = true;
-        add(&mut out, |out| {
+        append_member(&mut out, |out| {
             write_string(name, out);
             out.push(b':');
             change.write(out);
@@ -79,7 +82,7 @@ fn merge_members(
 }
 
 /// Appends a member.
-fn add(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+fn append_member(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     if out.len() > 1 {
         out.push(b',');
     }

@@ -129,12 +129,12 @@ impl<'b> MemberScanner<'b> {
     }
 
     /// Skips the next member's name if it equals `name`.
-    pub(super) fn passes_name(&mut self, name: &RawMemberName) -> bool {
-        let is_it = name.is_prefix_of(&self.bytes[self.at..]);
-        if is_it {
+    pub(super) fn skip_name_if(&mut self, name: &RawMemberName) -> bool {
+        let is_match = name.is_prefix_of(&self.bytes[self.at..]);
+        if is_match {
             self.at += name.text.len();
         }
-        is_it
+        is_match
     }
 
     /// The value after a name.
@@ -150,9 +150,9 @@ impl<'b> MemberScanner<'b> {
 #[derive(Debug)]
 pub(super) struct RawMemberName {
     text: Vec<u8>,
-    /// The first 16 bytes at most. `bits` masks those that are used.
+    /// The first 16 bytes at most. `mask` selects those that are used.
     first: u128,
-    bits: u128,
+    mask: u128,
 }
 
 impl RawMemberName {
@@ -162,14 +162,14 @@ impl RawMemberName {
         let mut first = [0; 16];
         let known = text.len().min(first.len());
         first[..known].copy_from_slice(&text[..known]);
-        let bits = u128::MAX >> (8 * (first.len() - known));
-        Self { text, first: u128::from_le_bytes(first), bits }
+        let mask = u128::MAX >> (8 * (first.len() - known));
+        Self { text, first: u128::from_le_bytes(first), mask }
     }
 
     /// Whether `bytes` starts with this name.
     fn is_prefix_of(&self, bytes: &[u8]) -> bool {
         match bytes.first_chunk() {
-            Some(first) if u128::from_le_bytes(*first) & self.bits != self.first => false,
+            Some(first) if u128::from_le_bytes(*first) & self.mask != self.first => false,
             Some(_) if self.text.len() <= size_of::<u128>() => true,
             _ => bytes.starts_with(&self.text),
         }
@@ -281,7 +281,7 @@ mod tests {
                 for asked in &names {
                     let mut walk = MemberScanner::new(text.as_bytes(), 1).unwrap();
                     assert_eq!(
-                        walk.passes_name(&RawMemberName::new(asked.as_bytes())),
+                        walk.skip_name_if(&RawMemberName::new(asked.as_bytes())),
                         asked == written,
                         "{asked} in {text}"
                     );
@@ -292,6 +292,6 @@ mod tests {
             }
         }
         let mut ended = MemberScanner::new(b"1}", 1).unwrap();
-        assert!(!ended.passes_name(&RawMemberName::new(b"a")) && ended.name().unwrap().is_none());
+        assert!(!ended.skip_name_if(&RawMemberName::new(b"a")) && ended.name().unwrap().is_none());
     }
 }

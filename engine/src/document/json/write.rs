@@ -22,7 +22,7 @@ impl Value {
             Value::Float(float) => {
                 assert!(
                     float.is_finite(),
-                    "JSON has no word for {float}; whoever computes a float checks it"
+                    "JSON cannot represent {float}: a computed float must be checked for finiteness"
                 );
                 append(out, format_args!("{float:?}"));
             }

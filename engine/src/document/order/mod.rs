@@ -209,7 +209,7 @@ impl SortOrder {
     }
 
     /// Whether it combines both rankings, as in a hybrid search.
-    pub(crate) fn is_combined(&self) -> bool {
+    pub(crate) fn is_hybrid(&self) -> bool {
         self.is_ranked() && self.keys.len() > 1
     }
 
@@ -323,14 +323,14 @@ impl SortKey {
     }
 
     /// Whether null sorts as it does in an index, below all other values.
-    pub(crate) fn has_nulls_in_place(&self) -> bool {
+    pub(crate) fn has_index_null_order(&self) -> bool {
         self.nulls_first == (self.direction == SortDirection::Ascending)
     }
 
     fn compare(&self, a: &Value, b: &Value) -> Ordering {
         let ordering = self.direction.apply(self.path.compare_values(a, b));
         match *a == Value::Null || *b == Value::Null {
-            true if !self.has_nulls_in_place() => ordering.reverse(),
+            true if !self.has_index_null_order() => ordering.reverse(),
             _ => ordering,
         }
     }
@@ -382,7 +382,7 @@ impl fmt::Display for SortOrder {
                 SortDirection::Descending => "desc",
             };
             let nulls = match key.nulls_first {
-                _ if key.has_nulls_in_place() => "",
+                _ if key.has_index_null_order() => "",
                 true => ".nullsfirst",
                 false => ".nullslast",
             };

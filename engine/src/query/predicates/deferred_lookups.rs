@@ -90,17 +90,17 @@ struct NarrowedLookup<'r, 'a> {
 impl MembershipLookup for NarrowedLookup<'_, '_> {
     type Error = QueryError;
 
-    fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
-        if of.depth > 0 {
+    fn values(&self, membership: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
+        if membership.depth > 0 {
             self.run.spend(LOOKUP_STEPS)?;
-            return self.run.values(of);
+            return self.run.values(membership);
         }
-        let mut narrowed = of.clone();
+        let mut narrowed = membership.clone();
         let tests = vec![FieldTest::In(ValueSet::new(self.candidates.clone()))];
         narrowed
             .filter
             .conditions
-            .insert(0, FilterCondition::Field { path: of.field.clone(), tests });
+            .insert(0, FilterCondition::Field { path: membership.field.clone(), tests });
         self.run.values(&narrowed)
     }
 }

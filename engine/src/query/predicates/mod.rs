@@ -320,8 +320,8 @@ impl<'a> PredicateRun<'a> {
 impl MembershipLookup for PredicateRun<'_> {
     type Error = QueryError;
 
-    fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
-        self.members.values(of)
+    fn values(&self, membership: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
+        self.members.values(membership)
     }
 
     fn is_too_large(&self, error: &QueryError) -> bool {

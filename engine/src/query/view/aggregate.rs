@@ -82,11 +82,11 @@ impl AggregateState {
 
 struct GroupState {
     values: Vec<Value>,
-    tallies: Vec<AggregateState>,
+    states: Vec<AggregateState>,
 }
 
 impl Aggregate {
-    fn begin(&self) -> AggregateState {
+    fn create_state(&self) -> AggregateState {
         match self {
             Aggregate::Count(_) => AggregateState::Count(0),
             Aggregate::Numbers(_) | Aggregate::Sum(_) | Aggregate::Avg(_) => {
@@ -108,7 +108,7 @@ impl Aggregate {
     }
 
     /// Adds a document; returns by how many bytes the state has grown.
-    fn add(&self, tally: &mut AggregateState, document: &Value) -> Result<isize, QueryError> {
+    fn add(&self, state: &mut AggregateState, document: &Value) -> Result<isize, QueryError> {
         let value = match self.path() {
             None => None,
             Some(path) => match read_single_value(path, document)? {
@@ -116,7 +116,7 @@ impl Aggregate {
                 value => Some(value),
             },
         };
-        match (tally, value) {
+        match (state, value) {
             (AggregateState::Count(count), _) => *count += 1,
             (AggregateState::Sum { whole, float, numbers }, Some(value)) => {
                 let is_first = float.is_none();
@@ -154,7 +154,7 @@ impl Aggregate {
             }
             false => {
                 let ordering = self.path().map(|path| path.compare_values(value, extreme));
-                ordering == Some(wanted) || is_shown_before(value, extreme)
+                ordering == Some(wanted) || is_preferred_form(value, extreme)
             }
         };
         if !extreme.as_ref().is_none_or(replaces) {
@@ -165,8 +165,8 @@ impl Aggregate {
     }
 
     /// Merges the state of other documents.
-    fn add_tally(&self, tally: &mut AggregateState, other: AggregateState) {
-        match (tally, other) {
+    fn merge_state(&self, state: &mut AggregateState, other: AggregateState) {
+        match (state, other) {
             (AggregateState::Count(count), AggregateState::Count(more)) => *count += more,
             (
                 AggregateState::Sum { whole, float, numbers },
@@ -188,8 +188,8 @@ impl Aggregate {
         }
     }
 
-    fn finalize(&self, tally: AggregateState) -> Value {
-        match (self, tally) {
+    fn finalize(&self, state: AggregateState) -> Value {
+        match (self, state) {
             (_, AggregateState::Count(count)) => Value::from(count),
             (_, AggregateState::Extreme(extreme)) => extreme.unwrap_or(Value::Null),
             (Aggregate::Numbers(_), AggregateState::Sum { numbers, .. }) => Value::from(numbers),
@@ -216,12 +216,12 @@ impl Aggregate {
 
 /// Whether `value` should represent both of two equal values, such as 1 and 1.0. The choice does
 /// not depend on which comes first.
-fn is_shown_before(value: &Value, other: &Value) -> bool {
-    !are_same(value, other) && value.equals(other) && value.to_bytes() < other.to_bytes()
+fn is_preferred_form(value: &Value, other: &Value) -> bool {
+    !are_identical(value, other) && value.equals(other) && value.to_bytes() < other.to_bytes()
 }
 
 /// Whether both serialize identically. False negatives are possible.
-fn are_same(value: &Value, other: &Value) -> bool {
+fn are_identical(value: &Value, other: &Value) -> bool {
     match (value, other) {
         // `==` ignores the sign of zero, also inside arrays and objects.
         (Value::Float(a), Value::Float(b)) => a.to_bits() == b.to_bits(),
@@ -256,12 +256,12 @@ impl Grouping {
             _ => None,
         });
         let groups = self.group_by.iter_mut().map(|path| (path.to_string(), path));
-        let mut answered = Vec::new();
+        let mut date_time_names = Vec::new();
         for (name, path) in groups.chain(extremes).filter(|(_, path)| is_among(fields, "", path)) {
             *path = path.clone().into_date_time();
-            answered.push(name);
+            date_time_names.push(name);
         }
-        order.mark_date_times(|path| answered.contains(&path.to_string()));
+        order.mark_date_times(|path| date_time_names.contains(&path.to_string()));
     }
 
     /// Makes `min`, `max` and `order` compare strings as the types of these columns require.
@@ -311,14 +311,14 @@ impl Grouping {
 
 impl StateView {
     /// Returns a page of groups. `query.order` refers to the fields of the response.
-    pub(super) fn group(
+    pub(super) fn list_groups(
         &self,
         collection: &Collection,
         query: &ListQuery,
         grouping: &Grouping,
         expired: &(dyn Fn() -> bool + Sync),
     ) -> Result<(DocumentPage, QueryCost), QueryError> {
-        let (place, revision) = self.begin(collection, query)?;
+        let (position, revision) = self.resolve_cursor(collection, query)?;
         let documents = grouping.documents(query);
         let plan = self.plan_to_run(collection, &documents, revision)?;
         let actual = Mutex::default();
@@ -326,7 +326,7 @@ impl StateView {
         let groups = self.collect_groups(&run, &plan.access, grouping)?;
         let count = (query.count != CountMode::None).then_some(groups.rows.len() as u64);
         // Each page recomputes all rows, which are the same at a fixed revision.
-        let (skipped, last) = match place {
+        let (skipped, last) = match position {
             None => (query.offset, None),
             Some(CursorPosition::Key(key, id)) => (0, Some((key, id))),
             Some(CursorPosition::Groups(passed)) => {
@@ -340,7 +340,7 @@ impl StateView {
         let mut passed = skipped;
         for (key, group) in groups.rows {
             let row = GroupRow::from_group(key, group, grouping, &query.order)?;
-            if last.as_ref().is_some_and(|last| query.order.compare(&row.place, last).is_le()) {
+            if last.as_ref().is_some_and(|last| query.order.compare(&row.position, last).is_le()) {
                 passed += 1;
             } else {
                 first.add(row)?;
@@ -350,7 +350,7 @@ impl StateView {
         let page: Vec<GroupRow> = rest.by_ref().take(query.limit).collect();
         let next_cursor = match (rest.next(), page.last()) {
             (Some(_), Some(last)) => {
-                let (key, id) = last.place.clone();
+                let (key, id) = last.position.clone();
                 let passed = (passed + page.len()) as u64;
                 Some(self.seal_cursor(
                     PagePosition { revision, key, id },
@@ -378,15 +378,15 @@ impl StateView {
                  fields",
         };
         let new = || GroupTable::new(grouping);
-        let parts = match grouping.only_counts() && run.count_is_kept() {
-            true => vec![GroupTable::of_count(grouping, self.counts(run.collection)?.documents)],
-            false => run.each_in_parts(access, memory, new, |groups, _, found| {
+        let parts = match grouping.only_counts() && run.uses_stored_count() {
+            true => vec![GroupTable::from_count(grouping, self.counts(run.collection)?.documents)],
+            false => run.visit_in_parallel(access, memory, new, |groups, _, found| {
                 groups.add(found).map(|()| true)
             })?,
         };
         let mut parts = parts.into_iter();
         let mut groups = parts.next().unwrap_or_else(new);
-        parts.for_each(|part| groups.add_groups(part));
+        parts.for_each(|part| groups.merge_groups(part));
         Ok(groups)
     }
 }
@@ -409,53 +409,57 @@ impl<'a> GroupTable<'a> {
         let mut groups =
             Self { grouping, rows: IndexMap::default(), last: 0, bytes: 0, key: Vec::new() };
         if grouping.group_by.is_empty() {
-            groups.begin(Vec::new(), Vec::new());
+            groups.insert_group(Vec::new(), Vec::new());
         }
         groups
     }
 
     /// The single group of a grouping that only counts.
-    fn of_count(grouping: &'a Grouping, documents: u64) -> Self {
+    fn from_count(grouping: &'a Grouping, documents: u64) -> Self {
         let mut groups = Self::new(grouping);
-        groups.rows[0].tallies.fill_with(|| AggregateState::Count(documents));
+        groups.rows[0].states.fill_with(|| AggregateState::Count(documents));
         groups
     }
 
     /// Adds a group and returns its position.
-    fn begin(&mut self, key: Vec<u8>, values: Vec<Value>) -> usize {
-        self.bytes += self.bytes_of(&key, &values);
-        let tallies =
-            self.grouping.aggregates.iter().map(|(_, aggregate)| aggregate.begin()).collect();
-        self.rows.insert_full(key, GroupState { values, tallies }).0
+    fn insert_group(&mut self, key: Vec<u8>, values: Vec<Value>) -> usize {
+        self.bytes += self.measure_group(&key, &values);
+        let states = self
+            .grouping
+            .aggregates
+            .iter()
+            .map(|(_, aggregate)| aggregate.create_state())
+            .collect();
+        self.rows.insert_full(key, GroupState { values, states }).0
     }
 
     /// The memory of a group. An array of many small values is far larger in memory than as a key.
-    fn bytes_of(&self, key: &[u8], values: &[Value]) -> isize {
+    fn measure_group(&self, key: &[u8], values: &[Value]) -> isize {
         let values: usize = values.iter().map(Value::heap_bytes).sum();
         (key.len()
             + values.max(key.len())
             + GROUP_BYTES
-            + TALLY_BYTES * self.grouping.aggregates.len()) as isize
+            + AGGREGATE_BYTES * self.grouping.aggregates.len()) as isize
     }
 
     /// Adds a document.
     fn add(&mut self, document: &Value) -> Result<(), QueryError> {
-        if !self.is_of_last(document)? {
+        if !self.is_in_last_group(document)? {
             self.last = self.find_or_add_group(document)?;
         }
-        let tallies = &mut self.rows[self.last].tallies;
-        for ((_, aggregate), tally) in self.grouping.aggregates.iter().zip(tallies) {
-            self.bytes += aggregate.add(tally, document)?;
+        let states = &mut self.rows[self.last].states;
+        for ((_, aggregate), state) in self.grouping.aggregates.iter().zip(states) {
+            self.bytes += aggregate.add(state, document)?;
         }
         Ok(())
     }
 
     /// Whether a document belongs to the same group as the previous one. This is common, especially
     /// in an index scan, and comparing is cheaper than a lookup.
-    fn is_of_last(&self, document: &Value) -> Result<bool, QueryError> {
+    fn is_in_last_group(&self, document: &Value) -> Result<bool, QueryError> {
         let Some((_, group)) = self.rows.get_index(self.last) else { return Ok(false) };
-        for (path, shown) in self.grouping.group_by.iter().zip(&group.values) {
-            if !are_same(read_single_value(path, document)?, shown) {
+        for (path, representative) in self.grouping.group_by.iter().zip(&group.values) {
+            if !are_identical(read_single_value(path, document)?, representative) {
                 return Ok(false);
             }
         }
@@ -470,51 +474,53 @@ impl<'a> GroupTable<'a> {
         let mut differ = false;
         for path in group_by {
             let value = read_single_value(path, document)?;
-            differ |= may_differ(value) || path.is_date_time();
+            differ |= has_several_forms(value) || path.is_date_time();
             match path.is_date_time() {
                 true => encode::encode(&comparable(value), &mut key),
                 false => encode::encode(value, &mut key),
             }
         }
-        let place = match self.rows.get_index_of(&key) {
-            Some(place) => place,
+        let position = match self.rows.get_index_of(&key) {
+            Some(position) => position,
             None => {
                 let values = group_by.iter().map(|path| read_single_value(path, document).cloned());
-                self.begin(key.clone(), values.collect::<Result<_, _>>()?)
+                self.insert_group(key.clone(), values.collect::<Result<_, _>>()?)
             }
         };
         if differ {
-            for (path, shown) in group_by.iter().zip(&mut self.rows[place].values) {
-                update_representation(path, shown, read_single_value(path, document)?);
+            for (path, representative) in group_by.iter().zip(&mut self.rows[position].values) {
+                update_representation(path, representative, read_single_value(path, document)?);
             }
         }
         self.key = key;
-        Ok(place)
+        Ok(position)
     }
 
     /// Merges the groups of other documents.
-    fn add_groups(&mut self, other: Self) {
+    fn merge_groups(&mut self, other: Self) {
         self.bytes += other.bytes;
         for (key, group) in other.rows {
-            let twice = self.bytes_of(&key, &group.values);
+            let duplicate_bytes = self.measure_group(&key, &group.values);
             match self.rows.entry(key) {
                 Entry::Vacant(vacant) => drop(vacant.insert(group)),
                 Entry::Occupied(mut known) => {
                     let known = known.get_mut();
-                    let bytes = |tallies: &[AggregateState]| {
-                        tallies.iter().map(AggregateState::bytes).sum::<isize>()
+                    let bytes = |states: &[AggregateState]| {
+                        states.iter().map(AggregateState::bytes).sum::<isize>()
                     };
-                    self.bytes -= twice + bytes(&known.tallies) + bytes(&group.tallies);
+                    self.bytes -= duplicate_bytes + bytes(&known.states) + bytes(&group.states);
                     let values = known.values.iter_mut().zip(&group.values);
-                    self.grouping.group_by.iter().zip(values).for_each(|(path, (shown, value))| {
-                        update_representation(path, shown, value)
+                    self.grouping.group_by.iter().zip(values).for_each(
+                        |(path, (representative, value))| {
+                            update_representation(path, representative, value)
+                        },
+                    );
+                    let states =
+                        self.grouping.aggregates.iter().zip(&mut known.states).zip(group.states);
+                    states.for_each(|(((_, aggregate), state), other)| {
+                        aggregate.merge_state(state, other)
                     });
-                    let tallies =
-                        self.grouping.aggregates.iter().zip(&mut known.tallies).zip(group.tallies);
-                    tallies.for_each(|(((_, aggregate), tally), other)| {
-                        aggregate.add_tally(tally, other)
-                    });
-                    self.bytes += bytes(&known.tallies);
+                    self.bytes += bytes(&known.states);
                 }
             }
         }
@@ -522,37 +528,37 @@ impl<'a> GroupTable<'a> {
 }
 
 /// Whether other values can be equal to this one without being identical.
-fn may_differ(value: &Value) -> bool {
+fn has_several_forms(value: &Value) -> bool {
     !matches!(value, Value::Null | Value::Bool(_) | Value::String(_))
 }
 
 /// Replaces a group's value with the equal `value`, if that is the preferred representation.
-fn update_representation(path: &FieldPath, shown: &mut Value, value: &Value) {
+fn update_representation(path: &FieldPath, representative: &mut Value, value: &Value) {
     let is_before = match path.is_date_time() {
-        true => value.to_bytes() < shown.to_bytes(),
-        false => is_shown_before(value, shown),
+        true => value.to_bytes() < representative.to_bytes(),
+        false => is_preferred_form(value, representative),
     };
     if is_before {
-        shown.clone_from(value);
+        representative.clone_from(value);
     }
 }
 
 /// The approximate memory of a group without its values.
 const GROUP_BYTES: usize = 160;
 /// The approximate memory of an aggregate.
-const TALLY_BYTES: usize = 48;
+const AGGREGATE_BYTES: usize = 48;
 
 /// A group in the response.
 pub(super) struct GroupRow {
     /// The sort key, and the group's values as a string to break ties.
-    pub(super) place: (Vec<Value>, String),
+    pub(super) position: (Vec<Value>, String),
     value: Value,
 }
 
 impl GroupRow {
     /// Approximate memory use in bytes.
     pub(super) fn bytes(&self) -> usize {
-        let (key, tie) = &self.place;
+        let (key, tie) = &self.position;
         let key_bytes: usize = key.iter().map(Value::memory_bytes).sum();
         size_of::<Self>() + key_bytes + tie.len() + self.value.heap_bytes()
     }
@@ -564,12 +570,12 @@ impl GroupRow {
         order: &SortOrder,
     ) -> Result<Self, QueryError> {
         let values = grouping.group_by.iter().map(FieldPath::to_string).zip(group.values);
-        let tallies = grouping.aggregates.iter().zip(group.tallies);
-        let tallies =
-            tallies.map(|((name, aggregate), tally)| (name.clone(), aggregate.finalize(tally)));
-        let members: Vec<(String, Value)> = values.chain(tallies).collect();
+        let states = grouping.aggregates.iter().zip(group.states);
+        let states =
+            states.map(|((name, aggregate), state)| (name.clone(), aggregate.finalize(state)));
+        let members: Vec<(String, Value)> = values.chain(states).collect();
         // In the response, a path such as `a.b` is a single member name, which the order refers to.
-        let shown = |path: &FieldPath| {
+        let find_member = |path: &FieldPath| {
             let name = path.to_string();
             members
                 .iter()
@@ -582,11 +588,11 @@ impl GroupRow {
                 })
         };
         let compared = |key: &SortKey| match key.path.is_date_time() {
-            true => Ok(comparable(&shown(&key.path)?).into_owned()),
-            false => shown(&key.path),
+            true => Ok(comparable(&find_member(&key.path)?).into_owned()),
+            false => find_member(&key.path),
         };
-        let place = order.keys().iter().map(compared).collect::<Result<_, _>>()?;
+        let position = order.keys().iter().map(compared).collect::<Result<_, _>>()?;
         let tie = key.iter().map(|byte| format!("{byte:02x}")).collect();
-        Ok(Self { place: (place, tie), value: Value::Object(members) })
+        Ok(Self { position: (position, tie), value: Value::Object(members) })
     }
 }

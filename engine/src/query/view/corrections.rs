@@ -19,7 +19,7 @@ use super::scan::run::{MemberReads, QueryRun};
 use super::{QueryError, StateView};
 use crate::document::filter::{Filter, FilterCondition, TextCondition, TextTest};
 use crate::document::index::{
-    CompiledIndex, EntryRange, SearchIndex, TextFields, entries_of_terms,
+    CompiledIndex, EntryRange, SearchIndex, TextFields, list_term_ranges,
 };
 use crate::document::json::{FieldPath, Value};
 
@@ -47,30 +47,30 @@ struct WordCounter<'a> {
 impl StateView {
     /// The query with corrected words in its fuzzy searches. Searches without an index are
     /// unchanged.
-    pub(super) fn corrected(
+    pub(super) fn correct_typos(
         &self,
         collection: &Collection,
         query: &ListQuery,
         expired: DeadlineCheck<'_>,
     ) -> Result<Option<ListQuery>, QueryError> {
-        let Some(filter) = query.filter.as_ref().filter(|filter| filter.forgives()) else {
+        let Some(filter) = query.filter.as_ref().filter(|filter| filter.has_fuzzy_search()) else {
             return Ok(None);
         };
         // All pages use the same corrections as the first.
         let revision = match &query.cursor {
-            Some(cursor) => cursor::revision_of(cursor)?,
+            Some(cursor) => cursor::peek_revision(cursor)?,
             None => query.as_of.unwrap_or(self.revision()),
         };
         let revision = self.readable_revision(collection, revision)?;
         let mut filter = filter.clone();
         filter.each_search(&mut |paths, test| {
-            self.correct(collection, query, revision, paths, test, expired)
+            self.correct_search(collection, query, revision, paths, test, expired)
         })?;
         Ok(Some(ListQuery { filter: Some(filter), ..query.clone() }))
     }
 
     /// Replaces the misspelled words of `test`, if it is fuzzy and a text index covers `paths`.
-    fn correct(
+    fn correct_search(
         &self,
         collection: &Collection,
         query: &ListQuery,
@@ -91,14 +91,14 @@ impl StateView {
             serves.then_some((index, fields))
         });
         let Some((index, fields)) = found else { return Ok(()) };
-        let (view, forgiven) = (self, test.clone());
+        let (view, fuzzy_test) = (self, test.clone());
         let counter = WordCounter {
             view,
             collection,
             query,
             index,
             fields,
-            test: forgiven,
+            test: fuzzy_test,
             revision,
             expired,
         };
@@ -160,7 +160,7 @@ impl WordCounter<'_> {
     fn count_word(&self, word: &str) -> Result<usize, QueryError> {
         let Some(search) = self.parse_search(word, SearchSyntax::Plain) else { return Ok(0) };
         let Some(group) = search.words().into_iter().next() else { return Ok(0) };
-        let found = self.count_entries(entries_of_terms(&group.ranges))?;
+        let found = self.count_entries(list_term_ranges(&group.ranges))?;
         if self.has_policies() && found > 0 {
             self.count_readable(search, |_| true)
         } else {
@@ -175,7 +175,7 @@ impl WordCounter<'_> {
         let Some(search) = search else { return Ok(0) };
         let Some(mut group) = search.words().into_iter().next() else { return Ok(0) };
         group.ranges.retain(|range| matches!(range, TermRange::Beginning(_)));
-        let ranges = entries_of_terms(&group.ranges);
+        let ranges = list_term_ranges(&group.ranges);
         let found = self.count_entries(ranges.clone())?;
         if !self.has_policies() || found == 0 {
             return Ok(found);
@@ -209,7 +209,7 @@ impl WordCounter<'_> {
         let Self { view, collection, index, revision, expired, .. } = *self;
         let most = if self.has_policies() { 1 } else { COUNTED_MAX };
         let walk = IndexWalk::new(view, collection.id, index, revision, ranges, false);
-        let (mut walk, mut found) = (walk.until(expired), 0);
+        let (mut walk, mut found) = (walk.with_deadline(expired), 0);
         while found < most && walk.advance()? {
             found += 1;
         }
@@ -238,15 +238,21 @@ impl WordCounter<'_> {
             // documents.
             ..ListQuery::of(plan::ALL)
         };
-        let plan = view.plan_to_take(collection, query, revision)?;
+        let plan = view.plan_without_recording(collection, query, revision)?;
         let actual = Mutex::default();
         let run = QueryRun::new(view, collection, query, revision, expired, &actual);
         let (mut visited, mut found) = (0, 0);
-        run.each_by(&plan.access, None, HIDDEN_MAX, MemberReads::ForTheFilter, &mut |_, value| {
-            visited += 1;
-            found += usize::from(is_counted(value));
-            Ok(visited < READABLE_MAX)
-        })?;
+        run.visit_path(
+            &plan.access,
+            None,
+            HIDDEN_MAX,
+            MemberReads::ForTheFilter,
+            &mut |_, value| {
+                visited += 1;
+                found += usize::from(is_counted(value));
+                Ok(visited < READABLE_MAX)
+            },
+        )?;
         Ok(found)
     }
 }

@@ -77,7 +77,7 @@ impl StateView {
         if cursor.epoch != self.epoch() {
             return Err(invalid());
         }
-        let place = match (cursor.passed, &cursor.sort_key[..]) {
+        let position = match (cursor.passed, &cursor.sort_key[..]) {
             (0, []) => CursorPosition::Document(cursor.id),
             (0, key) => match json::parse(key, &json::STORED) {
                 Ok(Value::Array(key)) => CursorPosition::Key(key, cursor.id),
@@ -85,7 +85,7 @@ impl StateView {
             },
             (passed, _) => CursorPosition::Groups(passed),
         };
-        Ok((cursor.revision, place))
+        Ok((cursor.revision, position))
     }
 
     fn build_mac(&self, bytes: &[u8], fingerprint: &[u8]) -> Result<Hmac<Sha256>, QueryError> {
@@ -103,7 +103,7 @@ impl StateView {
 
 /// The revision in `cursor`, unverified. [`StateView::open_cursor`] checks that the cursor belongs
 /// to the query.
-pub(super) fn revision_of(cursor: &str) -> Result<u64, QueryError> {
+pub(super) fn peek_revision(cursor: &str) -> Result<u64, QueryError> {
     let bytes = URL_SAFE_NO_PAD.decode(cursor).map_err(|_| invalid())?;
     let (_, bytes) = bytes.split_at_checked(SEAL_BYTES).ok_or_else(invalid)?;
     Ok(proto::Cursor::decode(bytes).map_err(|_| invalid())?.revision)

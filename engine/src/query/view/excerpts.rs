@@ -8,7 +8,7 @@ use super::list::{DocumentPage, ListQuery, QueryCost};
 use super::scan::deadline::DeadlineCheck;
 use super::{QueryError, StateView};
 use crate::document::filter::{FieldTest, FilterCondition};
-use crate::document::index::texts_at;
+use crate::document::index::collect_strings_at;
 use crate::document::json::{self, FieldPath, Value};
 use crate::prepare::EXCERPTS;
 use crate::storage::error::Error;
@@ -26,15 +26,15 @@ impl StateView {
         for item in &mut page.items {
             let document = json::parse(item, &json::STORED);
             let document = document.map_err(|error| Error::malformed("a document", error))?;
-            let excerpts = query.excerpts_of(&document);
-            let mut shown = match &query.select {
+            let excerpts = query.build_excerpts(&document);
+            let mut projected = match &query.select {
                 Some(select) => select.apply(&document),
                 None => document,
             };
-            if let Value::Object(members) = &mut shown {
+            if let Value::Object(members) = &mut projected {
                 members.push((EXCERPTS.to_owned(), excerpts));
             }
-            *item = Bytes::from(shown.to_bytes());
+            *item = Bytes::from(projected.to_bytes());
         }
         Ok((page, cost))
     }
@@ -42,17 +42,17 @@ impl StateView {
 
 impl ListQuery {
     /// The excerpts of a document, by field. Fields without a match are omitted.
-    fn excerpts_of(&self, document: &Value) -> Value {
-        let one = |path: &FieldPath| {
+    fn build_excerpts(&self, document: &Value) -> Value {
+        let build_excerpt = |path: &FieldPath| {
             let mut searches = Vec::new();
             add_searches(self.own_conditions(), path, &mut searches);
-            let texts = texts_at(path, document);
+            let texts = collect_strings_at(path, document);
             let mut found = searches
                 .iter()
                 .flat_map(|search| texts.iter().filter_map(move |text| search.excerpt(text)));
             Some((path.to_string(), Value::from(found.next()?.as_str())))
         };
-        Value::Object(self.excerpts.iter().filter_map(one).collect())
+        Value::Object(self.excerpts.iter().filter_map(build_excerpt).collect())
     }
 }
 
@@ -70,7 +70,7 @@ fn add_searches<'f>(
             FilterCondition::Text(text) if text.fields.contains(path) => {
                 searches.push(&text.test.search);
             }
-            FilterCondition::Field { path: of, tests } if of == path => {
+            FilterCondition::Field { path: field, tests } if field == path => {
                 searches.extend(tests.iter().filter_map(|test| match test {
                     FieldTest::Text(test) => Some(&test.search),
                     _ => None,

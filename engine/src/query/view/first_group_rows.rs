@@ -33,14 +33,16 @@ impl<'q> FirstGroupRows<'q> {
     pub(super) fn into_sorted(mut self) -> Result<Vec<GroupRow>, QueryError> {
         self.prune()?;
         let order = self.order;
-        self.rows.sort_unstable_by(|a, b| order.compare(&a.place, &b.place));
+        self.rows.sort_unstable_by(|a, b| order.compare(&a.position, &b.position));
         Ok(self.rows)
     }
 
     fn prune(&mut self) -> Result<(), QueryError> {
         let order = self.order;
         if self.rows.len() > self.wanted {
-            self.rows.select_nth_unstable_by(self.wanted, |a, b| order.compare(&a.place, &b.place));
+            self.rows.select_nth_unstable_by(self.wanted, |a, b| {
+                order.compare(&a.position, &b.position)
+            });
             self.bytes -= self.rows.drain(self.wanted..).map(|row| row.bytes()).sum::<usize>();
         }
         if self.bytes > self.bytes_max {

@@ -257,7 +257,7 @@ impl StateView {
         if cost.examined < ADVISED_ROWS_MIN || query.order.is_ranked() {
             return None;
         }
-        let (query, no_filter) = (query.of_collection(collection), Filter::default());
+        let (query, no_filter) = (query.bind_to_collection(collection), Filter::default());
         let (order, limit): (Vec<String>, u64) = match &query.grouping {
             Some(grouping) => {
                 // An index on the groups saves parsing documents, but reads as many entries.

@@ -109,7 +109,7 @@ impl ListQuery {
                 "distance" => DISTANCE,
                 _ => continue,
             };
-            if asks(self.own_conditions(), rank) && !is_named(collection, &name) {
+            if has_ranking(self.own_conditions(), rank) && !defines_field(collection, &name) {
                 return Err(QueryError::InvalidOrder(format!(
                     "no schema or index defines a field `{name}`: to order search results, use \
                      `{rank}`"
@@ -121,7 +121,7 @@ impl ListQuery {
 
     /// This query adapted to `collection`: `date-time` fields are compared as timestamps, and
     /// searches use the analysis of its text indexes.
-    pub(super) fn of_collection(&self, collection: &Collection) -> Cow<'_, Self> {
+    pub(super) fn bind_to_collection(&self, collection: &Collection) -> Cow<'_, Self> {
         let fields = collection.date_time_fields();
         let columns = crate::document::order::list_sql_columns(collection);
         let is_untyped = fields.is_empty() && columns.is_empty();
@@ -164,15 +164,15 @@ impl ListQuery {
 
     /// The policies, if they must also admit each document's latest version. That is the case if a
     /// read at `revision` can return former versions.
-    pub(super) fn policies_now(
+    pub(super) fn policies_for_latest(
         &self,
         view: &StateView,
         collection: &Collection,
         revision: u64,
     ) -> Option<policy::DocumentAccess> {
         let conditions = self.filter.as_ref()?.conditions.get(..self.policy_conditions)?;
-        let is_asked = !conditions.is_empty() && view.has_former_versions(collection, revision);
-        is_asked.then(|| policy::DocumentAccess::Where(Filter { conditions: conditions.to_vec() }))
+        let is_needed = !conditions.is_empty() && view.has_former_versions(collection, revision);
+        is_needed.then(|| policy::DocumentAccess::Where(Filter { conditions: conditions.to_vec() }))
     }
 
     /// The members of a document that the query reads.
@@ -207,7 +207,7 @@ impl ListQuery {
 }
 
 /// Whether `conditions` include a search that provides the ranking `rank`.
-pub(super) fn asks(conditions: &[FilterCondition], rank: &str) -> bool {
+pub(super) fn has_ranking(conditions: &[FilterCondition], rank: &str) -> bool {
     let is_search = |test: &FieldTest| match test {
         FieldTest::Text(_) => rank == RELEVANCE,
         FieldTest::Near(_) => rank == DISTANCE,
@@ -215,7 +215,7 @@ pub(super) fn asks(conditions: &[FilterCondition], rank: &str) -> bool {
     };
     conditions.iter().any(|condition| match condition {
         FilterCondition::And(filters) | FilterCondition::Or(filters) => {
-            filters.iter().any(|filter| asks(&filter.conditions, rank))
+            filters.iter().any(|filter| has_ranking(&filter.conditions, rank))
         }
         FilterCondition::Field { tests, .. } => tests.iter().any(is_search),
         FilterCondition::Text(_) => rank == RELEVANCE,
@@ -224,7 +224,7 @@ pub(super) fn asks(conditions: &[FilterCondition], rank: &str) -> bool {
 }
 
 /// Whether the schema or an index of `collection` has a field of this name.
-fn is_named(collection: &Collection, field: &str) -> bool {
+fn defines_field(collection: &Collection, field: &str) -> bool {
     let is_in_schema = collection.schema.as_ref().is_some_and(|schema| {
         let schema = serde_json::from_slice::<serde_json::Value>(&schema.json);
         schema.is_ok_and(|schema| schema["properties"].get(field).is_some())
@@ -343,15 +343,15 @@ impl StateView {
         let run = QueryRun { alternative: plan.alternative.as_ref(), ..run };
         if let Some(entries) = plan.access.covering() {
             // The index covers the filter and the order does not matter, so no document is read.
-            gather::each_id(&run, entries, &mut |id| {
+            gather::visit_ids(&run, entries, &mut |id| {
                 let id =
                     String::from_utf8(id.to_vec()).map_err(|e| Error::malformed("an id", e))?;
                 Ok(visit(Candidate { id, revision: 0 }))
             })?;
             return Ok(());
         }
-        run.each(&plan.access, None, MemberReads::ForTheFilter, |met, _| {
-            Ok(visit(Candidate { id: met.id.to_owned(), revision: met.revision }))
+        run.visit_matches(&plan.access, None, MemberReads::ForTheFilter, |scanned, _| {
+            Ok(visit(Candidate { id: scanned.id.to_owned(), revision: scanned.revision }))
         })?;
         Ok(())
     }
@@ -367,7 +367,7 @@ impl StateView {
         analyze: bool,
         expired: &(dyn Fn() -> bool + Sync),
     ) -> Result<QueryPlan, QueryError> {
-        let query = &*query.of_collection(collection);
+        let query = &*query.bind_to_collection(collection);
         let (revision, actual) = if analyze {
             let (page, actual) = self.run(collection, query, expired)?;
             (page.revision, Some(actual))
@@ -398,16 +398,16 @@ impl StateView {
     }
 
     /// The start of the page and its revision, from the cursor.
-    pub(super) fn begin(
+    pub(super) fn resolve_cursor(
         &self,
         collection: &Collection,
         query: &ListQuery,
     ) -> Result<(Option<CursorPosition>, u64), QueryError> {
-        let (revision, place) = match &query.cursor {
+        let (revision, position) = match &query.cursor {
             Some(cursor) => {
-                let (revision, place) =
+                let (revision, position) =
                     self.open_cursor(cursor, &fingerprint(collection, query))?;
-                (Some(revision), Some(place))
+                (Some(revision), Some(position))
             }
             None => (None, None),
         };
@@ -420,17 +420,17 @@ impl StateView {
             return Err(QueryError::InvalidCursor(problem));
         }
         let revision = revision.or(query.as_of).unwrap_or(self.revision());
-        Ok((place, self.readable_revision(collection, revision)?))
+        Ok((position, self.readable_revision(collection, revision)?))
     }
 
     /// The start of a page of documents and its revision, with the sort key of the last document.
-    fn begin_documents(
+    fn find_page_start(
         &self,
         collection: &Collection,
         query: &ListQuery,
     ) -> Result<(Option<PagePosition>, u64), QueryError> {
-        let (place, revision) = self.begin(collection, query)?;
-        let start = match place {
+        let (position, revision) = self.resolve_cursor(collection, query)?;
+        let start = match position {
             None => None,
             Some(CursorPosition::Key(key, id)) => Some(PagePosition { revision, key, id }),
             Some(CursorPosition::Document(id)) => {
@@ -452,11 +452,11 @@ impl StateView {
         query: &ListQuery,
         expired: &(dyn Fn() -> bool + Sync),
     ) -> Result<(DocumentPage, QueryCost), QueryError> {
-        let query = &*query.of_collection(collection);
-        let corrected = self.corrected(collection, query, expired)?;
+        let query = &*query.bind_to_collection(collection);
+        let corrected = self.correct_typos(collection, query, expired)?;
         let query = corrected.as_ref().unwrap_or(query);
         if let Some(grouping) = &query.grouping {
-            return self.group(collection, query, grouping, expired);
+            return self.list_groups(collection, query, grouping, expired);
         }
         query.check_rank_names(collection)?;
         if !query.excerpts.is_empty() {
@@ -465,9 +465,9 @@ impl StateView {
         if query.order.is_ranked() {
             return self.list_ranked(collection, query, expired);
         }
-        let begun = self.begin_documents(collection, query)?;
-        let plan = self.plan_to_run(collection, &query.without_estimate(), begun.1)?;
-        self.take(collection, query, begun, &plan, expired)
+        let page_start = self.find_page_start(collection, query)?;
+        let plan = self.plan_to_run(collection, &query.without_estimate(), page_start.1)?;
+        self.execute_plan(collection, query, page_start, &plan, expired)
     }
 
     /// The page of `query`, if one scan yields current documents in the requested order, so that
@@ -478,23 +478,23 @@ impl StateView {
         query: &ListQuery,
         expired: &(dyn Fn() -> bool + Sync),
     ) -> Result<Option<DocumentPage>, QueryError> {
-        let query = &*query.of_collection(collection);
-        let begun = self.begin_documents(collection, query)?;
+        let query = &*query.bind_to_collection(collection);
+        let page_start = self.find_page_start(collection, query)?;
         // At earlier revisions, many former entries may have to be skipped.
-        if begun.1 < self.revision() {
+        if page_start.1 < self.revision() {
             return Ok(None);
         }
-        let plan = self.plan_to_take(collection, query, begun.1)?;
+        let plan = self.plan_without_recording(collection, query, page_start.1)?;
         if !plan.access.is_ordered() {
             return Ok(None);
         }
-        let (page, _) = self.take(collection, query, begun, &plan, expired)?;
+        let (page, _) = self.execute_plan(collection, query, page_start, &plan, expired)?;
         self.record_index_use(collection, &plan.access);
         Ok(Some(page))
     }
 
     /// Executes `plan` from `start` on, and builds the page with its cursor.
-    fn take(
+    fn execute_plan(
         &self,
         collection: &Collection,
         query: &ListQuery,
@@ -508,9 +508,9 @@ impl StateView {
         let (counter, alternative) = (plan.counter.as_ref(), plan.alternative.as_ref());
         let run = QueryRun { start, counter, alternative, ..run };
         let ListResult { items, next, count } = if plan.access.is_ordered() {
-            run.ordered(&plan.access)?
+            run.read_ordered_page(&plan.access)?
         } else {
-            run.sorted(&plan.access)?
+            run.read_sorted_page(&plan.access)?
         };
         let seal = |(key, id)| {
             self.seal_cursor(PagePosition { revision, key, id }, 0, &fingerprint(collection, query))
@@ -536,8 +536,8 @@ pub(super) fn fingerprint(collection: &Collection, query: &ListQuery) -> Vec<u8>
     let filter = match (&query.filter, query.policy_conditions) {
         (filter, 0) => filter.as_ref().map(ToString::to_string),
         (None, _) => None,
-        (Some(filter), of_policies) => {
-            let own = filter.conditions.get(of_policies..).unwrap_or_default().to_vec();
+        (Some(filter), policy_conditions) => {
+            let own = filter.conditions.get(policy_conditions..).unwrap_or_default().to_vec();
             // An empty filter has the same fingerprint as no filter.
             Some(Filter { conditions: own })
                 .filter(|own| !own.conditions.is_empty())

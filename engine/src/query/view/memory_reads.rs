@@ -64,7 +64,7 @@ impl StateView {
         revision: Option<u64>,
     ) -> Result<Option<Option<StoredDocument>>, QueryError> {
         let view = self.in_memory();
-        at_once(match revision {
+        defer_slow_read(match revision {
             Some(revision) => view.get_at(collection, id, revision),
             None => view.get(collection, id),
         })
@@ -81,7 +81,7 @@ impl StateView {
         ids: &[impl AsRef<str>],
         revision: u64,
     ) -> Result<Option<Vec<StoredDocument>>, QueryError> {
-        at_once(self.in_memory().get_many_at(collection, ids, revision))
+        defer_slow_read(self.in_memory().get_many_at(collection, ids, revision))
     }
 
     /// The result of [`StateView::admits_latest`], or `None` if that needs the disk or runs SQL.
@@ -97,7 +97,7 @@ impl StateView {
         if access.runs_sql() {
             return Ok(None);
         }
-        at_once(self.in_memory().admits_latest(access, collection, id))
+        defer_slow_read(self.in_memory().admits_latest(access, collection, id))
     }
 
     /// The page of `query`, or `None` if it takes long or needs the disk. Use [`StateView::list`]
@@ -111,7 +111,7 @@ impl StateView {
         query: &ListQuery,
     ) -> Result<Option<DocumentPage>, QueryError> {
         let is_page_short =
-            query.limit <= DOCUMENTS_MAX || query.filter.as_ref().is_some_and(names_ids);
+            query.limit <= DOCUMENTS_MAX || query.filter.as_ref().is_some_and(lists_ids);
         let is_short = is_page_short && query.offset <= DOCUMENTS_MAX;
         let is_plain = query.filter.as_ref().is_none_or(is_plain)
             && query.count == CountMode::None
@@ -123,13 +123,13 @@ impl StateView {
         }
         // Pass an expired deadline: the scan gives up at its first check, after a few hundred
         // documents.
-        Ok(at_once(self.in_memory().list_in_order(collection, query, &|| true))?.flatten())
+        Ok(defer_slow_read(self.in_memory().list_in_order(collection, query, &|| true))?.flatten())
     }
 }
 
 /// Whether the filter lists the IDs of all its matches. There are then only a few, regardless of
 /// the page size.
-fn names_ids(filter: &Filter) -> bool {
+fn lists_ids(filter: &Filter) -> bool {
     let id = FieldPath::id();
     let names = |test: &FieldTest| matches!(test, FieldTest::Eq(_) | FieldTest::In(_));
     filter.conditions.iter().any(|condition| match condition {
@@ -164,7 +164,7 @@ fn is_plain(filter: &Filter) -> bool {
 }
 
 /// Maps to `None` the errors after which the read is repeated on a thread that can block.
-fn at_once<T>(result: Result<T, QueryError>) -> Result<Option<T>, QueryError> {
+fn defer_slow_read<T>(result: Result<T, QueryError>) -> Result<Option<T>, QueryError> {
     match result {
         Err(QueryError::Storage(Error::Storage(error)))
             if error.kind == StoreErrorKind::NotInMemory =>

@@ -264,10 +264,10 @@ impl StateView {
 
     fn document(&self, collection: u32, id: &[u8]) -> Result<Option<DocumentRecord>, QueryError> {
         let key = keys::doc(collection, id);
-        let mut found = self.unless_newer(self.document_cache.get(&key))?;
+        let mut found = self.decode_if_visible(self.document_cache.get(&key))?;
         if found.is_none() {
             let stored = self.snapshot.get(DOC, &key)?;
-            found = stored.map(|stored| self.to_cache(&key, stored)).transpose()?;
+            found = stored.map(|stored| self.decode_and_cache(&key, stored)).transpose()?;
         }
         Ok(self.catalog.upgrade_record(collection, found)?)
     }
@@ -286,29 +286,37 @@ impl StateView {
     /// Several documents as they were written, in the order of their `keys`.
     fn read_stored(&self, keys: &PackedKeys) -> Result<Vec<Option<DocumentRecord>>, QueryError> {
         let mut keys: Vec<&[u8]> = keys.iter().collect();
-        let found =
-            self.document_cache.get_many(&keys).into_iter().map(|cached| self.unless_newer(cached));
+        let found = self
+            .document_cache
+            .get_many(&keys)
+            .into_iter()
+            .map(|cached| self.decode_if_visible(cached));
         let mut found = found.collect::<Result<Vec<_>, _>>()?;
-        let places: Vec<usize> = (0..found.len()).filter(|place| found[*place].is_none()).collect();
-        if places.is_empty() {
+        let misses: Vec<usize> =
+            (0..found.len()).filter(|position| found[*position].is_none()).collect();
+        if misses.is_empty() {
             return Ok(found);
         }
-        keys = places.iter().map(|place| keys[*place]).collect();
+        keys = misses.iter().map(|position| keys[*position]).collect();
         let stored = self.snapshot.get_many(DOC, &keys)?;
-        for (place, (key, stored)) in places.into_iter().zip(keys.iter().zip(stored)) {
-            found[place] = stored.map(|stored| self.to_cache(key, stored)).transpose()?;
+        for (position, (key, stored)) in misses.into_iter().zip(keys.iter().zip(stored)) {
+            found[position] =
+                stored.map(|stored| self.decode_and_cache(key, stored)).transpose()?;
         }
         Ok(found)
     }
 
     /// A cached version, unless it is newer than this view.
-    fn unless_newer(&self, cached: Option<Bytes>) -> Result<Option<DocumentRecord>, QueryError> {
+    fn decode_if_visible(
+        &self,
+        cached: Option<Bytes>,
+    ) -> Result<Option<DocumentRecord>, QueryError> {
         let cached = cached.map(DocumentRecord::decode).transpose()?;
         Ok(cached.filter(|document| document.revision <= self.meta.revision))
     }
 
     /// Decodes the document at `key` and caches it for the next reader.
-    fn to_cache(&self, key: &[u8], stored: Vec<u8>) -> Result<DocumentRecord, QueryError> {
+    fn decode_and_cache(&self, key: &[u8], stored: Vec<u8>) -> Result<DocumentRecord, QueryError> {
         let stored = Bytes::from(stored);
         // Decoded first: damaged data must not enter the cache.
         let document = DocumentRecord::decode(stored.clone())?;

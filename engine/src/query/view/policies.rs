@@ -51,8 +51,8 @@ impl StateView {
         if !who.is_bound_by_policies() {
             // Operators, and scoped keys that name no collections, can access all user collections.
             // System collections contain credentials, so only owners can read them.
-            let is_theirs = who.is_owner() || !is_system(&collection.name);
-            return Ok(if is_theirs && who.may(operation, &collection.name) {
+            let is_accessible = who.is_owner() || !is_system(&collection.name);
+            return Ok(if is_accessible && who.may(operation, &collection.name) {
                 DocumentAccess::Open
             } else {
                 DocumentAccess::Closed
@@ -167,25 +167,26 @@ impl StateView {
 impl MembershipLookup for StateView {
     type Error = QueryError;
 
-    fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
-        let Some(collection) = self.collection(&of.collection) else { return Ok(None) };
-        let field = Value::Array(vec![Value::from(of.field.to_string())]);
+    fn values(&self, membership: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
+        let Some(collection) = self.collection(&membership.collection) else { return Ok(None) };
+        let field = Value::Array(vec![Value::from(membership.field.to_string())]);
         let query = &ListQuery {
-            filter: Some(of.filter.clone().in_collection(&collection)),
+            filter: Some(membership.filter.clone().in_collection(&collection)),
             select: Projection::from_value(&field).ok(),
             ..ListQuery::of(FILTER_LIST_LEN_MAX + 1)
         };
         let revision = self.settled_revision(&collection);
         let plan = self.plan_lookup(&collection, query, revision)?;
-        let id_entries = plan.access.covering().filter(|_| of.field == FieldPath::id());
+        let id_entries = plan.access.covering().filter(|_| membership.field == FieldPath::id());
         if let Some(PlannedAccess::Index(scan)) = id_entries.filter(|_| revision == self.revision())
         {
             // The view caches this count, which is exact up to its limit.
             let entries_max = FILTER_LIST_LEN_MAX as u64 + 1;
-            let limits = CountLimits { entries_max, ranges_max: usize::MAX, is_enough: true };
+            let limits = CountLimits { entries_max, ranges_max: usize::MAX, allows_guess: true };
             let statistics = ViewStatistics { view: self, collection: &collection, revision };
             let count = statistics.estimate_entries(scan, limits)?.entries as usize;
-            crate::catalog::policy::check_values(of, count).map_err(QueryError::TooExpensive)?;
+            crate::catalog::policy::check_values(membership, count)
+                .map_err(QueryError::TooExpensive)?;
         }
         let actual = Mutex::default();
         let run = QueryRun::new(self, &collection, query, revision, &|| false, &actual);
@@ -193,13 +194,13 @@ impl MembershipLookup for StateView {
         let mut values = Vec::new();
         match id_entries {
             // A policy that follows the parent row needs only IDs, and often finds too many.
-            Some(entries) => gather::each_id(&run, entries, &mut |id| {
+            Some(entries) => gather::visit_ids(&run, entries, &mut |id| {
                 actual.lock().examined += 1;
                 values.push(Value::String(String::from_utf8_lossy(id).into_owned()));
                 Ok(values.len() <= FILTER_LIST_LEN_MAX)
             })?,
-            None => run.each(&plan.access, None, MemberReads::Always, |_, document| {
-                crate::catalog::policy::add_values(&of.field, document, &mut values);
+            None => run.visit_matches(&plan.access, None, MemberReads::Always, |_, document| {
+                crate::catalog::policy::add_values(&membership.field, document, &mut values);
                 Ok(values.len() <= FILTER_LIST_LEN_MAX)
             })?,
         }
@@ -210,7 +211,8 @@ impl MembershipLookup for StateView {
             let index = crate::query::sql::describe_access(&plan.access).index;
             (table.unwrap_or_else(|| collection.name.clone()), index, work)
         });
-        crate::catalog::policy::check_values(of, values.len()).map_err(QueryError::TooExpensive)?;
+        crate::catalog::policy::check_values(membership, values.len())
+            .map_err(QueryError::TooExpensive)?;
         Ok(Some(values))
     }
 

@@ -30,11 +30,11 @@ pub struct QueryShape {
 impl ListQuery {
     /// The shape of this query.
     pub fn shape(&self) -> QueryShape {
-        let filter = self.filter.as_ref().map(|filter| masked(&filter.to_value()).to_string());
+        let filter = self.filter.as_ref().map(|filter| mask_values(&filter.to_value()).to_string());
         let group_by = self.grouping.iter().flat_map(|grouping| &grouping.group_by);
         QueryShape {
             filter: filter.unwrap_or_else(|| "{}".to_owned()),
-            order: order_text(&self.order).join(","),
+            order: format_order(&self.order).join(","),
             group_by: group_by.map(ToString::to_string).collect(),
         }
     }
@@ -78,7 +78,7 @@ impl StateView {
 }
 
 /// Formats an order, omitting the default `.asc`.
-fn order_text(order: &SortOrder) -> Vec<String> {
+fn format_order(order: &SortOrder) -> Vec<String> {
     let text = |key: &crate::document::order::SortKey| match key.direction {
         SortDirection::Ascending => key.path.to_string(),
         SortDirection::Descending => format!("{}.desc", key.path),
@@ -87,18 +87,18 @@ fn order_text(order: &SortOrder) -> Vec<String> {
 }
 
 /// A filter, or the tests of a field, with `?` for each value.
-fn masked(value: &Value) -> Value {
+fn mask_values(value: &Value) -> Value {
     let Value::Object(members) = value else { return VALUE.into() };
     let entry = |(name, value): &(String, Value)| {
         let value = match (name.as_str(), value) {
             ("$and" | "$or" | "$nor", Value::Array(filters)) => {
-                let mut filters: Vec<Value> = filters.iter().map(masked).collect();
+                let mut filters: Vec<Value> = filters.iter().map(mask_values).collect();
                 filters.dedup();
                 Value::Array(filters)
             }
-            ("$not" | "$elemMatch", value) => masked(value),
+            ("$not" | "$elemMatch", value) => mask_values(value),
             (operator, _) if operator.starts_with('$') => VALUE.into(),
-            (_, tests) => masked(tests),
+            (_, tests) => mask_values(tests),
         };
         (name.clone(), value)
     };

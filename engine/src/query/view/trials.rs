@@ -59,10 +59,10 @@ struct TrialViewLookup<'a> {
 impl MembershipLookup for TrialViewLookup<'_> {
     type Error = QueryError;
 
-    fn values(&self, of: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
-        match values_given(of, self.given).map_err(QueryError::TooExpensive)? {
+    fn values(&self, membership: &MembershipQuery) -> Result<Option<Vec<Value>>, QueryError> {
+        match values_given(membership, self.given).map_err(QueryError::TooExpensive)? {
             Some(values) => Ok(Some(values)),
-            None => self.view.values(of),
+            None => self.view.values(membership),
         }
     }
 

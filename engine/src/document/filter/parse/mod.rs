@@ -96,7 +96,8 @@ impl ElemMatch {
     /// # Errors
     /// See [`FilterErrorKind`].
     pub fn parse(value: &Value) -> FilterResult<Self, Error> {
-        FilterParser { times: TimeStrictness::AsText, ..FilterParser::default() }.elem_match(value)
+        FilterParser { times: TimeStrictness::AsText, ..FilterParser::default() }
+            .parse_elem_match(value)
     }
 }
 
@@ -140,7 +141,7 @@ struct FilterParser<'s> {
     /// The number of enclosing membership lookups.
     memberships: usize,
     /// Whether the current filter applies to array elements.
-    is_of_element: bool,
+    is_in_elem_match: bool,
 }
 
 impl FilterParser<'_> {
@@ -171,19 +172,19 @@ impl FilterParser<'_> {
                 self.count_operator()?;
                 self.parse_nested(|parser| parser.parse_filter(value)).map(FilterCondition::Not)
             }
-            "$text" if self.is_of_element => {
+            "$text" if self.is_in_elem_match => {
                 Err(self.invalid("inside $elemMatch, $text must be applied to a field"))
             }
             "$text" => {
-                let test = self.text(value)?;
+                let test = self.parse_text_search(value)?;
                 Ok(FilterCondition::Text(TextCondition { test, fields: Vec::new() }))
             }
             "$sql" if self.scope.is_some() => self.parse_predicate(value),
             _ if key.starts_with("$auth.") && self.scope.is_some() => {
-                self.caller_condition(key, value)
+                self.parse_caller_condition(key, value)
             }
             _ if key.starts_with('$') => {
-                Err(self.not_an_operator(key, "at the top level of a filter"))
+                Err(self.build_operator_error(key, "at the top level of a filter"))
             }
             _ => {
                 let path = FieldPath::parse(key)
@@ -191,7 +192,7 @@ impl FilterParser<'_> {
                 if let Some([(operator, operand)]) = value.as_object()
                     && operator == "$typed"
                     && path.segments().len() == 1
-                    && !self.is_of_element
+                    && !self.is_in_elem_match
                 {
                     let test = self.parse_at_key(operator, |parser| parser.parse_typed(operand))?;
                     return Ok(FilterCondition::Field { path, tests: vec![test] });
@@ -206,7 +207,7 @@ impl FilterParser<'_> {
     }
 
     fn read_times(&self, path: &FieldPath, tests: &mut [FieldTest]) -> FilterResult<()> {
-        match times::read(tests) {
+        match times::normalize_operands(tests) {
             Err(value) if self.times == TimeStrictness::Strict => Err(self.invalid(format!(
                 "`{path}` must be compared with a timestamp such as \"2026-01-02T03:04:05Z\", not \
                  {}",
@@ -253,7 +254,7 @@ impl FilterParser<'_> {
     fn parse_operators(&mut self, entries: &[(String, Value)]) -> FilterResult<Vec<FieldTest>> {
         let mut tests = Vec::with_capacity(entries.len());
         for (key, value) in entries {
-            tests.push(self.parse_at_key(key, |parser| parser.test(key, value))?);
+            tests.push(self.parse_at_key(key, |parser| parser.parse_test(key, value))?);
         }
         Ok(tests)
     }
@@ -267,7 +268,7 @@ impl FilterParser<'_> {
             return Err(self.error(FilterErrorKind::TooDeep, message));
         }
         match self.scope {
-            Some(scope) => self.resolved(scope, value),
+            Some(scope) => self.resolve_operand(scope, value),
             None => Ok(value.clone()),
         }
     }

@@ -1,6 +1,6 @@
 //! Parses field operators and their operands.
 
-use super::policy::{FROM_PLACE, FROM_SHAPE};
+use super::policy::{FROM_SHAPE, MISPLACED_FROM_MESSAGE};
 use super::{
     Error, FILTER_LIST_LEN_MAX, FilterErrorKind, FilterParser, FilterResult, TimeStrictness,
     truncate_for_error,
@@ -51,7 +51,7 @@ const FIELD_OPERATORS: [&str; 20] = [
 ];
 
 impl FilterParser<'_> {
-    pub(super) fn test(&mut self, operator: &str, value: &Value) -> FilterResult<FieldTest> {
+    pub(super) fn parse_test(&mut self, operator: &str, value: &Value) -> FilterResult<FieldTest> {
         self.count_operator()?;
         Ok(match operator {
             "$eq" => FieldTest::Eq(self.parse_operand(value)?),
@@ -74,12 +74,12 @@ impl FilterParser<'_> {
                 }
                 values => FieldTest::All(values),
             },
-            "$elemMatch" => FieldTest::ElemMatch(self.elem_match(value)?),
+            "$elemMatch" => FieldTest::ElemMatch(self.parse_elem_match(value)?),
             "$size" => FieldTest::Size(self.parse_size(value)?),
             "$contains" => FieldTest::Contains(self.parse_string(operator, value)?),
             "$startsWith" => FieldTest::StartsWith(self.parse_string(operator, value)?),
             "$regex" => FieldTest::Regex(self.parse_regex(value)?),
-            "$text" => FieldTest::Text(self.text(value)?),
+            "$text" => FieldTest::Text(self.parse_text_search(value)?),
             "$near" => {
                 self.check_search(operator)?;
                 FieldTest::Near(NearTest::parse(value).map_err(|problem| self.invalid(problem))?)
@@ -97,9 +97,9 @@ impl FilterParser<'_> {
                          matching",
                 ));
             }
-            "$from" if self.scope.is_some() => return Err(self.invalid(FROM_PLACE)),
+            "$from" if self.scope.is_some() => return Err(self.invalid(MISPLACED_FROM_MESSAGE)),
             _ if operator.starts_with('$') => {
-                return Err(self.not_an_operator(operator, "on a field"));
+                return Err(self.build_operator_error(operator, "on a field"));
             }
             _ => {
                 return Err(self.invalid(format!(
@@ -134,7 +134,7 @@ impl FilterParser<'_> {
 
     fn parse_list(&mut self, operator: &str, value: &Value) -> FilterResult<ValueSet> {
         if let Some(scope) = self.scope
-            && let Some(values) = self.looked_up(scope, operator, value)?
+            && let Some(values) = self.resolve_list(scope, operator, value)?
         {
             return Ok(values);
         }
@@ -192,7 +192,7 @@ impl FilterParser<'_> {
         }
     }
 
-    pub(super) fn elem_match(&mut self, value: &Value) -> FilterResult<ElemMatch> {
+    pub(super) fn parse_elem_match(&mut self, value: &Value) -> FilterResult<ElemMatch> {
         let entries = match value {
             Value::Object(entries) if !entries.is_empty() => entries,
             _ => {
@@ -203,12 +203,12 @@ impl FilterParser<'_> {
         };
         // Array elements have no system fields.
         let times = std::mem::replace(&mut self.times, TimeStrictness::AsText);
-        let is_of_element = std::mem::replace(&mut self.is_of_element, true);
+        let is_in_elem_match = std::mem::replace(&mut self.is_in_elem_match, true);
         let read = self.parse_nested(|parser| match tests_the_element_itself(entries) {
             true => parser.parse_operators(entries).map(ElemMatch::Value),
             false => parser.parse_filter(value).map(ElemMatch::Object),
         });
-        (self.times, self.is_of_element) = (times, is_of_element);
+        (self.times, self.is_in_elem_match) = (times, is_in_elem_match);
         read
     }
 
@@ -219,7 +219,7 @@ impl FilterParser<'_> {
     fn parse_string(&self, operator: &str, value: &Value) -> FilterResult<String> {
         match (value, self.scope) {
             (Value::String(text), None) => Ok(text.clone()),
-            (Value::String(name), Some(scope)) => match self.resolved(scope, value)? {
+            (Value::String(name), Some(scope)) => match self.resolve_operand(scope, value)? {
                 Value::String(text) => Ok(text),
                 _ => {
                     // A number cannot match a string, so treat the variable as unset.
@@ -231,7 +231,7 @@ impl FilterParser<'_> {
         }
     }
 
-    pub(super) fn text(&mut self, value: &Value) -> FilterResult<TextTest> {
+    pub(super) fn parse_text_search(&mut self, value: &Value) -> FilterResult<TextTest> {
         self.check_search("$text")?;
         TextTest::parse(value).map_err(|problem| self.invalid(problem))
     }
@@ -325,7 +325,7 @@ impl FilterParser<'_> {
         self.invalid(format!("invalid regular expression: {reason}"))
     }
 
-    pub(super) fn not_an_operator(&self, name: &str, place: &str) -> Error {
+    pub(super) fn build_operator_error(&self, name: &str, place: &str) -> Error {
         if LOGICAL_OPERATORS.contains(&name) || FIELD_OPERATORS.contains(&name) {
             return self.invalid(format!("{name} is not allowed {place}"));
         }

@@ -11,7 +11,7 @@ use crate::document::json::{FieldPath, Value};
 /// The syntax of a lookup in another collection, for `$in` and `$nin`.
 pub(super) const FROM_SHAPE: &str =
     r#"{"$from":"members","field":"team","where":{"user":"$auth.uid"}}"#;
-pub(super) const FROM_PLACE: &str =
+pub(super) const MISPLACED_FROM_MESSAGE: &str =
     r#"`$from` is only allowed inside $in or $nin: `{"$in":{"$from":…}}`"#;
 /// Maximum nesting depth of lookups in a policy.
 const MEMBERSHIP_DEPTH_MAX: usize = 3;
@@ -84,7 +84,7 @@ impl FilterParser<'_> {
 
     /// `{"$auth.aal":"aal2"}` in a policy: tests of a variable, which hold for all documents or for
     /// none.
-    pub(super) fn caller_condition(
+    pub(super) fn parse_caller_condition(
         &mut self,
         name: &str,
         value: &Value,
@@ -107,24 +107,28 @@ impl FilterParser<'_> {
     }
 
     /// An operand of a policy's filter, with its variables replaced. `$$` stands for `$`.
-    pub(super) fn resolved(&self, scope: &dyn VariableScope, value: &Value) -> FilterResult<Value> {
+    pub(super) fn resolve_operand(
+        &self,
+        scope: &dyn VariableScope,
+        value: &Value,
+    ) -> FilterResult<Value> {
         Ok(match value {
             Value::String(text) if text.starts_with("$$") => Value::from(&text[1..]),
             Value::String(name) if name.starts_with('$') => {
                 self.resolve_variable(scope, name)?.unwrap_or(Value::Null)
             }
             Value::Array(items) => {
-                let items = items.iter().map(|item| self.resolved(scope, item));
+                let items = items.iter().map(|item| self.resolve_operand(scope, item));
                 Value::Array(items.collect::<FilterResult<_>>()?)
             }
             // As a literal, a misplaced lookup would match nothing.
             Value::Object(entries) if entries.iter().any(|(key, _)| key == "$from") => {
-                return Err(self.invalid(FROM_PLACE));
+                return Err(self.invalid(MISPLACED_FROM_MESSAGE));
             }
             Value::Object(entries) => {
                 let entries = entries
                     .iter()
-                    .map(|(key, value)| Ok((key.clone(), self.resolved(scope, value)?)));
+                    .map(|(key, value)| Ok((key.clone(), self.resolve_operand(scope, value)?)));
                 Value::Object(entries.collect::<FilterResult<_>>()?)
             }
             other => other.clone(),
@@ -147,7 +151,7 @@ impl FilterParser<'_> {
     /// Resolves the operand of `$in` and `$nin` in a policy that is not a list: the elements of a
     /// variable, or the values of a field in another collection. Null is left out, because it would
     /// equal a missing field.
-    pub(super) fn looked_up(
+    pub(super) fn resolve_list(
         &mut self,
         scope: &dyn VariableScope,
         operator: &str,
@@ -166,7 +170,7 @@ impl FilterParser<'_> {
             }
             Value::Object(entries) if entries.iter().any(|(key, _)| key == "$from") => {
                 if operator == "$all" {
-                    return Err(self.invalid(FROM_PLACE));
+                    return Err(self.invalid(MISPLACED_FROM_MESSAGE));
                 }
                 let membership = self.parse_membership(entries)?;
                 let members =

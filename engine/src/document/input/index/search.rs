@@ -8,14 +8,14 @@ use crate::document::input::Error;
 use crate::document::json::{FieldPath, Value};
 
 /// Whether this is a text, geospatial or vector index.
-pub(super) fn is_for_searches(index: &proto::Index) -> bool {
+pub(super) fn is_search_index(index: &proto::Index) -> bool {
     index.text.is_some() || index.place.is_some() || index.vector.is_some()
 }
 
 /// Rejects the options that a search index does not support.
 pub(super) fn check(index: &proto::Index) -> Result<(), Error> {
     let kinds = [index.text.is_some(), index.place.is_some(), index.vector.is_some()];
-    if kinds.into_iter().filter(|is_there| *is_there).count() > 1 {
+    if kinds.into_iter().filter(|is_set| *is_set).count() > 1 {
         return Err(invalid(
             "",
             "an index can have only one of `text`, `geo` and `vector`: create a separate index \
@@ -36,7 +36,7 @@ pub(super) fn check(index: &proto::Index) -> Result<(), Error> {
 
 /// Parses a field path such as `"location"`. `pointer` is its position in the request.
 pub(super) fn place_index(pointer: &str, value: &Value) -> Result<proto::PlaceIndex, Error> {
-    let path = path(pointer, value)?;
+    let path = parse_path(pointer, value)?;
     if path.contains(',') {
         let problem = "a geospatial index covers one field, not separate latitude and longitude fields: \
              store both in one field, such as `\"location\":{\"lat\":59.91,\"lng\":10.75}`, and \
@@ -58,7 +58,7 @@ pub(super) fn vector_index(value: &Value) -> Result<proto::VectorIndex, Error> {
     };
     for (name, value) in value.as_object().ok_or_else(shape)? {
         match name.as_str() {
-            "path" => index.path = path("/vector/path", value)?,
+            "path" => index.path = parse_path("/vector/path", value)?,
             "dimensions" => {
                 let dimensions =
                     value.as_u64().filter(|it| (1..=DIMENSIONS_MAX as u64).contains(it));
@@ -83,8 +83,8 @@ pub(super) fn vector_index(value: &Value) -> Result<proto::VectorIndex, Error> {
     Ok(index)
 }
 
-fn path(place: &str, value: &Value) -> Result<String, Error> {
-    let path = value.as_str().ok_or_else(|| invalid(place, "a field path must be a string"))?;
-    FieldPath::parse(path).map_err(|error| invalid(place, error.to_string()))?;
+fn parse_path(pointer: &str, value: &Value) -> Result<String, Error> {
+    let path = value.as_str().ok_or_else(|| invalid(pointer, "a field path must be a string"))?;
+    FieldPath::parse(path).map_err(|error| invalid(pointer, error.to_string()))?;
     Ok(path.to_owned())
 }

@@ -23,11 +23,11 @@ pub(super) fn text_index(value: &Value) -> Result<proto::TextIndex, Error> {
     let (mut language, mut stop_words) = (TextLanguage::English, None::<Vec<String>>);
     let (mut fields, mut version) = (Vec::new(), TokenizerVersion::LATEST);
     match value {
-        Value::Array(items) => fields = text_fields(items)?,
+        Value::Array(items) => fields = parse_text_fields(items)?,
         Value::Object(members) => {
             for (name, value) in members {
                 match (name.as_str(), value) {
-                    ("fields", Value::Array(items)) => fields = text_fields(items)?,
+                    ("fields", Value::Array(items)) => fields = parse_text_fields(items)?,
                     ("language", Value::String(name)) => {
                         let analysis = read_language(name)
                             .map_err(|problem| invalid("/text/language", problem))?;
@@ -60,14 +60,14 @@ pub(super) fn text_index(value: &Value) -> Result<proto::TextIndex, Error> {
     Ok(proto::TextIndex { analysis_version, language, fields, stop_words })
 }
 
-fn text_fields(items: &[Value]) -> Result<Vec<proto::TextField>, Error> {
+fn parse_text_fields(items: &[Value]) -> Result<Vec<proto::TextField>, Error> {
     if items.len() > INDEX_FIELDS_MAX {
         let problem = format!("an index can have at most {INDEX_FIELDS_MAX} fields");
         return Err(invalid("/text/fields", problem));
     }
     let mut fields: Vec<proto::TextField> = Vec::new();
     for (at, item) in items.iter().enumerate() {
-        let place = format!("/text/fields/{at}");
+        let pointer = format!("/text/fields/{at}");
         let path = item.as_str().or_else(|| item.get("path")?.as_str());
         let weight = match item.get("weight") {
             None => Some(1),
@@ -78,11 +78,11 @@ fn text_fields(items: &[Value]) -> Result<Vec<proto::TextField>, Error> {
                 "a text index field must be a path, or {{\"path\":\"title\",\"weight\":3}} with a \
                  weight from 1 to {WEIGHT_MAX}"
             );
-            return Err(invalid(place, problem));
+            return Err(invalid(pointer, problem));
         };
-        FieldPath::parse(path).map_err(|error| invalid(&place, error.to_string()))?;
+        FieldPath::parse(path).map_err(|error| invalid(&pointer, error.to_string()))?;
         if fields.iter().any(|other| other.path == path) {
-            return Err(invalid(place, format!("duplicate field `{path}`")));
+            return Err(invalid(pointer, format!("duplicate field `{path}`")));
         }
         fields.push(proto::TextField { path: path.to_owned(), weight: weight as u32 });
     }

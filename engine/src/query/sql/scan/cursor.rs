@@ -75,10 +75,11 @@ impl TableScan {
         let keys = loop {
             match &access {
                 PlannedAccess::Index(scan) => {
-                    break RemainingKeys::Walk(KeyWalk::of_index(collection.id, scan));
+                    break RemainingKeys::Walk(KeyWalk::over_index(collection.id, scan));
                 }
                 PlannedAccess::Ids(by_id) if by_id.points().is_none() => {
-                    let walk = KeyWalk::of_ids(collection.id, by_id.ranges.clone(), by_id.reverse);
+                    let walk =
+                        KeyWalk::over_ids(collection.id, by_id.ranges.clone(), by_id.reverse);
                     break RemainingKeys::Walk(walk);
                 }
                 _ => meter.report_path(path.clone()),

@@ -46,12 +46,12 @@ impl<'a> IdCollector<'a> {
             PlannedAccess::Ids(by_id) => match by_id.points() {
                 Some(points) => return Ok(Some(points.map(<[u8]>::to_vec).collect())),
                 None => self.append_ids(
-                    KeyWalk::of_ids(self.collection, by_id.ranges.clone(), false),
+                    KeyWalk::over_ids(self.collection, by_id.ranges.clone(), false),
                     &mut ids,
                 )?,
             },
             PlannedAccess::Index(scan) => {
-                self.append_ids(KeyWalk::of_index(self.collection, scan), &mut ids)?
+                self.append_ids(KeyWalk::over_index(self.collection, scan), &mut ids)?
             }
             PlannedAccess::Merged(merged) => {
                 for (at, part) in merged.parts.iter().enumerate() {

@@ -36,16 +36,16 @@ pub(super) struct KeyWalk {
 }
 
 impl KeyWalk {
-    pub(super) fn of_ids(collection: u32, mut ranges: Vec<EntryRange>, reverse: bool) -> Self {
+    pub(super) fn over_ids(collection: u32, mut ranges: Vec<EntryRange>, reverse: bool) -> Self {
         if !reverse {
             ranges.reverse();
         }
         Self { collection, index: None, reverse, ranges, steps: 0 }
     }
 
-    pub(super) fn of_index(collection: u32, scan: &IndexScan) -> Self {
+    pub(super) fn over_index(collection: u32, scan: &IndexScan) -> Self {
         let index = Some(scan.index.clone());
-        Self { index, ..Self::of_ids(collection, scan.list_ranges(), scan.reverse) }
+        Self { index, ..Self::over_ids(collection, scan.list_ranges(), scan.reverse) }
     }
 
     /// Visits the next keys until `visit` returns false. Returns whether the walk is complete.

@@ -71,7 +71,7 @@ impl<'a> MeteredStatistics<'a> {
     ) -> Result<f64, QueryError> {
         let counted_max = if self.view.is_some() { VIEW_ROUND.scan_max } else { COUNTED_KEYS_MAX };
         let entries_max = rows_max.clamp(1, counted_max);
-        let limits = CountLimits { entries_max, ranges_max: 32, is_enough: false };
+        let limits = CountLimits { entries_max, ranges_max: 32, allows_guess: false };
         Ok(match access {
             PlannedAccess::Ids(by_id) if by_id.points().is_some() => by_id.ranges.len() as f64,
             PlannedAccess::Ids(by_id) if !by_id.bounded && self.view.is_some() => {
@@ -147,7 +147,7 @@ impl PlanStatistics for MeteredStatistics<'_> {
         }
         let share = if ranges.contains(&keys::ids_behind(None)) { 1.0 } else { RANGE_SHARE };
         self.count_keys(
-            KeyWalk::of_ids(self.collection, ranges.to_vec(), false),
+            KeyWalk::over_ids(self.collection, ranges.to_vec(), false),
             limits.entries_max,
             share,
         )
@@ -170,6 +170,6 @@ impl PlanStatistics for MeteredStatistics<'_> {
         let shares = std::iter::repeat_n(EQUALITY_SHARE, scan.equal_fields);
         let share = shares.chain(std::iter::repeat_n(RANGE_SHARE, others)).product();
         let keys_max = if scan.is_narrowed() { limits.entries_max } else { 0 };
-        self.count_keys(KeyWalk::of_index(self.collection, scan), keys_max, share)
+        self.count_keys(KeyWalk::over_index(self.collection, scan), keys_max, share)
     }
 }

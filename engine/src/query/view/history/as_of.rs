@@ -22,7 +22,7 @@ use crate::storage::state::{DOC, HISTORY, keys};
 
 /// The maximum number of a document's versions that are skipped one by one. Beyond that, a seek is
 /// cheaper.
-const VERSIONS_PASSED_MAX: usize = if cfg!(test) { 2 } else { 32 };
+const SKIPPED_VERSIONS_MAX: usize = if cfg!(test) { 2 } else { 32 };
 
 impl StateView {
     /// The document as it was at `revision`.
@@ -55,7 +55,7 @@ impl StateView {
             (collection.id.to_be_bytes(), PackedKeys::with_capacity(ids.len()));
         ids.iter().for_each(|id| keys.push(keys::doc_parts(&number, id.as_ref().as_bytes())));
         Ok(self
-            .documents_of(collection.id, &keys, revision)?
+            .read_documents_at(collection.id, &keys, revision)?
             .into_iter()
             .flatten()
             .map(StoredDocument::from)
@@ -70,11 +70,11 @@ impl StateView {
         revision: u64,
     ) -> Result<Option<DocumentRecord>, QueryError> {
         let latest = self.document(collection, id)?;
-        self.held_at(collection, id, latest, revision)
+        self.find_version_at(collection, id, latest, revision)
     }
 
     /// Documents of a collection as they were at `revision`, in the order of their `keys`.
-    pub(in crate::query::view) fn documents_of(
+    pub(in crate::query::view) fn read_documents_at(
         &self,
         collection: u32,
         keys: &PackedKeys,
@@ -82,12 +82,14 @@ impl StateView {
     ) -> Result<Vec<Option<DocumentRecord>>, QueryError> {
         let latest = keys.iter().zip(self.documents(keys)?);
         latest
-            .map(|(key, latest)| self.held_at(collection, keys::doc_id(key), latest, revision))
+            .map(|(key, latest)| {
+                self.find_version_at(collection, keys::doc_id(key), latest, revision)
+            })
             .collect()
     }
 
     /// The version of a document at `revision`; `latest` is the latest one.
-    fn held_at(
+    fn find_version_at(
         &self,
         collection: u32,
         id: &[u8],
@@ -100,7 +102,7 @@ impl StateView {
         if revision >= self.revision() {
             return Ok(None);
         }
-        let former = self.former_at(collection, id, revision)?.map(DocumentRecord::decode);
+        let former = self.read_former_at(collection, id, revision)?.map(DocumentRecord::decode);
         Ok(self.catalog.upgrade_record(collection, former.transpose()?)?)
     }
 
@@ -156,7 +158,7 @@ impl StateView {
     }
 
     /// The former version of a document at `revision`, as [`DocumentRecord`] encodes it.
-    fn former_at(
+    fn read_former_at(
         &self,
         collection: u32,
         id: &[u8],
@@ -199,7 +201,7 @@ impl StateView {
     }
 
     /// An estimate of the documents with ids in these ranges.
-    pub(in crate::query::view) fn documents_in(
+    pub(in crate::query::view) fn estimate_documents_in(
         &self,
         collection: &Collection,
         ranges: RangeSample<'_>,
@@ -207,7 +209,7 @@ impl StateView {
         let all = self.counts(collection)?.documents;
         let (prefix, end) =
             (keys::collection_prefix(collection.id), keys::collection_end(collection.id));
-        self.pairs_in(DOC, all as f64, (&prefix, &end), ranges)
+        self.estimate_pairs_in(DOC, all as f64, (&prefix, &end), ranges)
     }
 }
 
@@ -243,15 +245,15 @@ struct FormerVersions<'a> {
     scan: LookaheadScan<'a>,
     /// The last ID that was read, and its version at the revision, if it had one.
     id: Vec<u8>,
-    held: Vec<u8>,
+    version: Vec<u8>,
 }
 
 impl<'a> DocumentsAt<'a> {
     /// Makes the scan fail once the deadline has passed.
-    pub(in crate::query::view) fn until(mut self, expired: DeadlineCheck<'a>) -> Self {
-        self.latest.until(expired);
+    pub(in crate::query::view) fn with_deadline(mut self, expired: DeadlineCheck<'a>) -> Self {
+        self.latest.set_deadline(expired);
         if let Some(former) = &mut self.former {
-            former.scan.until(expired);
+            former.scan.set_deadline(expired);
         }
         self
     }
@@ -260,7 +262,7 @@ impl<'a> DocumentsAt<'a> {
     pub(in crate::query::view) fn advance(&mut self) -> Result<bool, QueryError> {
         let is_found = self.advance_stored()?;
         if is_found && !self.changes.is_empty() {
-            let stored = self.lend_stored()?;
+            let stored = self.borrow_stored()?;
             self.upgraded = upgrade_body(self.changes, stored.revision, stored.body)?;
         }
         Ok(is_found)
@@ -270,7 +272,7 @@ impl<'a> DocumentsAt<'a> {
     #[inline]
     fn advance_stored(&mut self) -> Result<bool, QueryError> {
         loop {
-            let latest = self.latest.head()?.map(|(key, _)| keys::doc_id(key));
+            let latest = self.latest.peek()?.map(|(key, _)| keys::doc_id(key));
             let former = self.former.as_mut().map(FormerVersions::next_id).transpose()?.flatten();
             let order = match (latest, former) {
                 (None, None) => return Ok(false),
@@ -284,7 +286,7 @@ impl<'a> DocumentsAt<'a> {
                 self.from_former = former.read_next_versions(self.revision)?;
             }
             if order.is_le() {
-                self.latest.pass();
+                self.latest.consume();
                 if DocumentRecord::split(self.latest.value())?.0 <= self.revision {
                     self.from_former = false;
                     return Ok(true);
@@ -297,15 +299,17 @@ impl<'a> DocumentsAt<'a> {
     }
 
     /// The current document.
-    pub(in crate::query::view) fn lend(&self) -> Result<BorrowedDocument<'_>, QueryError> {
-        let stored = self.lend_stored()?;
+    pub(in crate::query::view) fn borrow_current(
+        &self,
+    ) -> Result<BorrowedDocument<'_>, QueryError> {
+        let stored = self.borrow_stored()?;
         Ok(BorrowedDocument { body: self.upgraded.as_deref().unwrap_or(stored.body), ..stored })
     }
 
     #[inline]
-    fn lend_stored(&self) -> Result<BorrowedDocument<'_>, QueryError> {
+    fn borrow_stored(&self) -> Result<BorrowedDocument<'_>, QueryError> {
         if let Some(former) = self.former.as_ref().filter(|_| self.from_former) {
-            return former.lend();
+            return former.borrow_current();
         }
         let (revision, body) = DocumentRecord::split(self.latest.value())?;
         Ok(BorrowedDocument { id: keys::doc_id(self.latest.key()), revision, body })
@@ -315,7 +319,7 @@ impl<'a> DocumentsAt<'a> {
     pub(in crate::query::view) fn next(
         &mut self,
     ) -> Result<Option<BorrowedDocument<'_>>, QueryError> {
-        if self.advance()? { self.lend().map(Some) } else { Ok(None) }
+        if self.advance()? { self.borrow_current().map(Some) } else { Ok(None) }
     }
 }
 
@@ -327,22 +331,22 @@ impl<'a> FormerVersions<'a> {
         reverse: bool,
     ) -> Self {
         let scan = LookaheadScan::new(view.snapshot.scan(HISTORY, &from, &to, reverse));
-        Self { view, collection, from, to, reverse, scan, id: Vec::new(), held: Vec::new() }
+        Self { view, collection, from, to, reverse, scan, id: Vec::new(), version: Vec::new() }
     }
 
     fn next_id(&mut self) -> Result<Option<&[u8]>, QueryError> {
-        Ok(self.scan.head()?.map(|(key, _)| history_id(key)).transpose()?)
+        Ok(self.scan.peek()?.map(|(key, _)| history_id(key)).transpose()?)
     }
 
     /// Reads all versions of the next id; true if one of them existed at `revision`.
     fn read_next_versions(&mut self, revision: u64) -> Result<bool, QueryError> {
         self.id.clear();
-        let (mut holds, mut passed) = (false, 0);
-        while let Some((key, value)) = self.scan.head()? {
+        let (mut is_found, mut skipped) = (false, 0);
+        while let Some((key, value)) = self.scan.peek()? {
             let Some((id, from)) = keys::history_parts(key) else {
                 return Err(corrupt_key_error().into());
             };
-            if passed == 0 {
+            if skipped == 0 {
                 self.id.extend_from_slice(id);
             }
             if *id != *self.id {
@@ -350,34 +354,34 @@ impl<'a> FormerVersions<'a> {
             }
             let (to, document) = HistoryRecord::split(value)?;
             if from <= revision && revision < to {
-                document.clone_into(&mut self.held);
-                holds = true;
+                document.clone_into(&mut self.version);
+                is_found = true;
             }
-            self.scan.pass();
-            passed += 1;
-            if passed == VERSIONS_PASSED_MAX {
-                return self.pass_many(revision);
+            self.scan.consume();
+            skipped += 1;
+            if skipped == SKIPPED_VERSIONS_MAX {
+                return self.seek_past_versions(revision);
             }
         }
-        Ok(holds)
+        Ok(is_found)
     }
 
     /// Handles an ID with many versions by seeking to the wanted version and then to the next ID.
-    fn pass_many(&mut self, revision: u64) -> Result<bool, QueryError> {
-        let held = self.view.former_at(self.collection, &self.id, revision)?;
+    fn seek_past_versions(&mut self, revision: u64) -> Result<bool, QueryError> {
+        let version = self.view.read_former_at(self.collection, &self.id, revision)?;
         let (begin, end) = (
             keys::history_of(self.collection, &self.id),
             keys::history_end(self.collection, &self.id),
         );
         let (from, to) = if self.reverse { (&self.from, &begin) } else { (&end, &self.to) };
         self.scan.restart(self.view.snapshot.scan(HISTORY, from, to, self.reverse));
-        let holds = held.is_some();
-        self.held = held.unwrap_or_default();
-        Ok(holds)
+        let is_found = version.is_some();
+        self.version = version.unwrap_or_default();
+        Ok(is_found)
     }
 
-    fn lend(&self) -> Result<BorrowedDocument<'_>, QueryError> {
-        let (revision, body) = DocumentRecord::split(&self.held)?;
+    fn borrow_current(&self) -> Result<BorrowedDocument<'_>, QueryError> {
+        let (revision, body) = DocumentRecord::split(&self.version)?;
         Ok(BorrowedDocument { id: &self.id, revision, body })
     }
 }

@@ -17,7 +17,7 @@ use crate::query::view::{ListQuery, StateView};
 impl ListQuery {
     /// The revision that its cursor or `as_of` names. The cursor is verified when the query runs.
     pub fn find_revision(&self) -> Option<u64> {
-        self.cursor.as_deref().and_then(|it| cursor::revision_of(it).ok()).or(self.as_of)
+        self.cursor.as_deref().and_then(|it| cursor::peek_revision(it).ok()).or(self.as_of)
     }
 }
 
@@ -44,7 +44,7 @@ impl StateView {
     /// A cursor with the position of that of `query`, at the current revision. `None` if the cursor
     /// is invalid, or its position has a meaning only at its own revision.
     pub fn renew_cursor(&self, collection: &Collection, query: &ListQuery) -> Option<String> {
-        let fingerprint = fingerprint(collection, &query.of_collection(collection));
+        let fingerprint = fingerprint(collection, &query.bind_to_collection(collection));
         let (_, position) = self.open_cursor(query.cursor.as_deref()?, &fingerprint).ok()?;
         let CursorPosition::Key(key, id) = position else { return None };
         let revision = self.settled_revision(collection);

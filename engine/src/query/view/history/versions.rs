@@ -227,8 +227,8 @@ struct VersionsPosition {
 }
 
 impl VersionsPosition {
-    fn from_cursor((revision, place): (u64, CursorPosition)) -> Result<Self, QueryError> {
-        if let CursorPosition::Key(key, _) = place
+    fn from_cursor((revision, position): (u64, CursorPosition)) -> Result<Self, QueryError> {
+        if let CursorPosition::Key(key, _) = position
             && let [Value::Int(from), Value::Int(to)] = key[..]
         {
             // Revisions are below 2^53 (A4), and the MAC proves that this cluster wrote these.

@@ -75,15 +75,13 @@ impl StateView {
     /// # Errors
     /// When the storage fails.
     pub fn digest_with_pauses(&self, pause: &mut dyn FnMut()) -> Result<EngineDigest, Error> {
-        let mut digesting = DigestHasher::new(pause);
-        self.digest_collections(&mut digesting, |_| true)?;
-        self.digest_range(&mut digesting, META, &[], &[u8::MAX], |key, _| {
-            Ok(!keys::is_local(key))
-        })?;
+        let mut hasher = DigestHasher::new(pause);
+        self.digest_collections(&mut hasher, |_| true)?;
+        self.digest_range(&mut hasher, META, &[], &[u8::MAX], |key, _| Ok(!keys::is_local(key)))?;
         Ok(EngineDigest {
             applied_index: self.applied_index(),
             revision: self.revision(),
-            digest: digesting.finish(),
+            digest: hasher.finish(),
         })
     }
 
@@ -102,19 +100,19 @@ impl StateView {
         &self,
         pause: &mut dyn FnMut(),
     ) -> Result<String, Error> {
-        let mut digesting = DigestHasher::new(pause);
-        let of_users = |collection: &Collection| !is_system(&collection.name);
-        self.digest_collections(&mut digesting, of_users)?;
-        for collection in self.catalog.iter().filter(|collection| of_users(collection)) {
+        let mut hasher = DigestHasher::new(pause);
+        let is_user_collection = |collection: &Collection| !is_system(&collection.name);
+        self.digest_collections(&mut hasher, is_user_collection)?;
+        for collection in self.catalog.iter().filter(|collection| is_user_collection(collection)) {
             let key = keys::collection(collection.id);
-            digesting.hash.update(&self.snapshot.get(META, &key)?.unwrap_or_default());
+            hasher.hash.update(&self.snapshot.get(META, &key)?.unwrap_or_default());
         }
-        Ok(digesting.finish())
+        Ok(hasher.finish())
     }
 
     fn digest_collections(
         &self,
-        digesting: &mut DigestHasher<'_>,
+        hasher: &mut DigestHasher<'_>,
         included: impl Fn(&Collection) -> bool,
     ) -> Result<(), Error> {
         let mut watermarks = BTreeMap::new();
@@ -133,7 +131,7 @@ impl StateView {
                     })
                 };
                 self.digest_range(
-                    digesting,
+                    hasher,
                     cf,
                     &keys::collection_prefix(id),
                     &keys::collection_end(id),
@@ -146,7 +144,7 @@ impl StateView {
 
     fn digest_range(
         &self,
-        digesting: &mut DigestHasher<'_>,
+        hasher: &mut DigestHasher<'_>,
         cf: Cf,
         from: &[u8],
         to: &[u8],
@@ -155,7 +153,7 @@ impl StateView {
         let mut scan = self.snapshot.scan(cf, from, to, false);
         while let Some((key, value)) = scan.next()? {
             if kept(key, value)? {
-                digesting.hash_pair(cf, key, value);
+                hasher.hash_pair(cf, key, value);
             }
         }
         Ok(())

@@ -21,13 +21,13 @@ pub struct ExpirySearch {
 impl StateView {
     /// Indexes with `ttl_seconds`, as ids of collection and index.
     pub fn expiring(&self) -> Vec<(u32, u32)> {
-        let of = |collection: u32| {
+        let list_ttl_indexes = |collection: u32| {
             let indexes = self.catalog.indexes(collection).iter().filter(|index| index.expires());
             indexes.map(move |index| (collection, index.definition.id))
         };
         // Documents of a dropped collection do not expire, so that it can be restored unchanged.
-        let there = self.catalog.iter().filter(|collection| collection.dropped().is_none());
-        there.flat_map(|collection| of(collection.id)).collect()
+        let live = self.catalog.iter().filter(|collection| collection.dropped().is_none());
+        live.flat_map(|collection| list_ttl_indexes(collection.id)).collect()
     }
 
     /// Reads up to `limit` entries of an index, starting at `from`, and finds documents that have
@@ -64,7 +64,7 @@ impl StateView {
             }
             // The smallest key after this one.
             expired.next = Some([walk.key()?, &[0]].concat());
-            if !index.may_lead_to_end(walk.key()?) {
+            if !index.may_determine_expiry(walk.key()?) {
                 continue;
             }
             let id =

@@ -50,14 +50,14 @@ impl StateView {
         let ids = keys::ids_behind(after);
         let mut found = self.documents_at(step.collection_id, self.revision(), &ids, false);
         (step.read_revision, step.last) = (self.revision(), true);
-        let (mut met, mut bytes) = (0, 0);
+        let (mut visited, mut bytes) = (0, 0);
         while let Some(document) = found.next()? {
             // A step cannot end at the empty ID, which also stands for the start.
-            if (met >= limit || bytes > STEP_BYTES_MAX) && !step.up_to.is_empty() {
+            if (visited >= limit || bytes > STEP_BYTES_MAX) && !step.up_to.is_empty() {
                 step.last = false;
                 break;
             }
-            met += 1;
+            visited += 1;
             let id = String::from_utf8(document.id.to_vec())
                 .map_err(|e| Error::malformed("an id", e))?;
             step.up_to.clone_from(&id);
@@ -88,9 +88,9 @@ impl StateView {
     /// When the catalog is damaged.
     pub fn due_replacement(&self) -> Result<Option<ChangeSettings>, QueryError> {
         // Collections that are dropped or being restored are handled once they are available again.
-        let there =
+        let is_available =
             |found: &&Arc<Collection>| found.dropped().is_none() && found.restore().is_none();
-        for collection in self.catalog.iter().filter(there) {
+        for collection in self.catalog.iter().filter(is_available) {
             let mut settled = Collection::clone(collection);
             index_replacements::settle(&mut settled, self.feature_level(), self.revision())?;
             if settled != **collection {

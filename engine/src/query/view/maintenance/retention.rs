@@ -31,17 +31,17 @@ impl StateView {
             };
             let by_bytes = match collection.history_bytes_max {
                 0 => 0,
-                max => self.revision_beyond_bytes(collection, watermark, max)?,
+                max => self.find_size_cutoff(collection, watermark, max)?,
             };
-            let passed = by_time.max(by_revisions).max(by_bytes);
-            let passed = match positions.get(&collection.id) {
-                Some(&position) if position < passed => {
-                    let given_up = self.beyond_trigger_history(collection, watermark, now_ms)?;
-                    passed.min(position.max(given_up))
+            let cutoff = by_time.max(by_revisions).max(by_bytes);
+            let cutoff = match positions.get(&collection.id) {
+                Some(&position) if position < cutoff => {
+                    let trigger_cutoff = self.find_trigger_cutoff(collection, watermark, now_ms)?;
+                    cutoff.min(position.max(trigger_cutoff))
                 }
-                _ => passed,
+                _ => cutoff,
             };
-            if let Some((revision, _)) = self.last_event(collection, watermark, passed)? {
+            if let Some((revision, _)) = self.last_event(collection, watermark, cutoff)? {
                 due.push(Watermark { collection_id: collection.id, revision });
             }
         }
@@ -67,26 +67,26 @@ impl StateView {
 
     /// The last revision to remove so that at most `bytes_max` of history remain, plus part of one
     /// revision. Returns 0 if nothing needs removing.
-    pub(super) fn revision_beyond_bytes(
+    pub(super) fn find_size_cutoff(
         &self,
         collection: &Collection,
         watermark: u64,
         bytes_max: u64,
     ) -> Result<u64, QueryError> {
-        let too_old = self.counts(collection)?.history_bytes_written.saturating_sub(bytes_max);
-        if too_old == 0 {
+        let excess_bytes = self.counts(collection)?.history_bytes_written.saturating_sub(bytes_max);
+        if excess_bytes == 0 {
             return Ok(0);
         }
         // A revision's last event records the total bytes written up to its end. Events from before
         // this counter existed have 0, and as the oldest are removed first.
         let last_event = |revision: u64| self.last_event(collection, watermark, revision);
-        let (mut goes, mut stays) = (watermark, self.revision());
-        while stays - goes > 1 {
-            let middle = goes + (stays - goes) / 2;
-            let old = last_event(middle)?.is_none_or(|(_, event)| event.written <= too_old);
-            if old { goes = middle } else { stays = middle }
+        let (mut removed, mut retained) = (watermark, self.revision());
+        while retained - removed > 1 {
+            let middle = removed + (retained - removed) / 2;
+            let old = last_event(middle)?.is_none_or(|(_, event)| event.written <= excess_bytes);
+            if old { removed = middle } else { retained = middle }
         }
-        Ok(last_event(goes)?.map_or(0, |(revision, _)| revision))
+        Ok(last_event(removed)?.map_or(0, |(revision, _)| revision))
     }
 
     /// The last event of a collection in the revisions `(after, up_to]`, and its revision.

@@ -61,9 +61,9 @@ impl StateView {
             step.documents += 1;
             step.up_to.clone_from(&id);
             // A strict schema has already validated later writes.
-            let had_to_fit =
+            let is_validated =
                 schema.is_strict() && document.revision >= schema.definition.created_revision;
-            if !had_to_fit && !matches!(schema.first_violation_of(document.body), Ok(None)) {
+            if !is_validated && !matches!(schema.first_violation_of(document.body), Ok(None)) {
                 step.offenders.push(SeenDocument { id, revision: document.revision });
             }
         }

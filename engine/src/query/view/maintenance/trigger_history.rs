@@ -69,7 +69,7 @@ impl StateView {
 
     /// The revision up to which a collection's history can be removed at `now_ms`, even if triggers
     /// still need it.
-    pub(super) fn beyond_trigger_history(
+    pub(super) fn find_trigger_cutoff(
         &self,
         collection: &Collection,
         watermark: u64,
@@ -78,7 +78,7 @@ impl StateView {
         let age_ms = self.limits.trigger_history_seconds.saturating_mul(1_000);
         let by_time = self.revision_at(now_ms.saturating_sub(age_ms))?;
         let bytes_max = self.limits.trigger_history_bytes_max;
-        Ok(by_time.max(self.revision_beyond_bytes(collection, watermark, bytes_max)?))
+        Ok(by_time.max(self.find_size_cutoff(collection, watermark, bytes_max)?))
     }
 
     /// The oldest revision whose following changes are all kept.
@@ -107,18 +107,18 @@ impl StateView {
         let (revision, _) =
             keys::change_parts(key).ok_or_else(|| Error::malformed("an event", "corrupt key"))?;
         let first = record::ChangeRecord::decode(value)?;
-        let since_ms = self.time_of(revision, now_ms)?;
+        let since_ms = self.find_revision_time(revision, now_ms)?;
         let written = self.counts(collection)?.history_bytes_written;
         let bytes = written.saturating_sub(first.written.saturating_sub(first.bytes()));
         let age_seconds = now_ms.saturating_sub(since_ms) as f64 / 1e3;
-        let part = |used: f64, max: u64| used / max.max(1) as f64;
-        let room_used = part(age_seconds, self.limits.trigger_history_seconds)
-            .max(part(bytes as f64, self.limits.trigger_history_bytes_max));
+        let fraction = |used: f64, max: u64| used / max.max(1) as f64;
+        let room_used = fraction(age_seconds, self.limits.trigger_history_seconds)
+            .max(fraction(bytes as f64, self.limits.trigger_history_bytes_max));
         // The collection's own history may reach further back.
         let is_bound_by_time_only =
             collection.history_revisions_max == 0 && collection.history_bytes_max == 0;
         let own = match is_bound_by_time_only {
-            true => part(age_seconds, collection.history_retention_seconds),
+            true => fraction(age_seconds, collection.history_retention_seconds),
             false => f64::INFINITY,
         };
         Ok(Some(UnreadChanges { since_ms, room_used: room_used.min(own) }))
@@ -126,7 +126,7 @@ impl StateView {
 
     /// When a revision was written, to the second, found by binary search. The result is at most
     /// `now_ms`.
-    fn time_of(&self, revision: u64, now_ms: u64) -> Result<u64, QueryError> {
+    fn find_revision_time(&self, revision: u64, now_ms: u64) -> Result<u64, QueryError> {
         let (mut before, mut after) = (0, now_ms / 1_000 + 1);
         while after - before > 1 {
             let middle = before + (after - before) / 2;

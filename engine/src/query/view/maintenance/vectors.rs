@@ -15,7 +15,7 @@ use crate::query::view::scan::entries::IndexWalk;
 /// The number of vectors from which an index has IVF lists. Fewer are searched exhaustively.
 const VECTORS_MIN: u64 = if cfg!(test) { 500 } else { 20_000 };
 /// The number of sampled vectors per IVF list.
-const SAMPLE_PER_GROUP: usize = 12;
+const SAMPLE_PER_LIST: usize = 12;
 
 impl StateView {
     /// New centroids for an index that needs them, or `None` if none does. Takes seconds of CPU
@@ -27,11 +27,11 @@ impl StateView {
         &self,
         expired: DeadlineCheck<'_>,
     ) -> Result<Option<ChangeSettings>, QueryError> {
-        let there =
+        let is_available =
             |found: &&Arc<Collection>| found.dropped().is_none() && found.restore().is_none();
-        for collection in self.catalog.iter().filter(there) {
+        for collection in self.catalog.iter().filter(is_available) {
             for index in self.catalog.indexes(collection.id) {
-                if let Some(centers) = self.centers_of(collection, index, expired)? {
+                if let Some(centers) = self.train_if_due(collection, index, expired)? {
                     let (index_id, centers) = (index.definition.id, Some(centers));
                     return Ok(Some(ChangeSettings {
                         collection: collection.name.clone(),
@@ -44,13 +44,13 @@ impl StateView {
         Ok(None)
     }
 
-    fn centers_of(
+    fn train_if_due(
         &self,
         collection: &Collection,
         index: &CompiledIndex,
         expired: DeadlineCheck<'_>,
     ) -> Result<Option<VectorCenters>, QueryError> {
-        let (Some(SearchIndex::Vector(own)), Some(definition)) =
+        let (Some(SearchIndex::Vector(field)), Some(definition)) =
             (&index.search, &index.definition.vector)
         else {
             return Ok(None);
@@ -60,22 +60,22 @@ impl StateView {
             || index.definition.replaces != 0
             || collection.indexes.iter().any(|other| other.replaces == id);
         let vectors = self.index_counts(collection, index)?.entries;
-        let least = VECTORS_MIN.max(2 * definition.trained_documents);
-        if is_changing || !index.serves(self.revision()) || vectors < least {
+        let vectors_min = VECTORS_MIN.max(2 * definition.trained_documents);
+        if is_changing || !index.serves(self.revision()) || vectors < vectors_min {
             return Ok(None);
         }
-        let groups = groups_for(vectors, own.dimensions);
-        let step = (vectors as usize / (SAMPLE_PER_GROUP * groups)).max(1);
-        let all = (Vec::new(), vec![u8::MAX; own.dimensions]);
+        let lists = groups_for(vectors, field.dimensions);
+        let step = (vectors as usize / (SAMPLE_PER_LIST * lists)).max(1);
+        let all = (Vec::new(), vec![u8::MAX; field.dimensions]);
         let walk = IndexWalk::new(self, collection.id, index, self.revision(), vec![all], false);
-        let (mut walk, mut met, mut sample) = (walk.until(expired), 0, Vec::new());
+        let (mut walk, mut visited, mut sample) = (walk.with_deadline(expired), 0, Vec::new());
         while walk.advance()? {
-            if met % step == 0 {
-                sample.extend(own.packed(walk.key()?).and_then(PackedVector::unpack));
+            if visited % step == 0 {
+                sample.extend(field.packed(walk.key()?).and_then(PackedVector::unpack));
             }
-            met += 1;
+            visited += 1;
         }
-        let centers = train(own.dimensions, &sample, groups).to_bytes().into();
+        let centers = train(field.dimensions, &sample, lists).to_bytes().into();
         Ok(Some(VectorCenters { centers, trained_documents: vectors }))
     }
 }

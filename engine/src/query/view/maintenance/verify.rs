@@ -35,7 +35,7 @@ impl StateView {
                     index.definition.state()
                 )
             };
-            problems.extend(self.problems_of(collection, index, &entries)?.into_iter().map(named));
+            problems.extend(self.verify_index(collection, index, &entries)?.into_iter().map(named));
         }
         // An index that is not in the catalog has no entries: dropping it removed them.
         problems.extend(found.into_iter().map(|(id, entries)| {
@@ -48,7 +48,7 @@ impl StateView {
         Ok(problems)
     }
 
-    fn problems_of(
+    fn verify_index(
         &self,
         collection: &Collection,
         index: &CompiledIndex,
@@ -94,9 +94,9 @@ impl StateView {
                 |key: &Vec<u8>| index.values_length(key).map(|length| key[..length].to_vec());
             let claimed: Vec<_> =
                 found.keys().filter_map(values).filter(|values| index.claims(values)).collect();
-            let twice = claimed.windows(2).filter(|pair| pair[0] == pair[1]);
+            let duplicates = claimed.windows(2).filter(|pair| pair[0] == pair[1]);
             problems.extend(
-                twice.map(|pair| {
+                duplicates.map(|pair| {
                     format!("two documents have the same unique value {:02x?}", pair[0])
                 }),
             );
@@ -144,11 +144,11 @@ impl StateView {
         let mut documents =
             self.documents_at(collection.id, self.revision(), &keys::ids_behind(None), false);
         while let Some(document) = documents.next()? {
-            let is_there = |after: &Vec<u8>| {
+            let is_indexed = |after: &Vec<u8>| {
                 (!after.is_empty() && document.id <= after.as_slice())
                     || document.revision > index.definition.created_revision
             };
-            if !after.as_ref().is_none_or(is_there) {
+            if !after.as_ref().is_none_or(is_indexed) {
                 continue;
             }
             let value = body::read(document.body, &index.members)

@@ -20,7 +20,7 @@ pub(crate) struct IdRangeScan {
     /// The filter bounds the ids.
     pub(crate) bounded: bool,
     /// The filter has no other conditions.
-    pub(super) alone: bool,
+    pub(super) covers_filter: bool,
 }
 
 impl IdRangeScan {
@@ -36,10 +36,10 @@ impl IdRangeScan {
             None => (false, false),
         };
         let bounded = ranges.is_some();
-        let (id, mut alone) = (FieldPath::id(), bounded);
-        filter.iter().for_each(|filter| filter.each_path(&mut |path| alone &= *path == id));
+        let (id, mut covers_filter) = (FieldPath::id(), bounded);
+        filter.iter().for_each(|filter| filter.each_path(&mut |path| covers_filter &= *path == id));
         let ranges = ranges.unwrap_or_else(|| vec![keys::ids_behind(None)]);
-        Self { ranges, reverse, ordered, bounded, alone }
+        Self { ranges, reverse, ordered, bounded, covers_filter }
     }
 
     /// The IDs, if every range contains exactly one ID (point lookups).
@@ -50,7 +50,7 @@ impl IdRangeScan {
     }
 
     /// Resumes this scan after the document with this ID.
-    pub(super) fn behind(mut self, id: &str) -> Self {
+    pub(super) fn resume_after(mut self, id: &str) -> Self {
         match self.reverse {
             false => {
                 let (next, _) = keys::ids_behind(Some(id));
@@ -73,9 +73,9 @@ impl IdRangeScan {
 /// The conditions of `filter` that bound ids, each as a filter of its own.
 pub(super) fn bounds(filter: &Filter) -> Vec<Filter> {
     let tests = bounds::used(&bounds::tests_of(filter, &FieldPath::id()), true);
-    let alone = |test: &&FieldTest| FilterCondition::Field {
+    let to_condition = |test: &&FieldTest| FilterCondition::Field {
         path: FieldPath::id(),
         tests: vec![(*test).clone()],
     };
-    tests.iter().map(|test| Filter { conditions: vec![alone(test)] }).collect()
+    tests.iter().map(|test| Filter { conditions: vec![to_condition(test)] }).collect()
 }

@@ -124,7 +124,7 @@ impl QueryPlanner<'_> {
     ) -> Result<Result<Vec<IndexScan>, &'static str>, QueryError> {
         let revision = self.statistics.revision();
         if index.search.is_some() {
-            let mut scans = IndexScan::of_search(index, filter, revision);
+            let mut scans = IndexScan::find_search_scans(index, filter, revision);
             scans.iter_mut().flatten().for_each(|scan| self.fit_scan(scan, filter));
             return Ok(scans);
         }
@@ -148,7 +148,8 @@ impl QueryPlanner<'_> {
             }
         }
         Ok(found.map(|scan| {
-            let whole = scan.all_in_order(&self.query.order).filter(|_| !self.is_for_sql());
+            let whole =
+                scan.find_full_ordered_scan(&self.query.order).filter(|_| !self.is_for_sql());
             whole.into_iter().chain([scan]).collect()
         }))
     }
@@ -158,7 +159,7 @@ impl QueryPlanner<'_> {
         let order = &self.query.order;
         match self.reader {
             PlanReader::Documents { checks_latest } => {
-                scan.order(order);
+                scan.fit_order(order);
                 if let Some(grouping) = self.query.grouping.as_ref().filter(|_| !checks_latest) {
                     let mut paths = Vec::new();
                     grouping.each_path(&mut |path| paths.push(path));
@@ -167,7 +168,7 @@ impl QueryPlanner<'_> {
             }
             PlanReader::Sql { columns } => {
                 if !order.keys().is_empty() && !scan.repeats {
-                    scan.order(order);
+                    scan.fit_order(order);
                 }
                 scan.ordered = scan.sequence.sorted_keys == order.keys().len();
                 let all = Filter::default();

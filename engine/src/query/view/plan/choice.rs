@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use aerodb_proto::Collection;
 
-use super::cost::{self, ALL, AccessRequirements};
+use super::cost::{self, ALL, CostModel};
 use super::merge::has_disjunction;
 use super::{
     AccessPath, AccessPlan, CountLimits, CountRound, EstimatedAccess, EstimatedEntries,
@@ -33,7 +33,7 @@ const SHARE_UNKNOWN: f64 = 0.3;
 const ESTIMATE_RANGES_MAX: usize = 128;
 /// A path with fewer entries costs less than the search for a better one.
 const SHORT_PATH: CountLimits =
-    CountLimits { entries_max: 33, ranges_max: ESTIMATE_RANGES_MAX, is_enough: true };
+    CountLimits { entries_max: 33, ranges_max: ESTIMATE_RANGES_MAX, allows_guess: true };
 
 /// The executor that a plan is for.
 #[derive(Clone, Copy)]
@@ -129,7 +129,7 @@ impl QueryPlanner<'_> {
         // A page of a range of IDs, for which there is no other path.
         let is_only_path = scans.is_empty() && !has_unions && !self.explains;
         let is_page = by_id.ordered && cost::count_page_entries(self.query).is_some();
-        if is_only_path && is_page && by_id.alone {
+        if is_only_path && is_page && by_id.covers_filter {
             return Ok(Some((PlannedAccess::Ids(by_id.clone()), 0.0)));
         }
         if let ([scan], false) = (scans, has_unions || by_id.bounded || self.explains) {
@@ -170,14 +170,14 @@ impl QueryPlanner<'_> {
 
     /// Builds the plan for a path that was chosen without comparing costs.
     fn accept_path(&self, access: PlannedAccess, entries: f64) -> AccessPlan {
-        let (wanted, known) = (AccessRequirements::new(self.query, entries), true);
+        let (model, known) = (CostModel::new(self.query, entries), true);
         let (access, candidate) = match access {
             PlannedAccess::Ids(access) if self.explains => {
-                wanted.by_id(EstimatedAccess { access, entries, known })
+                model.cost_id_scan(EstimatedAccess { access, entries, known })
             }
             // Its IDs may have to be gathered.
             PlannedAccess::Index(access) if self.explains || access.repeats || !access.ordered => {
-                wanted.scan(EstimatedAccess { access, entries, known })
+                model.cost_index_scan(EstimatedAccess { access, entries, known })
             }
             access => return AccessPlan::from_access(access),
         };
@@ -199,7 +199,7 @@ impl QueryPlanner<'_> {
             let round = rounds.next().unwrap_or(VIEW_ROUND);
             let unions = self.list_unions(filter, documents, round.branch_max, rejected)?;
             let limits =
-                CountLimits { entries_max: round.scan_max, is_enough: false, ..SHORT_PATH };
+                CountLimits { entries_max: round.scan_max, allows_guess: false, ..SHORT_PATH };
             let narrowed = scans.iter().filter(|scan| scan.is_narrowed()).count();
             let has_rival = narrowed + unions.len() + usize::from(by_id.bounded) > 1;
             let scans = scans.iter().map(|scan| self.estimate_scan(scan, limits, has_rival));
@@ -238,9 +238,9 @@ impl QueryPlanner<'_> {
         mut limits: CountLimits,
         has_rival: bool,
     ) -> Result<EstimatedAccess<IndexScan>, QueryError> {
-        let page = cost::met_anyway(scan, self.query);
+        let page = cost::count_ordered_page_entries(scan, self.query);
         if let Some(entries_max) = page.filter(|_| scan.covers_filter || !has_rival) {
-            limits = CountLimits { entries_max, is_enough: true, ..limits };
+            limits = CountLimits { entries_max, allows_guess: true, ..limits };
         } else if page.is_some() && !self.is_for_sql() {
             // A longer count would take more time than the page.
             limits.entries_max = VIEW_ROUND.branch_max;
@@ -257,7 +257,7 @@ impl QueryPlanner<'_> {
         let query = self.query;
         // Every path finds all matches, so the smallest one bounds the filter's selectivity.
         let is_covered = query.filter.is_none()
-            || paths.by_id.access.alone
+            || paths.by_id.access.covers_filter
             || paths.scans.iter().any(|path| path.access.covers_filter);
         let find_share = |entries: f64| entries.max(1.0) / documents.max(1.0);
         let shares = paths.list_narrowed().map(|(entries, _)| find_share(entries));
@@ -272,21 +272,21 @@ impl QueryPlanner<'_> {
         let covers = scans.iter().filter(|path| counts && path.access.covers_filter);
         let counter = covers.min_by(|a, b| a.entries.total_cmp(&b.entries)).cloned();
         let forbids_scan = self.collection.full_scans_forbidden;
-        let mut wanted =
-            AccessRequirements { query, documents, share, forbids_scan, counter: counter.as_ref() };
-        let intersection = wanted.intersection(&by_id, &scans);
+        let mut model =
+            CostModel { query, documents, share, forbids_scan, counter: counter.as_ref() };
+        let intersection = model.find_intersection(&by_id, &scans);
         // An intersection matches fewer documents than each of its parts.
         if let Some(both) = &intersection {
-            wanted.share = share.min(find_share(both.entries));
+            model.share = share.min(find_share(both.entries));
         }
         let all = by_id.entries;
         let mut paths = Vec::new();
         if by_id.access.bounded || !needs_index {
-            paths.push(wanted.by_id(by_id));
+            paths.push(model.cost_id_scan(by_id));
         }
         let scans = scans.into_iter().filter(|path| path.access.is_narrowed() || !needs_bounds);
-        paths.extend(scans.map(|path| wanted.scan(path)));
-        paths.extend(intersection.into_iter().chain(unions).map(|path| wanted.merged(path)));
+        paths.extend(scans.map(|path| model.cost_index_scan(path)));
+        paths.extend(intersection.into_iter().chain(unions).map(|path| model.cost_merge(path)));
         // The first of the cheapest: the order of candidates is fixed, so a query always gets the
         // same plan.
         let best = (0..paths.len())
@@ -294,7 +294,7 @@ impl QueryPlanner<'_> {
         let best = best.unwrap_or(0);
         paths[best].1.chosen = true;
         let alternative =
-            if self.is_for_sql() { None } else { AlternativePath::beside(&paths, all) };
+            if self.is_for_sql() { None } else { AlternativePath::choose(&paths, all) };
         if let Some(alternative) = &alternative {
             let note = alternative.note(&paths[best].0);
             paths[best].1.reason.push_str(&note);

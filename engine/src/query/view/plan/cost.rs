@@ -54,7 +54,7 @@ fn fetch_cost() -> f64 {
 }
 
 /// The cost of each document of an access path. Each pass of gathered ids reads all entries again.
-pub(in crate::query::view) fn cost_of_each(access: &PlannedAccess) -> f64 {
+pub(in crate::query::view) fn estimate_document_cost(access: &PlannedAccess) -> f64 {
     match access {
         PlannedAccess::Ids(by_id) if by_id.points().is_none() => 1.0,
         PlannedAccess::Ids(_) | PlannedAccess::Index(_) => fetch_cost(),
@@ -73,7 +73,7 @@ fn merge_factor() -> f64 {
 
 /// The number of entries that the page reads regardless of the scan's size, if only this index
 /// provides the requested order.
-pub(super) fn met_anyway(scan: &IndexScan, query: &ListQuery) -> Option<u64> {
+pub(super) fn count_ordered_page_entries(scan: &IndexScan, query: &ListQuery) -> Option<u64> {
     count_page_entries(query).filter(|_| scan.ordered && query.order.by_id().is_none())
 }
 
@@ -86,12 +86,12 @@ pub(super) fn count_page_entries(query: &ListQuery) -> Option<u64> {
 /// Whether this index scan beats the scan by ID regardless of its size, because its first entries
 /// fill the page and cost less than reading all documents.
 pub(super) fn is_surely_best(scan: &IndexScan, documents: f64, query: &ListQuery) -> bool {
-    let most = met_anyway(scan, query).map(|enough| enough as f64 * fetch_cost());
+    let most = count_ordered_page_entries(scan, query).map(|enough| enough as f64 * fetch_cost());
     scan.bounded > 0 && most.is_some_and(|most| most < documents)
 }
 
 /// The inputs of the cost model that all access paths of a query share.
-pub(super) struct AccessRequirements<'a> {
+pub(super) struct CostModel<'a> {
     pub(super) query: &'a ListQuery,
     /// Documents of the collection.
     pub(super) documents: f64,
@@ -104,15 +104,15 @@ pub(super) struct AccessRequirements<'a> {
     pub(super) counter: Option<&'a EstimatedAccess<IndexScan>>,
 }
 
-impl<'a> AccessRequirements<'a> {
-    /// The requirements of `query` if all `documents` match.
+impl<'a> CostModel<'a> {
+    /// The model for `query` if all `documents` match.
     pub(super) fn new(query: &'a ListQuery, documents: f64) -> Self {
         Self { query, documents, share: 1.0, forbids_scan: false, counter: None }
     }
 
     /// The number of documents that an ordered path reads to fill the page. It is infinite if the
     /// path must also count every match.
-    fn until_enough(&self, share: f64) -> f64 {
+    fn estimate_page_reads(&self, share: f64) -> f64 {
         match self.query.count == CountMode::Exact
             && self.query.filter.is_some()
             && self.counter.is_none()
@@ -123,7 +123,7 @@ impl<'a> AccessRequirements<'a> {
     }
 
     /// The expected share of matches among `entries` documents that include all matches.
-    fn share_of(&self, entries: f64) -> f64 {
+    fn estimate_selectivity(&self, entries: f64) -> f64 {
         (self.share * self.documents / entries.max(1.0)).min(1.0)
     }
 
@@ -140,39 +140,40 @@ impl<'a> AccessRequirements<'a> {
     }
 
     /// Estimates the cost of a scan by ID.
-    pub(super) fn by_id(
+    pub(super) fn cost_id_scan(
         &self,
         EstimatedAccess { access, entries, .. }: EstimatedAccess<IdRangeScan>,
     ) -> (PlannedAccess, PlanCandidate) {
         let filtered = self.query.filter.is_some();
-        let share = self.share_of(entries);
-        let rows = if access.ordered { entries.min(self.until_enough(share)) } else { entries };
-        let (counting, counted) = self.estimate_count_cost(access.ordered);
+        let share = self.estimate_selectivity(entries);
+        let rows =
+            if access.ordered { entries.min(self.estimate_page_reads(share)) } else { entries };
+        let (count_cost, count_note) = self.estimate_count_cost(access.ordered);
         let counts = self.query.count != CountMode::None
             && (self.query.as_of.is_some() || self.query.cursor.is_some());
-        let looks_at_all = !access.ordered || counts || filtered || self.query.limit >= ALL;
-        let forbidden = self.forbids_scan && !access.bounded && looks_at_all;
+        let may_read_all = !access.ordered || counts || filtered || self.query.limit >= ALL;
+        let forbidden = self.forbids_scan && !access.bounded && may_read_all;
         let sorting = if access.ordered { 0.0 } else { rows * SORT_COST * share };
-        let each = if access.points().is_some() { fetch_cost() } else { 1.0 };
-        let cost = if forbidden { f64::INFINITY } else { rows * each + sorting + counting };
-        let which = if access.bounded { "the filter bounds the IDs" } else { "full scan" };
+        let row_cost = if access.points().is_some() { fetch_cost() } else { 1.0 };
+        let cost = if forbidden { f64::INFINITY } else { rows * row_cost + sorting + count_cost };
+        let subject = if access.bounded { "the filter bounds the IDs" } else { "full scan" };
         let reason = match (access.ordered, access.reverse) {
             _ if forbidden => FORBIDDEN_SCAN_REASON.to_owned(),
-            _ if self.query.grouping.is_some() => format!("{which}, then grouped"),
+            _ if self.query.grouping.is_some() => format!("{subject}, then grouped"),
             (true, false) => {
-                format!("{which}, in ascending ID order until the limit is reached{counted}")
+                format!("{subject}, in ascending ID order until the limit is reached{count_note}")
             }
             (true, true) => {
-                format!("{which}, in descending ID order until the limit is reached{counted}")
+                format!("{subject}, in descending ID order until the limit is reached{count_note}")
             }
-            (false, _) => format!("{which}, then sorted"),
+            (false, _) => format!("{subject}, then sorted"),
         };
         build_candidate(PlannedAccess::Ids(access), rows, cost, reason)
     }
 
     /// Estimates the cost of an index scan. The returned path gathers the scan's IDs if they must
     /// be deduplicated or sorted.
-    pub(super) fn scan(
+    pub(super) fn cost_index_scan(
         &self,
         EstimatedAccess { access, entries, known }: EstimatedAccess<IndexScan>,
     ) -> (PlannedAccess, PlanCandidate) {
@@ -180,7 +181,10 @@ impl<'a> AccessRequirements<'a> {
         let is_by_id = self.query.order.by_id().is_some() && self.query.grouping.is_none();
         // Each pass reads all entries. If several would be needed, for example to count all
         // matches, documents are sorted instead.
-        let in_one_pass = || entries.min(self.until_enough(self.share_of(entries))) <= GATHERED_MAX;
+        let in_one_pass = || {
+            entries.min(self.estimate_page_reads(self.estimate_selectivity(entries)))
+                <= GATHERED_MAX
+        };
         // A scan of the whole index reads all documents, any of which the filter may exclude.
         let is_full_scan = self.forbids_scan && scan.bounded == 0;
         if !is_full_scan && (scan.repeats || (is_by_id && !scan.ordered && in_one_pass())) {
@@ -191,27 +195,30 @@ impl<'a> AccessRequirements<'a> {
                 entries,
                 &self.query.order,
             );
-            return self.merged(EstimatedAccess { access, entries, known });
+            return self.cost_merge(EstimatedAccess { access, entries, known });
         }
         // Conditions beyond the bounds may still exclude documents.
-        let share =
-            if known || is_by_id || scan.bounded == 0 { self.share_of(entries) } else { 1.0 };
+        let share = if known || is_by_id || scan.bounded == 0 {
+            self.estimate_selectivity(entries)
+        } else {
+            1.0
+        };
         let is_presorted = !scan.ordered && scan.sequence.sorted_keys > 0;
         let rows = entries.min(match (scan.ordered, is_presorted) {
-            (true, _) => self.until_enough(share),
-            (_, true) => self.until_enough(share) * TIES_FACTOR,
+            (true, _) => self.estimate_page_reads(share),
+            (_, true) => self.estimate_page_reads(share) * TIES_FACTOR,
             _ => entries,
         });
-        let (counting, counted) = self.estimate_count_cost(scan.ordered || is_presorted);
+        let (count_cost, count_note) = self.estimate_count_cost(scan.ordered || is_presorted);
         let forbidden =
             is_full_scan && (!scan.covers_filter || !scan.ordered || self.query.limit >= ALL);
         let is_grouped = self.query.grouping.is_some();
-        let each = match scan.ordered || is_grouped {
+        let row_cost = match scan.ordered || is_grouped {
             _ if scan.index_only => INDEX_ONLY_COST,
             true => fetch_cost(),
             false => fetch_cost() + SORT_COST,
         };
-        let cost = if forbidden { f64::INFINITY } else { rows * each + counting };
+        let cost = if forbidden { f64::INFINITY } else { rows * row_cost + count_cost };
         let order = match (scan.ordered, scan.reverse) {
             _ if scan.index_only => "the index covers the aggregation, so no documents are read",
             _ if is_grouped => "results are grouped",
@@ -222,26 +229,26 @@ impl<'a> AccessRequirements<'a> {
         };
         let reason = match forbidden {
             true => FORBIDDEN_SCAN_REASON.to_owned(),
-            false => format!("{}; {order}{counted}", bounds_of(&scan)),
+            false => format!("{}; {order}{count_note}", describe_bounds(&scan)),
         };
         build_candidate(PlannedAccess::Index(scan), rows, cost, reason)
     }
 
     /// Estimates the cost of a path that gathers IDs.
-    pub(super) fn merged(
+    pub(super) fn cost_merge(
         &self,
         EstimatedAccess { access, entries, .. }: EstimatedAccess<MergedAccess>,
     ) -> (PlannedAccess, PlanCandidate) {
-        let until_enough = self.until_enough(self.share_of(entries));
-        let rows = if access.ordered { entries.min(until_enough) } else { entries };
-        let (counting, counted) = self.estimate_count_cost(access.ordered);
+        let page_reads = self.estimate_page_reads(self.estimate_selectivity(entries));
+        let rows = if access.ordered { entries.min(page_reads) } else { entries };
+        let (count_cost, count_note) = self.estimate_count_cost(access.ordered);
         let sorting = if access.ordered { 0.0 } else { SORT_COST };
         let passes = (rows / GATHERED_MAX).ceil().max(1.0);
         let factor = if access.only().is_some() { 1.0 } else { merge_factor() };
         let gathering = passes * access.entries * GATHER_COST;
-        let cost = (gathering + rows * (fetch_cost() + sorting)) * factor + counting;
-        let which = match (access.only(), access.kind) {
-            (Some(PlannedAccess::Index(scan)), _) => bounds_of(scan),
+        let cost = (gathering + rows * (fetch_cost() + sorting)) * factor + count_cost;
+        let subject = match (access.only(), access.kind) {
+            (Some(PlannedAccess::Index(scan)), _) => describe_bounds(scan),
             (_, MergeKind::Intersection) => "intersection of these scans".to_owned(),
             (_, MergeKind::Union) => "union of these scans".to_owned(),
         };
@@ -250,15 +257,17 @@ impl<'a> AccessRequirements<'a> {
             true => "documents are fetched in the requested order until the limit is reached",
             false => "results are sorted",
         };
-        let reason =
-            format!("{which}; about {:.0} IDs are collected, and {order}{counted}", access.entries);
+        let reason = format!(
+            "{subject}; about {:.0} IDs are collected, and {order}{count_note}",
+            access.entries
+        );
         build_candidate(PlannedAccess::Merged(access), rows, cost, reason)
     }
 
     /// Builds an intersection greedily: starts with the smallest path, and adds each further one
     /// that lowers the cost. If none does, it returns the best pair anyway, so that the explanation
     /// shows its cost.
-    pub(super) fn intersection(
+    pub(super) fn find_intersection(
         &self,
         by_id: &EstimatedAccess<IdRangeScan>,
         scans: &[EstimatedAccess<IndexScan>],
@@ -271,46 +280,47 @@ impl<'a> AccessRequirements<'a> {
             paths.push((PlannedAccess::Ids(by_id.access.clone()), by_id.entries));
         }
         paths.sort_by(|(_, a), (_, b)| a.total_cmp(b));
-        let cost = |gathered: f64, left: f64| {
-            gathered * GATHER_COST * merge_factor() + left * fetch_cost()
+        let cost = |gathered: f64, matches: f64| {
+            gathered * GATHER_COST * merge_factor() + matches * fetch_cost()
         };
         let mut paths = paths.into_iter();
         let (first, entries) = paths.next()?;
-        let (mut gathered, mut left) = (entries, entries);
-        let mut said = first.bounds(self.query);
-        let (mut parts, mut second) = (vec![first], None);
+        let (mut gathered, mut matches) = (entries, entries);
+        let mut used_bounds = first.bounds(self.query);
+        let (mut parts, mut runner_up) = (vec![first], None);
         for (path, entries) in paths {
             // The planner assumes that conditions are independent.
-            let fewer = left * (entries / self.documents.max(1.0)).min(1.0);
-            let more = gathered + entries;
-            let before = if parts.len() == 1 { left * fetch_cost() } else { cost(gathered, left) };
+            let next_matches = matches * (entries / self.documents.max(1.0)).min(1.0);
+            let next_gathered = gathered + entries;
+            let before =
+                if parts.len() == 1 { matches * fetch_cost() } else { cost(gathered, matches) };
             let bounds = path.bounds(self.query);
-            let says_more = bounds.iter().any(|bound| !said.contains(bound));
-            if !says_more || more > GATHERED_MAX {
+            let adds_bound = bounds.iter().any(|bound| !used_bounds.contains(bound));
+            if !adds_bound || next_gathered > GATHERED_MAX {
                 continue;
             }
-            if cost(more, fewer) <= before {
-                (gathered, left) = (more, fewer);
-                said.extend(bounds);
+            if cost(next_gathered, next_matches) <= before {
+                (gathered, matches) = (next_gathered, next_matches);
+                used_bounds.extend(bounds);
                 parts.push(path);
-            } else if second.is_none() {
-                second = Some((path, more, fewer));
+            } else if runner_up.is_none() {
+                runner_up = Some((path, next_gathered, next_matches));
             }
         }
-        if let (1, Some((path, more, fewer))) = (parts.len(), second) {
-            (gathered, left) = (more, fewer);
+        if let (1, Some((path, next_gathered, next_matches))) = (parts.len(), runner_up) {
+            (gathered, matches) = (next_gathered, next_matches);
             parts.push(path);
         }
         (parts.len() > 1).then(|| EstimatedAccess {
             access: MergedAccess::new(MergeKind::Intersection, parts, gathered, &self.query.order),
-            entries: left,
+            entries: matches,
             known: false,
         })
     }
 }
 
 /// Describes the bounds of an index scan.
-fn bounds_of(scan: &IndexScan) -> String {
+fn describe_bounds(scan: &IndexScan) -> String {
     if let Some(search) = &scan.search {
         return search.text.clone();
     }

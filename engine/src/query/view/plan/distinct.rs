@@ -28,13 +28,13 @@ impl StateView {
             .indexes(collection.id)
             .iter()
             .filter(|index| index.definition.replaces == 0)
-            .map(|index| self.distinct_values_of(collection, index))
+            .map(|index| self.estimate_cardinality(collection, index))
             .collect()
     }
 
     /// Counts distinct values by seeking from each to the next. Beyond [`COUNTED_MAX`], it
     /// extrapolates from how often the value changes in evenly spaced samples.
-    fn distinct_values_of(
+    fn estimate_cardinality(
         &self,
         collection: &Collection,
         index: &CompiledIndex,
@@ -49,23 +49,23 @@ impl StateView {
             if counted == COUNTED_MAX {
                 let prefix = keys::index_prefix(collection.id, index.definition.id);
                 let range: EntryRange = (Vec::new(), vec![u8::MAX]);
-                let mut places = self.cuts(
+                let mut positions = self.find_boundaries(
                     &DividedRange { cf: INDEX, prefix, range: &range, byte_min: 0 },
                     SAMPLE_POSITIONS,
                 )?;
-                places.push(Vec::new());
-                let (mut met, mut values) = (0, 0);
-                for place in places {
-                    let (entries, different) = sample_entries(walk(&place))?;
-                    (met, values) = (met + entries, values + different);
+                positions.push(Vec::new());
+                let (mut sampled, mut values) = (0, 0);
+                for position in positions {
+                    let (entries, changes) = sample_entries(walk(&position))?;
+                    (sampled, values) = (sampled + entries, values + changes);
                 }
-                return Ok((entries.saturating_mul(values) / met.max(1))
+                return Ok((entries.saturating_mul(values) / sampled.max(1))
                     .clamp(counted + 1, entries.max(counted + 1)));
             }
             counted += 1;
             let value = &all.key()?[..all.leading_length(1)?];
             let next = prefix_end(value).unwrap_or_else(|| vec![u8::MAX]);
-            all.pass_to(next);
+            all.skip_to(next);
         }
         Ok(counted)
     }
@@ -73,15 +73,15 @@ impl StateView {
 
 /// Reads up to [`SAMPLE_ENTRIES`] entries. Returns their number and how often the value changed.
 fn sample_entries(mut walk: IndexWalk<'_>) -> Result<(u64, u64), QueryError> {
-    let (mut met, mut different, mut value) = (0, 0, Vec::new());
-    while met < SAMPLE_ENTRIES && walk.advance()? {
+    let (mut sampled, mut changes, mut value) = (0, 0, Vec::new());
+    while sampled < SAMPLE_ENTRIES && walk.advance()? {
         let length = walk.leading_length(1)?;
         let found = &walk.key()?[..length];
-        if met > 0 && value != found {
-            different += 1;
+        if sampled > 0 && value != found {
+            changes += 1;
         }
         found.clone_into(&mut value);
-        met += 1;
+        sampled += 1;
     }
-    Ok((met, different))
+    Ok((sampled, changes))
 }

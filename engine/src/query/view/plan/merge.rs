@@ -16,7 +16,7 @@ use crate::query::view::list::ListQuery;
 
 /// The maximum total number of `$or` branches that are planned. An `$or` that would exceed it gets
 /// no union.
-const UNION_WAYS_MAX: usize = 32;
+const UNION_BRANCHES_MAX: usize = 32;
 /// The number of key ranges sampled to estimate each branch.
 const ESTIMATE_RANGES_MAX: usize = 32;
 
@@ -47,7 +47,7 @@ pub(crate) enum MergeKind {
 
 impl MergedAccess {
     pub(super) fn new(
-        how: MergeKind,
+        kind: MergeKind,
         parts: Vec<PlannedAccess>,
         entries: f64,
         order: &SortOrder,
@@ -55,7 +55,7 @@ impl MergedAccess {
         let direction = order.by_id();
         let (reverse, ordered) =
             (direction == Some(SortDirection::Descending), direction.is_some());
-        Self { kind: how, parts, entries, reverse, ordered, after_id: None }
+        Self { kind, parts, entries, reverse, ordered, after_id: None }
     }
 
     /// The only part, if there is one.
@@ -77,7 +77,7 @@ impl MergedAccess {
     }
 
     /// Resumes this merge after the document with this ID.
-    pub(super) fn behind(self, id: &str) -> Self {
+    pub(super) fn resume_after(self, id: &str) -> Self {
         Self { after_id: Some(id.to_owned()), ..self }
     }
 }
@@ -96,16 +96,19 @@ impl QueryPlanner<'_> {
         if let Some(filter) = filter {
             flatten(filter, &mut conditions);
         }
-        let limits = CountLimits { entries_max, ranges_max: ESTIMATE_RANGES_MAX, is_enough: false };
-        let (mut unions, mut ways_left) = (Vec::new(), UNION_WAYS_MAX);
+        let limits =
+            CountLimits { entries_max, ranges_max: ESTIMATE_RANGES_MAX, allows_guess: false };
+        let (mut unions, mut branches_left) = (Vec::new(), UNION_BRANCHES_MAX);
         'conditions: for (at, condition) in conditions.iter().enumerate() {
             let FilterCondition::Or(filters) = condition else { continue };
             let branches: Vec<&Filter> = filters.iter().flat_map(list_branches).collect();
-            if branches.len() > ways_left {
-                let reason = if branches.len() > UNION_WAYS_MAX {
-                    format!("the `$or` has more than {UNION_WAYS_MAX} branches")
+            if branches.len() > branches_left {
+                let reason = if branches.len() > UNION_BRANCHES_MAX {
+                    format!("the `$or` has more than {UNION_BRANCHES_MAX} branches")
                 } else {
-                    format!("the `$or` operators have more than {UNION_WAYS_MAX} branches in total")
+                    format!(
+                        "the `$or` operators have more than {UNION_BRANCHES_MAX} branches in total"
+                    )
                 };
                 rejected.push(PlanCandidate::impossible(AccessPath::Union(Vec::new()), reason));
                 continue;
@@ -113,7 +116,7 @@ impl QueryPlanner<'_> {
             let others = [&conditions[..at], &conditions[at + 1..]].concat();
             let (mut parts, mut entries, mut known) = (Vec::<PlannedAccess>::new(), 0.0, true);
             for branch in branches {
-                ways_left -= 1;
+                branches_left -= 1;
                 let Some(part) = self.find_narrowest(branch, &others, limits)? else {
                     if self.explains {
                         let path =

@@ -19,7 +19,7 @@ pub(crate) use self::by_id::IdRangeScan;
 pub(crate) use self::candidates::remove_implied;
 pub(crate) use self::choice::{PlanReader, QueryPlanner};
 pub(crate) use self::cost::ALL;
-pub(in crate::query::view) use self::cost::cost_of_each;
+pub(in crate::query::view) use self::cost::estimate_document_cost;
 #[cfg(test)]
 pub(crate) use self::cost::{CHEAP, TestCosts};
 pub(crate) use self::merge::{MergeKind, MergedAccess};
@@ -167,16 +167,18 @@ impl PlannedAccess {
     }
 
     /// Resumes this access path after the document with these sort values and this ID.
-    pub(crate) fn behind(
+    pub(crate) fn resume_after(
         self,
         order: &SortOrder,
         values: &[crate::document::json::Value],
         id: &str,
     ) -> Self {
         match self {
-            PlannedAccess::Ids(by_id) => PlannedAccess::Ids(by_id.behind(id)),
-            PlannedAccess::Index(scan) => PlannedAccess::Index(scan.behind(order, values, id)),
-            PlannedAccess::Merged(merged) => PlannedAccess::Merged(merged.behind(id)),
+            PlannedAccess::Ids(by_id) => PlannedAccess::Ids(by_id.resume_after(id)),
+            PlannedAccess::Index(scan) => {
+                PlannedAccess::Index(scan.resume_after(order, values, id))
+            }
+            PlannedAccess::Merged(merged) => PlannedAccess::Merged(merged.resume_after(id)),
         }
     }
 
@@ -198,7 +200,7 @@ enum PlanPurpose {
     /// To explain it: all access paths are estimated.
     Explain,
     /// To run it: the best access path is enough.
-    ToTake,
+    Execute,
     /// To run it as a SQL scan would, for matches in any order.
     LookUp,
 }
@@ -233,7 +235,7 @@ impl StateView {
         query.check_text_index(collection)?;
         self.check_vectors(collection, query, revision)?;
         let checks_latest = (query.grouping.is_some() || query.count == CountMode::Exact)
-            && query.policies_now(self, collection, revision).is_some();
+            && query.policies_for_latest(self, collection, revision).is_some();
         let planner = QueryPlanner {
             collection,
             indexes: self.catalog.indexes(collection.id),
@@ -259,7 +261,7 @@ impl StateView {
         query: &ListQuery,
         revision: u64,
     ) -> Result<AccessPlan, QueryError> {
-        let plan = self.plan_to_take(collection, query, revision)?;
+        let plan = self.plan_without_recording(collection, query, revision)?;
         self.record_index_use(collection, &plan.access);
         Ok(plan)
     }
@@ -281,13 +283,13 @@ impl StateView {
     }
 
     /// The plan of `query`, without counting the use of indexes.
-    pub(crate) fn plan_to_take(
+    pub(crate) fn plan_without_recording(
         &self,
         collection: &Collection,
         query: &ListQuery,
         revision: u64,
     ) -> Result<AccessPlan, QueryError> {
-        let plan = self.plan_for(collection, query, revision, PlanPurpose::ToTake)?;
+        let plan = self.plan_for(collection, query, revision, PlanPurpose::Execute)?;
         if plan.forbidden {
             return Err(QueryError::FullScan { collection: collection.name.clone() });
         }

@@ -29,7 +29,7 @@ pub(crate) struct CountLimits {
     pub(crate) ranges_max: usize,
     /// Whether a guess suffices for a scan with at least `entries_max` entries. Otherwise such a
     /// scan is estimated from its size in the store.
-    pub(crate) is_enough: bool,
+    pub(crate) allows_guess: bool,
 }
 
 /// The approximate number of entries or documents in a scan.
@@ -93,7 +93,7 @@ impl PlanStatistics for ViewStatistics<'_> {
     ) -> Result<EstimatedEntries, QueryError> {
         let sample = RangeSample::new(ranges, limits.ranges_max);
         Ok(EstimatedEntries {
-            entries: self.view.documents_in(self.collection, sample)?,
+            entries: self.view.estimate_documents_in(self.collection, sample)?,
             known: true,
         })
     }
@@ -117,10 +117,10 @@ impl PlanStatistics for ViewStatistics<'_> {
                     view.count_entries(collection.id, index, sample, limits.entries_max)?;
                 let (entries, known) = if counted < limits.entries_max {
                     (0.0, true)
-                } else if limits.is_enough {
+                } else if limits.allows_guess {
                     (count_all()? / 2.0, false)
                 } else {
-                    (view.entries_in(collection, index, sample)?, true)
+                    (view.estimate_entries_in(collection, index, sample)?, true)
                 };
                 Ok(EstimatedEntries { entries: f64::max(entries, counted as f64), known })
             },

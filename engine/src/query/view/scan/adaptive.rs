@@ -16,7 +16,7 @@ use super::source::SourceDocument;
 use crate::document::json::Value;
 use crate::document::query_error::QueryError;
 use crate::query::view::cursor::PagePosition;
-use crate::query::view::plan::{AccessPath, PlanCandidate, PlannedAccess, cost_of_each};
+use crate::query::view::plan::{AccessPath, PlanCandidate, PlannedAccess, estimate_document_cost};
 
 /// The access path that alternates with a scan by id.
 pub(in crate::query::view) struct AlternativePath {
@@ -29,7 +29,7 @@ impl AlternativePath {
     /// Chooses the cheapest ordered alternative to the first of `paths`, the scan by ID. `None`
     /// unless that scan is chosen and ordered, and the alternative is cheaper than scanning all its
     /// `documents`.
-    pub(in crate::query::view) fn beside(
+    pub(in crate::query::view) fn choose(
         paths: &[(PlannedAccess, PlanCandidate)],
         documents: f64,
     ) -> Option<Self> {
@@ -37,7 +37,7 @@ impl AlternativePath {
         if !candidate.chosen || !scan.is_ordered() {
             return None;
         }
-        let worst = documents * cost_of_each(scan);
+        let worst = documents * estimate_document_cost(scan);
         let others =
             others.iter().filter(|(access, path)| access.is_ordered() && path.cost < worst);
         let (access, path) = others.min_by(|(_, a), (_, b)| a.cost.total_cmp(&b.cost))?;
@@ -59,14 +59,14 @@ impl AlternativePath {
     /// The access path for `turn`, counted from 0, and how many non-matching documents it can read.
     fn plan_turn<'a>(&'a self, scan: &'a PlannedAccess, turn: i32) -> (&'a PlannedAccess, u64) {
         let access = if turn % 2 == 0 { scan } else { &self.access };
-        (access, (self.cost * 2_f64.powi(turn) / cost_of_each(access)).round() as u64)
+        (access, (self.cost * 2_f64.powi(turn) / estimate_document_cost(access)).round() as u64)
     }
 }
 
 impl QueryRun<'_> {
     /// Calls `visit` with each matching document after `start` and its parsed members (null if none
     /// were parsed), until it returns false.
-    pub(in crate::query::view) fn each(
+    pub(in crate::query::view) fn visit_matches(
         &self,
         access: &PlannedAccess,
         start: Option<&PagePosition>,
@@ -74,12 +74,12 @@ impl QueryRun<'_> {
         mut visit: impl FnMut(&SourceDocument<'_>, &Value) -> Result<bool, QueryError>,
     ) -> Result<(), QueryError> {
         let Some(alternative) = self.alternative else {
-            return self.each_by(access, start, u64::MAX, read, &mut visit).map(drop);
+            return self.visit_path(access, start, u64::MAX, read, &mut visit).map(drop);
         };
         let mut last: Option<PagePosition> = None;
         for turn in 0.. {
-            let (path, vain_max) = alternative.plan_turn(access, turn);
-            last = self.each_by(path, last.as_ref().or(start), vain_max, read, &mut visit)?;
+            let (path, misses_max) = alternative.plan_turn(access, turn);
+            last = self.visit_path(path, last.as_ref().or(start), misses_max, read, &mut visit)?;
             if last.is_none() {
                 break;
             }

@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use aerodb_search::text::{PostingCursor, WeightSet, WordScores, WordWeight};
 
 use super::deadline::{self, DeadlineCheck};
-use super::ranked::{FirstOnes, RankedId};
+use super::ranked::{RankedId, TopRanked};
 use super::word_postings::{RangePostings, WordPostings};
 use crate::document::query_error::QueryError;
 
@@ -29,20 +29,20 @@ pub(super) struct ScoredWord<'a> {
 /// A list, as the index of its word and the index of its range in that word.
 type ListNumber = (usize, usize);
 
-/// The best `wanted` documents that rank after `behind`. With `preselected`, a sorted list of IDs,
+/// The best `wanted` documents that rank below `after`. With `preselected`, a sorted list of IDs,
 /// only those documents are considered.
 pub(super) fn find_best(
     mut words: Vec<ScoredWord<'_>>,
     preselected: Option<&[Vec<u8>]>,
-    behind: Option<&RankedId>,
+    after: Option<&RankedId>,
     wanted: usize,
     expired: DeadlineCheck<'_>,
 ) -> Result<Vec<RankedId>, QueryError> {
     // The rarest required word comes first: it leads, and it rejects most candidates.
     words.sort_by_key(|word| (!word.is_required, word.postings.entries));
-    let best = FirstOnes::new(wanted);
+    let best = TopRanked::new(wanted);
     let mut search =
-        TopSearch { words: &words, cursors: Vec::new(), behind, wanted, best, steps: 0, expired };
+        TopSearch { words: &words, cursors: Vec::new(), after, wanted, best, steps: 0, expired };
     if let Some(ids) = preselected {
         search.score_all(ids.iter().map(Vec::as_slice))?;
     } else {
@@ -96,9 +96,9 @@ struct TopSearch<'a> {
     words: &'a [ScoredWord<'a>],
     /// By word and range.
     cursors: Vec<Vec<RangeCursor<'a>>>,
-    behind: Option<&'a RankedId>,
+    after: Option<&'a RankedId>,
     wanted: usize,
-    best: FirstOnes,
+    best: TopRanked,
     steps: usize,
     expired: DeadlineCheck<'a>,
 }
@@ -205,7 +205,7 @@ impl<'a> TopSearch<'a> {
             }
         }
         if let Some(total) = total
-            && self.behind.is_none_or(|behind| (-total, id) > (behind.0, behind.1.as_slice()))
+            && self.after.is_none_or(|after| (-total, id) > (after.0, after.1.as_slice()))
         {
             self.best.add(-total, id);
         }

@@ -1,5 +1,5 @@
 //! Hybrid search: the rankings by relevance and by distance, merged by reciprocal rank fusion
-//! (Cormack, Clarke and Büttcher, 2009). Each ranking adds `1 / (PLACE_OFFSET + rank)` to the score
+//! (Cormack, Clarke and Büttcher, 2009). Each ranking adds `1 / (RANK_OFFSET + rank)` to the score
 //! of a document.
 //!
 //! Scores depend on how deep the rankings are read, so the order is built in rounds of doubling
@@ -13,7 +13,7 @@ use aerodb_proto::Collection;
 use bytes::Bytes;
 
 use super::deadline::{self, DeadlineCheck};
-use super::distance::near_of;
+use super::distance::find_near_test;
 use super::ranked::FETCHED_MAX;
 use crate::base::packed_keys::PackedKeys;
 use crate::document::filter::{FieldTest, Filter, FilterCondition};
@@ -27,15 +27,15 @@ use crate::storage::error::Error;
 use crate::storage::state::keys;
 
 /// Dampens the score differences between the top ranks.
-const PLACE_OFFSET: u64 = 60;
+const RANK_OFFSET: u64 = 60;
 /// The depth of the first round, in documents of each ranking.
-const COMPARED_MIN: usize = 256;
+const FIRST_DEPTH: usize = 256;
 /// The fixed-point representation of 1.
 const FIXED_POINT_ONE: u64 = 1 << 40;
 
 impl StateView {
     /// The page of a query in the order of relevance and distance together.
-    pub(super) fn list_combined(
+    pub(super) fn list_hybrid(
         &self,
         collection: &Collection,
         query: &ListQuery,
@@ -69,7 +69,7 @@ impl StateView {
             }
             let mut wanted = PackedKeys::with_capacity(ids.len());
             ids.iter().for_each(|id| wanted.push(keys::doc_parts(&prefix, id.as_bytes())));
-            let documents = self.documents_of(collection.id, &wanted, revision)?;
+            let documents = self.read_documents_at(collection.id, &wanted, revision)?;
             for document in documents.into_iter().flatten() {
                 let item: Bytes = match &query.select {
                     Some(select) => {
@@ -106,7 +106,7 @@ impl StateView {
         depth: usize,
         expired: DeadlineCheck<'_>,
     ) -> Result<(Vec<String>, QueryCost), QueryError> {
-        let searching = |filter| searching_one(filter, query.policy_conditions, order);
+        let searching = |filter| keep_one_search(filter, query.policy_conditions, order);
         let one = ListQuery {
             filter: query.filter.clone().map(searching),
             select: Projection::from_value(&Value::Array(vec![Value::from("id")])).ok(),
@@ -142,7 +142,7 @@ fn fuse_in_rounds(
     mut read_rankings: impl FnMut(usize) -> Result<[Vec<String>; 2], QueryError>,
 ) -> Result<Vec<String>, QueryError> {
     let mut fused: Vec<String> = Vec::new();
-    let mut depth = COMPARED_MIN;
+    let mut depth = FIRST_DEPTH;
     loop {
         let rankings = read_rankings(depth)?;
         let is_complete = rankings.iter().all(|ranking| ranking.len() < depth);
@@ -150,7 +150,7 @@ fn fuse_in_rounds(
         let mut scores = BTreeMap::<String, u64>::new();
         for ranking in rankings {
             for (rank, id) in (1_u64..).zip(ranking).filter(|(_, id)| !placed.contains(id)) {
-                *scores.entry(id).or_default() += FIXED_POINT_ONE / (PLACE_OFFSET + rank);
+                *scores.entry(id).or_default() += FIXED_POINT_ONE / (RANK_OFFSET + rank);
             }
         }
         let mut best: Vec<(Reverse<u64>, String)> =
@@ -169,10 +169,10 @@ fn fuse_in_rounds(
 
 /// The filter for one of the two rankings. If the searches are branches of an `$or`, the other
 /// search is removed. The conditions of policies are kept.
-fn searching_one(mut filter: Filter, policy_conditions: usize, order: &str) -> Filter {
+fn keep_one_search(mut filter: Filter, policy_conditions: usize, order: &str) -> Filter {
     let has = |filter: &Filter| match order {
         RELEVANCE => has_text(filter),
-        _ => near_of(&filter.conditions).is_some(),
+        _ => find_near_test(&filter.conditions).is_some(),
     };
     let one = |condition| match condition {
         FilterCondition::Or(filters) if filters.iter().any(has) => {

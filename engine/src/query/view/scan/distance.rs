@@ -19,7 +19,7 @@ use super::entries::IndexWalk;
 use super::other_conditions::EarlyCheck;
 use super::preselection::PreselectedIds;
 use super::ranked::{
-    CANDIDATES_MIN, FETCHED_MAX, FirstOnes, RankedId, RankedRun, RankedSource, candidates_max,
+    CANDIDATES_MIN, FETCHED_MAX, RankedId, RankedRun, RankedSource, TopRanked, candidates_max,
 };
 use crate::base::packed_keys::PackedKeys;
 use crate::base::work::WorkMeter;
@@ -28,7 +28,7 @@ use crate::document::filter::{
     FieldTest, Filter, FilterCondition, NearTest, NearVector, add_vectors,
 };
 use crate::document::index::{
-    CompiledIndex, EntryRange, SearchIndex, VectorField, entries_of_area, read_place,
+    CompiledIndex, EntryRange, SearchIndex, VectorField, list_area_ranges, read_place,
 };
 use crate::document::json::{FieldPath, MemberNames, Value, member_as_text};
 use crate::document::order::DISTANCE;
@@ -40,13 +40,13 @@ use crate::storage::state::keys;
 
 /// The units of distance ranks: millimeters for geo points, and millionths for vectors. Rounding to
 /// them makes ranks the same on every machine.
-const PLACE_STEPS: f64 = 1e3;
-const VECTOR_STEPS: f64 = 1e6;
+const RANKS_PER_METER: f64 = 1e3;
+const RANKS_PER_VECTOR_UNIT: f64 = 1e6;
 /// The radius of the first circle in meters, and the growth factor of each further one.
 const FIRST_RADIUS: f64 = 1_000.0;
 const RADIUS_FACTOR: f64 = 4.0;
 /// The number of candidates that are re-ranked for each wanted result.
-const COMPARED_FACTOR: usize = 2;
+const RERANK_FACTOR: usize = 2;
 /// With up to this many preselected documents, a search reads all IVF lists.
 const EXACT_DOCUMENTS_MAX: usize = if cfg!(test) { 200 } else { 1_000 };
 /// The number of entries that can be scanned in the time that one document's distance takes.
@@ -55,10 +55,10 @@ const ENTRIES_PER_DOCUMENT: u64 = 50;
 const STEPS_PER_CHECK: usize = 4_096;
 
 /// The first `$near` that all documents must pass, and its field.
-pub(super) fn near_of(conditions: &[FilterCondition]) -> Option<(&FieldPath, &NearTest)> {
+pub(super) fn find_near_test(conditions: &[FilterCondition]) -> Option<(&FieldPath, &NearTest)> {
     conditions.iter().find_map(|condition| match condition {
         FilterCondition::And(filters) => {
-            filters.iter().find_map(|filter| near_of(&filter.conditions))
+            filters.iter().find_map(|filter| find_near_test(&filter.conditions))
         }
         FilterCondition::Field { path, tests } => tests.iter().find_map(|test| match test {
             FieldTest::Near(near) => Some((path, near)),
@@ -84,21 +84,21 @@ fn has_only_vector(filter: &Filter) -> bool {
 }
 
 /// The rank of a document's nearest value.
-fn rank_of(path: &FieldPath, near: &NearTest, document: &Value) -> Option<i64> {
-    let of = |value: &Value| match near {
-        NearTest::Place(center, _) => read_place(value).map(|place| place_rank(*center, place)),
+fn rank_document(path: &FieldPath, near: &NearTest, document: &Value) -> Option<i64> {
+    let rank_value = |value: &Value| match near {
+        NearTest::Place(center, _) => read_place(value).map(|place| rank_geo_point(*center, place)),
         NearTest::Vector(near) => near.distance_to(value).map(vector_rank),
     };
     let mut least: Option<i64> = None;
     path.any(document, &mut |value| {
         let values = std::iter::once(value).chain(value.as_array().into_iter().flatten());
-        least = values.filter_map(of).chain(least).min();
+        least = values.filter_map(rank_value).chain(least).min();
         false
     });
     least
 }
 
-/// [`rank_of`] for a stored document, of which `reader` reads the field.
+/// [`rank_document`] for a stored document, of which `reader` reads the field.
 fn rank_stored(
     path: &FieldPath,
     near: &NearTest,
@@ -113,25 +113,25 @@ fn rank_stored(
         return Ok(Some(vector_rank(distance)));
     }
     let document = reader.read(body).map_err(|error| Error::malformed("a document", error))?;
-    Ok(rank_of(path, near, document))
+    Ok(rank_document(path, near, document))
 }
 
 /// The `_distance` member for a rank: meters for geo points, or the vector distance.
-fn shown(near: &NearTest, rank: i64) -> (&'static str, Value) {
+fn render_rank(near: &NearTest, rank: i64) -> (&'static str, Value) {
     let steps = match near {
-        NearTest::Place(..) => PLACE_STEPS,
-        NearTest::Vector(_) => VECTOR_STEPS,
+        NearTest::Place(..) => RANKS_PER_METER,
+        NearTest::Vector(_) => RANKS_PER_VECTOR_UNIT,
     };
     (DISTANCE, Value::Float(rank as f64 / steps))
 }
 
 fn vector_rank(distance: f64) -> i64 {
-    (distance * VECTOR_STEPS).round() as i64
+    (distance * RANKS_PER_VECTOR_UNIT).round() as i64
 }
 
 /// Ranks a geo point by its cell, which is all that an index stores.
-fn place_rank(center: Place, place: Place) -> i64 {
-    (center.distance(PlaceCell::from(place).place()) * PLACE_STEPS).round() as i64
+fn rank_geo_point(center: Place, place: Place) -> i64 {
+    (center.distance(PlaceCell::from(place).place()) * RANKS_PER_METER).round() as i64
 }
 
 impl StateView {
@@ -169,8 +169,8 @@ impl StateView {
 
 impl<'a> RankedRun<'a> {
     /// The documents by distance.
-    pub(super) fn by_distance(&self) -> Result<Box<dyn RankedSource + 'a>, QueryError> {
-        let Some((path, near)) = near_of(self.query.own_conditions()) else {
+    pub(super) fn open_distance_source(&self) -> Result<Box<dyn RankedSource + 'a>, QueryError> {
+        let Some((path, near)) = find_near_test(self.query.own_conditions()) else {
             let problem = "ordering by distance requires a `$near` condition in the filter";
             return Err(QueryError::InvalidOrder(problem.to_owned()));
         };
@@ -184,7 +184,7 @@ impl<'a> RankedRun<'a> {
             {
                 let (center, distance_max) = (*center, *distance_max);
                 run.view.uses.record_use(run.collection.id, index.definition.id);
-                Some(Box::new(NearPlaces { run, index, path, near, center, distance_max })
+                Some(Box::new(NearGeoPoints { run, index, path, near, center, distance_max })
                     as Box<dyn RankedSource + 'a>)
             }
             (Some(SearchIndex::Vector(own)), NearTest::Vector(wanted))
@@ -211,7 +211,7 @@ impl<'a> RankedRun<'a> {
 }
 
 /// A search in a geospatial index.
-struct NearPlaces<'a> {
+struct NearGeoPoints<'a> {
     run: RankedRun<'a>,
     index: &'a Arc<CompiledIndex>,
     path: &'a FieldPath,
@@ -220,17 +220,21 @@ struct NearPlaces<'a> {
     distance_max: f64,
 }
 
-impl RankedSource for NearPlaces<'_> {
-    fn best(&self, behind: Option<&RankedId>, wanted: usize) -> Result<Vec<RankedId>, QueryError> {
-        let passed = behind.map_or(0.0, |(rank, _)| *rank as f64 / PLACE_STEPS);
-        let mut radius = (passed * 2.0).max(FIRST_RADIUS);
+impl RankedSource for NearGeoPoints<'_> {
+    fn find_best(
+        &self,
+        after: Option<&RankedId>,
+        wanted: usize,
+    ) -> Result<Vec<RankedId>, QueryError> {
+        let start_distance = after.map_or(0.0, |(rank, _)| *rank as f64 / RANKS_PER_METER);
+        let mut radius = (start_distance * 2.0).max(FIRST_RADIUS);
         loop {
             let is_last = radius >= self.distance_max;
             // Add a margin, because a point on the edge can be rounded outwards.
             let around = PlaceArea::Circle(self.center, radius.min(self.distance_max) + 1.0);
-            let complete = (radius * PLACE_STEPS) as i64;
-            let mut first = FirstOnes::new(wanted);
-            let mut walk = self.run.walk(self.index, entries_of_area(&around));
+            let complete = (radius * RANKS_PER_METER) as i64;
+            let mut first = TopRanked::new(wanted);
+            let mut walk = self.run.walk(self.index, list_area_ranges(&around));
             let mut steps = 0;
             while walk.advance()? {
                 steps += 1;
@@ -241,10 +245,10 @@ impl RankedSource for NearPlaces<'_> {
                     walk.key()?.first_chunk().map(|cell| PlaceCell(u64::from_be_bytes(*cell)));
                 let cell =
                     cell.ok_or_else(|| Error::malformed("a geospatial index", "truncated key"))?;
-                let rank = (self.center.distance(cell.place()) * PLACE_STEPS).round() as i64;
+                let rank = (self.center.distance(cell.place()) * RANKS_PER_METER).round() as i64;
                 let id = walk.id()?;
-                let is_behind = behind.is_none_or(|behind| (rank, id) > (behind.0, &behind.1[..]));
-                if is_behind && (is_last || rank <= complete) && self.run.may_match(id) {
+                let is_after = after.is_none_or(|after| (rank, id) > (after.0, &after.1[..]));
+                if is_after && (is_last || rank <= complete) && self.run.may_match(id) {
                     first.add(rank, id);
                 }
             }
@@ -255,12 +259,12 @@ impl RankedSource for NearPlaces<'_> {
         }
     }
 
-    fn is_place_of(&self, document: &Value, rank: i64) -> bool {
-        rank_of(self.path, self.near, document) == Some(rank)
+    fn is_best_rank(&self, document: &Value, rank: i64) -> bool {
+        rank_document(self.path, self.near, document) == Some(rank)
     }
 
-    fn shown(&self, rank: i64) -> (&'static str, Value) {
-        shown(self.near, rank)
+    fn render_rank(&self, rank: i64) -> (&'static str, Value) {
+        render_rank(self.near, rank)
     }
 }
 
@@ -274,12 +278,16 @@ struct NearVectors<'a> {
 }
 
 impl RankedSource for NearVectors<'_> {
-    fn best(&self, behind: Option<&RankedId>, wanted: usize) -> Result<Vec<RankedId>, QueryError> {
-        let entries_max = COMPARED_FACTOR * candidates_max(self.run.view).max(wanted);
+    fn find_best(
+        &self,
+        after: Option<&RankedId>,
+        wanted: usize,
+    ) -> Result<Vec<RankedId>, QueryError> {
+        let entries_max = RERANK_FACTOR * candidates_max(self.run.view).max(wanted);
         // Short pages use as many candidates as longer ones, so that they have the same order.
-        let mut entries = wanted.max(CANDIDATES_MIN) * COMPARED_FACTOR;
+        let mut entries = wanted.max(CANDIDATES_MIN) * RERANK_FACTOR;
         loop {
-            let (mut found, others) = self.find_nearest(behind, wanted, entries)?;
+            let (mut found, others) = self.find_nearest(after, wanted, entries)?;
             let last = wanted.checked_sub(1).and_then(|last| found.get(last));
             let is_enough = match (others, last) {
                 (None, _) => true,
@@ -297,7 +305,7 @@ impl RankedSource for NearVectors<'_> {
                 let problem = "too many vectors are at nearly the same distance: narrow the filter";
                 return Err(QueryError::TooExpensive(problem.to_owned()));
             }
-            entries = (entries * COMPARED_FACTOR).min(entries_max);
+            entries = (entries * RERANK_FACTOR).min(entries_max);
         }
     }
 
@@ -305,8 +313,8 @@ impl RankedSource for NearVectors<'_> {
         self.has_one_vector() && self.run.query.filter.as_ref().is_some_and(has_only_vector)
     }
 
-    fn shown(&self, rank: i64) -> (&'static str, Value) {
-        shown(self.near, rank)
+    fn render_rank(&self, rank: i64) -> (&'static str, Value) {
+        render_rank(self.near, rank)
     }
 }
 
@@ -316,20 +324,20 @@ impl NearVectors<'_> {
         self.field.path.segments().len() == 1
     }
 
-    /// Re-ranks the `entries` best candidates after `behind` by their exact distances. The first
+    /// Re-ranks the `entries` best candidates beyond `after` by their exact distances. The first
     /// `wanted` results are complete. Also returns the rank from which entries were left out, if
     /// any were.
     fn find_nearest(
         &self,
-        behind: Option<&RankedId>,
+        after: Option<&RankedId>,
         wanted: usize,
         entries: usize,
     ) -> Result<(Vec<RankedId>, Option<i64>), QueryError> {
-        let candidates = self.select_candidates(behind, entries)?;
+        let candidates = self.select_candidates(after, entries)?;
         let (found, path) = (&candidates.found, &self.field.path);
         let others = found.last_key_value().map_or(i64::MIN, |((rank, _), _)| *rank);
         // After `wanted` documents, only those are read that may be nearer than the last of them.
-        let read_first = if behind.is_none() && self.has_one_vector() { wanted } else { entries };
+        let read_first = if after.is_none() && self.has_one_vector() { wanted } else { entries };
         let first = found.keys().take(read_first).map(to_estimated_id);
         let mut exact = self.run.rank_exactly(first, path, self.near)?;
         let last = wanted.checked_sub(1).and_then(|last| exact.get(last));
@@ -338,7 +346,7 @@ impl NearVectors<'_> {
         let further = further.map(|(candidate, _)| to_estimated_id(candidate));
         exact.extend(self.run.rank_exactly(further, path, self.near)?);
         exact.sort_unstable();
-        exact.retain(|place| behind.is_none_or(|behind| place > behind));
+        exact.retain(|ranked| after.is_none_or(|after| ranked > after));
         Ok((exact, (!candidates.is_complete).then_some(others)))
     }
 }
@@ -358,33 +366,37 @@ struct NearDocuments<'a> {
 }
 
 impl RankedSource for NearDocuments<'_> {
-    fn best(&self, behind: Option<&RankedId>, wanted: usize) -> Result<Vec<RankedId>, QueryError> {
+    fn find_best(
+        &self,
+        after: Option<&RankedId>,
+        wanted: usize,
+    ) -> Result<Vec<RankedId>, QueryError> {
         let RankedRun { view, collection, revision, expired, preselected, .. } = self.run;
         if let Some(ids) = preselected {
             let ids = ids.as_slice().iter().map(|id| (None, id.as_slice()));
             let mut ranked = self.run.rank_exactly(ids, self.path, self.near)?;
-            ranked.retain(|place| behind.is_none_or(|behind| place > behind));
+            ranked.retain(|ranked| after.is_none_or(|after| ranked > after));
             ranked.truncate(wanted);
             return Ok(ranked);
         }
         let mut members = MemberNames::default();
         members.add(self.path);
-        let (mut reader, mut first) = (BodyReader::new(members), FirstOnes::new(wanted));
+        let (mut reader, mut first) = (BodyReader::new(members), TopRanked::new(wanted));
         let mut documents = view
             .documents_at(collection.id, revision, &keys::ids_behind(None), false)
-            .until(expired);
+            .with_deadline(expired);
         while let Some(document) = documents.next()? {
             let rank = rank_stored(self.path, self.near, &mut reader, document.body)?;
             let Some(rank) = rank else { continue };
-            if behind.is_none_or(|behind| (rank, document.id) > (behind.0, &behind.1[..])) {
+            if after.is_none_or(|after| (rank, document.id) > (after.0, &after.1[..])) {
                 first.add(rank, document.id);
             }
         }
         Ok(first.found.into_iter().collect())
     }
 
-    fn shown(&self, rank: i64) -> (&'static str, Value) {
-        shown(self.near, rank)
+    fn render_rank(&self, rank: i64) -> (&'static str, Value) {
+        render_rank(self.near, rank)
     }
 }
 
@@ -398,7 +410,9 @@ impl<'a> RankedRun<'a> {
 
     fn walk(&self, index: &'a CompiledIndex, ranges: Vec<EntryRange>) -> IndexWalk<'a> {
         let Self { view, collection, revision, expired, .. } = *self;
-        IndexWalk::new(view, collection.id, index, revision, ranges, false).in_one().until(expired)
+        IndexWalk::new(view, collection.id, index, revision, ranges, false)
+            .single_scan()
+            .with_deadline(expired)
     }
 
     /// Computes the exact ranks of documents. Those that the other conditions exclude keep their
@@ -421,7 +435,7 @@ impl<'a> RankedRun<'a> {
             deadline::check(expired)?;
             let mut wanted = PackedKeys::with_capacity(ids.len());
             ids.iter().for_each(|(_, id)| wanted.push(keys::doc_parts(&prefix, id)));
-            let documents = view.documents_of(collection.id, &wanted, revision)?;
+            let documents = view.read_documents_at(collection.id, &wanted, revision)?;
             for ((estimate, id), document) in ids.iter().zip(documents) {
                 let Some(document) = document else { continue };
                 if !early.passes(&document.body, &meter)? {

@@ -20,7 +20,7 @@ use crate::storage::state::record::IndexEntry;
 use crate::storage::state::{INDEX, INDEX_HISTORY, keys};
 
 /// The size on disk from which RocksDB's estimates, which are by block, are useful.
-const PART_KNOWN_BYTES_MIN: u64 = 64 << 10;
+const RELIABLE_SIZE_BYTES_MIN: u64 = 64 << 10;
 
 /// Entries counted between two checks of the deadline.
 const ENTRIES_PER_CHECK: u64 = 4_096;
@@ -52,14 +52,14 @@ impl<'s> RangeSample<'s> {
 struct RangeEntries<'a> {
     revision: u64,
     reverse: bool,
-    now: LookaheadScan<'a>,
+    current: LookaheadScan<'a>,
     /// `None` at the view's own revision, which has no former entries.
     former: Option<LookaheadScan<'a>>,
     /// The source of the current entry, and its role.
-    from_now: bool,
+    is_from_current: bool,
     role: EntryRole,
     /// Skips entries that are not sort keys.
-    wholes: bool,
+    sort_keys_only: bool,
 }
 
 impl StateView {
@@ -78,7 +78,7 @@ impl StateView {
     }
 
     /// The entries of several ranges, which are disjoint and in order.
-    fn entries_of<'a>(
+    fn open_ranges<'a>(
         &'a self,
         collection: u32,
         index: &CompiledIndex,
@@ -101,15 +101,15 @@ impl StateView {
     ) -> RangeEntries<'a> {
         let past = revision < self.revision() && !planted!("former-entries-forgotten");
         let former = past.then(|| LookaheadScan::new(scan(INDEX_HISTORY)));
-        let now = LookaheadScan::new(scan(INDEX));
+        let current = LookaheadScan::new(scan(INDEX));
         RangeEntries {
             revision,
             reverse,
-            now,
+            current,
             former,
-            from_now: true,
+            is_from_current: true,
             role: EntryRole::WHOLE,
-            wholes: false,
+            sort_keys_only: false,
         }
     }
 
@@ -125,7 +125,7 @@ impl StateView {
         let mut count = 0;
         for range in ranges {
             let mut entries =
-                self.entries(collection, index, revision, range, false).until(expired);
+                self.entries(collection, index, revision, range, false).with_deadline(expired);
             while entries.advance()? {
                 count += 1;
                 if count % ENTRIES_PER_CHECK == 0 && expired() {
@@ -148,7 +148,7 @@ impl StateView {
     ) -> Result<u64, QueryError> {
         let mut count = 0;
         let sample: Vec<EntryRange> = ranges.iter().cloned().collect();
-        let mut entries = self.entries_of(collection, index, self.revision(), &sample);
+        let mut entries = self.open_ranges(collection, index, self.revision(), &sample);
         while count < max && entries.advance()? {
             count += 1;
         }
@@ -156,7 +156,7 @@ impl StateView {
     }
 
     /// An estimate of the entries in these ranges.
-    pub(in crate::query::view) fn entries_in(
+    pub(in crate::query::view) fn estimate_entries_in(
         &self,
         collection: &Collection,
         index: &CompiledIndex,
@@ -165,13 +165,13 @@ impl StateView {
         let all = self.index_counts(collection, index)?.entries;
         let (collection, id) = (collection.id, index.definition.id);
         let (prefix, end) = (keys::index_prefix(collection, id), keys::index_end(collection, id));
-        self.pairs_in(INDEX, all as f64, (&prefix, &end), ranges)
+        self.estimate_pairs_in(INDEX, all as f64, (&prefix, &end), ranges)
     }
 
     /// Estimates how many of the `all` pairs between `prefix` and `end` are in `ranges`. Pairs on
     /// disk are estimated by their size. If that is too small to be reliable, half of them are
     /// assumed.
-    pub(in crate::query::view) fn pairs_in(
+    pub(in crate::query::view) fn estimate_pairs_in(
         &self,
         cf: Cf,
         all: f64,
@@ -193,7 +193,7 @@ impl StateView {
             let found = between(&[prefix, from].concat(), &[prefix, to].concat())?;
             (bytes, unflushed) = (bytes + found.0, unflushed + found.1);
         }
-        let part = match all_bytes < PART_KNOWN_BYTES_MIN {
+        let part = match all_bytes < RELIABLE_SIZE_BYTES_MIN {
             true => 0.5,
             false => (bytes as f64 * ranges.factor() / all_bytes as f64).min(1.0),
         };
@@ -205,10 +205,10 @@ impl StateView {
 
 impl<'a> RangeEntries<'a> {
     /// Sets a deadline.
-    fn until(mut self, expired: DeadlineCheck<'a>) -> Self {
-        self.now.until(expired);
+    fn with_deadline(mut self, expired: DeadlineCheck<'a>) -> Self {
+        self.current.set_deadline(expired);
         if let Some(former) = &mut self.former {
-            former.until(expired);
+            former.set_deadline(expired);
         }
         self
     }
@@ -216,20 +216,20 @@ impl<'a> RangeEntries<'a> {
     /// Advances to the next entry; false at the end.
     fn advance(&mut self) -> Result<bool, QueryError> {
         while self.advance_stored()? {
-            let holds = match &self.former {
-                Some(former) if !self.from_now => {
+            let is_visible = match &self.former {
+                Some(former) if !self.is_from_current => {
                     let ((_, added), entry) =
                         (split_history_key(former.key())?, IndexEntry::decode(former.value())?);
                     self.role = entry.role;
                     added <= self.revision && self.revision < entry.revision
                 }
                 _ => {
-                    let entry = IndexEntry::decode(self.now.value())?;
+                    let entry = IndexEntry::decode(self.current.value())?;
                     self.role = entry.role;
                     entry.revision <= self.revision
                 }
             };
-            if holds && !(self.wholes && self.role == EntryRole::Member) {
+            if is_visible && !(self.sort_keys_only && self.role == EntryRole::Member) {
                 return Ok(true);
             }
         }
@@ -239,25 +239,25 @@ impl<'a> RangeEntries<'a> {
     /// Advances by one stored entry, whether or not it exists at the revision; false at the end.
     fn advance_stored(&mut self) -> Result<bool, QueryError> {
         // Most scans have nothing to merge and need no look-ahead.
-        let Some(former) = &mut self.former else { return self.now.advance() };
-        self.from_now = match (self.now.head()?, former.head()?) {
+        let Some(former) = &mut self.former else { return self.current.advance() };
+        self.is_from_current = match (self.current.peek()?, former.peek()?) {
             (None, None) => return Ok(false),
-            (Some((now, _)), Some((former, _))) if self.reverse => {
-                now >= split_history_key(former)?.0
+            (Some((current, _)), Some((former, _))) if self.reverse => {
+                current >= split_history_key(former)?.0
             }
-            (Some((now, _)), Some((former, _))) => now <= split_history_key(former)?.0,
-            (now, _) => now.is_some(),
+            (Some((current, _)), Some((former, _))) => current <= split_history_key(former)?.0,
+            (current, _) => current.is_some(),
         };
-        let met = if self.from_now { &mut self.now } else { former };
-        met.pass();
+        let source = if self.is_from_current { &mut self.current } else { former };
+        source.consume();
         Ok(true)
     }
 
     /// The values and the id of the current entry.
     fn key(&self) -> Result<&[u8], QueryError> {
         let key = match &self.former {
-            Some(former) if !self.from_now => split_history_key(former.key())?.0,
-            _ => self.now.key(),
+            Some(former) if !self.is_from_current => split_history_key(former.key())?.0,
+            _ => self.current.key(),
         };
         Ok(keys::index_parts(key))
     }
@@ -281,10 +281,10 @@ pub(in crate::query::view) struct IndexWalk<'a> {
     reverse: bool,
     /// Entries with equal values come in descending order of IDs instead.
     reverses_ties: bool,
-    wholes: bool,
+    sort_keys_only: bool,
     /// All ranges are read by one scan.
-    in_one: bool,
-    running: Option<RangeEntries<'a>>,
+    single_scan: bool,
+    active_range: Option<RangeEntries<'a>>,
     /// The end of the current range of a forward scan.
     end: Vec<u8>,
     backwards: Option<ReverseRange<'a>>,
@@ -318,8 +318,8 @@ impl<'a> IndexWalk<'a> {
         if !reverse {
             ranges.reverse();
         }
-        let (running, end, backwards, group) = (None, Vec::new(), None, VecDeque::new());
-        let (wholes, in_one, expired) = (false, false, deadline::NEVER);
+        let (active_range, end, backwards, group) = (None, Vec::new(), None, VecDeque::new());
+        let (sort_keys_only, single_scan, expired) = (false, false, deadline::NEVER);
         Self {
             view,
             collection,
@@ -329,18 +329,18 @@ impl<'a> IndexWalk<'a> {
             ranges,
             reverse,
             reverses_ties: false,
-            wholes,
-            in_one,
-            running,
+            sort_keys_only,
+            single_scan,
+            active_range,
             end,
             backwards,
             group,
         }
     }
 
-    /// Reads all ranges with one scan, which is cheaper but rules out [`IndexWalk::pass_to`].
-    pub(super) fn in_one(self) -> Self {
-        Self { in_one: !self.reverse && self.ranges.iter().rev().is_sorted(), ..self }
+    /// Reads all ranges with one scan, which is cheaper but rules out [`IndexWalk::skip_to`].
+    pub(super) fn single_scan(self) -> Self {
+        Self { single_scan: !self.reverse && self.ranges.iter().rev().is_sorted(), ..self }
     }
 
     /// With `reverses_ties`, a backward scan returns all keys in descending order.
@@ -350,12 +350,12 @@ impl<'a> IndexWalk<'a> {
 
     /// Sets whether to return only the entry that each document is sorted by, and to skip those of
     /// array elements.
-    pub(super) fn of_wholes(self, wholes: bool) -> Self {
-        Self { wholes, ..self }
+    pub(super) fn with_sort_keys_only(self, sort_keys_only: bool) -> Self {
+        Self { sort_keys_only, ..self }
     }
 
     /// Sets a deadline.
-    pub(in crate::query::view) fn until(self, expired: DeadlineCheck<'a>) -> Self {
+    pub(in crate::query::view) fn with_deadline(self, expired: DeadlineCheck<'a>) -> Self {
         Self { expired, ..self }
     }
 
@@ -363,10 +363,10 @@ impl<'a> IndexWalk<'a> {
     pub(in crate::query::view) fn advance(&mut self) -> Result<bool, QueryError> {
         self.group.pop_front();
         while self.group.is_empty() {
-            if self.running.as_mut().map(RangeEntries::advance).transpose()? == Some(true) {
+            if self.active_range.as_mut().map(RangeEntries::advance).transpose()? == Some(true) {
                 break;
             }
-            self.running = None;
+            self.active_range = None;
             let is_grouped = self.reverse && !self.reverses_ties;
             let more = if is_grouped { self.previous_group()? } else { self.next_range() };
             if !more {
@@ -378,16 +378,16 @@ impl<'a> IndexWalk<'a> {
 
     /// The current entry's values and id, as stored in its key.
     pub(in crate::query::view) fn key(&self) -> Result<&[u8], QueryError> {
-        match (self.group.front(), &self.running) {
+        match (self.group.front(), &self.active_range) {
             (Some(key), _) => Ok(key),
-            (None, Some(running)) => running.key(),
+            (None, Some(active_range)) => active_range.key(),
             (None, None) => Ok(&[]),
         }
     }
 
     /// The role of the current entry. Valid only in forward scans.
     pub(in crate::query::view) fn role(&self) -> EntryRole {
-        self.running.as_ref().map_or(EntryRole::WHOLE, |running| running.role)
+        self.active_range.as_ref().map_or(EntryRole::WHOLE, |active_range| active_range.role)
     }
 
     /// The length of the first `fields` values in the current key.
@@ -399,9 +399,9 @@ impl<'a> IndexWalk<'a> {
     }
 
     /// Skips all entries before `key`. Valid only in forward scans.
-    pub(in crate::query::view) fn pass_to(&mut self, key: Vec<u8>) {
+    pub(in crate::query::view) fn skip_to(&mut self, key: Vec<u8>) {
         let range = (key, std::mem::take(&mut self.end));
-        self.running = None;
+        self.active_range = None;
         if range.0 < range.1 {
             self.ranges.push(range);
         }
@@ -410,25 +410,28 @@ impl<'a> IndexWalk<'a> {
     /// The id of the current entry's document.
     pub(in crate::query::view) fn id(&self) -> Result<&[u8], QueryError> {
         let key = self.key()?;
-        Ok(&key[values_of(self.index, key)?.len()..])
+        Ok(&key[slice_values(self.index, key)?.len()..])
     }
 
     fn entries(&self, range: &EntryRange, reverse: bool) -> RangeEntries<'a> {
         let entries = self.view.entries(self.collection, self.index, self.revision, range, reverse);
-        RangeEntries { wholes: self.wholes, ..entries.until(self.expired) }
+        RangeEntries { sort_keys_only: self.sort_keys_only, ..entries.with_deadline(self.expired) }
     }
 
     fn next_range(&mut self) -> bool {
-        if self.in_one && self.ranges.len() > 1 {
+        if self.single_scan && self.ranges.len() > 1 {
             let ranges: Vec<EntryRange> =
                 std::mem::take(&mut self.ranges).into_iter().rev().collect();
-            let entries = self.view.entries_of(self.collection, self.index, self.revision, &ranges);
-            self.running =
-                Some(RangeEntries { wholes: self.wholes, ..entries.until(self.expired) });
+            let entries =
+                self.view.open_ranges(self.collection, self.index, self.revision, &ranges);
+            self.active_range = Some(RangeEntries {
+                sort_keys_only: self.sort_keys_only,
+                ..entries.with_deadline(self.expired)
+            });
             return true;
         }
         let Some(range) = self.ranges.pop() else { return false };
-        self.running = Some(self.entries(&range, self.reverse));
+        self.active_range = Some(self.entries(&range, self.reverse));
         self.end = range.1;
         true
     }
@@ -451,7 +454,7 @@ impl<'a> IndexWalk<'a> {
                     continue;
                 }
             };
-            let values = values_of(self.index, &last)?.len();
+            let values = slice_values(self.index, &last)?.len();
             self.group.push_front(last);
             while self.group.len() < GROUP_MAX {
                 if !backwards.entries.advance()? {
@@ -480,12 +483,12 @@ impl<'a> IndexWalk<'a> {
         if *from < *values {
             self.ranges.push((from, values.to_vec()));
         }
-        self.running = Some(self.entries(&(begin, end), false));
+        self.active_range = Some(self.entries(&(begin, end), false));
     }
 }
 
 /// The values in the key of an entry.
-fn values_of<'k>(index: &CompiledIndex, key: &'k [u8]) -> Result<&'k [u8], QueryError> {
+fn slice_values<'k>(index: &CompiledIndex, key: &'k [u8]) -> Result<&'k [u8], QueryError> {
     Ok(&key[..index.values_length(key).ok_or_else(corrupt_entry_error)?])
 }
 

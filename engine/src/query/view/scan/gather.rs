@@ -28,7 +28,7 @@ pub(super) struct GatheredIds<'a> {
     /// The rest of the last pass.
     ids: std::vec::IntoIter<Vec<u8>>,
     /// The last id of the last pass.
-    behind: Option<Vec<u8>>,
+    after: Option<Vec<u8>>,
     /// Another pass may find more ids.
     more: bool,
 }
@@ -36,7 +36,7 @@ pub(super) struct GatheredIds<'a> {
 impl<'a> GatheredIds<'a> {
     pub(super) fn new(run: &'a QueryRun<'a>, merged: &'a MergedAccess) -> Self {
         // The other half is for sorting and grouping.
-        let room = run.view.limits.query_bytes_max / 2;
+        let budget_bytes = run.view.limits.query_bytes_max / 2;
         // If every ID becomes a row of the page, a pass needs only that many. The size is doubled
         // because a pass can discard half of its IDs.
         let is_page = merged.ordered
@@ -44,9 +44,9 @@ impl<'a> GatheredIds<'a> {
             && merged.only().is_some_and(PlannedAccess::covers);
         let enough =
             (run.query.offset + run.query.limit + 1).saturating_mul(2 * (ID_BYTES_MAX + ID_BYTES));
-        let bytes_max = if is_page { room.min(enough) } else { room };
-        let behind = merged.after_id.clone().map(String::into_bytes);
-        Self { run, merged, bytes_max, bytes: 0, ids: Vec::new().into_iter(), behind, more: true }
+        let bytes_max = if is_page { budget_bytes.min(enough) } else { budget_bytes };
+        let after = merged.after_id.clone().map(String::into_bytes);
+        Self { run, merged, bytes_max, bytes: 0, ids: Vec::new().into_iter(), after, more: true }
     }
 
     /// Up to `max` next IDs, or none at the end.
@@ -60,16 +60,16 @@ impl<'a> GatheredIds<'a> {
     }
 
     /// Whether every id belongs to an existing document.
-    pub(super) fn are_sure(&self) -> bool {
+    pub(super) fn must_exist(&self) -> bool {
         !self.merged.has_ids()
     }
 
     /// Reads all entries and keeps the next ids.
     fn collect_next_ids(&mut self) -> Result<(), QueryError> {
         let Self { run, merged, bytes_max, .. } = *self;
-        let mut first = IdBatch {
+        let mut batch = IdBatch {
             merged,
-            behind: self.behind.take(),
+            after: self.after.take(),
             bytes_max,
             ids: Vec::new(),
             bytes: 0,
@@ -82,27 +82,27 @@ impl<'a> GatheredIds<'a> {
         };
         let (leading, others) = merged.parts.split_at(leading);
         for part in leading {
-            each_id(run, part, &mut |id| {
-                first.add(id);
+            visit_ids(run, part, &mut |id| {
+                batch.add(id);
                 Ok(true)
             })?;
         }
-        first.sort();
-        let IdBatch { mut ids, bytes, last, .. } = first;
+        batch.sort();
+        let IdBatch { mut ids, bytes, last, .. } = batch;
         for part in others {
-            let mut met = vec![false; ids.len()];
-            each_id(run, part, &mut |id| {
+            let mut is_found = vec![false; ids.len()];
+            visit_ids(run, part, &mut |id| {
                 if let Ok(at) = ids.binary_search_by(|other| merged.compare(other, id)) {
-                    met[at] = true;
+                    is_found[at] = true;
                 }
                 Ok(true)
             })?;
-            let mut met = met.into_iter();
-            ids.retain(|_| met.next().unwrap_or(false));
+            let mut is_found = is_found.into_iter();
+            ids.retain(|_| is_found.next().unwrap_or(false));
         }
         // If any IDs were dropped, the pass reached its memory limit.
         self.bytes = self.bytes.max(if last.is_some() { bytes_max } else { bytes });
-        (self.more, self.behind, self.ids) = (last.is_some(), last, ids.into_iter());
+        (self.more, self.after, self.ids) = (last.is_some(), last, ids.into_iter());
         Ok(())
     }
 }
@@ -111,7 +111,7 @@ impl<'a> GatheredIds<'a> {
 struct IdBatch<'a> {
     /// Compares ids in the requested direction.
     merged: &'a MergedAccess,
-    behind: Option<Vec<u8>>,
+    after: Option<Vec<u8>>,
     bytes_max: usize,
     ids: Vec<Vec<u8>>,
     /// Approximate size.
@@ -123,22 +123,22 @@ struct IdBatch<'a> {
 impl IdBatch<'_> {
     fn add(&mut self, id: &[u8]) {
         let is_before = |last: &Vec<u8>| self.merged.compare(id, last).is_lt();
-        let is_behind = |behind: &Vec<u8>| self.merged.compare(id, behind).is_gt();
-        if self.last.as_ref().is_none_or(is_before) && self.behind.as_ref().is_none_or(is_behind) {
+        let is_after = |after: &Vec<u8>| self.merged.compare(id, after).is_gt();
+        if self.last.as_ref().is_none_or(is_before) && self.after.as_ref().is_none_or(is_after) {
             self.ids.push(id.to_vec());
             self.bytes += id.len() + ID_BYTES;
             if self.bytes > self.bytes_max {
-                self.make_room();
+                self.shrink_to_limit();
             }
         }
     }
 
-    fn make_room(&mut self) {
+    fn shrink_to_limit(&mut self) {
         self.sort();
         // Drop IDs only if removing duplicates did not free enough memory.
         if self.bytes > self.bytes_max / 2 {
             self.ids.truncate(self.ids.len().div_ceil(2));
-            self.bytes = bytes_of(&self.ids);
+            self.bytes = measure_ids(&self.ids);
             self.last = self.ids.last().cloned();
         }
     }
@@ -148,18 +148,18 @@ impl IdBatch<'_> {
         let merged = self.merged;
         self.ids.sort_unstable_by(|a, b| merged.compare(a, b));
         self.ids.dedup();
-        self.bytes = bytes_of(&self.ids);
+        self.bytes = measure_ids(&self.ids);
     }
 }
 
 /// The approximate memory of `ids`.
-fn bytes_of(ids: &[Vec<u8>]) -> usize {
+fn measure_ids(ids: &[Vec<u8>]) -> usize {
     ids.iter().map(|id| id.len() + ID_BYTES).sum()
 }
 
 /// Calls `visit` with every ID of an access path, possibly with duplicates, until it returns false.
 /// Checks the deadline periodically.
-pub(in crate::query::view) fn each_id(
+pub(in crate::query::view) fn visit_ids(
     run: &QueryRun<'_>,
     access: &PlannedAccess,
     visit: &mut impl FnMut(&[u8]) -> Result<bool, QueryError>,
@@ -199,7 +199,7 @@ pub(in crate::query::view) fn each_id(
                 ranges.clone(),
                 false,
             );
-            let mut walk = walk.in_one().until(run.expired);
+            let mut walk = walk.single_scan().with_deadline(run.expired);
             while walk.advance()? && visit(walk.id()?)? {}
         }
         PlannedAccess::Merged(merged) => {

@@ -12,7 +12,7 @@ use crate::storage::kv::prefix_end;
 
 /// The maximum number of entries with equal leading values that are skipped one by one. Beyond
 /// that, a seek is cheaper.
-const PASSED_MAX: usize = if cfg!(test) { 2 } else { 32 };
+const SKIPPED_MAX: usize = if cfg!(test) { 2 } else { 32 };
 
 /// An index-only scan.
 pub(super) struct IndexOnlyScan<'a> {
@@ -24,7 +24,7 @@ pub(super) struct IndexOnlyScan<'a> {
     /// The leading values of the last entry returned, and how many entries were skipped since, or
     /// since the last seek.
     leading: Vec<u8>,
-    passed: usize,
+    skipped: usize,
 }
 
 impl<'a> IndexOnlyScan<'a> {
@@ -33,13 +33,13 @@ impl<'a> IndexOnlyScan<'a> {
         let view: &'r StateView = run.view;
         let walk =
             IndexWalk::new(view, run.collection.id, index, run.revision, scan.list_ranges(), false)
-                .until(run.expired);
+                .with_deadline(run.expired);
         Self {
             walk,
             decoder: EntryDecoder::new(index),
             distinct: *distinct,
             leading: Vec::new(),
-            passed: 0,
+            skipped: 0,
         }
     }
 
@@ -64,13 +64,13 @@ impl<'a> IndexOnlyScan<'a> {
                 let length = self.walk.leading_length(fields)?;
                 self.leading.clear();
                 self.leading.extend_from_slice(&self.walk.key()?[..length]);
-                self.passed = 0;
+                self.skipped = 0;
                 return Ok(true);
             }
-            self.passed += 1;
-            if self.passed == PASSED_MAX {
-                self.passed = 0;
-                self.walk.pass_to(prefix_end(&self.leading).unwrap_or_else(|| vec![u8::MAX]));
+            self.skipped += 1;
+            if self.skipped == SKIPPED_MAX {
+                self.skipped = 0;
+                self.walk.skip_to(prefix_end(&self.leading).unwrap_or_else(|| vec![u8::MAX]));
             }
         }
         Ok(false)

@@ -16,7 +16,7 @@ pub(in crate::query::view) struct LookaheadScan<'a> {
     pairs: u64,
     key: Vec<u8>,
     value: Vec<u8>,
-    head: LookaheadState,
+    state: LookaheadState,
 }
 
 /// The state of the look-ahead.
@@ -34,28 +34,28 @@ impl<'a> LookaheadScan<'a> {
             pairs: 0,
             key: Vec::new(),
             value: Vec::new(),
-            head: LookaheadState::Unread,
+            state: LookaheadState::Unread,
         }
     }
 
     /// Sets a deadline.
-    pub(in crate::query::view) fn until(&mut self, expired: DeadlineCheck<'a>) {
+    pub(in crate::query::view) fn set_deadline(&mut self, expired: DeadlineCheck<'a>) {
         self.expired = expired;
     }
 
     /// Continues with another scan.
     pub(in crate::query::view) fn restart(&mut self, scan: Box<dyn KvScan + 'a>) {
-        (self.scan, self.head) = (scan, LookaheadState::Unread);
+        (self.scan, self.state) = (scan, LookaheadState::Unread);
     }
 
     /// The next pair, without advancing.
-    pub(in crate::query::view) fn head(&mut self) -> Result<Option<KeyValue<'_>>, QueryError> {
-        if matches!(self.head, LookaheadState::Unread) {
+    pub(in crate::query::view) fn peek(&mut self) -> Result<Option<KeyValue<'_>>, QueryError> {
+        if matches!(self.state, LookaheadState::Unread) {
             self.pairs += 1;
             if self.pairs.is_multiple_of(PAIRS_PER_CHECK) {
                 deadline::check(self.expired)?;
             }
-            self.head = match self.scan.next()? {
+            self.state = match self.scan.next()? {
                 Some((key, value)) => {
                     key.clone_into(&mut self.key);
                     value.clone_into(&mut self.value);
@@ -64,20 +64,20 @@ impl<'a> LookaheadScan<'a> {
                 None => LookaheadState::Ended,
             };
         }
-        Ok(matches!(self.head, LookaheadState::Read).then_some((&*self.key, &*self.value)))
+        Ok(matches!(self.state, LookaheadState::Read).then_some((&*self.key, &*self.value)))
     }
 
     /// Advances to the next pair; false at the end.
     pub(in crate::query::view) fn advance(&mut self) -> Result<bool, QueryError> {
-        let is_there = self.head()?.is_some();
-        self.pass();
-        Ok(is_there)
+        let has_pair = self.peek()?.is_some();
+        self.consume();
+        Ok(has_pair)
     }
 
     /// Consumes the pair that was peeked at: it stays in memory until the next one is read.
-    pub(in crate::query::view) fn pass(&mut self) {
-        if matches!(self.head, LookaheadState::Read) {
-            self.head = LookaheadState::Unread;
+    pub(in crate::query::view) fn consume(&mut self) {
+        if matches!(self.state, LookaheadState::Read) {
+            self.state = LookaheadState::Unread;
         }
     }
 

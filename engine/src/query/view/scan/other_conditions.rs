@@ -8,7 +8,7 @@ use crate::document::filter::{Filter, FilterCondition};
 use crate::document::json::MemberNames;
 use crate::document::order::{DISTANCE, RELEVANCE};
 use crate::document::query_error::QueryError;
-use crate::query::view::list::{ListQuery, asks};
+use crate::query::view::list::{ListQuery, has_ranking};
 use crate::storage::error::Error;
 
 /// The other conditions of `query`, if it has any. Every match satisfies them.
@@ -25,7 +25,7 @@ fn add_without_search(conditions: &[FilterCondition], rank: &str, to: &mut Vec<F
             FilterCondition::And(filters) => {
                 filters.iter().for_each(|filter| add_without_search(&filter.conditions, rank, to));
             }
-            _ if asks(std::slice::from_ref(condition), rank) => {}
+            _ if has_ranking(std::slice::from_ref(condition), rank) => {}
             _ => to.push(condition.clone()),
         }
     }

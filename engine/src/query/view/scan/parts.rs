@@ -25,7 +25,7 @@ const BYTES_MIN: f64 = if cfg!(test) { 1.0 } else { 1_048_576.0 };
 /// The maximum number of threads for one query.
 const THREADS_MAX: usize = 8;
 /// The number of bytes after the common prefix that distinguish parts.
-const PLACE_BYTES: usize = 16;
+const POSITION_BYTES: usize = 16;
 /// The tolerated difference in size between parts, as a fraction.
 const SIZE_TOLERANCE: f64 = 0.02;
 
@@ -48,7 +48,7 @@ enum PartError {
     Error(QueryError),
     /// The part exceeded its share of memory. The scan is retried on one thread, which can use the
     /// whole limit.
-    Crowded,
+    MemoryShareExceeded,
 }
 
 impl QueryRun<'_> {
@@ -56,7 +56,7 @@ impl QueryRun<'_> {
     /// so at a time, each with a state of its own; the states are returned in the order of their
     /// parts. The result does not depend on the number of free threads: if their shares of the
     /// memory are too small, one thread does all the work. A part ends when `visit` returns false.
-    pub(in crate::query::view) fn each_in_parts<T: Send>(
+    pub(in crate::query::view) fn visit_in_parallel<T: Send>(
         &self,
         access: &PlannedAccess,
         memory: MemoryBudget<impl Fn(&T) -> usize + Sync>,
@@ -64,63 +64,64 @@ impl QueryRun<'_> {
         visit: impl Fn(&mut T, &SourceDocument<'_>, &Value) -> Result<bool, QueryError> + Sync,
     ) -> Result<Vec<T>, QueryError> {
         let MemoryBudget { bytes, bytes_max, problem } = memory;
-        let alone = || {
+        let scan_serially = || {
             let (mut state, lease) = (new(), MemoryLease::default());
-            self.each(access, None, MemberReads::Always, |met, value| {
-                let continues = visit(&mut state, met, value)?;
-                let held = bytes(&state) + met.ids_bytes;
-                if held > bytes_max {
+            self.visit_matches(access, None, MemberReads::Always, |scanned, value| {
+                let continues = visit(&mut state, scanned, value)?;
+                let used_bytes = bytes(&state) + scanned.ids_bytes;
+                if used_bytes > bytes_max {
                     return Err(QueryError::TooExpensive(problem.into()));
                 }
-                cover_memory(&lease, held).map(|()| continues)
+                cover_memory(&lease, used_bytes).map(|()| continues)
             })?;
             Ok(vec![state])
         };
-        let (parts, _helping) = self.view.split_scan(self.collection, access)?;
-        let Some((first, others)) = parts.split_first() else { return alone() };
+        let (parts, _permit) = self.view.split_scan(self.collection, access)?;
+        let Some((first, others)) = parts.split_first() else { return scan_serially() };
         // The first failure cancels the other parts, and their resulting errors are ignored.
         let (failure, failed) = (Mutex::new(None), AtomicBool::new(false));
         let fail = |found: PartError| {
             failure.lock().get_or_insert(found);
             failed.store(true, Ordering::Relaxed);
         };
-        let over = || failed.load(Ordering::Relaxed) || (self.expired)();
+        let is_cancelled = || failed.load(Ordering::Relaxed) || (self.expired)();
         let actual = Mutex::default();
-        let one = |part: &PlannedAccess| -> Option<T> {
+        let scan_part = |part: &PlannedAccess| -> Option<T> {
             let members = self.members.clone();
-            let run = QueryRun { expired: &over, start: None, members, actual: &actual, ..*self };
+            let run =
+                QueryRun { expired: &is_cancelled, start: None, members, actual: &actual, ..*self };
             let (mut state, lease) = (new(), MemoryLease::default());
-            let mut crowded = false;
-            let done = run.each(part, None, MemberReads::Always, |met, value| {
-                let continues = visit(&mut state, met, value)?;
-                crowded = bytes(&state) > bytes_max / parts.len();
+            let mut exceeds_share = false;
+            let done = run.visit_matches(part, None, MemberReads::Always, |scanned, value| {
+                let continues = visit(&mut state, scanned, value)?;
+                exceeds_share = bytes(&state) > bytes_max / parts.len();
                 // Only the query's own thread has a memory pool, so it is charged for all parts.
                 cover_memory(&lease, bytes(&state) * parts.len())?;
-                Ok(continues && !crowded)
+                Ok(continues && !exceeds_share)
             });
             match done {
-                Ok(()) if !crowded => return Some(state),
-                Ok(()) => fail(PartError::Crowded),
+                Ok(()) if !exceeds_share => return Some(state),
+                Ok(()) => fail(PartError::MemoryShareExceeded),
                 Err(error) => fail(PartError::Error(error)),
             }
             None
         };
         let states: Option<Vec<T>> = std::thread::scope(|scope| {
-            let one = &one;
-            let help = |part| {
+            let scan_part = &scan_part;
+            let spawn_helper = |part| {
                 let work = move || {
                     begin_helper_thread();
-                    one(part)
+                    scan_part(part)
                 };
                 std::thread::Builder::new().spawn_scoped(scope, work).map_err(|_| part)
             };
-            let others: Vec<_> = others.iter().map(help).collect();
-            let mut states = vec![one(first)];
+            let others: Vec<_> = others.iter().map(spawn_helper).collect();
+            let mut states = vec![scan_part(first)];
             for other in others {
                 states.push(match other {
-                    Ok(helping) => helping.join().unwrap_or_else(|panic| repeat_panic(&*panic)),
+                    Ok(thread) => thread.join().unwrap_or_else(|panic| repeat_panic(&*panic)),
                     // The system refused another thread.
-                    Err(part) => one(part),
+                    Err(part) => scan_part(part),
                 });
             }
             states.into_iter().collect()
@@ -131,7 +132,7 @@ impl QueryRun<'_> {
                 self.actual.lock().add(&actual.into_inner());
                 Ok(states)
             }
-            _ => alone(),
+            _ => scan_serially(),
         }
     }
 }
@@ -158,11 +159,11 @@ impl StateView {
         if self.counts(collection)?.documents < DOCUMENTS_MIN {
             return none;
         }
-        let helping = self.helpers.take(THREADS_MAX - 1);
-        if helping.threads() == 0 {
+        let permit = self.helpers.take(THREADS_MAX - 1);
+        if permit.threads() == 0 {
             return none;
         }
-        let mut cuts = self.cuts(&whole, helping.threads() + 1)?;
+        let mut cuts = self.find_boundaries(&whole, permit.threads() + 1)?;
         if cuts.is_empty() {
             return none;
         }
@@ -170,7 +171,7 @@ impl StateView {
         cuts.insert(0, from);
         cuts.push(end);
         let part = |cut: &[Vec<u8>]| access.clone().within((cut[0].clone(), cut[1].clone()));
-        Ok((cuts.windows(2).map(part).collect(), Some(helping)))
+        Ok((cuts.windows(2).map(part).collect(), Some(permit)))
     }
 
     /// Ascending boundaries between parts of about equal size; fewer than `parts - 1` if the keys
@@ -178,31 +179,31 @@ impl StateView {
     ///
     /// The bytes after the common prefix of all keys are treated as a number. Each boundary is
     /// found by a binary search on that number, using RocksDB's size estimates.
-    pub(in crate::query::view) fn cuts(
+    pub(in crate::query::view) fn find_boundaries(
         &self,
         DividedRange { cf, prefix, range: (from, to), byte_min }: &DividedRange<'_>,
         parts: usize,
     ) -> Result<Vec<Vec<u8>>, QueryError> {
-        let key = |place: &[u8]| [prefix, place].concat();
+        let key = |suffix: &[u8]| [prefix, suffix].concat();
         let (begin, end) = (key(from), key(to));
-        let outermost = |reverse| -> Result<Vec<u8>, QueryError> {
+        let read_edge_key = |reverse| -> Result<Vec<u8>, QueryError> {
             let mut scan = self.snapshot.scan(*cf, &begin, &end, reverse);
             Ok(scan.next()?.map(|(key, _)| key[prefix.len()..].to_vec()).unwrap_or_default())
         };
-        let (first, last) = (outermost(false)?, outermost(true)?);
+        let (first, last) = (read_edge_key(false)?, read_edge_key(true)?);
         let common = first.iter().zip(&last).take_while(|(a, b)| a == b).count();
-        let number = |place: &[u8]| {
-            let mut bytes = [0; PLACE_BYTES];
-            let rest = &place[common..place.len().min(common + PLACE_BYTES)];
+        let key_to_number = |suffix: &[u8]| {
+            let mut bytes = [0; POSITION_BYTES];
+            let rest = &suffix[common..suffix.len().min(common + POSITION_BYTES)];
             bytes[..rest.len()].copy_from_slice(rest);
             u128::from_be_bytes(bytes)
         };
-        let place = |number: u128| {
+        let number_to_key = |number: u128| {
             let bytes = number.to_be_bytes().map(|byte| byte.max(*byte_min));
             [&first[..common], &bytes].concat()
         };
-        let until = |number: u128| -> Result<f64, QueryError> {
-            Ok(self.snapshot.bytes_between(*cf, &begin, &key(&place(number)))? as f64)
+        let bytes_before = |number: u128| -> Result<f64, QueryError> {
+            Ok(self.snapshot.bytes_between(*cf, &begin, &key(&number_to_key(number)))? as f64)
         };
         let all = self.snapshot.bytes_between(*cf, &begin, &end)? as f64;
         if all < BYTES_MIN {
@@ -211,10 +212,10 @@ impl StateView {
         let mut cuts: Vec<Vec<u8>> = Vec::new();
         for part in 1..parts {
             let wanted = all * part as f64 / parts as f64;
-            let (mut low, mut high) = (number(&first), number(&last));
+            let (mut low, mut high) = (key_to_number(&first), key_to_number(&last));
             while high - low > 1 {
                 let middle = low + (high - low) / 2;
-                let found = until(middle)?;
+                let found = bytes_before(middle)?;
                 if found < wanted {
                     low = middle
                 } else {
@@ -224,7 +225,7 @@ impl StateView {
                     (low, high) = (middle, middle);
                 }
             }
-            let cut = place(high);
+            let cut = number_to_key(high);
             if cuts.last().is_none_or(|last| *last < cut) {
                 cuts.push(cut);
             }

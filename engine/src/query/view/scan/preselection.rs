@@ -48,7 +48,7 @@ impl RankedRun<'_> {
         let run = QueryRun::new(view, collection, query, revision, expired, &actual);
         // The planner's number is an estimate.
         let mut ids = Vec::new();
-        gather::each_id(&run, &plan.access, &mut |id| {
+        gather::visit_ids(&run, &plan.access, &mut |id| {
             ids.push(id.to_vec());
             Ok(ids.len() <= ids_max)
         })?;
@@ -66,7 +66,7 @@ impl RankedRun<'_> {
     fn preselected_max(&self) -> Result<usize, QueryError> {
         let documents = self.view.counts(self.collection)?.documents as f64;
         let items = (self.query.offset + self.query.limit + 1).max(CANDIDATES_MIN) as f64;
-        let even = (IDS_PER_DOCUMENT * items * documents).sqrt() as usize;
-        Ok(even.min(candidates_max(self.view)))
+        let break_even = (IDS_PER_DOCUMENT * items * documents).sqrt() as usize;
+        Ok(break_even.min(candidates_max(self.view)))
     }
 }

@@ -37,12 +37,12 @@ const ID_BYTES: usize = 64;
 pub(super) type RankedId = (i64, Vec<u8>);
 
 /// Keeps the `wanted` best-ranked documents.
-pub(super) struct FirstOnes {
+pub(super) struct TopRanked {
     wanted: usize,
     pub(super) found: BTreeSet<RankedId>,
 }
 
-impl FirstOnes {
+impl TopRanked {
     pub(super) fn new(wanted: usize) -> Self {
         Self { wanted, found: BTreeSet::new() }
     }
@@ -64,17 +64,21 @@ impl FirstOnes {
 
 /// Yields documents in rank order.
 pub(super) trait RankedSource {
-    /// The first `wanted` documents after the position `behind`. Returns fewer only if there are no
+    /// The first `wanted` documents after the position `after`. Returns fewer only if there are no
     /// more.
-    fn best(&self, behind: Option<&RankedId>, wanted: usize) -> Result<Vec<RankedId>, QueryError>;
+    fn find_best(
+        &self,
+        after: Option<&RankedId>,
+        wanted: usize,
+    ) -> Result<Vec<RankedId>, QueryError>;
 
     /// The statistics that ranks depend on, to be stored in the cursor.
-    fn basis(&self) -> Vec<u64> {
+    fn statistics(&self) -> Vec<u64> {
         Vec::new()
     }
 
     /// The member that reports `rank` in a result.
-    fn shown(&self, rank: i64) -> (&'static str, Value);
+    fn render_rank(&self, rank: i64) -> (&'static str, Value);
 
     /// Whether every document that it finds matches the whole filter.
     fn covers_filter(&self) -> bool {
@@ -83,7 +87,7 @@ pub(super) trait RankedSource {
 
     /// Whether `rank` is the document's best. A document with several values has several entries,
     /// and only the best one counts.
-    fn is_place_of(&self, _document: &Value, _rank: i64) -> bool {
+    fn is_best_rank(&self, _document: &Value, _rank: i64) -> bool {
         true
     }
 }
@@ -104,16 +108,16 @@ pub(super) struct RankedRun<'a> {
 
 /// The contents of a cursor: the last position, and the statistics that ranks depend on.
 pub(super) struct RankedStart {
-    pub(super) basis: Vec<u64>,
-    behind: RankedId,
+    pub(super) statistics: Vec<u64>,
+    after: RankedId,
 }
 
 impl RankedStart {
-    fn read(place: CursorPosition) -> Option<Self> {
-        let CursorPosition::Key(key, id) = place else { return None };
-        let [Value::Int(rank), basis @ ..] = &key[..] else { return None };
-        let basis = basis.iter().map(Value::as_u64).collect::<Option<Vec<u64>>>()?;
-        Some(Self { basis, behind: (*rank, id.into_bytes()) })
+    fn read(position: CursorPosition) -> Option<Self> {
+        let CursorPosition::Key(key, id) = position else { return None };
+        let [Value::Int(rank), statistics @ ..] = &key[..] else { return None };
+        let statistics = statistics.iter().map(Value::as_u64).collect::<Option<Vec<u64>>>()?;
+        Some(Self { statistics, after: (*rank, id.into_bytes()) })
     }
 }
 
@@ -132,8 +136,8 @@ impl StateView {
     ) -> Result<(DocumentPage, QueryCost), QueryError> {
         query.check_text_index(collection)?;
         self.check_vectors(collection, query, query.as_of.unwrap_or(self.revision()))?;
-        if query.order.is_combined() {
-            return self.list_combined(collection, query, expired);
+        if query.order.is_hybrid() {
+            return self.list_hybrid(collection, query, expired);
         }
         let others = other_conditions(query);
         let (revision, others, preselected) = (self.revision(), others.as_ref(), None);
@@ -144,19 +148,19 @@ impl StateView {
             let by_id = ListQuery { order: SortOrder::default(), ..query.clone() };
             return self.run(collection, &by_id, expired);
         }
-        let (start, revision) = self.begin(collection, query)?;
+        let (start, revision) = self.resolve_cursor(collection, query)?;
         let start = match start {
             None => None,
-            Some(place) => Some(RankedStart::read(place).ok_or_else(cursor::invalid)?),
+            Some(position) => Some(RankedStart::read(position).ok_or_else(cursor::invalid)?),
         };
         let run = RankedRun { revision, ..now };
         let preselected = run.preselect()?;
         let run = RankedRun { preselected: preselected.as_ref(), ..run };
         let source = match query.order.is_by_relevance() {
-            true => run.by_relevance(start.as_ref())?,
-            false => run.by_distance()?,
+            true => run.open_relevance_source(start.as_ref())?,
+            false => run.open_distance_source()?,
         };
-        let (mut page, mut cost) = run.read_page(&*source, start.map(|start| start.behind))?;
+        let (mut page, mut cost) = run.read_page(&*source, start.map(|start| start.after))?;
         if query.count != CountMode::None {
             let counted = ListQuery {
                 order: SortOrder::default(),
@@ -184,18 +188,18 @@ impl RankedRun<'_> {
     fn read_page(
         &self,
         source: &dyn RankedSource,
-        mut behind: Option<RankedId>,
+        mut after: Option<RankedId>,
     ) -> Result<(DocumentPage, QueryCost), QueryError> {
         let Self { view, collection, query, revision, .. } = *self;
-        let mut skip = if behind.is_some() { 0 } else { query.offset };
+        let mut skip = if after.is_some() { 0 } else { query.offset };
         let covers_filter = source.covers_filter();
         let mut page = RankedPage::new(self, covers_filter);
         // If every candidate matches, the first page needs no extra ones.
-        let least = if covers_filter && behind.is_none() { 1 } else { CANDIDATES_MIN };
+        let least = if covers_filter && after.is_none() { 1 } else { CANDIDATES_MIN };
         // A deep page is reached in several steps.
         let mut wanted = (skip + query.limit + 1).clamp(least, candidates_max(view));
         loop {
-            let candidates = source.best(behind.as_ref(), wanted)?;
+            let candidates = source.find_best(after.as_ref(), wanted)?;
             for candidates in candidates.chunks(FETCHED_MAX) {
                 if !page.add(source, candidates, &mut skip)? {
                     break;
@@ -204,12 +208,12 @@ impl RankedRun<'_> {
             if page.next.is_some() || candidates.len() < wanted {
                 break;
             }
-            behind = candidates.last().cloned();
+            after = candidates.last().cloned();
             wanted = wanted.saturating_mul(CANDIDATES_FACTOR).min(candidates_max(view));
         }
         let seal = |(rank, id): (i64, String)| {
-            let basis = source.basis().into_iter().map(Value::from);
-            let key = std::iter::once(Value::Int(rank)).chain(basis).collect();
+            let statistics = source.statistics().into_iter().map(Value::from);
+            let key = std::iter::once(Value::Int(rank)).chain(statistics).collect();
             let position = PagePosition { revision, key, id };
             view.seal_cursor(position, 0, &fingerprint(collection, query))
         };
@@ -220,7 +224,7 @@ impl RankedRun<'_> {
 }
 
 /// Appends a member to a document.
-fn with_member(document: &[u8], (name, value): (&str, Value)) -> Bytes {
+fn append_member(document: &[u8], (name, value): (&str, Value)) -> Bytes {
     let fields = document.strip_suffix(b"}").unwrap_or(document);
     let member = format!(",\"{name}\":{value}}}");
     [fields, member.as_bytes()].concat().into()
@@ -231,7 +235,7 @@ struct RankedPage<'a> {
     run: &'a RankedRun<'a>,
     /// What documents are checked against.
     filter: Option<&'a Filter>,
-    policies_now: Option<crate::catalog::policy::DocumentAccess>,
+    policies_for_latest: Option<crate::catalog::policy::DocumentAccess>,
     early: EarlyCheck<'a>,
     reader: BodyReader,
     items: Vec<Bytes>,
@@ -249,7 +253,11 @@ impl<'a> RankedPage<'a> {
         Self {
             run,
             filter,
-            policies_now: run.query.policies_now(run.view, run.collection, run.revision),
+            policies_for_latest: run.query.policies_for_latest(
+                run.view,
+                run.collection,
+                run.revision,
+            ),
             early: EarlyCheck::new(run.others),
             reader: BodyReader::new(run.query.members_with(filter)),
             items: Vec::new(),
@@ -274,7 +282,7 @@ impl<'a> RankedPage<'a> {
         let prefix = collection.id.to_be_bytes();
         let mut wanted = PackedKeys::with_capacity(candidates.len());
         candidates.iter().for_each(|(_, id)| wanted.push(keys::doc_parts(&prefix, id)));
-        let documents = view.documents_of(collection.id, &wanted, revision)?;
+        let documents = view.read_documents_at(collection.id, &wanted, revision)?;
         for ((rank, id), document) in candidates.iter().zip(documents) {
             let Some(document) = document else {
                 let problem = "an entry points to a missing document";
@@ -289,8 +297,8 @@ impl<'a> RankedPage<'a> {
             let value = value.map_err(|error| Error::malformed("a document", error))?;
             let id = std::str::from_utf8(id).map_err(|e| Error::malformed("an id", e))?;
             let matches = deadline::matches_in_time(self.filter, value, &meter)?
-                && source.is_place_of(value, *rank)
-                && match &self.policies_now {
+                && source.is_best_rank(value, *rank)
+                && match &self.policies_for_latest {
                     Some(access) => view.admits_latest(access, collection, id)?,
                     None => true,
                 };
@@ -307,17 +315,17 @@ impl<'a> RankedPage<'a> {
                 self.next = self.last.take();
                 return Ok(false);
             }
-            let shown = source.shown(*rank);
+            let rank_member = source.render_rank(*rank);
             let item: Bytes = match &query.select {
                 Some(select) => {
                     let mut value = value.clone();
                     if let Value::Object(members) = &mut value {
-                        members.retain(|(name, _)| name != shown.0);
-                        members.push((shown.0.to_owned(), shown.1));
+                        members.retain(|(name, _)| name != rank_member.0);
+                        members.push((rank_member.0.to_owned(), rank_member.1));
                     }
                     select.apply(&value).to_bytes().into()
                 }
-                None => with_member(&document.body, shown),
+                None => append_member(&document.body, rank_member),
             };
             self.bytes += item.len();
             self.items.push(item);

@@ -17,10 +17,10 @@ use super::block_max::{self, ScoredWord};
 use super::deadline::{self, DeadlineCheck};
 use super::entries::IndexWalk;
 use super::preselection::PreselectedIds;
-use super::ranked::{FirstOnes, RankedId, RankedRun, RankedSource, RankedStart, candidates_max};
+use super::ranked::{RankedId, RankedRun, RankedSource, RankedStart, TopRanked, candidates_max};
 use super::segments::SegmentSource;
 use super::word_postings::{WordPostings, read_weight};
-use crate::document::index::{CompiledIndex, EntryRange, SearchIndex, entries_of_terms};
+use crate::document::index::{CompiledIndex, EntryRange, SearchIndex, list_term_ranges};
 use crate::document::json::Value;
 use crate::document::order::RELEVANCE;
 use crate::document::query_error::QueryError;
@@ -37,7 +37,7 @@ const DOCUMENTS_PER_CHECK: usize = 4_096;
 /// Fixed statistics for callers under policies. The true ones would reveal how many documents they
 /// cannot read, and which words those contain.
 const SCALE_UNDER_POLICIES: RelevanceScale = RelevanceScale { documents: 1_000, entries: 100_000 };
-const FOUND_UNDER_POLICIES: u64 = 10;
+const FREQUENCY_UNDER_POLICIES: u64 = 10;
 
 /// A document ID, and the weight of a word in that document.
 type WeightedId = (Vec<u8>, WordWeight);
@@ -63,7 +63,7 @@ struct SearchWord {
     /// Whether every match must contain it.
     is_required: bool,
     /// The number of its index entries.
-    found: u64,
+    frequency: u64,
 }
 
 impl<'a> RankedRun<'a> {
@@ -73,7 +73,7 @@ impl<'a> RankedRun<'a> {
     }
 
     /// The documents by relevance.
-    pub(super) fn by_relevance(
+    pub(super) fn open_relevance_source(
         &self,
         start: Option<&RankedStart>,
     ) -> Result<Box<dyn RankedSource + 'a>, QueryError> {
@@ -106,7 +106,7 @@ impl<'a> RankedRun<'a> {
         match start {
             None if needs_counts => run.measure_frequencies()?,
             None => run.assume_equal_frequencies(),
-            Some(start) => run.restore_statistics(&start.basis).ok_or_else(cursor::invalid)?,
+            Some(start) => run.restore_statistics(&start.statistics).ok_or_else(cursor::invalid)?,
         }
         Ok(Box::new(run))
     }
@@ -141,9 +141,9 @@ impl<'a> RankedRun<'a> {
                 searches.iter().flat_map(|(search, _)| search.words()).collect();
             words.truncate(RANKED_WORDS_MAX);
             let word = |word: TermGroup| SearchWord {
-                ranges: entries_of_terms(&word.ranges),
+                ranges: list_term_ranges(&word.ranges),
                 is_required: required.iter().any(|group| group.ranges == word.ranges),
-                found: 0,
+                frequency: 0,
             };
             Some((index, words.into_iter().map(word).collect()))
         })
@@ -170,7 +170,7 @@ impl SearchRun<'_> {
             entries: view.index_counts(collection, index)?.entries,
         };
         for (number, word) in self.words.iter_mut().enumerate() {
-            word.found = match &self.postings {
+            word.frequency = match &self.postings {
                 Some(postings) => postings[number].entries,
                 None => {
                     view.count_all_entries(collection.id, index, revision, &word.ranges, expired)?
@@ -183,28 +183,31 @@ impl SearchRun<'_> {
     /// Treats all words as equally rare.
     fn assume_equal_frequencies(&mut self) {
         self.scale = SCALE_UNDER_POLICIES;
-        self.words.iter_mut().for_each(|word| word.found = FOUND_UNDER_POLICIES);
+        self.words.iter_mut().for_each(|word| word.frequency = FREQUENCY_UNDER_POLICIES);
     }
 
     /// Restores the statistics from a cursor.
-    fn restore_statistics(&mut self, basis: &[u64]) -> Option<()> {
-        let [documents, entries, found @ ..] = basis else { return None };
+    fn restore_statistics(&mut self, statistics: &[u64]) -> Option<()> {
+        let [documents, entries, frequencies @ ..] = statistics else { return None };
         self.scale = RelevanceScale { documents: *documents, entries: *entries };
-        if found.len() != self.words.len() {
+        if frequencies.len() != self.words.len() {
             return None;
         }
-        self.words.iter_mut().zip(found).for_each(|(word, found)| word.found = *found);
+        self.words
+            .iter_mut()
+            .zip(frequencies)
+            .for_each(|(word, frequency)| word.frequency = *frequency);
         Some(())
     }
 }
 
 impl RankedSource for SearchRun<'_> {
-    fn basis(&self) -> Vec<u64> {
-        let found = self.words.iter().map(|word| word.found);
-        [self.scale.documents, self.scale.entries].into_iter().chain(found).collect()
+    fn statistics(&self) -> Vec<u64> {
+        let frequencies = self.words.iter().map(|word| word.frequency);
+        [self.scale.documents, self.scale.entries].into_iter().chain(frequencies).collect()
     }
 
-    fn shown(&self, rank: i64) -> (&'static str, Value) {
+    fn render_rank(&self, rank: i64) -> (&'static str, Value) {
         (RELEVANCE, Value::Float(-rank as f64 / 1e6))
     }
 
@@ -212,31 +215,35 @@ impl RankedSource for SearchRun<'_> {
         self.covers_filter
     }
 
-    fn best(&self, behind: Option<&RankedId>, wanted: usize) -> Result<Vec<RankedId>, QueryError> {
-        let Some(postings) = &self.postings else { return self.merge_stored(behind, wanted) };
+    fn find_best(
+        &self,
+        after: Option<&RankedId>,
+        wanted: usize,
+    ) -> Result<Vec<RankedId>, QueryError> {
+        let Some(postings) = &self.postings else { return self.merge_stored(after, wanted) };
         let words = self.words.iter().zip(postings).map(|(word, postings)| ScoredWord {
             postings,
-            scores: self.scale.tabulate(word.found),
+            scores: self.scale.tabulate(word.frequency),
             is_required: word.is_required,
         });
         let preselected = self.preselected.map(PreselectedIds::as_slice);
-        block_max::find_best(words.collect(), preselected, behind, wanted, self.expired)
+        block_max::find_best(words.collect(), preselected, after, wanted, self.expired)
     }
 }
 
 impl SearchRun<'_> {
-    /// [`RankedSource::best`] without the cache: scores every candidate in the stored entries.
+    /// [`RankedSource::find_best`] without the cache: scores every candidate in the stored entries.
     fn merge_stored(
         &self,
-        behind: Option<&RankedId>,
+        after: Option<&RankedId>,
         wanted: usize,
     ) -> Result<Vec<RankedId>, QueryError> {
         let mut words: Vec<WordWalk<'_>> =
             self.words.iter().map(|word| WordWalk::new(self, word)).collect();
         words.iter_mut().try_for_each(WordWalk::advance)?;
         let has_required = self.words.iter().any(|word| word.is_required);
-        let mut best = FirstOnes::new(wanted);
-        let (mut met, mut id) = (0, Vec::new());
+        let mut best = TopRanked::new(wanted);
+        let (mut visited, mut id) = (0, Vec::new());
         let mut preselected = self.preselected.map(PreselectedIds::as_slice);
         loop {
             // The next document that may contain all required words.
@@ -256,10 +263,10 @@ impl SearchRun<'_> {
             let Some(next) = next else { break };
             id.clone_from(next);
             for walk in &mut words {
-                walk.pass_to(&id)?;
+                walk.skip_to(&id)?;
             }
-            met += 1;
-            if met % DOCUMENTS_PER_CHECK == 0 {
+            visited += 1;
+            if visited % DOCUMENTS_PER_CHECK == 0 {
                 deadline::check(self.expired)?;
             }
             let lacks_word = words.iter().any(|walk| walk.word.is_required && !walk.is_at(&id));
@@ -268,8 +275,8 @@ impl SearchRun<'_> {
             }
             let here = words.iter().filter(|walk| walk.is_at(&id));
             let relevance: i64 =
-                here.map(|walk| self.scale.of_word(walk.weight, walk.word.found)).sum();
-            if behind.is_none_or(|behind| (-relevance, &id[..]) > (behind.0, &behind.1[..])) {
+                here.map(|walk| self.scale.of_word(walk.weight, walk.word.frequency)).sum();
+            if after.is_none_or(|after| (-relevance, &id[..]) > (after.0, &after.1[..])) {
                 best.add(-relevance, &id);
             }
             for walk in words.iter_mut().filter(|walk| walk.is_at(&id)) {
@@ -295,14 +302,14 @@ enum WordEntries<'a> {
     /// The entries of a single term.
     One(Box<IndexWalk<'a>>),
     /// The entries of several terms, sorted in batches that fit in memory.
-    Sorted { ids: std::vec::IntoIter<WeightedId>, behind: Option<Vec<u8>>, more: bool },
+    Sorted { ids: std::vec::IntoIter<WeightedId>, after: Option<Vec<u8>>, more: bool },
 }
 
 impl<'a> WordWalk<'a> {
     fn new(run: &'a SearchRun<'a>, word: &'a SearchWord) -> Self {
         let entries = match is_one_term(run.index, &word.ranges) {
             true => WordEntries::One(Box::new(run.walk(&word.ranges))),
-            false => WordEntries::Sorted { ids: Vec::new().into_iter(), behind: None, more: true },
+            false => WordEntries::Sorted { ids: Vec::new().into_iter(), after: None, more: true },
         };
         let weight = WordWeight::new(1, 1);
         Self { run, word, entries, id: Vec::new(), weight, is_done: false }
@@ -323,7 +330,7 @@ impl<'a> WordWalk<'a> {
                     self.weight = read_weight(walk.role())?;
                 }
             }
-            WordEntries::Sorted { ids, behind, more } => loop {
+            WordEntries::Sorted { ids, after, more } => loop {
                 if let Some((id, weight)) = ids.next() {
                     (self.id, self.weight) = (id, weight);
                     break;
@@ -333,8 +340,8 @@ impl<'a> WordWalk<'a> {
                     break;
                 }
                 let (next, has_more) =
-                    self.run.read_in_id_order(&self.word.ranges, behind.as_deref())?;
-                *behind = next.last().map(|(id, _)| id.clone());
+                    self.run.read_in_id_order(&self.word.ranges, after.as_deref())?;
+                *after = next.last().map(|(id, _)| id.clone());
                 (*ids, *more) = (next.into_iter(), has_more);
             },
         }
@@ -342,7 +349,7 @@ impl<'a> WordWalk<'a> {
     }
 
     /// Advances to the first document at or after `id`.
-    fn pass_to(&mut self, id: &[u8]) -> Result<(), QueryError> {
+    fn skip_to(&mut self, id: &[u8]) -> Result<(), QueryError> {
         for _ in 0..STEPS_MAX {
             if self.is_done || *self.id >= *id {
                 return Ok(());
@@ -353,7 +360,7 @@ impl<'a> WordWalk<'a> {
             && !self.is_done
             && *self.id < *id
         {
-            walk.pass_to([term, id].concat());
+            walk.skip_to([term, id].concat());
             self.advance()?;
         }
         while !self.is_done && *self.id < *id {
@@ -366,22 +373,23 @@ impl<'a> WordWalk<'a> {
 impl<'a> SearchRun<'a> {
     fn walk(&'a self, ranges: &[EntryRange]) -> IndexWalk<'a> {
         let Self { view, collection, index, revision, expired, .. } = *self;
-        IndexWalk::new(view, collection.id, index, revision, ranges.to_vec(), false).until(expired)
+        IndexWalk::new(view, collection.id, index, revision, ranges.to_vec(), false)
+            .with_deadline(expired)
     }
 
-    /// The first documents after the ID `behind` that have any of several terms, and whether there
+    /// The first documents after the ID `after` that have any of several terms, and whether there
     /// are more.
     fn read_in_id_order(
         &'a self,
         ranges: &[EntryRange],
-        behind: Option<&[u8]>,
+        after: Option<&[u8]>,
     ) -> Result<(Vec<WeightedId>, bool), QueryError> {
         let ids_max = candidates_max(self.view) / self.words.len().max(1);
         let (mut first, mut more) = (BTreeMap::<Vec<u8>, WordWeight>::new(), false);
-        let mut walk = self.walk(ranges).in_one();
+        let mut walk = self.walk(ranges).single_scan();
         while walk.advance()? {
             let id = walk.id()?;
-            if behind.is_some_and(|behind| id <= behind) {
+            if after.is_some_and(|after| id <= after) {
                 continue;
             }
             let weight = read_weight(walk.role())?;

@@ -102,7 +102,7 @@ pub(in crate::query::view) struct ListResult {
 
 impl QueryRun<'_> {
     /// Reads a page from an access path that is in the requested order, starting after the cursor.
-    pub(in crate::query::view) fn ordered(
+    pub(in crate::query::view) fn read_ordered_page(
         &self,
         access: &PlannedAccess,
     ) -> Result<ListResult, QueryError> {
@@ -113,12 +113,12 @@ impl QueryRun<'_> {
         // A count includes all matches, so it begins at the start.
         let counting = self.counts_matches();
         let start = self.start.as_ref().filter(|_| !counting);
-        let looks_behind = counting && self.start.is_some();
-        let read = MemberReads::from_needed(self.query.select.is_some() || looks_behind);
-        let alone = self.query.filter.is_some() && !access.covers();
-        let met = self.each(access, start, read, |met, value| {
+        let skips_to_cursor = counting && self.start.is_some();
+        let read = MemberReads::from_needed(self.query.select.is_some() || skips_to_cursor);
+        let copies_body = self.query.filter.is_some() && !access.covers();
+        let result = self.visit_matches(access, start, read, |scanned, value| {
             matched += 1;
-            if looks_behind && !self.is_behind_start(value, met.id)? {
+            if skips_to_cursor && !self.is_after_cursor(value, scanned.id)? {
                 return Ok(true);
             }
             if skip > 0 {
@@ -129,16 +129,16 @@ impl QueryRun<'_> {
                 more = true;
                 return Ok(counting);
             }
-            let item = self.project(met, value, alone);
+            let item = self.project(scanned, value, copies_body);
             bytes += item.len();
             items.push(item);
             // Only the last document's sort key is needed, for the cursor.
             if items.len() >= self.query.limit || bytes > self.page_bytes_max() {
-                last = Some((self.key(&met.body)?, met.id.to_owned()));
+                last = Some((self.key(&scanned.body)?, scanned.id.to_owned()));
             }
             Ok(true)
         });
-        met.map_err(|error| match error {
+        result.map_err(|error| match error {
             // Suggest half as many items, which leaves time for the extra one that shows whether
             // more follow.
             QueryError::OutOfTime { .. } if !counting => {
@@ -146,8 +146,12 @@ impl QueryRun<'_> {
             }
             error => error,
         })?;
-        let met_all = counting || (self.start.is_none() && !more);
-        Ok(ListResult { items, next: last.filter(|_| more), count: self.count(matched, met_all)? })
+        let saw_all_matches = counting || (self.start.is_none() && !more);
+        Ok(ListResult {
+            items,
+            next: last.filter(|_| more),
+            count: self.count(matched, saw_all_matches)?,
+        })
     }
 
     fn page_bytes_max(&self) -> usize {
@@ -156,23 +160,23 @@ impl QueryRun<'_> {
 
     /// Whether all matches have to be read for the count.
     pub(super) fn counts_matches(&self) -> bool {
-        self.query.count == CountMode::Exact && !self.count_is_kept() && self.counter.is_none()
+        self.query.count == CountMode::Exact && !self.uses_stored_count() && self.counter.is_none()
     }
 
     /// Whether the count is the collection's maintained document count.
-    pub(in crate::query::view) fn count_is_kept(&self) -> bool {
+    pub(in crate::query::view) fn uses_stored_count(&self) -> bool {
         let matches_all = self.query.filter.as_ref().is_none_or(|all| all.conditions.is_empty());
         matches_all && self.revision == self.view.revision()
     }
 
-    /// The requested count, given that the scan has found `matched` matches. `met_all` means that
-    /// there are no others.
-    fn count(&self, matched: u64, met_all: bool) -> Result<Option<u64>, QueryError> {
+    /// The requested count, given that the scan has found `matched` matches. `saw_all_matches`
+    /// means that there are no others.
+    fn count(&self, matched: u64, saw_all_matches: bool) -> Result<Option<u64>, QueryError> {
         let Self { view, collection, revision, .. } = *self;
         Ok(match (self.query.count, self.counter) {
             (CountMode::None, _) => None,
-            _ if self.count_is_kept() => Some(view.counts(collection)?.documents),
-            _ if met_all => Some(matched),
+            _ if self.uses_stored_count() => Some(view.counts(collection)?.documents),
+            _ if saw_all_matches => Some(matched),
             (CountMode::Exact, Some(IndexScan { index, ranges, .. })) => Some(
                 view.count_all_entries(collection.id, index, revision, ranges, self.expired)?,
             ),
@@ -185,7 +189,7 @@ impl QueryRun<'_> {
         sort_key(body, &self.members, &self.query.order)
     }
 
-    fn is_behind_start(&self, document: &Value, id: &str) -> Result<bool, QueryError> {
+    fn is_after_cursor(&self, document: &Value, id: &str) -> Result<bool, QueryError> {
         let Some(start) = &self.start else { return Ok(true) };
         let order = self.query.order.compare_document(document, id, (&start.key, &start.id));
         Ok(order.map_err(invalid_order_error)?.is_gt())
@@ -195,7 +199,7 @@ impl QueryRun<'_> {
     /// cursor, so memory is bounded by the page. With an offset, only sort keys are kept, and the
     /// page's documents are fetched again. If an index provides a prefix of the order, the scan
     /// ends after the ties of the page's last row.
-    pub(in crate::query::view) fn sorted(
+    pub(in crate::query::view) fn read_sorted_page(
         &self,
         access: &PlannedAccess,
     ) -> Result<ListResult, QueryError> {
@@ -219,16 +223,16 @@ impl QueryRun<'_> {
             _ => 0,
         };
         let start = self.start.as_ref().filter(|_| sorted_keys > 0);
-        let resumed = start.map(|start| access.clone().behind(order, &start.key, &start.id));
+        let resumed = start.map(|start| access.clone().resume_after(order, &start.key, &start.id));
         let access = resumed.as_ref().unwrap_or(access);
-        let parts = self.each_in_parts(access, memory, new, |best, met, value| {
+        let parts = self.visit_in_parallel(access, memory, new, |best, scanned, value| {
             best.matched += 1;
-            if !self.is_behind_start(value, met.id)? {
+            if !self.is_after_cursor(value, scanned.id)? {
                 return Ok(true);
             }
-            if let Some(last) = best.last_of_enough()
+            if let Some(last) = best.peek_last_if_full()
                 && order
-                    .compare_document(value, met.id, (&last.key, &last.id))
+                    .compare_document(value, scanned.id, (&last.key, &last.id))
                     .map_err(invalid_order_error)?
                     .is_gt()
             {
@@ -239,15 +243,15 @@ impl QueryRun<'_> {
             let key = order.key(value).map_err(invalid_order_error)?;
             // Copy the body, because documents fetched together share a buffer that it would keep
             // alive.
-            let body = (skip == 0).then(|| Bytes::copy_from_slice(&met.body));
-            best.add(CandidateRow { key, id: met.id.to_owned(), body });
+            let body = (skip == 0).then(|| Bytes::copy_from_slice(&scanned.body));
+            best.add(CandidateRow { key, id: scanned.id.to_owned(), body });
             Ok(true)
         })?;
         let mut parts = parts.into_iter();
         let mut best = parts.next().unwrap_or_else(new);
         parts.for_each(|part| best.add_all(part));
-        let met_all = sorted_keys == 0 || (start.is_none() && !best.more);
-        let (count, mut more) = (self.count(best.matched, met_all)?, best.more);
+        let saw_all_matches = sorted_keys == 0 || (start.is_none() && !best.more);
+        let (count, mut more) = (self.count(best.matched, saw_all_matches)?, best.more);
         let (mut items, mut last, mut bytes) = (Vec::new(), None, 0);
         let mut reader = body::BodyReader::new(self.members.clone());
         for row in best.into_rows().skip(skip) {
@@ -257,7 +261,7 @@ impl QueryRun<'_> {
             }
             let body = match row.body {
                 Some(body) => body,
-                None => self.met_before(&row.id)?,
+                None => self.refetch_document(&row.id)?,
             };
             let item: Bytes = match &self.query.select {
                 Some(select) => select
@@ -274,7 +278,7 @@ impl QueryRun<'_> {
     }
 
     /// Reads a document again.
-    fn met_before(&self, id: &str) -> Result<Bytes, QueryError> {
+    fn refetch_document(&self, id: &str) -> Result<Bytes, QueryError> {
         let found = self.view.document_at(self.collection.id, id.as_bytes(), self.revision)?;
         let lost = || {
             Error::malformed(
@@ -285,21 +289,22 @@ impl QueryRun<'_> {
         Ok(found.ok_or_else(lost)?.body)
     }
 
-    /// Visits documents as [`QueryRun::each`] does, through one access path. It also stops after
-    /// `vain_max` non-matching documents, and then returns the position.
-    pub(in crate::query::view) fn each_by(
+    /// Visits documents as [`QueryRun::visit_matches`] does, through one access path. It also stops
+    /// after `misses_max` non-matching documents, and then returns the position.
+    pub(in crate::query::view) fn visit_path(
         &self,
         access: &PlannedAccess,
         start: Option<&PagePosition>,
-        vain_max: u64,
+        misses_max: u64,
         read: MemberReads,
         visit: &mut impl FnMut(&SourceDocument<'_>, &Value) -> Result<bool, QueryError>,
     ) -> Result<Option<PagePosition>, QueryError> {
-        let behind;
+        let resumed_access;
         let access = match start {
             Some(start) => {
-                behind = access.clone().behind(&self.query.order, &start.key, &start.id);
-                &behind
+                resumed_access =
+                    access.clone().resume_after(&self.query.order, &start.key, &start.id);
+                &resumed_access
             }
             None => access,
         };
@@ -309,38 +314,38 @@ impl QueryRun<'_> {
         let filter = residual.as_ref().or(filter);
         let reads = filter.is_some() || read == MemberReads::Always;
         let Self { view, collection, .. } = *self;
-        let policies_now = self.query.policies_now(view, collection, self.revision);
+        let policies_for_latest = self.query.policies_for_latest(view, collection, self.revision);
         let mut reader = body::BodyReader::new(self.members.clone());
         let mut source = DocumentSource::new(self, access);
         let (mut actual, meter) = (QueryCost::default(), WorkMeter::with_deadline(self.expired));
         let (mut steps, mut bytes, mut last) = (0, 0, None);
-        while let Some(met) = source.next()? {
-            (steps, bytes) = (steps + 1, bytes + met.body.len());
+        while let Some(scanned) = source.next()? {
+            (steps, bytes) = (steps + 1, bytes + scanned.body.len());
             if steps == STEPS_PER_CHECK || bytes >= BYTES_PER_CHECK {
                 (steps, bytes) = (0, 0);
                 self.check_time()?;
             }
-            let value = match met.body {
+            let value = match scanned.body {
                 DocumentBody::Fields(value) => value,
-                _ if reads => reader.read(&met.body).map_err(corrupt_document_error)?,
+                _ if reads => reader.read(&scanned.body).map_err(corrupt_document_error)?,
                 _ => &Value::Null,
             };
             let matches = deadline::matches_in_time(filter, value, &meter)?
-                && match &policies_now {
-                    Some(access) => view.admits_latest(access, collection, met.id)?,
+                && match &policies_for_latest {
+                    Some(access) => view.admits_latest(access, collection, scanned.id)?,
                     None => true,
                 };
             actual.examined += 1;
-            actual.examined_bytes += met.body.len() as u64;
+            actual.examined_bytes += scanned.body.len() as u64;
             actual.matched += u64::from(matches);
-            if matches && !visit(&met, value)? {
+            if matches && !visit(&scanned, value)? {
                 break;
             }
-            if !matches && actual.examined - actual.matched >= vain_max {
+            if !matches && actual.examined - actual.matched >= misses_max {
                 last = Some(PagePosition {
                     revision: self.revision,
-                    key: self.key(&met.body)?,
-                    id: met.id.to_owned(),
+                    key: self.key(&scanned.body)?,
+                    id: scanned.id.to_owned(),
                 });
                 break;
             }
@@ -358,13 +363,13 @@ impl QueryRun<'_> {
         if self.start.is_some() { 0 } else { self.query.offset }
     }
 
-    /// The document as it is returned. Documents fetched together share a buffer. `alone` copies
-    /// this one, so that it does not keep the memory of filtered-out documents alive.
-    fn project(&self, met: &SourceDocument<'_>, value: &Value, alone: bool) -> Bytes {
+    /// The document as it is returned. Documents fetched together share a buffer. `copies_body`
+    /// copies this one, so that it does not keep the memory of filtered-out documents alive.
+    fn project(&self, scanned: &SourceDocument<'_>, value: &Value, copies_body: bool) -> Bytes {
         match &self.query.select {
             Some(select) => select.apply(value).to_bytes().into(),
-            None if alone => Bytes::copy_from_slice(&met.body),
-            None => met.body.to_bytes(),
+            None if copies_body => Bytes::copy_from_slice(&scanned.body),
+            None => scanned.body.to_bytes(),
         }
     }
 }

@@ -38,7 +38,7 @@ impl SegmentSource<'_> {
         let end = prefix_end(prefix).unwrap_or_else(|| vec![u8::MAX; prefix.len() + 1]);
         let ranges = vec![(prefix.to_vec(), end)];
         let mut walk =
-            IndexWalk::new(view, collection, index, revision, ranges, false).until(expired);
+            IndexWalk::new(view, collection, index, revision, ranges, false).with_deadline(expired);
         while walk.advance()? {
             builder.push(walk.key()?, walk.role())?;
             if !build.grow(builder.bytes()) {

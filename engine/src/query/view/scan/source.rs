@@ -47,9 +47,9 @@ pub(in crate::query::view) struct SourceDocument<'a> {
 #[derive(Clone, Copy)]
 pub(super) enum DocumentBody<'a> {
     /// JSON borrowed from a scan.
-    Lent(&'a [u8]),
+    Borrowed(&'a [u8]),
     /// JSON in a reference-counted buffer.
-    Own(&'a Bytes),
+    Shared(&'a Bytes),
     /// The indexed fields, in an index-only scan.
     Fields(&'a Value),
 }
@@ -58,8 +58,8 @@ impl DocumentBody<'_> {
     /// A copy that outlives the source.
     pub(super) fn to_bytes(self) -> Bytes {
         match self {
-            DocumentBody::Lent(bytes) => Bytes::copy_from_slice(bytes),
-            DocumentBody::Own(bytes) => bytes.clone(),
+            DocumentBody::Borrowed(bytes) => Bytes::copy_from_slice(bytes),
+            DocumentBody::Shared(bytes) => bytes.clone(),
             DocumentBody::Fields(_) => Bytes::new(),
         }
     }
@@ -70,8 +70,8 @@ impl Deref for DocumentBody<'_> {
 
     fn deref(&self) -> &[u8] {
         match self {
-            DocumentBody::Lent(bytes) => bytes,
-            DocumentBody::Own(bytes) => bytes,
+            DocumentBody::Borrowed(bytes) => bytes,
+            DocumentBody::Shared(bytes) => bytes,
             DocumentBody::Fields(_) => &[],
         }
     }
@@ -87,7 +87,7 @@ impl<'a> DocumentSource<'a> {
                     if by_id.reverse {
                         ids.reverse();
                     }
-                    IdSource::Named(ids.into_iter())
+                    IdSource::Listed(ids.into_iter())
                 }
             },
             PlannedAccess::Index(scan) if scan.index_only => {
@@ -102,8 +102,10 @@ impl<'a> DocumentSource<'a> {
                     scan.list_ranges(),
                     scan.reverse,
                 );
-                let walk = walk.in_one().reversing_ties(scan.sequence.reverses_ties);
-                IdSource::Walked(Box::new(walk.of_wholes(scan.sort_keys_only).until(run.expired)))
+                let walk = walk.single_scan().reversing_ties(scan.sequence.reverses_ties);
+                IdSource::Index(Box::new(
+                    walk.with_sort_keys_only(scan.sort_keys_only).with_deadline(run.expired),
+                ))
             }
             PlannedAccess::Merged(merged) => {
                 IdSource::Gathered(Box::new(GatheredIds::new(run, merged)))
@@ -118,20 +120,20 @@ impl<'a> DocumentSource<'a> {
             DocumentSource::Fetch(fetched) => fetched.ids.bytes(),
             DocumentSource::Scan(_) | DocumentSource::IndexOnly(_) => 0,
         };
-        let met = match self {
+        let next = match self {
             DocumentSource::Scan(scanned) => {
                 scanned.next()?.map(|BorrowedDocument { id, revision, body }| {
-                    (id, revision, DocumentBody::Lent(body))
+                    (id, revision, DocumentBody::Borrowed(body))
                 })
             }
-            DocumentSource::Fetch(fetched) => fetched
-                .next()?
-                .map(|(id, document)| (id, document.revision, DocumentBody::Own(&document.body))),
+            DocumentSource::Fetch(fetched) => fetched.next()?.map(|(id, document)| {
+                (id, document.revision, DocumentBody::Shared(&document.body))
+            }),
             DocumentSource::IndexOnly(entries) => {
                 entries.next()?.map(|value| (&b""[..], 0, DocumentBody::Fields(value)))
             }
         };
-        let Some((id, revision, body)) = met else { return Ok(None) };
+        let Some((id, revision, body)) = next else { return Ok(None) };
         let id = std::str::from_utf8(id).map_err(|e| Error::malformed("an id", e))?;
         Ok(Some(SourceDocument { id, revision, body, ids_bytes }))
     }
@@ -146,7 +148,7 @@ pub(super) struct DocumentScan<'a> {
     reverse: bool,
     /// Remaining ranges, the next one last.
     ranges: Vec<&'a EntryRange>,
-    running: Option<DocumentsAt<'a>>,
+    active_range: Option<DocumentsAt<'a>>,
 }
 
 impl<'a> DocumentScan<'a> {
@@ -157,28 +159,36 @@ impl<'a> DocumentScan<'a> {
         }
         let (view, revision, collection, expired) =
             (run.view, run.revision, run.collection.id, run.expired);
-        Self { view, collection, revision, expired, reverse: by_id.reverse, ranges, running: None }
+        Self {
+            view,
+            collection,
+            revision,
+            expired,
+            reverse: by_id.reverse,
+            ranges,
+            active_range: None,
+        }
     }
 
     /// The next document.
     pub(super) fn next(&mut self) -> Result<Option<BorrowedDocument<'_>>, QueryError> {
         loop {
-            match &mut self.running {
-                Some(running) => {
-                    if running.advance()? {
+            match &mut self.active_range {
+                Some(active_range) => {
+                    if active_range.advance()? {
                         break;
                     }
-                    self.running = None;
+                    self.active_range = None;
                 }
                 None => {
                     let Some(range) = self.ranges.pop() else { return Ok(None) };
                     let documents =
                         self.view.documents_at(self.collection, self.revision, range, self.reverse);
-                    self.running = Some(documents.until(self.expired));
+                    self.active_range = Some(documents.with_deadline(self.expired));
                 }
             }
         }
-        self.running.as_ref().map(DocumentsAt::lend).transpose()
+        self.active_range.as_ref().map(DocumentsAt::borrow_current).transpose()
     }
 }
 
@@ -188,12 +198,12 @@ pub(super) struct DocumentFetch<'a> {
     collection: u32,
     revision: u64,
     ids: IdSource<'a>,
-    batch: usize,
+    batch_max: usize,
     /// The keys of the current batch, and the documents found.
     keys: PackedKeys,
     documents: Vec<Option<DocumentRecord>>,
     /// The number of documents of the batch that were returned.
-    met: usize,
+    consumed: usize,
 }
 
 /// The maximum number of documents in a batch. Larger batches are no faster.
@@ -206,31 +216,31 @@ const FETCHED_BYTES_MAX: usize = 2 << 20;
 impl<'a> DocumentFetch<'a> {
     fn new<'r: 'a>(run: &QueryRun<'r>, ids: IdSource<'a>) -> Self {
         let (view, revision, collection) = (run.view, run.revision, run.collection.id);
-        let batch = (run.query.offset + run.query.limit + 1).clamp(1, FETCHED_MAX);
-        let (keys, documents) = (PackedKeys::with_capacity(batch), Vec::new());
-        Self { view, collection, revision, ids, batch, keys, documents, met: 0 }
+        let batch_max = (run.query.offset + run.query.limit + 1).clamp(1, FETCHED_MAX);
+        let (keys, documents) = (PackedKeys::with_capacity(batch_max), Vec::new());
+        Self { view, collection, revision, ids, batch_max, keys, documents, consumed: 0 }
     }
 
     fn next(&mut self) -> Result<Option<(&[u8], &DocumentRecord)>, QueryError> {
         while !self.advance()? {
-            if !self.fetch()? {
+            if !self.fetch_batch()? {
                 return Ok(None);
             }
         }
-        let place = self.met - 1;
-        Ok(self.documents[place]
+        let position = self.consumed - 1;
+        Ok(self.documents[position]
             .as_ref()
-            .map(|document| (keys::doc_id(self.keys.get(place)), document)))
+            .map(|document| (keys::doc_id(self.keys.get(position)), document)))
     }
 
     /// Advances to the next existing document of the batch. Returns false at its end.
     fn advance(&mut self) -> Result<bool, QueryError> {
-        while let Some(document) = self.documents.get(self.met) {
-            self.met += 1;
+        while let Some(document) = self.documents.get(self.consumed) {
+            self.consumed += 1;
             if document.is_some() {
                 return Ok(true);
             }
-            if self.ids.are_sure() {
+            if self.ids.must_exist() {
                 return Err(
                     Error::malformed("an index", "an entry points to a missing document").into()
                 );
@@ -240,13 +250,13 @@ impl<'a> DocumentFetch<'a> {
     }
 
     /// Fetches the next batch; false at the end.
-    fn fetch(&mut self) -> Result<bool, QueryError> {
+    fn fetch_batch(&mut self) -> Result<bool, QueryError> {
         self.keys.clear();
         let largest = self.documents.drain(..).flatten().map(|document| document.body.len()).max();
         let fitting = largest.map_or(FIRST_FETCHED_MAX, |bytes| FETCHED_BYTES_MAX / bytes.max(1));
-        self.ids.next(self.collection, fitting.clamp(1, self.batch), &mut self.keys)?;
-        self.documents = self.view.documents_of(self.collection, &self.keys, self.revision)?;
-        self.met = 0;
+        self.ids.next(self.collection, fitting.clamp(1, self.batch_max), &mut self.keys)?;
+        self.documents = self.view.read_documents_at(self.collection, &self.keys, self.revision)?;
+        self.consumed = 0;
         Ok(!self.documents.is_empty())
     }
 }
@@ -254,11 +264,11 @@ impl<'a> DocumentFetch<'a> {
 /// Where a [`DocumentFetch`] gets its IDs.
 enum IdSource<'a> {
     /// An index scan with one entry per document.
-    Walked(Box<IndexWalk<'a>>),
+    Index(Box<IndexWalk<'a>>),
     /// Sorted, deduplicated IDs, such as those of a union or an intersection.
     Gathered(Box<GatheredIds<'a>>),
     /// IDs listed in the filter, whose documents may not exist.
-    Named(std::vec::IntoIter<&'a [u8]>),
+    Listed(std::vec::IntoIter<&'a [u8]>),
 }
 
 impl IdSource<'_> {
@@ -266,7 +276,7 @@ impl IdSource<'_> {
     fn bytes(&self) -> usize {
         match self {
             IdSource::Gathered(gathered) => gathered.bytes,
-            IdSource::Walked(_) | IdSource::Named(_) => 0,
+            IdSource::Index(_) | IdSource::Listed(_) => 0,
         }
     }
 
@@ -279,7 +289,7 @@ impl IdSource<'_> {
     ) -> Result<(), QueryError> {
         let collection = &collection.to_be_bytes();
         match self {
-            IdSource::Walked(walk) => {
+            IdSource::Index(walk) => {
                 while keys.len() < max && walk.advance()? {
                     keys.push(keys::doc_parts(collection, walk.id()?));
                 }
@@ -287,7 +297,7 @@ impl IdSource<'_> {
             IdSource::Gathered(gathered) => {
                 gathered.next(max)?.for_each(|id| keys.push(keys::doc_parts(collection, &id)));
             }
-            IdSource::Named(ids) => {
+            IdSource::Listed(ids) => {
                 ids.take(max).for_each(|id| keys.push(keys::doc_parts(collection, id)))
             }
         }
@@ -295,11 +305,11 @@ impl IdSource<'_> {
     }
 
     /// Whether every id belongs to an existing document.
-    fn are_sure(&self) -> bool {
+    fn must_exist(&self) -> bool {
         match self {
-            IdSource::Walked(_) => true,
-            IdSource::Gathered(gathered) => gathered.are_sure(),
-            IdSource::Named(_) => false,
+            IdSource::Index(_) => true,
+            IdSource::Gathered(gathered) => gathered.must_exist(),
+            IdSource::Listed(_) => false,
         }
     }
 }
@@ -324,9 +334,9 @@ mod tests {
         let collection = view.collection("c").unwrap();
         let run = QueryRun::new(&view, &collection, &query, view.revision(), &|| false, &cost);
         let ids: Vec<&[u8]> = ids.iter().map(String::as_bytes).collect();
-        let mut fetch = DocumentFetch::new(&run, IdSource::Named(ids.into_iter()));
+        let mut fetch = DocumentFetch::new(&run, IdSource::Listed(ids.into_iter()));
         let mut sizes = Vec::new();
-        while fetch.fetch().unwrap() {
+        while fetch.fetch_batch().unwrap() {
             sizes.push(fetch.documents.iter().flatten().count());
         }
         sizes

@@ -59,7 +59,7 @@ impl<'a> TopK<'a> {
     }
 
     /// The last row, if the heap is full. Rows that sort after it are not needed.
-    pub(super) fn last_of_enough(&self) -> Option<&CandidateRow> {
+    pub(super) fn peek_last_if_full(&self) -> Option<&CandidateRow> {
         let are_enough = self.heap.len() >= self.rows_max || self.bytes > self.enough_bytes;
         self.heap.peek().filter(|_| are_enough).map(|last| &last.row)
     }

@@ -84,28 +84,30 @@ impl StateView {
 /// One of the two revisions, and its current document.
 struct WalkSide<'v> {
     documents: DocumentsAt<'v>,
-    is_there: bool,
+    has_document: bool,
 }
 
 impl<'v> WalkSide<'v> {
     fn new(
         view: &'v StateView,
-        of: PastCollection,
+        collection: PastCollection,
         after: Option<&str>,
         expired: DeadlineCheck<'v>,
     ) -> Self {
         let ids = keys::ids_behind(after);
-        let documents = view.documents_at(of.id, of.revision, &ids, false).until(expired);
-        Self { documents, is_there: true }
+        let documents = view
+            .documents_at(collection.id, collection.revision, &ids, false)
+            .with_deadline(expired);
+        Self { documents, has_document: true }
     }
 
     fn advance(&mut self) -> Result<(), QueryError> {
-        self.is_there = self.is_there && self.documents.advance()?;
+        self.has_document = self.has_document && self.documents.advance()?;
         Ok(())
     }
 
     fn document(&self) -> Result<Option<BorrowedDocument<'_>>, QueryError> {
-        self.is_there.then(|| self.documents.lend()).transpose()
+        self.has_document.then(|| self.documents.borrow_current()).transpose()
     }
 }
 
@@ -114,7 +116,7 @@ pub(super) struct DifferenceWalk<'v> {
     before: WalkSide<'v>,
     now: WalkSide<'v>,
     /// Whether both sides are the same collection, in which equal revisions mean the same version.
-    is_one: bool,
+    is_same_collection: bool,
     has_begun: bool,
     compared: u64,
     expired: DeadlineCheck<'v>,
@@ -131,7 +133,7 @@ impl<'v> DifferenceWalk<'v> {
         Self {
             before: WalkSide::new(view, before, after, expired),
             now: WalkSide::new(view, now, after, expired),
-            is_one: before.id == now.id,
+            is_same_collection: before.id == now.id,
             has_begun: false,
             compared: 0,
             expired,
@@ -165,7 +167,7 @@ impl<'v> DifferenceWalk<'v> {
                         (Some(build_difference(&now, DifferenceKind::Added)?), Ordering::Greater)
                     }
                     Ordering::Equal => {
-                        let is_same = self.is_one && before.revision == now.revision
+                        let is_same = self.is_same_collection && before.revision == now.revision
                             || has_same_fields(before.body, now.body)?;
                         let found = match is_same {
                             true => None,

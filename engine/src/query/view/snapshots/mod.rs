@@ -66,7 +66,7 @@ impl StateView {
     /// # Errors
     /// When the storage fails.
     pub fn snapshot_bytes(&self, snapshot: &NamedSnapshot) -> Result<u64, QueryError> {
-        self.bytes_kept_at(snapshot.revision, snapshot.collections.iter().map(|of| of.id))
+        self.bytes_kept_at(snapshot.revision, snapshot.collections.iter().map(|saved| saved.id))
     }
 
     fn bytes_kept_at(
@@ -172,19 +172,19 @@ impl StateView {
         Ok(None)
     }
 
-    /// The oldest automatic snapshot, if those retain more than their limit or `has_no_room`
+    /// The oldest automatic snapshot, if those retain more than their limit or `is_disk_full`
     /// reports that the disk is nearly full.
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn surplus_snapshot(&self, has_no_room: bool) -> Result<Option<String>, QueryError> {
+    pub fn surplus_snapshot(&self, is_disk_full: bool) -> Result<Option<String>, QueryError> {
         let snapshots = self.snapshot_summaries()?;
         let mut bytes = 0;
         for automatic in snapshots.iter().filter(|found| found.before.is_some()) {
-            let collections = automatic.collections.iter().map(|of| of.id);
+            let collections = automatic.collections.iter().map(|saved| saved.id);
             bytes += self.bytes_kept_at(automatic.revision, collections)?;
         }
-        if bytes <= self.limits.automatic_snapshot_bytes_max && !has_no_room {
+        if bytes <= self.limits.automatic_snapshot_bytes_max && !is_disk_full {
             return Ok(None);
         }
         let removable = in_order_of_removal(snapshots.to_vec(), &self.restore_jobs()?);

@@ -18,7 +18,7 @@ use crate::storage::error::Error;
 use crate::storage::state::{INDEX, keys};
 
 /// The maximum number of problems that are described. All are counted.
-const NAMED_MAX: usize = 20;
+const DESCRIBED_MAX: usize = 20;
 /// The maximum number of unique index values that are compared. Each takes 16 bytes.
 const UNIQUE_VALUES_MAX: usize = 4_000_000;
 
@@ -30,7 +30,7 @@ pub(super) fn find(
     let mut search = ObstacleSearch { view, job, found: Vec::new(), count: 0 };
     for target in &job.collections {
         let Some(collection) = view.catalog.by_id(target.id) else { continue };
-        match search.source_of(target.id) {
+        match search.find_source(target.id) {
             Some(source) => search.check_collection(collection, &target.name, source)?,
             None => search.check_dropped(collection),
         }
@@ -48,7 +48,7 @@ struct ObstacleSearch<'v> {
 impl ObstacleSearch<'_> {
     fn record_obstacle(&mut self, collection: &str, id: &str, message: String) {
         self.count += 1;
-        if self.found.len() < NAMED_MAX {
+        if self.found.len() < DESCRIBED_MAX {
             let (collection, id) = (collection.to_owned(), id.to_owned());
             let message = obstacle_message(&message);
             self.found.push(RestoreProblem { collection, id, message });
@@ -57,7 +57,7 @@ impl ObstacleSearch<'_> {
 
     /// The source that a collection is restored from, or `None` if the restore drops it or does not
     /// touch it.
-    fn source_of(&self, collection: u32) -> Option<PastCollection> {
+    fn find_source(&self, collection: u32) -> Option<PastCollection> {
         let target = self.job.collections.iter().find(|target| target.id == collection)?;
         let restore = self.view.catalog.by_id(collection)?.restore().filter(|_| !target.goes)?;
         Some(PastCollection { id: restore.source_id, revision: restore.source_revision })
@@ -94,7 +94,7 @@ impl ObstacleSearch<'_> {
         // Check this even if no document uses the reference yet, because later ones could not.
         for index in view.catalog.indexes(collection.id) {
             let Some(reference) = index.reference() else { continue };
-            if self.place_at_end(reference.collection_id).is_none() {
+            if self.find_final_state(reference.collection_id).is_none() {
                 let to = &reference.collection;
                 let message = format!(
                     "it references collection {to:?}, which no longer exists: restore both \
@@ -114,7 +114,7 @@ impl ObstacleSearch<'_> {
         // unchanged documents too.
         let is_dropped = collection.dropped().is_some();
         if is_dropped
-            && view.catalog.indexes(collection.id).iter().any(|of| of.reference().is_some())
+            && view.catalog.indexes(collection.id).iter().any(|index| index.reference().is_some())
         {
             let all = keys::ids_behind(None);
             let mut documents = view.documents_at(source.id, source.revision, &all, false);
@@ -151,21 +151,23 @@ impl ObstacleSearch<'_> {
     ) -> Result<(), QueryError> {
         let (view, all) = (self.view, keys::ids_behind(None));
         let mut documents = view.documents_at(source.id, source.revision, &all, false);
-        let (mut values_seen, of) = (HashSet::new(), &index.definition.name);
+        let (mut values_seen, index_name) = (HashSet::new(), &index.definition.name);
         while let Some(document) = documents.next()? {
-            let Ok(entries) = index.entries(&read(index, document.body)?) else { continue };
+            let Ok(entries) = index.entries(&read_indexed_fields(index, document.body)?) else {
+                continue;
+            };
             for values in entries.keys().filter(|values| index.claims(values)) {
                 if values_seen.len() >= UNIQUE_VALUES_MAX {
                     let message = format!(
-                        "unique index {of:?} was created after the snapshot, which has too many \
-                         documents to check: drop the index first"
+                        "unique index {index_name:?} was created after the snapshot, which has too \
+                         many documents to check: drop the index first"
                     );
                     self.record_obstacle(name, "", message);
                     return Ok(());
                 }
                 if !values_seen.insert(xxh3_128(values)) {
                     let id = String::from_utf8_lossy(document.id).into_owned();
-                    let message = format!("duplicate value violates unique index {of:?}");
+                    let message = format!("duplicate value violates unique index {index_name:?}");
                     self.record_obstacle(name, &id, message);
                 }
             }
@@ -196,12 +198,14 @@ impl ObstacleSearch<'_> {
             }
         }
         for index in view.catalog.indexes(collection).iter().filter(|index| index.is_kept()) {
-            let read = read(index, body)?;
-            if let Err(unfit) = index.check_comparable(&read).and_then(|()| index.entries(&read)) {
+            let fields = read_indexed_fields(index, body)?;
+            if let Err(error) =
+                index.check_comparable(&fields).and_then(|()| index.entries(&fields))
+            {
                 self.record_obstacle(
                     name,
                     id,
-                    format!("index {:?}: {unfit}", index.definition.name),
+                    format!("index {:?}: {error}", index.definition.name),
                 );
             }
         }
@@ -219,7 +223,7 @@ impl ObstacleSearch<'_> {
         let view = self.view;
         for index in view.catalog.indexes(collection) {
             let Some(reference) = index.reference() else { continue };
-            let (found, at) = (index.ids(&read(index, body)?), index.path());
+            let (found, at) = (index.ids(&read_indexed_fields(index, body)?), index.path());
             if let Some(kind) = found.invalid_type {
                 let message = format!(
                     "a value of type {} in field {at:?} is not a valid reference",
@@ -241,8 +245,8 @@ impl ObstacleSearch<'_> {
     }
 
     /// The contents of a collection after the restore, or `None` if it will not exist.
-    fn place_at_end(&self, collection: u32) -> Option<PastCollection> {
-        if let Some(source) = self.source_of(collection) {
+    fn find_final_state(&self, collection: u32) -> Option<PastCollection> {
+        if let Some(source) = self.find_source(collection) {
             return Some(source);
         }
         let found = self.view.catalog.by_id(collection)?;
@@ -252,8 +256,8 @@ impl ObstacleSearch<'_> {
 
     /// Whether a document will exist after the restore.
     fn will_exist(&self, collection: u32, id: &str) -> Result<bool, QueryError> {
-        let Some(place) = self.place_at_end(collection) else { return Ok(false) };
-        Ok(self.view.document_at(place.id, id.as_bytes(), place.revision)?.is_some())
+        let Some(state) = self.find_final_state(collection) else { return Ok(false) };
+        Ok(self.view.document_at(state.id, id.as_bytes(), state.revision)?.is_some())
     }
 
     /// Checks that no remaining document refers to one that the restore deletes.
@@ -269,19 +273,22 @@ impl ObstacleSearch<'_> {
             while let Some((entry, _)) = scan.next()? {
                 let by = entry.get(key.len()..).unwrap_or_default();
                 // If the referring document is restored too, its restored version decides.
-                let refers = match self.source_of(*referrer) {
+                let refers = match self.find_source(*referrer) {
                     None => true,
                     Some(source) => match view.document_at(source.id, by, source.revision)? {
-                        Some(then) => index.ids(&read(index, &then.body)?).ids.contains(id),
+                        Some(restored) => {
+                            index.ids(&read_indexed_fields(index, &restored.body)?).ids.contains(id)
+                        }
                         None => false,
                     },
                 };
                 if refers {
                     let by = String::from_utf8_lossy(by).into_owned();
-                    let of = view.catalog.by_id(*referrer).map_or("", |found| &*found.name);
+                    let referrer_name =
+                        view.catalog.by_id(*referrer).map_or("", |found| &*found.name);
                     let message = format!(
-                        "it did not exist in the snapshot, but document {by:?} in {of:?} \
-                         references it"
+                        "it did not exist in the snapshot, but document {by:?} in \
+                         {referrer_name:?} references it"
                     );
                     self.record_obstacle(name, id, message);
                     break;
@@ -293,6 +300,6 @@ impl ObstacleSearch<'_> {
 }
 
 /// Parses the members of a document that `index` needs.
-fn read(index: &CompiledIndex, body: &[u8]) -> Result<Value, Error> {
+fn read_indexed_fields(index: &CompiledIndex, body: &[u8]) -> Result<Value, Error> {
     body::read(body, &index.members).map_err(|e| Error::malformed("a document", e))
 }

@@ -4,7 +4,7 @@ use aerodb_search::text::{RelevanceScale, TermGroup};
 
 use super::*;
 use crate::document::index::{
-    CompiledIndex, EntryRole, IndexEntries, SearchIndex, entries_of_terms,
+    CompiledIndex, EntryRole, IndexEntries, SearchIndex, list_term_ranges,
 };
 use crate::document::json::FieldPath;
 
@@ -63,7 +63,7 @@ fn ranked(index: &CompiledIndex, documents: &[Value], filter: &Filter) -> Vec<St
     let words: Vec<TermGroup> =
         text.searches(&filter.conditions).iter().flat_map(|(search, _)| search.words()).collect();
     let of_word = |entries: &IndexEntries, word: &TermGroup| {
-        let ranges = entries_of_terms(&word.ranges);
+        let ranges = list_term_ranges(&word.ranges);
         let found = entries
             .iter()
             .filter(|(key, _)| ranges.iter().any(|(from, to)| (from..to).contains(key)));
@@ -132,7 +132,7 @@ fn searches_find_what_the_texts_say() {
                 format!(r#"{{"$or":[{{"tags":{{"$text":{}}}}},{{"n":1}}]}}"#, Value::from(search)),
             ] {
                 let by_id = ListQuery { filter: filter(&text), as_of: Some(revision), ..query(3) };
-                let resolved = by_id.of_collection(&collection).into_owned();
+                let resolved = by_id.bind_to_collection(&collection).into_owned();
                 let expected = ids_in_order(&documents, &resolved);
                 assert_eq!(
                     ids_by_page(&view, &collection, &by_id).0,

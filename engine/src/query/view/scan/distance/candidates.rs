@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use aerodb_search::vectors::{DistanceBounds, QuantizedQuery};
 
 use super::lists::visit_list;
-use super::{NearVectors, STEPS_PER_CHECK, VECTOR_STEPS, vector_rank};
+use super::{NearVectors, RANKS_PER_VECTOR_UNIT, STEPS_PER_CHECK, vector_rank};
 use crate::document::query_error::QueryError;
 use crate::query::view::scan::deadline;
 use crate::query::view::scan::ranked::RankedId;
@@ -52,14 +52,14 @@ impl VectorCandidates {
     /// Whether an entry at `distance` may be within the cutoff. It truncates the rank and allows a
     /// margin of one, because rounding is a library call on x86-64.
     fn may_accept(&self, distance: f32) -> bool {
-        ((f64::from(distance) * VECTOR_STEPS) as i64).saturating_sub(1) <= self.cutoff
+        ((f64::from(distance) * RANKS_PER_VECTOR_UNIT) as i64).saturating_sub(1) <= self.cutoff
     }
 
     /// Adds a candidate, and evicts the worst one if there are too many.
-    fn add(&mut self, rank: i64, least: i64, id: &[u8]) {
+    fn add(&mut self, rank: i64, lower_bound: i64, id: &[u8]) {
         // Several vectors of one document can have the same rank.
-        let bound = self.found.entry((rank, id.to_vec())).or_insert(least);
-        *bound = least.min(*bound);
+        let bound = self.found.entry((rank, id.to_vec())).or_insert(lower_bound);
+        *bound = lower_bound.min(*bound);
         if self.found.len() > self.capacity {
             self.found.pop_last();
         }
@@ -70,24 +70,24 @@ impl VectorCandidates {
 }
 
 impl NearVectors<'_> {
-    /// Selects up to `capacity` candidates that may come after `behind`. An exact search ranks them
+    /// Selects up to `capacity` candidates that may lie beyond `after`. An exact search ranks them
     /// by their lower bounds, and an approximate search by their estimates.
     pub(super) fn select_candidates(
         &self,
-        behind: Option<&RankedId>,
+        after: Option<&RankedId>,
         capacity: usize,
     ) -> Result<VectorCandidates, QueryError> {
-        let Self { run, index, field, wanted, .. } = *self;
-        let reads_all = wanted.is_exact || run.few_preselected().is_some();
+        let Self { run, index, field, wanted: search, .. } = *self;
+        let reads_all = search.is_exact || run.few_preselected().is_some();
         // Guaranteed error bounds are wide. An approximate search uses narrower ones, which save
         // document reads and cost far less recall than skipping lists does.
         let is_exhaustive = reads_all || field.centers.is_empty();
-        let is_certain = wanted.is_exact || (is_exhaustive && behind.is_none());
-        let query = QuantizedQuery::new(field.distance, &wanted.numbers, is_certain);
-        let lists = field.centers.nearest(&wanted.numbers);
+        let needs_strict_bounds = search.is_exact || (is_exhaustive && after.is_none());
+        let query = QuantizedQuery::new(field.distance, &search.numbers, needs_strict_bounds);
+        let lists = field.centers.nearest(&search.numbers);
         // The search stops once it has `capacity` candidates and has read these minimum numbers of
         // lists, entries and preselected entries.
-        let (lists_min, entries_min) = match wanted.probes {
+        let (lists_min, entries_min) = match search.probes {
             _ if reads_all => (lists.len(), 0),
             Some(probes) => (usize::from(probes), 0),
             None => (
@@ -96,7 +96,8 @@ impl NearVectors<'_> {
             ),
         };
         let is_filtered = run.preselected.is_some() && !reads_all;
-        let mut matches_needed = if is_filtered { capacity * PRESELECTED_PER_CANDIDATE } else { 0 };
+        let mut preselected_needed =
+            if is_filtered { capacity * PRESELECTED_PER_CANDIDATE } else { 0 };
         let source = SegmentSource {
             view: run.view,
             collection: run.collection.id,
@@ -108,7 +109,7 @@ impl NearVectors<'_> {
         let (mut candidates, mut entries) = (VectorCandidates::new(capacity), 0_usize);
         for (lists_read, list) in lists.into_iter().enumerate() {
             let has_read_enough =
-                lists_read >= lists_min && entries >= entries_min && matches_needed == 0;
+                lists_read >= lists_min && entries >= entries_min && preselected_needed == 0;
             if has_read_enough && candidates.is_full() {
                 return Ok(candidates);
             }
@@ -117,24 +118,24 @@ impl NearVectors<'_> {
                 if entries.is_multiple_of(STEPS_PER_CHECK) {
                     deadline::check(run.expired)?;
                 }
-                let (packed, id) = field.split_key(key).ok_or_else(report_truncated_key)?;
+                let (packed, id) = field.split_key(key).ok_or_else(truncated_key_error)?;
                 // Looking up an ID costs more than an estimate, so it comes last unless matches
                 // are still being counted.
-                let is_counted = matches_needed > 0;
+                let is_counted = preselected_needed > 0;
                 if is_counted {
                     if !run.may_match(id) {
                         return Ok(());
                     }
-                    matches_needed -= 1;
+                    preselected_needed -= 1;
                 }
-                let DistanceBounds { about, least, most } =
-                    query.estimate(packed).ok_or_else(report_truncated_key)?;
-                let distance = if wanted.is_exact { least } else { about };
+                let DistanceBounds { about: estimate, least: lower_bound, most: upper_bound } =
+                    query.estimate(packed).ok_or_else(truncated_key_error)?;
+                let distance = if search.is_exact { lower_bound } else { estimate };
                 if candidates.may_accept(distance)
-                    && behind.is_none_or(|behind| rank(most) >= behind.0)
+                    && after.is_none_or(|after| rank(upper_bound) >= after.0)
                     && (is_counted || run.may_match(id))
                 {
-                    candidates.add(rank(distance), rank(least), id);
+                    candidates.add(rank(distance), rank(lower_bound), id);
                 }
                 Ok(())
             })?;
@@ -144,6 +145,6 @@ impl NearVectors<'_> {
     }
 }
 
-fn report_truncated_key() -> Error {
+fn truncated_key_error() -> Error {
     Error::malformed("a vector index", "truncated key")
 }

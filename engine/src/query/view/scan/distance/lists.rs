@@ -1,6 +1,6 @@
 //! Reads the IVF lists of a vector index through the derived cache, where each list is contiguous.
 
-use crate::document::index::{EntryRole, entries_of_group};
+use crate::document::index::{EntryRole, find_ivf_list_range};
 use crate::document::query_error::QueryError;
 use crate::query::derived_cache::SegmentBuilder;
 use crate::query::view::scan::entries::IndexWalk;
@@ -44,9 +44,9 @@ pub(super) fn visit_list(
 ) -> Result<(), QueryError> {
     let Some(cached) = source.read(&list.to_be_bytes(), VectorList::default())? else {
         let SegmentSource { view, collection, index, revision, expired } = *source;
-        let ranges = vec![entries_of_group(list)];
+        let ranges = vec![find_ivf_list_range(list)];
         let mut walk =
-            IndexWalk::new(view, collection, index, revision, ranges, false).until(expired);
+            IndexWalk::new(view, collection, index, revision, ranges, false).with_deadline(expired);
         while walk.advance()? {
             visit(walk.key()?)?;
         }

@@ -102,7 +102,7 @@ fn parallel_index_only_scan_equals_one_by_one_thread() {
     };
     let (prefix, all) = (keys::index_prefix(collection.id, 1), (Vec::new(), vec![u8::MAX]));
     let whole = DividedRange { cf: crate::storage::state::INDEX, prefix, range: &all, byte_min: 0 };
-    assert!(!view.cuts(&whole, 4).unwrap().is_empty(), "there are parts");
+    assert!(!view.find_boundaries(&whole, 4).unwrap().is_empty(), "there are parts");
     assert!(view.explain(&collection, &query, false, &|| false).unwrap().index_only);
     let together = view.run(&collection, &query, &|| false).unwrap();
     let _nobody_helps = view.helpers.take(9);
@@ -153,7 +153,7 @@ fn parallel_scan_parts_have_similar_sizes() {
         range: &all,
         byte_min: b' ',
     };
-    let parts = view.cuts(&whole, 4).unwrap();
+    let parts = view.find_boundaries(&whole, 4).unwrap();
     assert_eq!(parts.len(), 3, "{parts:?}");
     let all = view.list(&collection, &query(20_000), &|| false).unwrap().items;
     let id = |body: &bytes::Bytes| {

@@ -4,7 +4,7 @@
 //! and tests each candidate with [`PlaceArea::contains`]. Points on the antimeridian and at the
 //! poles have several equivalent longitudes, and both steps accept any of them.
 
-use super::cells::{PlaceBox, covering, joined};
+use super::cells::{PlaceBox, cover_with_ranges, merge_ranges};
 use super::{DISTANCE_MAX, EARTH_RADIUS, Place, PlaceError};
 
 /// The maximum number of vertices of a polygon, or of all polygons of a MultiPolygon together.
@@ -58,12 +58,12 @@ impl PlaceArea {
 
     /// Whether it contains `place`, under any of that point's equivalent longitudes.
     pub fn contains(&self, place: Place) -> bool {
-        self.contains_as_named(place)
-            || place.renamed().is_some_and(|place| self.contains_as_named(place))
+        self.contains_coordinates(place)
+            || place.mirror_on_antimeridian().is_some_and(|place| self.contains_coordinates(place))
     }
 
     /// Like [`Self::contains`], but treats the longitudes 180 and -180 as different.
-    fn contains_as_named(&self, place: Place) -> bool {
+    fn contains_coordinates(&self, place: Place) -> bool {
         match self {
             PlaceArea::Circle(center, distance) => center.distance(place) <= *distance,
             PlaceArea::Box(from, to) => {
@@ -83,28 +83,28 @@ impl PlaceArea {
 
     /// Inclusive ranges of [`PlaceCell`](super::PlaceCell) numbers that cover the area.
     pub fn cells(&self) -> Vec<(u64, u64)> {
-        let wider = |[west, south, east, north]: PlaceBox| {
+        let widen = |[west, south, east, north]: PlaceBox| {
             [west - EDGE_DEGREES, south - EDGE_DEGREES, east + EDGE_DEGREES, north + EDGE_DEGREES]
         };
-        let boxes: Vec<PlaceBox> = self.boxes().into_iter().map(wider).collect();
-        let is_missing = |edge: &PlaceBox| !boxes.iter().any(|area| has_box(area, edge));
+        let boxes: Vec<PlaceBox> = self.list_bounding_boxes().into_iter().map(widen).collect();
+        let is_missing = |edge: &PlaceBox| !boxes.iter().any(|area| contains_box(area, edge));
         let edges: Vec<PlaceBox> =
-            boxes.iter().flat_map(|area| renamed_edges(*area)).filter(is_missing).collect();
-        let mut ranges = covering(&boxes);
+            boxes.iter().flat_map(|area| list_equivalent_edges(*area)).filter(is_missing).collect();
+        let mut ranges = cover_with_ranges(&boxes);
         if !edges.is_empty() {
             // Cover these separately, so that the covering of the area itself stays tight.
-            ranges.extend(covering(&edges));
-            ranges = joined(ranges);
+            ranges.extend(cover_with_ranges(&edges));
+            ranges = merge_ranges(ranges);
         }
         ranges
     }
 
     /// Bounding boxes that together contain the area. None crosses the antimeridian.
-    fn boxes(&self) -> Vec<PlaceBox> {
+    fn list_bounding_boxes(&self) -> Vec<PlaceBox> {
         match self {
-            PlaceArea::Circle(center, distance) => around(*center, *distance),
+            PlaceArea::Circle(center, distance) => bound_circle(*center, *distance),
             PlaceArea::Box(from, to) => {
-                apart(from.longitude, to.longitude, from.latitude, to.latitude)
+                split_at_antimeridian(from.longitude, to.longitude, from.latitude, to.latitude)
             }
             PlaceArea::Polygon(rings) => vec![bounding_box(std::slice::from_ref(rings))],
             PlaceArea::MultiPolygon(polygons) => {
@@ -127,12 +127,12 @@ fn bounding_box(polygons: &[Vec<Vec<Place>>]) -> PlaceBox {
 
 /// Whether `place` is inside the first ring and outside the others, which are holes.
 fn is_in_polygon(rings: &[Vec<Place>], place: Place) -> bool {
-    let mut rings = rings.iter().map(|ring| is_within(ring, place));
+    let mut rings = rings.iter().map(|ring| is_in_ring(ring, place));
     rings.next() == Some(true) && !rings.any(|is_hole| is_hole)
 }
 
 /// The boxes around a circle.
-fn around(center: Place, distance: f64) -> Vec<PlaceBox> {
+fn bound_circle(center: Place, distance: f64) -> Vec<PlaceBox> {
     let angle = distance / EARTH_RADIUS;
     let (south, north) =
         (center.latitude - angle.to_degrees(), center.latitude + angle.to_degrees());
@@ -141,21 +141,24 @@ fn around(center: Place, distance: f64) -> Vec<PlaceBox> {
         return vec![[-180.0, south.max(-90.0), 180.0, north.min(90.0)]];
     }
     let width = (angle.sin() / center.latitude.to_radians().cos()).min(1.0).asin().to_degrees();
-    let turn = |longitude: f64| match longitude {
+    let wrap = |longitude: f64| match longitude {
         longitude if longitude < -180.0 => longitude + 360.0,
         longitude if longitude > 180.0 => longitude - 360.0,
         longitude => longitude,
     };
     match width >= 180.0 {
         true => vec![[-180.0, south, 180.0, north]],
-        false => {
-            apart(turn(center.longitude - width), turn(center.longitude + width), south, north)
-        }
+        false => split_at_antimeridian(
+            wrap(center.longitude - width),
+            wrap(center.longitude + width),
+            south,
+            north,
+        ),
     }
 }
 
 /// One box, or two if it crosses the antimeridian.
-fn apart(west: f64, east: f64, south: f64, north: f64) -> Vec<PlaceBox> {
+fn split_at_antimeridian(west: f64, east: f64, south: f64, north: f64) -> Vec<PlaceBox> {
     match west <= east {
         true => vec![[west, south, east, north]],
         false => vec![[west, south, 180.0, north], [-180.0, south, east, north]],
@@ -164,7 +167,7 @@ fn apart(west: f64, east: f64, south: f64, north: f64) -> Vec<PlaceBox> {
 
 /// The equivalents of a widened box's edges at the antimeridian and at the poles, where points have
 /// several longitudes.
-fn renamed_edges([west, south, east, north]: PlaceBox) -> impl Iterator<Item = PlaceBox> {
+fn list_equivalent_edges([west, south, east, north]: PlaceBox) -> impl Iterator<Item = PlaceBox> {
     let edges = [
         (west < -180.0, [180.0 - EDGE_DEGREES, south, 180.0, north]),
         (east > 180.0, [-180.0, south, EDGE_DEGREES - 180.0, north]),
@@ -175,16 +178,16 @@ fn renamed_edges([west, south, east, north]: PlaceBox) -> impl Iterator<Item = P
 }
 
 /// Whether the first box contains all of `other`.
-fn has_box([west, south, east, north]: &PlaceBox, other: &PlaceBox) -> bool {
+fn contains_box([west, south, east, north]: &PlaceBox, other: &PlaceBox) -> bool {
     *west <= other[0] && *south <= other[1] && *east >= other[2] && *north >= other[3]
 }
 
 /// Whether a point is inside a ring, by ray casting: a ray to the east crosses the ring an odd
 /// number of times. A pole is inside if the ring has an edge along it.
-fn is_within(ring: &[Place], place: Place) -> bool {
-    let mut ends = ring.iter().zip(ring.iter().cycle().skip(1));
+fn is_in_ring(ring: &[Place], place: Place) -> bool {
+    let mut edges = ring.iter().zip(ring.iter().cycle().skip(1));
     if place.is_pole() {
-        return ends.any(|(a, b)| {
+        return edges.any(|(a, b)| {
             (a.latitude, b.latitude) == (place.latitude, place.latitude)
                 && a.longitude != b.longitude
         });
@@ -196,7 +199,7 @@ fn is_within(ring: &[Place], place: Place) -> bool {
                     / (b.latitude - a.latitude)
                     + a.longitude
     };
-    ends.filter(crosses).count() % 2 == 1
+    edges.filter(crosses).count() % 2 == 1
 }
 
 #[cfg(test)]

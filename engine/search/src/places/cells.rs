@@ -18,7 +18,10 @@ impl From<Place> for PlaceCell {
         let part = |degrees: f64, all: f64| {
             ((degrees / all + 0.5) * 4_294_967_296.0).clamp(0.0, 4_294_967_295.0) as u32
         };
-        Self(spread(part(place.longitude, 360.0)) << 1 | spread(part(place.latitude, 180.0)))
+        Self(
+            spread_bits(part(place.longitude, 360.0)) << 1
+                | spread_bits(part(place.latitude, 180.0)),
+        )
     }
 }
 
@@ -27,13 +30,13 @@ impl PlaceCell {
     pub fn place(self) -> Place {
         let degrees =
             |part: u32, all: f64| (f64::from(part) + 0.5) / 4_294_967_296.0 * all - all / 2.0;
-        let (longitude, latitude) = (gather(self.0 >> 1), gather(self.0));
+        let (longitude, latitude) = (compact_bits(self.0 >> 1), compact_bits(self.0));
         Place { longitude: degrees(longitude, 360.0), latitude: degrees(latitude, 180.0) }
     }
 }
 
 /// Spreads the bits of a number, inserting a zero before each.
-fn spread(number: u32) -> u64 {
+fn spread_bits(number: u32) -> u64 {
     let mut bits = u64::from(number);
     bits = (bits | bits << 16) & 0x0000_ffff_0000_ffff;
     bits = (bits | bits << 8) & 0x00ff_00ff_00ff_00ff;
@@ -43,7 +46,7 @@ fn spread(number: u32) -> u64 {
 }
 
 /// Every second bit, from the lowest on.
-fn gather(bits: u64) -> u32 {
+fn compact_bits(bits: u64) -> u32 {
     let mut bits = bits & 0x5555_5555_5555_5555;
     bits = (bits | bits >> 1) & 0x3333_3333_3333_3333;
     bits = (bits | bits >> 2) & 0x0f0f_0f0f_0f0f_0f0f;
@@ -69,7 +72,7 @@ impl CellSquare {
     }
 
     /// The four quadrants.
-    fn parts(self) -> [Self; 4] {
+    fn split_into_quadrants(self) -> [Self; 4] {
         let bits = self.bits - 2;
         [0, 1, 2, 3].map(|part| Self { first: self.first | part << bits, bits })
     }
@@ -91,13 +94,14 @@ impl CellSquare {
 
 /// Inclusive ranges of cells that cover `boxes` with little excess. Descends a quadtree level by
 /// level, splitting the squares on a box's boundary until there are too many ranges.
-pub(super) fn covering(boxes: &[PlaceBox]) -> Vec<(u64, u64)> {
+pub(super) fn cover_with_ranges(boxes: &[PlaceBox]) -> Vec<(u64, u64)> {
     let mut found: Vec<(u64, u64)> = Vec::new();
     // The squares that are divided further, all of one size.
-    let mut edges = vec![CellSquare { first: 0, bits: 64 }];
-    while !edges.is_empty() && edges[0].bits > 0 && found.len() + edges.len() <= RANGES_MAX {
+    let mut boundary = vec![CellSquare { first: 0, bits: 64 }];
+    while !boundary.is_empty() && boundary[0].bits > 0 && found.len() + boundary.len() <= RANGES_MAX
+    {
         let mut next = Vec::new();
-        for part in edges.iter().flat_map(|square| square.parts()) {
+        for part in boundary.iter().flat_map(|square| square.split_into_quadrants()) {
             let compared = boxes.iter().map(|area| part.compare(*area));
             let (touches, within) =
                 compared.fold((false, false), |all, one| (all.0 | one.0, all.1 | one.1));
@@ -107,23 +111,23 @@ pub(super) fn covering(boxes: &[PlaceBox]) -> Vec<(u64, u64)> {
                 next.push(part);
             }
         }
-        edges = next;
+        boundary = next;
     }
-    found.extend(edges.into_iter().map(|square| (square.first, square.last())));
-    joined(found)
+    found.extend(boundary.into_iter().map(|square| (square.first, square.last())));
+    merge_ranges(found)
 }
 
 /// Sorts ranges, and merges those that overlap or touch.
-pub(super) fn joined(mut ranges: Vec<(u64, u64)>) -> Vec<(u64, u64)> {
+pub(super) fn merge_ranges(mut ranges: Vec<(u64, u64)>) -> Vec<(u64, u64)> {
     ranges.sort_unstable();
-    let mut apart: Vec<(u64, u64)> = Vec::with_capacity(ranges.len());
+    let mut merged: Vec<(u64, u64)> = Vec::with_capacity(ranges.len());
     for (first, last) in ranges {
-        match apart.last_mut() {
+        match merged.last_mut() {
             Some((_, end)) if first <= end.saturating_add(1) => *end = last.max(*end),
-            _ => apart.push((first, last)),
+            _ => merged.push((first, last)),
         }
     }
-    apart
+    merged
 }
 
 #[cfg(test)]
@@ -139,7 +143,7 @@ mod tests {
             let cell = PlaceCell::from(place);
             prop_assert!(cell.place().distance(place) < 0.02);
             let area = [longitude - size, latitude - size, longitude + size, latitude + size];
-            let ranges = covering(&[area]);
+            let ranges = cover_with_ranges(&[area]);
             prop_assert!(ranges.len() <= 4 * RANGES_MAX);
             prop_assert!(ranges.iter().any(|(first, last)| (*first..=*last).contains(&cell.0)));
             // At the edge, too.

@@ -66,7 +66,7 @@ impl Place {
     }
 
     /// The same point with its other longitude, if it is on the antimeridian.
-    fn renamed(self) -> Option<Self> {
+    fn mirror_on_antimeridian(self) -> Option<Self> {
         let other = Self { longitude: -self.longitude, ..self };
         (self.longitude.abs() == 180.0).then_some(other)
     }
@@ -74,16 +74,16 @@ impl Place {
     /// The great-circle distance to another point in meters, by the haversine formula.
     pub fn distance(self, other: Self) -> f64 {
         let is_same_pole = self.is_pole() && self.latitude == other.latitude;
-        if is_same_pole || self.renamed() == Some(other) {
+        if is_same_pole || self.mirror_on_antimeridian() == Some(other) {
             // The formula would leave a small rounding error.
             return 0.0;
         }
         let half_sine = |degrees: f64| (degrees.to_radians() / 2.0).sin().powi(2);
-        let between = half_sine(other.latitude - self.latitude)
+        let haversine = half_sine(other.latitude - self.latitude)
             + self.latitude.to_radians().cos()
                 * other.latitude.to_radians().cos()
                 * half_sine(other.longitude - self.longitude);
-        2.0 * EARTH_RADIUS * between.sqrt().min(1.0).asin()
+        2.0 * EARTH_RADIUS * haversine.sqrt().min(1.0).asin()
     }
 }
 

@@ -186,7 +186,7 @@ impl TextAnalysis {
 
     /// Tokenizes a query. German words also get their spelling with umlauts, so that `schoen` finds
     /// `schön`. Documents are not expanded this way.
-    pub(super) fn search_words(&self, text: &str) -> Vec<Word> {
+    pub(super) fn tokenize_query(&self, text: &str) -> Vec<Word> {
         let mut words = self.words(text);
         if self.language == TextLanguage::German {
             words.iter_mut().for_each(|word| self.add_umlauts(word));
@@ -199,7 +199,7 @@ impl TextAnalysis {
         if word.kind != WordKind::Single || word.plain_stem.is_some() || other == word.form {
             return;
         }
-        let other = self.single(&other);
+        let other = self.analyze_word(&other);
         match other.kind {
             WordKind::Stop => *word = other,
             _ => word.plain_stem = Some(other.stem).filter(|stem| *stem != word.stem),
@@ -249,7 +249,7 @@ impl TextAnalysis {
         let rest = &text[start..];
         let is_run = rest.starts_with(fold::is_unseparated);
         let ends = |letter: char| {
-            !fold::is_of_word(letter)
+            !fold::is_word_character(letter)
                 || is_apostrophe(letter)
                 || (letter.is_alphanumeric() && fold::is_unseparated(letter) != is_run)
         };
@@ -257,7 +257,8 @@ impl TextAnalysis {
         if knows_punctuation && !is_run {
             length += punctuation::name_suffix_bytes(&rest[..length], &rest[length..]);
         }
-        let word = if is_run { run(&rest[..length]) } else { self.single(&rest[..length]) };
+        let word =
+            if is_run { analyze_run(&rest[..length]) } else { self.analyze_word(&rest[..length]) };
         Some((start..start + length, word))
     }
 
@@ -293,7 +294,7 @@ impl TextAnalysis {
             return None;
         }
         let letters: String = parts.iter().map(|(range, _)| &text[range.clone()]).collect();
-        let word = self.single(&letters);
+        let word = self.analyze_word(&letters);
         // A possessive such as `sailor's` would count its stem twice.
         if word.kind == WordKind::Stop || word.stem == first.1.stem {
             return None;
@@ -303,7 +304,7 @@ impl TextAnalysis {
     }
 
     /// Truncates, folds and stems one word.
-    fn single(&self, word: &str) -> Word {
+    fn analyze_word(&self, word: &str) -> Word {
         let cut = word.char_indices().nth(WORD_LETTERS_MAX).map_or(word.len(), |(end, _)| end);
         let word = &word[..cut];
         let lower = if self.version >= TokenizerVersion::V2 && !word.is_ascii() {
@@ -351,10 +352,10 @@ impl TextAnalysis {
                     add(&whole_form(&word.form));
                 }
                 if word.kind == WordKind::Single && self.language.has_compounds() {
-                    each_part(&word.stem, add);
+                    emit_compound_suffixes(&word.stem, add);
                 }
             }
-            WordKind::Run => each_pair(&word.form, add),
+            WordKind::Run => emit_bigrams(&word.form, add),
         }
         for joined in &word.joined {
             self.each_term(&joined.word, add);
@@ -362,7 +363,7 @@ impl TextAnalysis {
     }
 }
 
-fn run(word: &str) -> Word {
+fn analyze_run(word: &str) -> Word {
     let form = fold::without_accents(&fold::lower_case(word));
     Word { kind: WordKind::Run, stem: form.clone(), plain_stem: None, form, joined: Vec::new() }
 }
@@ -387,20 +388,22 @@ fn with_umlauts(form: &str) -> String {
 }
 
 /// Emits the marked suffixes of a compound word, so that a prefix search finds the words in it.
-fn each_part(stem: &str, add: &mut dyn FnMut(&str)) {
+fn emit_compound_suffixes(stem: &str, add: &mut dyn FnMut(&str)) {
     let letters: Vec<usize> = stem.char_indices().map(|(at, _)| at).collect();
     if letters.len() < COMPOUND_LETTERS_MIN {
         return;
     }
-    for (place, at) in letters.iter().enumerate() {
-        if (place == 0 || place >= PART_LETTERS_MIN) && letters.len() - place > PART_LETTERS_MIN {
+    for (position, at) in letters.iter().enumerate() {
+        if (position == 0 || position >= PART_LETTERS_MIN)
+            && letters.len() - position > PART_LETTERS_MIN
+        {
             add(&compound_part(&stem[*at..]));
         }
     }
 }
 
 /// Emits the bigrams of a run and its last letter, so that any substring can be found.
-fn each_pair(run: &str, add: &mut dyn FnMut(&str)) {
+fn emit_bigrams(run: &str, add: &mut dyn FnMut(&str)) {
     let mut letters =
         run.char_indices().map(|(at, letter)| (at, at + letter.len_utf8())).peekable();
     while let Some((from, to)) = letters.next() {

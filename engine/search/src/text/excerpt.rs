@@ -1,7 +1,7 @@
 //! Excerpts: the part of a text that shows why it matches a search.
 
 use super::analysis::{Word, WordKind};
-use super::matching::{is_begun, is_found};
+use super::matching::{matches_prefix, matches_word};
 use super::search::{SearchNode, TextSearch};
 
 /// The approximate length of an excerpt in characters.
@@ -9,7 +9,7 @@ const EXCERPT_LETTERS: usize = 240;
 /// The approximate number of characters before the first highlighted word.
 const LETTERS_BEFORE: usize = 40;
 /// Marks where the text was truncated.
-const CUT: char = '…';
+const ELLIPSIS: char = '…';
 
 /// A byte range of a text.
 type TextSpan = (usize, usize);
@@ -18,13 +18,13 @@ impl TextSearch {
     /// The part of `text` with the most matches, as HTML. Matching words are wrapped in `<mark>`,
     /// and HTML special characters are escaped. Returns `None` if no word matches.
     pub fn excerpt(&self, text: &str) -> Option<String> {
-        let marks = self.marks(text);
-        let first = densest(text, &marks)?;
-        let begin = word_begin(text, marks[first].0);
-        let end = word_end(text, begin);
+        let marks = self.find_marks(text);
+        let first = find_densest_mark(text, &marks)?;
+        let begin = find_excerpt_start(text, marks[first].0);
+        let end = find_excerpt_end(text, begin);
         let mut html = String::new();
         if begin > 0 {
-            html.push(CUT);
+            html.push(ELLIPSIS);
         }
         let mut at = begin;
         for (from, to) in marks[first..].iter().copied().take_while(|(from, _)| *from < end) {
@@ -38,25 +38,25 @@ impl TextSearch {
         }
         escape(&text[at..end], &mut html);
         if end < text.len() {
-            html.push(CUT);
+            html.push(ELLIPSIS);
         }
         Some(html)
     }
 
     /// The spans of the words in `text` that match the search, in order.
-    fn marks(&self, text: &str) -> Vec<TextSpan> {
+    fn find_marks(&self, text: &str) -> Vec<TextSpan> {
         let mut wanted = Vec::new();
         if let Some(root) = &self.root {
             root.add_marked(&mut wanted);
         }
         let mut marks = Vec::new();
         self.analysis().each_word_at(text, &mut |at, slice, word| {
-            let found = wanted.iter().filter(|wanted| wanted.finds(&word, self));
+            let found = wanted.iter().filter(|wanted| wanted.matches(&word, self));
             if word.kind == WordKind::Run {
                 // A run of unseparated script can be the whole text, so highlight only the matching
                 // parts.
                 let mut parts: Vec<TextSpan> =
-                    found.flat_map(|wanted| parts_of(slice, &wanted.word.form)).collect();
+                    found.flat_map(|wanted| find_spans_in_run(slice, &wanted.word.form)).collect();
                 parts.sort_unstable();
                 for (from, to) in parts {
                     let (from, to) = (at + from, at + to);
@@ -71,7 +71,7 @@ impl TextSearch {
             let joined = word
                 .joined
                 .iter()
-                .filter(|joined| wanted.iter().any(|wanted| wanted.finds(&joined.word, self)));
+                .filter(|joined| wanted.iter().any(|wanted| wanted.matches(&joined.word, self)));
             // A prefix such as `wi*` marks only the word that it matches, not all of `Wi-Fi`.
             let Some(bytes) = own.or(joined.map(|joined| joined.text_bytes).min()) else { return };
             match marks.last_mut() {
@@ -87,15 +87,15 @@ impl TextSearch {
 struct MarkedWord<'s> {
     word: &'s Word,
     /// Whether the word matches as a prefix.
-    is_beginning: bool,
+    is_prefix: bool,
 }
 
 impl MarkedWord<'_> {
-    fn finds(&self, word: &Word, search: &TextSearch) -> bool {
-        if self.is_beginning && matches!(word.kind, WordKind::Single | WordKind::Joined) {
-            is_begun(self.word, word, search.analysis())
+    fn matches(&self, word: &Word, search: &TextSearch) -> bool {
+        if self.is_prefix && matches!(word.kind, WordKind::Single | WordKind::Joined) {
+            matches_prefix(self.word, word, search.analysis())
         } else {
-            is_found(self.word, word, search.analysis())
+            matches_word(self.word, word, search.analysis())
         }
     }
 }
@@ -104,14 +104,14 @@ impl SearchNode {
     /// Collects the words to highlight, which excludes negated ones.
     fn add_marked<'s>(&'s self, words: &mut Vec<MarkedWord<'s>>) {
         match self {
-            Self::Word(word) => words.push(MarkedWord { word, is_beginning: false }),
-            Self::Beginning(word) => words.push(MarkedWord { word, is_beginning: true }),
+            Self::Word(word) => words.push(MarkedWord { word, is_prefix: false }),
+            Self::Beginning(word) => words.push(MarkedWord { word, is_prefix: true }),
             Self::Phrase(all) | Self::BegunPhrase(all) => {
                 let is_prefix = matches!(self, Self::BegunPhrase(_));
                 for (at, first) in all.iter().enumerate() {
                     words.extend(first.spellings().map(|(word, parts)| MarkedWord {
                         word,
-                        is_beginning: is_prefix && at + parts == all.len(),
+                        is_prefix: is_prefix && at + parts == all.len(),
                     }));
                 }
             }
@@ -125,14 +125,14 @@ impl SearchNode {
 
 /// The spans of `wanted` in a run. If none is found, as with characters of another width, the whole
 /// run is highlighted.
-fn parts_of(run: &str, wanted: &str) -> Vec<TextSpan> {
+fn find_spans_in_run(run: &str, wanted: &str) -> Vec<TextSpan> {
     let parts: Vec<TextSpan> =
         run.match_indices(wanted).map(|(at, part)| (at, at + part.len())).collect();
     if parts.is_empty() { vec![(0, run.len())] } else { parts }
 }
 
 /// The index of the mark that is followed by the most others within the length of an excerpt.
-fn densest(text: &str, marks: &[TextSpan]) -> Option<usize> {
+fn find_densest_mark(text: &str, marks: &[TextSpan]) -> Option<usize> {
     let mut best: Option<(usize, usize)> = None;
     let mut end = 0;
     for (at, (from, _)) in marks.iter().enumerate() {
@@ -154,7 +154,7 @@ fn skip_letters(text: &str, from: usize, letters: usize) -> usize {
 }
 
 /// The start of an excerpt whose first mark is at `mark`, at a word boundary if there are spaces.
-fn word_begin(text: &str, mark: usize) -> usize {
+fn find_excerpt_start(text: &str, mark: usize) -> usize {
     let letters = text[..mark].char_indices().rev();
     let Some((begin, _)) = letters.take(LETTERS_BEFORE).last() else { return mark };
     if begin == 0 || text[..begin].ends_with(char::is_whitespace) {
@@ -165,7 +165,7 @@ fn word_begin(text: &str, mark: usize) -> usize {
 }
 
 /// The end of an excerpt that starts at `begin`.
-fn word_end(text: &str, begin: usize) -> usize {
+fn find_excerpt_end(text: &str, begin: usize) -> usize {
     let end = skip_letters(text, begin, EXCERPT_LETTERS);
     if end == text.len() || text[end..].starts_with(char::is_whitespace) {
         return end;
@@ -253,7 +253,7 @@ mod tests {
             if let Some(found) = excerpt(TextLanguage::Simple, &wanted, &text) {
                 prop_assert!(found.contains("<mark>"), "{found}");
                 let plain = found.replace("<mark>", "").replace("</mark>", "");
-                let plain = plain.trim_matches(CUT).replace("&lt;", "<").replace("&gt;", ">");
+                let plain = plain.trim_matches(ELLIPSIS).replace("&lt;", "<").replace("&gt;", ">");
                 prop_assert!(text.contains(&plain.replace("&amp;", "&")), "{found}");
             }
         }

@@ -9,7 +9,7 @@ use super::search::{SearchError, SearchNode};
 const DEPTH_MAX: usize = 32;
 
 /// Parses the web search syntax, in which no input is an error.
-pub(crate) fn web(text: &str, analysis: &TextAnalysis) -> Option<SearchNode> {
+pub(crate) fn parse_web_syntax(text: &str, analysis: &TextAnalysis) -> Option<SearchNode> {
     let (mut alternatives, mut all, mut rest) = (Vec::new(), Vec::new(), text);
     loop {
         rest = rest.trim_start();
@@ -23,21 +23,21 @@ pub(crate) fn web(text: &str, analysis: &TextAnalysis) -> Option<SearchNode> {
         let node;
         if let Some(quoted) = rest.strip_prefix('"') {
             (node, rest) = match quoted.split_once('"') {
-                Some((phrase, behind)) => {
-                    (SearchNode::phrase(analysis.search_words(phrase)), behind)
+                Some((phrase, after)) => {
+                    (SearchNode::phrase(analysis.tokenize_query(phrase)), after)
                 }
                 // The last word of an open quote may be half typed.
-                None => (SearchNode::begun_phrase(analysis.search_words(quoted)), ""),
+                None => (SearchNode::prefix_phrase(analysis.tokenize_query(quoted)), ""),
             };
         } else {
             let end = rest.find(|letter: char| letter.is_whitespace() || letter == '"');
-            let (word, behind) = rest.split_at(end.unwrap_or(rest.len()));
-            rest = behind;
+            let (word, after) = rest.split_at(end.unwrap_or(rest.len()));
+            rest = after;
             if word.eq_ignore_ascii_case("or") && !all.is_empty() && !rest.trim_start().is_empty() {
                 alternatives.extend(SearchNode::all(std::mem::take(&mut all)));
                 continue;
             }
-            node = web_word(word, analysis);
+            node = parse_web_token(word, analysis);
         }
         all.extend(match negated {
             true => node.map(|node| SearchNode::Not(Box::new(node))),
@@ -49,9 +49,9 @@ pub(crate) fn web(text: &str, analysis: &TextAnalysis) -> Option<SearchNode> {
 }
 
 /// The node for an unquoted token, which may consist of several words, as in `e-mail`.
-fn web_word(token: &str, analysis: &TextAnalysis) -> Option<SearchNode> {
-    let build = if token.ends_with('*') { SearchNode::begun_phrase } else { SearchNode::phrase };
-    let words = analysis.search_words(token);
+fn parse_web_token(token: &str, analysis: &TextAnalysis) -> Option<SearchNode> {
+    let build = if token.ends_with('*') { SearchNode::prefix_phrase } else { SearchNode::phrase };
+    let words = analysis.tokenize_query(token);
     let count = words.len();
     let whole = words.first().and_then(|first| first.joined.iter().find(|it| it.parts == count));
     let whole = whole.map(|joined| joined.word.clone());
@@ -81,7 +81,7 @@ fn without_clitics(token: &str, mut words: Vec<Word>) -> Vec<Word> {
 }
 
 /// Parses an expression with PostgreSQL's operators.
-pub(crate) fn operators(
+pub(crate) fn parse_operator_syntax(
     text: &str,
     analysis: &TextAnalysis,
 ) -> Result<Option<SearchNode>, SearchError> {
@@ -89,9 +89,9 @@ pub(crate) fn operators(
     if reader.rest.is_empty() {
         return Ok(None);
     }
-    let node = reader.any()?;
+    let node = reader.read_alternatives()?;
     if !reader.rest.is_empty() {
-        return Err(reader.wrong("expected `&`, `|` or `<->` between two words"));
+        return Err(reader.build_error("expected `&`, `|` or `<->` between two words"));
     }
     Ok(node)
 }
@@ -107,110 +107,110 @@ struct OperatorReader<'t> {
 
 impl OperatorReader<'_> {
     /// Consumes an operator if the input starts with it, and returns whether it did.
-    fn takes(&mut self, sign: &str) -> bool {
-        let rest = self.rest.strip_prefix(sign);
+    fn eat(&mut self, operator: &str) -> bool {
+        let rest = self.rest.strip_prefix(operator);
         rest.map(|rest| self.rest = rest.trim_start()).is_some()
     }
 
-    fn any(&mut self) -> Result<Option<SearchNode>, SearchError> {
-        let mut nodes = Vec::from_iter(self.all()?);
-        while self.takes("|") {
-            nodes.extend(self.all()?);
+    fn read_alternatives(&mut self) -> Result<Option<SearchNode>, SearchError> {
+        let mut nodes = Vec::from_iter(self.read_conjunction()?);
+        while self.eat("|") {
+            nodes.extend(self.read_conjunction()?);
         }
         Ok(SearchNode::any(nodes))
     }
 
-    fn all(&mut self) -> Result<Option<SearchNode>, SearchError> {
-        let mut nodes = Vec::from_iter(self.following()?);
-        while self.takes("&") {
-            nodes.extend(self.following()?);
+    fn read_conjunction(&mut self) -> Result<Option<SearchNode>, SearchError> {
+        let mut nodes = Vec::from_iter(self.read_phrase()?);
+        while self.eat("&") {
+            nodes.extend(self.read_phrase()?);
         }
         Ok(SearchNode::all(nodes))
     }
 
     /// Parses a sequence of adjacent words.
-    fn following(&mut self) -> Result<Option<SearchNode>, SearchError> {
-        let first = self.one()?;
+    fn read_phrase(&mut self) -> Result<Option<SearchNode>, SearchError> {
+        let first = self.read_factor()?;
         if !self.rest.starts_with('<') {
             return Ok(first);
         }
-        let mut words = self.words_of(first)?;
-        while self.takes("<->") || self.takes("<1>") {
-            let next = self.one()?;
-            words.extend(self.words_of(next)?);
+        let mut words = self.require_words(first)?;
+        while self.eat("<->") || self.eat("<1>") {
+            let next = self.read_factor()?;
+            words.extend(self.require_words(next)?);
         }
         if self.rest.starts_with('<') {
-            return Err(self.wrong("unsupported distance operator: only `<->` is supported"));
+            return Err(self.build_error("unsupported distance operator: only `<->` is supported"));
         }
         Ok(SearchNode::phrase(words))
     }
 
-    fn words_of(&self, node: Option<SearchNode>) -> Result<Vec<Word>, SearchError> {
+    fn require_words(&self, node: Option<SearchNode>) -> Result<Vec<Word>, SearchError> {
         match node {
             None => Ok(Vec::new()),
             Some(SearchNode::Word(word)) => Ok(vec![word]),
             Some(SearchNode::Phrase(words)) => Ok(words),
-            Some(_) => Err(self.wrong("the operands of `<->` must be whole words")),
+            Some(_) => Err(self.build_error("the operands of `<->` must be whole words")),
         }
     }
 
     /// Parses a negation, a parenthesized expression or a word.
-    fn one(&mut self) -> Result<Option<SearchNode>, SearchError> {
+    fn read_factor(&mut self) -> Result<Option<SearchNode>, SearchError> {
         if self.depth == DEPTH_MAX {
-            return Err(self.wrong("parentheses are nested too deeply"));
+            return Err(self.build_error("parentheses are nested too deeply"));
         }
         self.depth += 1;
-        let node = if self.takes("!") {
-            self.one()?.map(|node| SearchNode::Not(Box::new(node)))
-        } else if self.takes("(") {
-            let node = self.any()?;
-            if !self.takes(")") {
-                return Err(self.wrong("missing closing `)`"));
+        let node = if self.eat("!") {
+            self.read_factor()?.map(|node| SearchNode::Not(Box::new(node)))
+        } else if self.eat("(") {
+            let node = self.read_alternatives()?;
+            if !self.eat(")") {
+                return Err(self.build_error("missing closing `)`"));
             }
             node
         } else {
-            self.word()?
+            self.read_word()?
         };
         self.depth -= 1;
         Ok(node)
     }
 
-    fn word(&mut self) -> Result<Option<SearchNode>, SearchError> {
+    fn read_word(&mut self) -> Result<Option<SearchNode>, SearchError> {
         let text = match self.rest.strip_prefix('\'') {
             Some(quoted) => {
-                let (text, behind) =
-                    read_quoted(quoted).ok_or_else(|| self.wrong("missing closing `'`"))?;
-                self.rest = behind;
+                let (text, after) =
+                    read_quoted(quoted).ok_or_else(|| self.build_error("missing closing `'`"))?;
+                self.rest = after;
                 text
             }
             None => {
                 let ends = |letter: char| letter.is_whitespace() || "&|!()<>:'".contains(letter);
-                let (word, behind) =
+                let (word, after) =
                     self.rest.split_at(self.rest.find(ends).unwrap_or(self.rest.len()));
                 if word.is_empty() {
-                    return Err(self.wrong("expected a word"));
+                    return Err(self.build_error("expected a word"));
                 }
-                self.rest = behind;
+                self.rest = after;
                 word.to_owned()
             }
         };
-        let mut begins = false;
-        if let Some(marks) = self.rest.strip_prefix(':') {
+        let mut is_prefix = false;
+        if let Some(modifiers) = self.rest.strip_prefix(':') {
             // `A` to `D` are weights, which are ignored here.
-            let behind = marks.trim_start_matches(|mark: char| "*ABCDabcd".contains(mark));
-            begins = marks[..marks.len() - behind.len()].contains('*');
-            self.rest = behind;
+            let after = modifiers.trim_start_matches(|mark: char| "*ABCDabcd".contains(mark));
+            is_prefix = modifiers[..modifiers.len() - after.len()].contains('*');
+            self.rest = after;
         }
         self.rest = self.rest.trim_start();
         let text = self.analysis.normalize_operators(&text);
-        let words = without_clitics(&text, self.analysis.search_words(&text));
-        Ok(match begins {
-            true => SearchNode::begun_phrase(words),
+        let words = without_clitics(&text, self.analysis.tokenize_query(&text));
+        Ok(match is_prefix {
+            true => SearchNode::prefix_phrase(words),
             false => SearchNode::phrase(words),
         })
     }
 
-    fn wrong(&self, problem: &str) -> SearchError {
+    fn build_error(&self, problem: &str) -> SearchError {
         SearchError::locate(problem, self.text, self.rest)
     }
 }
@@ -219,14 +219,14 @@ impl OperatorReader<'_> {
 fn read_quoted(text: &str) -> Option<(String, &str)> {
     let (mut found, mut rest) = (String::new(), text);
     loop {
-        let (part, behind) = rest.split_once('\'')?;
+        let (part, after) = rest.split_once('\'')?;
         found.push_str(part);
-        match behind.strip_prefix('\'') {
+        match after.strip_prefix('\'') {
             Some(more) => {
                 found.push('\'');
                 rest = more;
             }
-            None => return Some((found, behind)),
+            None => return Some((found, after)),
         }
     }
 }

@@ -61,7 +61,7 @@ pub(crate) fn is_unseparated(letter: char) -> bool {
 }
 
 /// Whether a letter, digit or vowel sign belongs to a word.
-pub(crate) fn is_of_word(letter: char) -> bool {
+pub(crate) fn is_word_character(letter: char) -> bool {
     letter.is_alphanumeric() || unicode_normalization::char::is_combining_mark(letter)
 }
 

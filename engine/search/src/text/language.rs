@@ -111,7 +111,7 @@ impl TextLanguage {
 
     /// The default stop words, without accents.
     pub fn stop_words(self) -> impl Iterator<Item = &'static str> {
-        stop_words::of(self).split_ascii_whitespace()
+        stop_words::list_stop_words(self).split_ascii_whitespace()
     }
 
     /// Whether the language forms compound words, such as `Dampfschifffahrt`.

@@ -29,9 +29,9 @@ impl SearchNode {
             texts.iter().flatten().flat_map(Word::spellings).any(|(word, _)| test(word))
         };
         match self {
-            Self::Word(wanted) => any(&|word| is_found(wanted, word, analysis)),
+            Self::Word(wanted) => any(&|word| matches_word(wanted, word, analysis)),
             Self::Beginning(wanted) => {
-                any(&|word| word.kind != WordKind::Stop && is_begun(wanted, word, analysis))
+                any(&|word| word.kind != WordKind::Stop && matches_prefix(wanted, word, analysis))
             }
             Self::Phrase(wanted) => {
                 texts.iter().any(|words| contains_phrase(words, wanted, false, analysis))
@@ -48,7 +48,7 @@ impl SearchNode {
 
 /// Whether the document's `word` matches the query word `wanted`: they share a stem, or `word` is a
 /// compound or a run that contains `wanted`.
-pub(super) fn is_found(wanted: &Word, word: &Word, analysis: &TextAnalysis) -> bool {
+pub(super) fn matches_word(wanted: &Word, word: &Word, analysis: &TextAnalysis) -> bool {
     match (wanted.kind, word.kind) {
         (WordKind::Run, WordKind::Run) => word.form.contains(&wanted.form),
         // Runs match only runs. Stop words are not indexed, so only a stop word can match one.
@@ -57,21 +57,21 @@ pub(super) fn is_found(wanted: &Word, word: &Word, analysis: &TextAnalysis) -> b
         | (WordKind::Single | WordKind::Joined, WordKind::Stop) => false,
         _ if wanted.stems().any(|stem| word.stems().any(|other| other == stem)) => true,
         (WordKind::Single | WordKind::Joined, WordKind::Single) if analysis.splits_compounds() => {
-            wanted.stems().any(|stem| has_part(&word.stem, stem))
+            wanted.stems().any(|stem| has_component(&word.stem, stem))
         }
         _ => false,
     }
 }
 
 /// Whether the document's `word` starts with the query word `wanted`, or matches it as a whole.
-pub(super) fn is_begun(wanted: &Word, word: &Word, analysis: &TextAnalysis) -> bool {
+pub(super) fn matches_prefix(wanted: &Word, word: &Word, analysis: &TextAnalysis) -> bool {
     (word.kind != WordKind::Run && word.form.starts_with(&wanted.form))
-        || (wanted.kind != WordKind::Stop && is_found(wanted, word, analysis))
+        || (wanted.kind != WordKind::Stop && matches_word(wanted, word, analysis))
 }
 
 /// Whether `part` can be a component of the compound `word`: the text on each side of it must be
 /// empty or long enough to be a word.
-fn has_part(word: &str, part: &str) -> bool {
+fn has_component(word: &str, part: &str) -> bool {
     let letters = |text: &str| text.chars().count();
     if letters(part) < INNER_LETTERS_MIN || letters(word) < COMPOUND_LETTERS_MIN {
         return false;

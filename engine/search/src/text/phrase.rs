@@ -2,7 +2,7 @@
 //! and `Wi-Fi router`, so a phrase matches if any spelling of it equals any spelling of the text.
 
 use super::analysis::{JOINED_WORDS_MAX, TextAnalysis, Word, WordKind};
-use super::matching::{is_begun, is_found};
+use super::matching::{matches_prefix, matches_word};
 use super::search::may_end_in_stop_word;
 
 /// Whether `words` contain `phrase`. With `is_prefix`, its last word may be incomplete.
@@ -16,10 +16,10 @@ pub(super) fn contains_phrase(
     let accepts_stop_word = may_end_in_stop_word(last, before);
     let is_match = |wanted: &Word, word: &Word, is_last: bool| {
         if !(is_prefix && is_last) {
-            return is_found(wanted, word, analysis);
+            return matches_word(wanted, word, analysis);
         }
         let may_be_stop_word = accepts_stop_word && wanted.kind != WordKind::Joined;
-        (may_be_stop_word || word.kind != WordKind::Stop) && is_begun(wanted, word, analysis)
+        (may_be_stop_word || word.kind != WordKind::Stop) && matches_prefix(wanted, word, analysis)
     };
     // `ends[n]` holds the text positions that follow a match of the phrase's first `n` words.
     // Visiting each pair of positions once avoids the exponential cost of backtracking.
@@ -50,7 +50,7 @@ pub(super) fn contains_phrase(
 
 /// The joined spellings that include the word at `position`, each with the position that follows
 /// it.
-pub(super) fn joined_at(words: &[Word], position: usize) -> Vec<(&Word, usize)> {
+pub(super) fn find_joined_spellings(words: &[Word], position: usize) -> Vec<(&Word, usize)> {
     let mut found = Vec::new();
     let first = position.saturating_sub(JOINED_WORDS_MAX);
     for (start, word) in (first..).zip(&words[first..=position]) {

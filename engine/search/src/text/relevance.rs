@@ -6,15 +6,15 @@
 //! crosses one rewrites all entries of the document.
 
 /// BM25's `k1`, which controls how quickly the term frequency saturates.
-const SATURATION: f64 = 1.2;
+const BM25_K1: f64 = 1.2;
 /// BM25's `b`, which controls length normalization.
-const LENGTH_SHARE: f64 = 0.75;
+const BM25_B: f64 = 0.75;
 /// The lower bound of each term frequency bucket.
 const FREQUENCY_STEPS: [u32; 8] = [1, 2, 3, 4, 6, 9, 15, 30];
 /// The lower bound of each document length bucket except the first.
 const LENGTH_STEPS: [u32; 14] =
     [8, 13, 21, 34, 55, 89, 144, 233, 377, 610, 987, 1_597, 4_181, 10_946];
-const LENGTHS: u8 = LENGTH_STEPS.len() as u8 + 1;
+const LENGTH_BUCKETS: u8 = LENGTH_STEPS.len() as u8 + 1;
 /// Scores are rounded to integers at this scale, which makes them the same on every machine.
 const STEPS_PER_UNIT: f64 = 1e6;
 
@@ -24,13 +24,13 @@ pub struct WordWeight(u8);
 
 impl WordWeight {
     /// The number of possible weights.
-    pub const COUNT: u8 = FREQUENCY_STEPS.len() as u8 * LENGTHS;
+    pub const COUNT: u8 = FREQUENCY_STEPS.len() as u8 * LENGTH_BUCKETS;
 
     /// The weight of a word that occurs `frequency` times in a text with `words` distinct words.
     pub fn new(frequency: u32, words: u32) -> Self {
         let step = |steps: &[u32], value: u32| steps.partition_point(|least| *least <= value) as u8;
         let frequency = step(&FREQUENCY_STEPS, frequency.max(1)) - 1;
-        Self(frequency * LENGTHS + step(&LENGTH_STEPS, words))
+        Self(frequency * LENGTH_BUCKETS + step(&LENGTH_STEPS, words))
     }
 
     /// The weight as a number below [`WordWeight::COUNT`].
@@ -45,19 +45,19 @@ impl WordWeight {
 
     /// The term frequency at the middle of its bucket.
     fn frequency(self) -> f64 {
-        middle(&FREQUENCY_STEPS, usize::from(self.0 / LENGTHS))
+        find_bucket_midpoint(&FREQUENCY_STEPS, usize::from(self.0 / LENGTH_BUCKETS))
     }
 
     /// The document length at the middle of its bucket.
     fn words(self) -> f64 {
-        match usize::from(self.0 % LENGTHS) {
+        match usize::from(self.0 % LENGTH_BUCKETS) {
             0 => f64::from(LENGTH_STEPS[0]) / 2.0,
-            step => middle(&LENGTH_STEPS, step - 1),
+            step => find_bucket_midpoint(&LENGTH_STEPS, step - 1),
         }
     }
 }
 
-fn middle(steps: &[u32], step: usize) -> f64 {
+fn find_bucket_midpoint(steps: &[u32], step: usize) -> f64 {
     let least = f64::from(steps[step]);
     steps.get(step + 1).map_or(least, |next| (least + f64::from(*next) - 1.0) / 2.0)
 }
@@ -72,20 +72,22 @@ pub struct RelevanceScale {
 }
 
 impl RelevanceScale {
-    /// The BM25 score of a word with this weight that occurs in `found` documents.
-    pub fn of_word(&self, weight: WordWeight, found: u64) -> i64 {
-        let documents = self.documents.max(found) as f64;
-        let found = found as f64;
-        let rarity = (1.0 + (documents - found + 0.5) / (found + 0.5)).ln();
+    /// The BM25 score of a word with this weight that occurs in `document_frequency` documents.
+    pub fn of_word(&self, weight: WordWeight, document_frequency: u64) -> i64 {
+        let documents = self.documents.max(document_frequency) as f64;
+        let document_frequency = document_frequency as f64;
+        let idf = (1.0 + (documents - document_frequency + 0.5) / (document_frequency + 0.5)).ln();
         let average = (self.entries as f64 / documents.max(1.0)).max(1.0);
-        let length = 1.0 - LENGTH_SHARE + LENGTH_SHARE * weight.words() / average;
+        let length = 1.0 - BM25_B + BM25_B * weight.words() / average;
         let frequency = weight.frequency();
-        (rarity * frequency / (frequency + SATURATION * length) * STEPS_PER_UNIT).round() as i64
+        (idf * frequency / (frequency + BM25_K1 * length) * STEPS_PER_UNIT).round() as i64
     }
 
     /// The result of [`RelevanceScale::of_word`] for every weight.
-    pub fn tabulate(&self, found: u64) -> WordScores {
-        WordScores(std::array::from_fn(|number| self.of_word(WordWeight(number as u8), found)))
+    pub fn tabulate(&self, document_frequency: u64) -> WordScores {
+        WordScores(std::array::from_fn(|number| {
+            self.of_word(WordWeight(number as u8), document_frequency)
+        }))
     }
 }
 
@@ -121,12 +123,12 @@ impl WordScores {
     pub fn max_of(&self, weights: WeightSet) -> i64 {
         let (mut rest, mut max) = (weights.0, 0);
         // Among the weights with one frequency, the shortest document scores highest.
-        for scores in self.0.chunks(usize::from(LENGTHS)) {
+        for scores in self.0.chunks(usize::from(LENGTH_BUCKETS)) {
             let shortest = (rest as u32).trailing_zeros() as usize;
             if let Some(score) = scores.get(shortest) {
                 max = i64::max(max, *score);
             }
-            rest >>= LENGTHS;
+            rest >>= LENGTH_BUCKETS;
         }
         max
     }
@@ -139,15 +141,18 @@ mod tests {
     #[test]
     fn weight_sets_bound_their_scores_exactly() {
         let weights = || (0..WordWeight::COUNT).map(WordWeight);
-        for (entries, found) in [(0, 0), (2_000, 1_000), (100_000, 10), (9_000_000, 5_000)] {
+        for (entries, document_frequency) in
+            [(0, 0), (2_000, 1_000), (100_000, 10), (9_000_000, 5_000)]
+        {
             let scale = RelevanceScale { documents: 1_000, entries };
-            let scores = scale.tabulate(found);
+            let scores = scale.tabulate(document_frequency);
             assert_eq!(scores.max_of(WeightSet::default()), 0);
             for (a, b) in weights().flat_map(|a| weights().map(move |b| (a, b))) {
                 let mut set = WeightSet::default();
                 set.insert(a);
                 set.insert(b);
-                let expected = scale.of_word(a, found).max(scale.of_word(b, found));
+                let expected =
+                    scale.of_word(a, document_frequency).max(scale.of_word(b, document_frequency));
                 assert_eq!(scores.max_of(set), expected);
             }
         }
@@ -158,7 +163,9 @@ mod tests {
         // The other values of an entry's role byte are used for other roles.
         const { assert!(WordWeight::COUNT <= 124) };
         let scale = RelevanceScale { documents: 1_000, entries: 100_000 };
-        let of = |frequency, words, found| scale.of_word(WordWeight::new(frequency, words), found);
+        let of = |frequency, words, document_frequency| {
+            scale.of_word(WordWeight::new(frequency, words), document_frequency)
+        };
         assert!(of(2, 100, 10) > of(1, 100, 10), "more often");
         assert!(of(1, 20, 10) > of(1, 500, 10), "a shorter text");
         assert!(of(1, 100, 10) > of(1, 100, 500), "a rarer word");

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::analysis::{TextAnalysis, Word, WordKind};
 use super::expression;
-use super::phrase::joined_at;
+use super::phrase::find_joined_spellings;
 use super::postgres::{QueryNode, parse_query};
 use super::prefilter::WordPrefilter;
 use super::term::{INNER_LETTERS_MIN, TermGroup, TermRange, compound_part, whole_form};
@@ -152,10 +152,12 @@ impl TextSearch {
             return Ok(Self { text, syntax, analysis, root, prefilter: None, postgres_query });
         }
         let root = match syntax {
-            SearchSyntax::Web => expression::web(&analysis.normalize_operators(text), &analysis),
-            SearchSyntax::Plain => SearchNode::all_words(&analysis.search_words(text)),
-            SearchSyntax::Phrase => SearchNode::phrase(analysis.search_words(text)),
-            SearchSyntax::Expression => expression::operators(text, &analysis)?,
+            SearchSyntax::Web => {
+                expression::parse_web_syntax(&analysis.normalize_operators(text), &analysis)
+            }
+            SearchSyntax::Plain => SearchNode::all_words(&analysis.tokenize_query(text)),
+            SearchSyntax::Phrase => SearchNode::phrase(analysis.tokenize_query(text)),
+            SearchSyntax::Expression => expression::parse_operator_syntax(text, &analysis)?,
         };
         if root.as_ref().is_some_and(|root| root.words() > SEARCH_WORDS_MAX) {
             return Err(SearchError::TooManyWords);
@@ -202,7 +204,7 @@ impl TextSearch {
     pub fn groups(&self) -> Vec<TermGroup> {
         let mut groups = Vec::new();
         if let Some(root) = &self.root {
-            root.add_groups(&self.analysis, &mut groups);
+            root.add_required_groups(&self.analysis, &mut groups);
             // Each group alone finds all matches, so some can be dropped.
             groups.truncate(SEARCH_WORDS_MAX);
             if let (SearchNode::Word(word), [only]) = (root, &mut groups[..]) {
@@ -227,7 +229,7 @@ impl TextSearch {
     pub fn words(&self) -> Vec<TermGroup> {
         let mut words = Vec::new();
         if let Some(root) = &self.root {
-            root.add_words(&self.analysis, &mut words);
+            root.add_scored_groups(&self.analysis, &mut words);
         }
         words
     }
@@ -256,7 +258,7 @@ impl SearchNode {
             let mut nodes = vec![Self::Word(word.clone())];
             // A stop word stays a plain word, so that it can be dropped.
             if word.kind != WordKind::Stop {
-                let joined = joined_at(words, position).into_iter();
+                let joined = find_joined_spellings(words, position).into_iter();
                 nodes.extend(joined.map(|(joined, _)| Self::Word(joined.clone())));
             }
             Self::any(nodes)
@@ -272,7 +274,7 @@ impl SearchNode {
         if words.len() > 1 { Some(Self::Phrase(words)) } else { words.pop().map(Self::Word) }
     }
 
-    pub(crate) fn begun_phrase(mut words: Vec<Word>) -> Option<Self> {
+    pub(crate) fn prefix_phrase(mut words: Vec<Word>) -> Option<Self> {
         if words.len() > 1 {
             Some(Self::BegunPhrase(words))
         } else {
@@ -293,7 +295,7 @@ impl SearchNode {
     fn is_decided_by_terms(&self, analysis: &TextAnalysis) -> bool {
         match self {
             Self::Word(word) if word.kind == WordKind::Single => {
-                groups_of(word, analysis).iter().all(|group| group.ranges.len() == 1)
+                build_word_groups(word, analysis).iter().all(|group| group.ranges.len() == 1)
             }
             Self::All(nodes) => nodes.iter().all(|node| node.is_decided_by_terms(analysis)),
             _ => false,
@@ -327,26 +329,28 @@ impl SearchNode {
     }
 
     /// Adds the term groups that every match of this node must satisfy.
-    fn add_groups(&self, analysis: &TextAnalysis, groups: &mut Vec<TermGroup>) {
+    fn add_required_groups(&self, analysis: &TextAnalysis, groups: &mut Vec<TermGroup>) {
         match self {
-            Self::Word(word) => groups.extend(groups_of(word, analysis)),
-            Self::Beginning(word) => groups.extend(groups_of_beginning(word, analysis)),
+            Self::Word(word) => groups.extend(build_word_groups(word, analysis)),
+            Self::Beginning(word) => groups.extend(build_prefix_groups(word, analysis)),
             Self::Phrase(words) => {
-                groups.extend(groups_of_phrase(words, words.len(), false, analysis));
+                groups.extend(build_phrase_groups(words, words.len(), false, analysis));
             }
             Self::BegunPhrase(words) => {
                 let Some((last, before)) = words.split_last() else { return };
                 let required =
                     if may_end_in_stop_word(last, before) { before.len() } else { words.len() };
-                groups.extend(groups_of_phrase(words, required, true, analysis));
+                groups.extend(build_phrase_groups(words, required, true, analysis));
             }
-            Self::All(nodes) => nodes.iter().for_each(|node| node.add_groups(analysis, groups)),
+            Self::All(nodes) => {
+                nodes.iter().for_each(|node| node.add_required_groups(analysis, groups))
+            }
             Self::Any(nodes) => {
                 // Unite one required group of each alternative. If an alternative has none, the
                 // index cannot narrow this node.
                 let first = |node: &Self| {
                     let mut groups = Vec::new();
-                    node.add_groups(analysis, &mut groups);
+                    node.add_required_groups(analysis, &mut groups);
                     (!groups.is_empty()).then(|| groups.swap_remove(0))
                 };
                 let all = nodes.iter().map(first).collect::<Option<Vec<_>>>();
@@ -357,18 +361,18 @@ impl SearchNode {
     }
 
     /// Adds the term groups of all words that are not negated, for scoring.
-    fn add_words(&self, analysis: &TextAnalysis, words: &mut Vec<TermGroup>) {
+    fn add_scored_groups(&self, analysis: &TextAnalysis, words: &mut Vec<TermGroup>) {
         match self {
-            Self::Word(word) => words.extend(groups_of(word, analysis)),
-            Self::Beginning(word) => words.extend(groups_of_beginning(word, analysis)),
+            Self::Word(word) => words.extend(build_word_groups(word, analysis)),
+            Self::Beginning(word) => words.extend(build_prefix_groups(word, analysis)),
             Self::Phrase(all) => {
-                words.extend(groups_of_phrase(all, all.len(), false, analysis));
+                words.extend(build_phrase_groups(all, all.len(), false, analysis));
             }
             Self::BegunPhrase(all) => {
-                words.extend(groups_of_phrase(all, all.len(), true, analysis));
+                words.extend(build_phrase_groups(all, all.len(), true, analysis));
             }
             Self::All(nodes) | Self::Any(nodes) => {
-                nodes.iter().for_each(|node| node.add_words(analysis, words));
+                nodes.iter().for_each(|node| node.add_scored_groups(analysis, words));
             }
             Self::Not(_) => {}
         }
@@ -384,7 +388,7 @@ pub(super) fn may_end_in_stop_word(last: &Word, before: &[Word]) -> bool {
 /// The term groups for the first `count` words of a phrase. A text may have a joined spelling
 /// instead of a word, so each group includes those. With `is_prefix`, the phrase's last word may be
 /// incomplete.
-fn groups_of_phrase(
+fn build_phrase_groups(
     words: &[Word],
     count: usize,
     is_prefix: bool,
@@ -392,15 +396,15 @@ fn groups_of_phrase(
 ) -> Vec<TermGroup> {
     let groups_up_to = |word: &Word, end: usize| {
         if is_prefix && end == words.len() {
-            groups_of_beginning(word, analysis)
+            build_prefix_groups(word, analysis)
         } else {
-            groups_of(word, analysis)
+            build_word_groups(word, analysis)
         }
     };
     let mut groups = Vec::new();
     for (position, word) in words.iter().enumerate().take(count) {
         for own in groups_up_to(word, position + 1) {
-            let joined = joined_at(words, position).into_iter();
+            let joined = find_joined_spellings(words, position).into_iter();
             let joined = joined.flat_map(|(joined, end)| groups_up_to(joined, end));
             groups.push(joined.fold(own, TermGroup::or));
         }
@@ -409,7 +413,7 @@ fn groups_of_phrase(
 }
 
 /// Groups of terms such that every text with `word` has a term of each group.
-fn groups_of(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
+fn build_word_groups(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
     match word.kind {
         WordKind::Stop => Vec::new(),
         WordKind::Single | WordKind::Joined => {
@@ -437,9 +441,9 @@ fn groups_of(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
 
 /// Groups of terms such that every text with a word that starts with `word` has a term of each
 /// group.
-fn groups_of_beginning(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
+fn build_prefix_groups(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
     if word.kind == WordKind::Run {
-        return groups_of(word, analysis);
+        return build_word_groups(word, analysis);
     }
     if analysis.is_postgres() {
         return vec![TermGroup::new(vec![TermRange::Beginning(word.stem.clone())])];
@@ -451,6 +455,6 @@ fn groups_of_beginning(word: &Word, analysis: &TextAnalysis) -> Vec<TermGroup> {
     let mut ranges: Vec<TermRange> =
         ends.map(|end| TermRange::Exact(form[..end].to_owned())).collect();
     ranges.extend([TermRange::Beginning(form.clone()), TermRange::Beginning(whole_form(form))]);
-    ranges.extend(groups_of(word, analysis).into_iter().flat_map(|group| group.ranges));
+    ranges.extend(build_word_groups(word, analysis).into_iter().flat_map(|group| group.ranges));
     vec![TermGroup::new(ranges)]
 }

@@ -1,7 +1,7 @@
 //! Words that are one edit apart, for fuzzy search.
 
 use super::analysis::WordKind;
-use super::phrase::joined_at;
+use super::phrase::find_joined_spellings;
 use super::search::{SearchSyntax, TextSearch};
 
 /// The minimum length of a word that is corrected. Shorter ones are close to too many others.
@@ -52,7 +52,7 @@ impl TextSearch {
             let is_last = position + 1 == words.len();
             let is_prefix = self.syntax() == SearchSyntax::Web
                 && (text[range.end..].starts_with('*') || (has_open_quote && is_last));
-            let joined = joined_at(&words, position);
+            let joined = find_joined_spellings(&words, position);
             let joined: Vec<&str> = joined.iter().map(|(word, _)| word.form.as_str()).collect();
             let typed = TypedWord { form: &word.form, is_prefix, joined_forms: &joined };
             if let Some(other) = replace(typed) {

@@ -5,7 +5,7 @@
 use super::language::TextLanguage;
 
 /// The stop words of a language, separated by spaces and without accents.
-pub(crate) const fn of(language: TextLanguage) -> &'static str {
+pub(crate) const fn list_stop_words(language: TextLanguage) -> &'static str {
     match language {
         TextLanguage::English => {
             "a about after all also am an and any are as at be because been before being between both but by can could d \

@@ -9,18 +9,18 @@ pub(crate) const PART_LETTERS_MIN: usize = 3;
 /// The minimum length of a word that is searched for inside compounds.
 pub(crate) const INNER_LETTERS_MIN: usize = 4;
 /// Marks a term that is a suffix of a possible compound. No word contains this character.
-const PART: char = '~';
+const COMPOUND_MARKER: char = '~';
 /// Marks a word that does not begin with its stem.
-const WHOLE: char = '^';
+const WHOLE_FORM_MARKER: char = '^';
 
 /// The term for a suffix of a long word.
 pub(crate) fn compound_part(end: &str) -> String {
-    format!("{PART}{end}")
+    format!("{COMPOUND_MARKER}{end}")
 }
 
 /// The term for a word that does not begin with its stem, such as `happy` and `happi`.
 pub(crate) fn whole_form(form: &str) -> String {
-    format!("{WHOLE}{form}")
+    format!("{WHOLE_FORM_MARKER}{form}")
 }
 
 /// A set of index terms.
@@ -47,7 +47,7 @@ impl fmt::Display for TermGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let terms = self.ranges.iter().map(|range| match range {
             TermRange::Exact(term) | TermRange::Beginning(term) => {
-                term.trim_start_matches([PART, WHOLE])
+                term.trim_start_matches([COMPOUND_MARKER, WHOLE_FORM_MARKER])
             }
         });
         let mut terms: Vec<&str> = terms.collect();

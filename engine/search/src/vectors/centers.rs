@@ -1,7 +1,7 @@
 //! The centroids of an IVF index. A search reads only the lists (called groups in the code) of the
 //! nearest centroids.
 
-use super::{PackedVector, product};
+use super::{PackedVector, dot_product};
 
 /// The number of k-means iterations.
 const ROUNDS: usize = 5;
@@ -47,9 +47,9 @@ impl VectorCenters {
     pub fn group_of(&self, vector: &[f32]) -> u16 {
         let mut best = (0, f32::NEG_INFINITY);
         for (group, center) in self.numbers.chunks_exact(self.dimensions.max(1)).enumerate() {
-            let likeness = product(center, vector);
-            if likeness > best.1 {
-                best = (group, likeness);
+            let similarity = dot_product(center, vector);
+            if similarity > best.1 {
+                best = (group, similarity);
             }
         }
         best.0 as u16
@@ -59,7 +59,7 @@ impl VectorCenters {
     pub fn nearest(&self, vector: &[f32]) -> Vec<u16> {
         let centers = self.numbers.chunks_exact(self.dimensions.max(1)).enumerate();
         let mut groups: Vec<(f32, u16)> =
-            centers.map(|(group, center)| (product(center, vector), group as u16)).collect();
+            centers.map(|(group, center)| (dot_product(center, vector), group as u16)).collect();
         groups.sort_by(|a, b| b.0.total_cmp(&a.0).then(a.1.cmp(&b.1)));
         match groups.is_empty() {
             true => vec![0],
@@ -71,13 +71,13 @@ impl VectorCenters {
 /// The number of lists for an index of `vectors` vectors, chosen so that a search compares about as
 /// many centroids as vectors.
 pub fn groups_for(vectors: u64, dimensions: usize) -> usize {
-    let room = CENTERS_BYTES_MAX / PackedVector::bytes_of(dimensions);
-    (2 * vectors.isqrt() as usize).min(room).clamp(1, usize::from(u16::MAX))
+    let capacity = CENTERS_BYTES_MAX / PackedVector::bytes_of(dimensions);
+    (2 * vectors.isqrt() as usize).min(capacity).clamp(1, usize::from(u16::MAX))
 }
 
 /// Trains `groups` centroids on `sample` with k-means.
 pub fn train(dimensions: usize, sample: &[Vec<f32>], groups: usize) -> VectorCenters {
-    let sample: Vec<Vec<f32>> = sample.iter().map(|vector| unit(vector)).collect();
+    let sample: Vec<Vec<f32>> = sample.iter().map(|vector| normalize(vector)).collect();
     let groups = groups.min(sample.len());
     // Start with evenly spaced vectors of the sample.
     let first = (0..groups).flat_map(|group| sample[group * sample.len() / groups].iter().copied());
@@ -93,16 +93,16 @@ pub fn train(dimensions: usize, sample: &[Vec<f32>], groups: usize) -> VectorCen
             centers.numbers.chunks_exact_mut(dimensions).zip(sums.chunks_exact(dimensions))
         {
             // A centroid without vectors is unchanged.
-            if product(sum, sum) > 0.0 {
-                center.copy_from_slice(&unit(sum));
+            if dot_product(sum, sum) > 0.0 {
+                center.copy_from_slice(&normalize(sum));
             }
         }
     }
     centers
 }
 
-fn unit(vector: &[f32]) -> Vec<f32> {
-    let length = product(vector, vector).sqrt();
+fn normalize(vector: &[f32]) -> Vec<f32> {
+    let length = dot_product(vector, vector).sqrt();
     vector.iter().map(|number| if length > 0.0 { number / length } else { 0.0 }).collect()
 }
 

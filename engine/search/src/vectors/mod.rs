@@ -46,8 +46,10 @@ impl VectorDistance {
     /// The distance between two vectors of the same length.
     pub fn between(self, a: &[f32], b: &[f32]) -> f32 {
         match self {
-            Self::Cosine => self.of(product(a, b), (product(a, a), product(b, b))),
-            Self::Product => -product(a, b),
+            Self::Cosine => {
+                self.derive_from_product(dot_product(a, b), (dot_product(a, a), dot_product(b, b)))
+            }
+            Self::Product => -dot_product(a, b),
             Self::Euclidean => {
                 let squares = a.iter().zip(b).map(|(a, b)| (a - b) * (a - b));
                 squares.sum::<f32>().sqrt()
@@ -57,7 +59,7 @@ impl VectorDistance {
 
     /// The distance of two vectors with this inner product and these squared norms.
     #[inline]
-    fn of(self, product: f32, (a, b): (f32, f32)) -> f32 {
+    fn derive_from_product(self, product: f32, (a, b): (f32, f32)) -> f32 {
         match self {
             Self::Cosine => {
                 let lengths = a.sqrt() * b.sqrt();
@@ -71,11 +73,11 @@ impl VectorDistance {
 
 /// Whether the components are small enough that no distance overflows.
 pub fn is_measurable(vector: &[f32]) -> bool {
-    product(vector, vector) < f32::MAX / 8.0
+    dot_product(vector, vector) < f32::MAX / 8.0
 }
 
 /// The inner product, in eight partial sums that the compiler vectorizes without reordering.
-pub(crate) fn product(a: &[f32], b: &[f32]) -> f32 {
+pub(crate) fn dot_product(a: &[f32], b: &[f32]) -> f32 {
     let mut sums = [0.0_f32; LANES];
     // The compiler vectorizes only chunks of a known length.
     let ((a, a_rest), (b, b_rest)) = (a.as_chunks::<LANES>(), b.as_chunks::<LANES>());
@@ -107,7 +109,7 @@ mod tests {
                 sums[at % 8] += a * b;
             }
             let expected: f32 = sums.into_iter().sum();
-            assert_eq!(product(&a, &b).to_bits(), expected.to_bits(), "{length} numbers");
+            assert_eq!(dot_product(&a, &b).to_bits(), expected.to_bits(), "{length} numbers");
         }
     }
 }

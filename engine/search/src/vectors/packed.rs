@@ -2,12 +2,12 @@
 //! to those bytes with known error bounds.
 
 use super::kernel::{find_magnitude_max, multiply};
-use super::{VectorDistance, product};
+use super::{VectorDistance, dot_product};
 
 /// Bytes before the codes: the squared norm of the vector, and the quantization step.
-const HEAD_BYTES: usize = 8;
+const HEADER_BYTES: usize = 8;
 /// The code of the component with the largest magnitude.
-const GREATEST: f32 = 127.0;
+const CODE_MAX: f32 = 127.0;
 /// The likely error of an inner product, in units of the quantization step times the norm of the
 /// query. It is seven standard deviations if the components' rounding errors are independent.
 const LIKELY_ERROR: f32 = 2.0;
@@ -20,14 +20,14 @@ pub struct PackedVector;
 impl PackedVector {
     /// The size of a packed vector with this many dimensions.
     pub const fn bytes_of(dimensions: usize) -> usize {
-        HEAD_BYTES + dimensions
+        HEADER_BYTES + dimensions
     }
 
     /// Quantizes a vector.
     pub fn pack(numbers: &[f32]) -> Vec<u8> {
-        let step = find_step(numbers, GREATEST);
+        let step = find_step(numbers, CODE_MAX);
         let mut packed = Vec::with_capacity(Self::bytes_of(numbers.len()));
-        packed.extend_from_slice(&product(numbers, numbers).to_be_bytes());
+        packed.extend_from_slice(&dot_product(numbers, numbers).to_be_bytes());
         packed.extend_from_slice(&step.to_be_bytes());
         packed.extend(numbers.iter().map(|number| (number / step).round_ties_even() as i8 as u8));
         packed
@@ -65,7 +65,7 @@ pub struct QuantizedQuery {
     /// The value of code 1.
     step: f32,
     /// The squared norm of the original query.
-    square: f32,
+    squared_norm: f32,
     /// The error of an inner product that the packed vector causes, per unit of its step.
     error_per_step: f32,
     /// The error that the query's own quantization causes, per unit of the packed vector's norm.
@@ -82,33 +82,36 @@ impl QuantizedQuery {
         let codes: Vec<i16> = numbers.iter().map(quantize).collect();
         let rounded = codes.iter().map(|code| f32::from(*code) * step);
         let residual: Vec<f32> = numbers.iter().zip(rounded.clone()).map(|(a, b)| a - b).collect();
-        let square = product(numbers, numbers);
+        let squared_norm = dot_product(numbers, numbers);
         let certain = rounded.map(f32::abs).sum::<f32>() / 2.0;
-        let likely = LIKELY_ERROR * square.sqrt();
+        let likely = LIKELY_ERROR * squared_norm.sqrt();
         let error_per_step = if is_certain { certain } else { certain.min(likely) };
-        let error_per_norm = product(&residual, &residual).sqrt();
-        Self { distance, codes, step, square, error_per_step, error_per_norm }
+        let error_per_norm = dot_product(&residual, &residual).sqrt();
+        Self { distance, codes, step, squared_norm, error_per_step, error_per_norm }
     }
 
     /// The distance to a packed vector; `None` if that has a different number of dimensions.
     #[inline]
     pub fn estimate(&self, packed: &[u8]) -> Option<DistanceBounds> {
-        let (square, rest) = packed.split_first_chunk::<4>()?;
+        let (squared_norm, rest) = packed.split_first_chunk::<4>()?;
         let (step, codes) = rest.split_first_chunk::<4>()?;
         if codes.len() != self.codes.len() {
             return None;
         }
-        let (square, step) = (f32::from_be_bytes(*square), f32::from_be_bytes(*step));
+        let (squared_norm, step) = (f32::from_be_bytes(*squared_norm), f32::from_be_bytes(*step));
         let product = multiply(&self.codes, codes) as f32 * self.step * step;
-        let norm = square.sqrt();
+        let norm = squared_norm.sqrt();
         let sum = match self.distance {
-            VectorDistance::Cosine | VectorDistance::Product => self.square.sqrt() * norm,
-            VectorDistance::Euclidean => self.square + square,
+            VectorDistance::Cosine | VectorDistance::Product => self.squared_norm.sqrt() * norm,
+            VectorDistance::Euclidean => self.squared_norm + squared_norm,
         };
         let error = step * self.error_per_step + norm * self.error_per_norm + SUM_ERROR * sum;
-        let of = |product: f32| self.distance.of(product, (self.square, square));
+        let to_distance = |product: f32| {
+            self.distance.derive_from_product(product, (self.squared_norm, squared_norm))
+        };
         // A larger inner product is a smaller distance.
-        let (about, least, most) = (of(product), of(product + error), of(product - error));
+        let (about, least, most) =
+            (to_distance(product), to_distance(product + error), to_distance(product - error));
         Some(DistanceBounds { about, least, most })
     }
 }
@@ -130,7 +133,7 @@ mod tests {
                 let bounds = QuantizedQuery::new(distance, &a, true).estimate(&PackedVector::pack(&b)).unwrap();
                 prop_assert!(bounds.least <= exact && exact <= bounds.most, "{distance:?}: {exact} and {bounds:?}");
                 let about = bounds.about;
-                let size = (product(&a, &a) * product(&b, &b)).sqrt();
+                let size = (dot_product(&a, &a) * dot_product(&b, &b)).sqrt();
                 let error = match distance {
                     VectorDistance::Cosine => (exact - about).abs(),
                     VectorDistance::Product => (exact - about).abs() / size,

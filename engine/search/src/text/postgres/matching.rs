@@ -40,11 +40,12 @@ impl QueryLexeme {
     /// Its positions, or `None` if it occurs without any.
     fn find_positions(&self, found: &FoundLexemes) -> Option<BTreeSet<i32>> {
         let mut positions = BTreeSet::new();
-        for (_, uses) in found.range(self.text.clone()..).take_while(|it| self.accepts(it.0)) {
-            uses.first()?;
+        for (_, occurrences) in found.range(self.text.clone()..).take_while(|it| self.accepts(it.0))
+        {
+            occurrences.first()?;
             let is_accepted =
                 |weight: usize| self.weights == 0 || self.weights & (1 << weight) != 0;
-            positions.extend(uses.iter().filter(|it| is_accepted(it.1)).map(|it| it.0));
+            positions.extend(occurrences.iter().filter(|it| is_accepted(it.1)).map(|it| it.0));
         }
         Some(positions)
     }
@@ -64,7 +65,7 @@ impl QueryNode {
                 _ => list.extend(positions),
             }
         });
-        self.holds(&found)
+        self.evaluate(&found)
     }
 
     fn mentions(&self, lexeme: &str) -> bool {
@@ -75,30 +76,32 @@ impl QueryNode {
         }
     }
 
-    fn holds(&self, found: &FoundLexemes) -> bool {
+    fn evaluate(&self, found: &FoundLexemes) -> bool {
         match self {
             Self::Lexeme(wanted) => wanted.find_positions(found).is_none_or(|it| !it.is_empty()),
-            Self::Not(node) => !node.holds(found),
-            Self::Pair(Connective::And, sides) => sides.iter().all(|side| side.holds(found)),
-            Self::Pair(Connective::Or, sides) => sides.iter().any(|side| side.holds(found)),
-            Self::Pair(..) => self.locate(found).is_some_and(|matches| !matches.is_empty()),
+            Self::Not(node) => !node.evaluate(found),
+            Self::Pair(Connective::And, sides) => sides.iter().all(|side| side.evaluate(found)),
+            Self::Pair(Connective::Or, sides) => sides.iter().any(|side| side.evaluate(found)),
+            Self::Pair(..) => {
+                self.find_phrase_matches(found).is_some_and(|matches| !matches.is_empty())
+            }
         }
     }
 
     /// Its matches inside a phrase, or `None` if they depend on a lexeme without positions.
-    fn locate(&self, found: &FoundLexemes) -> Option<PhraseMatches> {
+    fn find_phrase_matches(&self, found: &FoundLexemes) -> Option<PhraseMatches> {
         let (connective, sides) = match self {
             Self::Lexeme(wanted) => {
                 let ends = wanted.find_positions(found)?;
                 return Some(PhraseMatches { ends, ..PhraseMatches::default() });
             }
             Self::Not(node) => {
-                let matches = node.locate(found)?;
+                let matches = node.find_phrase_matches(found)?;
                 return Some(PhraseMatches { is_inverted: !matches.is_inverted, ..matches });
             }
             Self::Pair(connective, sides) => (*connective, sides),
         };
-        let [left, right] = sides.each_ref().map(|side| side.locate(found));
+        let [left, right] = sides.each_ref().map(|side| side.find_phrase_matches(found));
         let is_or = connective == Connective::Or;
         // OR fails if both sides are empty, and the other operators if either is.
         let empty_count = left.iter().chain(&right).filter(|side| side.is_empty()).count();

@@ -9,7 +9,7 @@ pub(crate) struct AppliedPosition {
 }
 
 impl AppliedPosition {
-    pub(crate) fn of(meta: &aerodb_proto::StateMeta) -> Self {
+    pub(crate) fn from_meta(meta: &aerodb_proto::StateMeta) -> Self {
         let id = meta.applied.unwrap_or_default();
         Self { term: id.term, index: id.index, revision: meta.revision }
     }

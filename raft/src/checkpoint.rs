@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::handle::Handle;
 use crate::read::fresh_view::ReadConsistency;
 use crate::runtime::spawn::run_blocking;
-use crate::snapshot::{remove, remove_notes};
+use crate::snapshot::{remove, remove_info_log_and_lock};
 
 /// The subdirectory of the data directory that holds all checkpoints.
 const CHECKPOINTS_DIR: &str = "backups";
@@ -19,7 +19,7 @@ const CHECKPOINTS_DIR: &str = "backups";
 /// A checkpoint of the state. Its files are deleted when the last clone is dropped.
 #[derive(Clone)]
 pub struct Checkpoint {
-    folder: Arc<SharedDir>,
+    directory: Arc<SharedDir>,
     engine: Arc<Engine>,
     /// Contents of the copy.
     pub contents: CheckpointContents,
@@ -32,15 +32,15 @@ pub struct Checkpoint {
 impl Checkpoint {
     /// The path of the file `name`.
     pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
-    /// Passes every key-value pair of the checkpoint to `take` ([`Engine::read_pairs`]).
+    /// Passes every key-value pair of the checkpoint to `visit` ([`Engine::read_pairs`]).
     ///
     /// # Errors
-    /// If the checkpoint is corrupted or `take` fails.
-    pub fn read_pairs(&self, take: &mut PairVisitor<'_>) -> io::Result<()> {
-        self.engine.read_pairs(self.folder.path(), take)
+    /// If the checkpoint is corrupted or `visit` fails.
+    pub fn read_pairs(&self, visit: &mut PairVisitor<'_>) -> io::Result<()> {
+        self.engine.read_pairs(self.directory.path(), visit)
     }
 
     /// Computes a digest of all user collections
@@ -51,8 +51,8 @@ impl Checkpoint {
     /// If the checkpoint is corrupted.
     pub fn digest(&self, pause: &mut dyn FnMut()) -> Result<String, aerodb_engine::Error> {
         // The digest does not read the system collections.
-        self.engine.verify_copy(self.folder.path(), None)?;
-        self.engine.digest_of_copy(self.folder.path(), pause)
+        self.engine.verify_copy(self.directory.path(), None)?;
+        self.engine.digest_of_copy(self.directory.path(), pause)
     }
 }
 
@@ -73,18 +73,18 @@ impl Handle {
         let node = self.node();
         let (engine, time_ms) = (node.storage.engine.clone(), node.upkeep.clock.now_ms());
         let root = root(&node.options.data_dir);
-        let folder = Arc::new(SharedDir::new(root.join(name)));
+        let directory = Arc::new(SharedDir::new(root.join(name)));
         // Deleted with its last owner, also if the copy fails.
-        folder.retire();
-        let made =
+        directory.retire();
+        let created =
             run_blocking(node.storage.spawner.as_ref(), move || -> io::Result<Checkpoint> {
                 std::fs::create_dir_all(&root)?;
-                let contents = engine.checkpoint(folder.path())?;
-                remove_notes(folder.path())?;
-                let files = list_files(folder.path())?;
-                Ok(Checkpoint { folder, engine, contents, time_ms, files })
+                let contents = engine.checkpoint(directory.path())?;
+                remove_info_log_and_lock(directory.path())?;
+                let files = list_files(directory.path())?;
+                Ok(Checkpoint { directory, engine, contents, time_ms, files })
             });
-        made.await.map_err(|error| {
+        created.await.map_err(|error| {
             Error::Fenced(format!("cannot create a checkpoint of the state: {error}"))
         })
     }

@@ -48,9 +48,9 @@ pub struct Readiness {
 }
 
 /// The delay between retries, such as during an election.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// How long the leader may take to say whether a member can be removed.
-const REMOVE_PATIENCE: Duration = Duration::from_secs(15);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Handle {
     pub(crate) fn new(node: Arc<RaftNode>) -> Self {
@@ -87,13 +87,13 @@ impl Handle {
         let node = &self.node;
         let members = node.network.peers.all();
         let reports = node.upkeep.member_reports.lock();
-        let told = |id: u64| match id == node.options.node_id {
+        let reported_address = |id: u64| match id == node.options.node_id {
             true => Some(&node.options.http_addr),
-            false => reports.get(&id).map(|heard| &heard.status.http_addr),
+            false => reports.get(&id).map(|report| &report.status.http_addr),
         };
         members
             .into_iter()
-            .map(|(id, peer)| match told(id).filter(|addr| !addr.is_empty()) {
+            .map(|(id, peer)| match reported_address(id).filter(|addr| !addr.is_empty()) {
                 Some(addr) => addr.clone(),
                 None => peer.http_addr,
             })
@@ -177,7 +177,7 @@ impl Handle {
         }
         let deadline = Instant::now() + timeout;
         let (outcome, stages) = self.node.submit_write(command, deadline).await?;
-        Ok((self.fill_in(outcome, deadline).await?, stages))
+        Ok((self.fill_in_bodies(outcome, deadline).await?, stages))
     }
 
     /// Reports to `observer` the timings of traced commands from other nodes while this node leads.
@@ -193,7 +193,11 @@ impl Handle {
 
     /// Fills in the missing document bodies of a response. A repeated document has a body only the
     /// first time. A replayed response has none, so they are read at the revisions that it names.
-    async fn fill_in(&self, mut outcome: Outcome, deadline: Instant) -> Result<Outcome, Error> {
+    async fn fill_in_bodies(
+        &self,
+        mut outcome: Outcome,
+        deadline: Instant,
+    ) -> Result<Outcome, Error> {
         if outcome.documents_mut().all(|(_, document)| !document.body.is_empty()) {
             return Ok(outcome);
         }
@@ -207,7 +211,7 @@ impl Handle {
             let revision = outcome.revision;
             self.node
                 .storage
-                .reach(deadline, |now| now.revision >= revision)
+                .wait_for_applied(deadline, |now| now.revision >= revision)
                 .await
                 .map_err(|_| Error::OutcomeUnknown)?;
         }
@@ -290,8 +294,8 @@ impl Handle {
         let starting = self.node.options.starting.text();
         let leader = self.node.consensus.leadership.borrow().leader.is_some();
         let quorum = self.node.has_quorum();
-        let named = self.node.network.identity.is_founded();
-        let reason = match (live, started, leader, named) {
+        let is_founded = self.node.network.identity.is_founded();
+        let reason = match (live, started, leader, is_founded) {
             (false, ..) => "the node has stopped after a fatal storage or replication error",
             (_, false, true, _) => &*starting,
             (_, false, false, _) => &format!("{starting}; no leader is known"),
@@ -318,9 +322,9 @@ impl Handle {
     /// its identity and service key.
     pub async fn wait_cluster_id(&self) -> bool {
         while !self.node.network.identity.is_founded() {
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
-        *self.node.upkeep.named_cluster.borrow()
+        *self.node.upkeep.initialized_cluster.borrow()
     }
 
     /// The cluster as this node sees it.
@@ -337,21 +341,21 @@ impl Handle {
         let diverged = crate::integrity::diverged_members(node);
         let mut nodes = Vec::new();
         for (id, peer) in node.network.peers.all() {
-            let heard = node.upkeep.member_report(id);
-            let me = id == node.options.node_id;
-            let status = if me {
+            let report = node.upkeep.member_report(id);
+            let is_self = id == node.options.node_id;
+            let status = if is_self {
                 Some(own.clone())
             } else {
-                heard.as_ref().map(|heard| heard.status.clone())
+                report.as_ref().map(|report| report.status.clone())
             };
-            let contact = if me {
+            let contact = if is_self {
                 Some(Duration::ZERO)
             } else {
-                heard.map(|heard| now.saturating_sub(heard.at))
+                report.map(|report| now.saturating_sub(report.at))
             };
             let reachable = contact.is_some_and(|age| age <= reports::SILENCE_MAX);
             let status = status.unwrap_or_default();
-            let lag = self.lag_of(&status).await;
+            let lag = self.measure_lag(&status).await;
             let learner = !voters.contains(&id);
             nodes.push(NodeStatus {
                 id,
@@ -408,7 +412,7 @@ impl Handle {
                 recovery: status.recovery,
                 is_diverged: diverged.contains(&id),
                 integrity: status.integrity.unwrap_or_default(),
-                snapshot_transfer: match me {
+                snapshot_transfer: match is_self {
                     true => node.network.incoming.progress(),
                     false => {
                         sending.iter().find(|(to, ..)| *to == id).map(|&(_, done, all)| (done, all))
@@ -431,7 +435,7 @@ impl Handle {
         }
     }
 
-    async fn lag_of(&self, status: &proto::StatusResponse) -> Lag {
+    async fn measure_lag(&self, status: &proto::StatusResponse) -> Lag {
         let node = &self.node;
         let applied = status.applied.map_or(0, |applied| applied.index);
         let committed = node.consensus.committed_index();
@@ -461,7 +465,7 @@ impl Handle {
         }
         let request =
             |target| proto::PromoteRequest { target, node_id: node, timeout_ms: 1, dry_run: true };
-        let response = self.ask_leader(request, Duration::from_secs(2)).await?;
+        let response = self.send_promote_request(request, Duration::from_secs(2)).await?;
         let checks: Vec<EligibilityCheck> =
             response.failed.into_iter().map(check_from_wire).collect();
         Ok(Promotion { eligible: checks.iter().all(|check| check.ok), checks })
@@ -478,7 +482,7 @@ impl Handle {
         timeout: Duration,
     ) -> Result<LeaderPromotion, PromoteError> {
         if self.node.consensus.is_leader() {
-            return self.node.promote_here(node, timeout).await;
+            return self.node.promote_as_leader(node, timeout).await;
         }
         if !self.node.network.peers.all().contains_key(&node) {
             return Err(PromoteError::UnknownNode(node));
@@ -486,7 +490,7 @@ impl Handle {
         let timeout_ms = timeout.as_millis() as u64;
         let request =
             |target| proto::PromoteRequest { target, node_id: node, timeout_ms, dry_run: false };
-        let response = self.ask_leader(request, timeout + Duration::from_secs(5)).await?;
+        let response = self.send_promote_request(request, timeout + Duration::from_secs(5)).await?;
         if !response.failed.is_empty() {
             return Err(PromoteError::NotEligible(
                 response.failed.into_iter().map(check_from_wire).collect(),
@@ -507,12 +511,12 @@ impl Handle {
     pub async fn remove_node(&self, id: u64, timeout: Duration) -> Result<bool, RemoveError> {
         let deadline = Instant::now() + timeout;
         loop {
-            match self.ask_to_remove(id).await {
+            match self.request_removal(id).await {
                 // An election may be in progress.
-                Err(RemoveError::Failed(error)) if Instant::now() + PAUSE >= deadline => {
+                Err(RemoveError::Failed(error)) if Instant::now() + RETRY_DELAY >= deadline => {
                     return Err(error.into());
                 }
-                Err(RemoveError::Failed(_)) => sleep(PAUSE).await,
+                Err(RemoveError::Failed(_)) => sleep(RETRY_DELAY).await,
                 Err(error) => return Err(error),
                 Ok(()) => break,
             }
@@ -522,14 +526,14 @@ impl Handle {
             if !self.node.network.peers.all().contains_key(&id) {
                 return Ok(true);
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
         Ok(false)
     }
 
-    async fn ask_to_remove(&self, node_id: u64) -> Result<(), RemoveError> {
+    async fn request_removal(&self, node_id: u64) -> Result<(), RemoveError> {
         if self.node.consensus.is_leader() {
-            return self.node.remove_here(node_id).await;
+            return self.node.remove_as_leader(node_id).await;
         }
         let leader = self.node.consensus.leadership.borrow().leader.ok_or(Error::NoLeader)?;
         let mut client =
@@ -538,27 +542,27 @@ impl Handle {
             target: Some(self.node.network.peers.target(leader)),
             node_id,
         };
-        let answer = tokio::time::timeout(REMOVE_PATIENCE, client.remove_node(request)).await;
-        let Ok(Ok(answer)) = answer else { return Err(Error::NoLeader.into()) };
-        let answer = answer.into_inner();
-        match (answer.not_leader, answer.unknown, answer.refused.is_empty()) {
+        let response = tokio::time::timeout(REMOVE_TIMEOUT, client.remove_node(request)).await;
+        let Ok(Ok(response)) = response else { return Err(Error::NoLeader.into()) };
+        let response = response.into_inner();
+        match (response.not_leader, response.unknown, response.refused.is_empty()) {
             (true, ..) => Err(Error::NoLeader.into()),
             (_, true, _) => Err(RemoveError::UnknownNode(node_id)),
-            (.., false) => Err(RemoveError::Refused(answer.refused)),
+            (.., false) => Err(RemoveError::Refused(response.refused)),
             _ => Ok(()),
         }
     }
 
-    async fn ask_leader(
+    async fn send_promote_request(
         &self,
         request: impl FnOnce(Option<proto::Target>) -> proto::PromoteRequest,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<proto::PromoteResponse, PromoteError> {
         let leader = self.node.consensus.leadership.borrow().leader.ok_or(Error::NoLeader)?;
         let mut client =
             self.node.network.peers.client(leader, Lane::Control).ok_or(Error::NoLeader)?;
         let request = request(Some(self.node.network.peers.target(leader)));
-        match tokio::time::timeout(patience, client.promote(request)).await {
+        match tokio::time::timeout(timeout, client.promote(request)).await {
             Ok(Ok(response)) if !response.get_ref().not_leader => Ok(response.into_inner()),
             _ => Err(Error::NoLeader.into()),
         }

@@ -52,20 +52,20 @@ pub(crate) struct MaintenancePlans {
 }
 
 impl MaintenancePlans {
-    pub(crate) fn note(&self, planned: MaintenanceKind) {
-        if planned == MaintenanceKind::Pause {
+    pub(crate) fn request(&self, kind: MaintenanceKind) {
+        if kind == MaintenanceKind::Pause {
             self.set_paused(true);
         }
-        *self.next.lock() = Some(planned);
+        *self.next.lock() = Some(kind);
         self.changed.notify_one();
     }
 
     /// Waits for the next maintenance request and consumes it. Only one task may wait.
-    pub(crate) async fn planned(&self) -> MaintenanceKind {
+    pub(crate) async fn wait_for_request(&self) -> MaintenanceKind {
         loop {
             let next = self.next.lock().take();
             match next {
-                Some(planned) => return planned,
+                Some(kind) => return kind,
                 None => self.changed.notified().await,
             }
         }

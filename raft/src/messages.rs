@@ -174,7 +174,7 @@ impl Messages {
     }
 
     /// Delivers one-way messages from another node.
-    pub(crate) fn take(&self, from: u64, messages: Vec<proto::PeerMessage>) {
+    pub(crate) fn deliver(&self, from: u64, messages: Vec<proto::PeerMessage>) {
         for message in messages {
             // The sender expects no response.
             let _ = self.inboxes.deliver(from, message);
@@ -182,7 +182,7 @@ impl Messages {
     }
 
     /// Handles a request from another node.
-    pub(crate) async fn answer(
+    pub(crate) async fn handle_request(
         &self,
         from: u64,
         message: proto::PeerMessage,

@@ -184,7 +184,7 @@ pub(crate) struct NodeUpkeep {
     pub(crate) recovered: watch::Sender<bool>,
     /// Set by upkeep if this node's own command gave the cluster its ID and key. The server then
     /// shows the key once.
-    pub(crate) named_cluster: watch::Sender<bool>,
+    pub(crate) initialized_cluster: watch::Sender<bool>,
     /// Cancelled by `Handle::shutdown` to stop all background tasks.
     pub(crate) stop: CancellationToken,
     /// The start time on the monotonic clock, for computing uptime.

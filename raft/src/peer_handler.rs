@@ -23,33 +23,39 @@ use crate::start::startup_status::StartupStatus;
 use crate::start::survey::LearnedMembership;
 
 /// The target size of a batch of responses. The last response in a batch may exceed it.
-const ANSWERS_BYTES: usize = 64 << 10;
+const RESPONSE_BATCH_BYTES: usize = 64 << 10;
 
 /// Handles requests from other nodes. During startup, its responses contain only the node's
 /// identity and what it found in its data directory.
 pub(crate) struct Handler {
-    found: proto::StatusResponse,
+    startup_response: proto::StatusResponse,
     /// The membership that members send to a node without data.
-    told: Arc<LearnedMembership>,
+    learned_membership: Arc<LearnedMembership>,
     identity: Arc<NodeIdentity>,
     starting: StartupStatus,
     node: OnceLock<Arc<RaftNode>>,
 }
 
 impl Handler {
-    /// `found` describes the data directory, so that a member looking for new nodes does not
-    /// mistake a starting node for one.
+    /// `startup_response` describes the data directory, so that a member looking for new nodes does
+    /// not mistake a starting node for one.
     pub(crate) fn new(
-        found: proto::StatusResponse,
+        startup_response: proto::StatusResponse,
         identity: Arc<NodeIdentity>,
         starting: StartupStatus,
     ) -> Self {
-        Self { found, told: Arc::default(), identity, starting, node: OnceLock::new() }
+        Self {
+            startup_response,
+            learned_membership: Arc::default(),
+            identity,
+            starting,
+            node: OnceLock::new(),
+        }
     }
 
     /// The membership received from members during startup.
-    pub(crate) fn told(&self) -> Arc<LearnedMembership> {
-        self.told.clone()
+    pub(crate) fn learned_membership(&self) -> Arc<LearnedMembership> {
+        self.learned_membership.clone()
     }
 
     /// Attaches the node once it is running.
@@ -87,7 +93,7 @@ impl PeerHandler for Handler {
     fn second(&self, request: proto::SecondRequest) -> Result<proto::SecondResponse, Status> {
         let leader = request.target.map_or(0, |target| target.from);
         let voter = &self.node()?.consensus.voter;
-        let term = voter.stands_behind(leader);
+        let term = voter.find_supported_term(leader);
         let grants_lease = request.asks_lease && voter.log.vote_hold().promise(term);
         Ok(proto::SecondResponse { group: GROUP, term, grants_lease })
     }
@@ -96,8 +102,8 @@ impl PeerHandler for Handler {
         &self,
         mut requests: BoxStream<'static, proto::ForwardRequest>,
     ) -> BoxStream<'static, Result<proto::ForwardResponse, Status>> {
-        let (answers, given) = mpsc::unbounded_channel();
-        let responses = gathered(given);
+        let (answers, receiver) = mpsc::unbounded_channel();
+        let responses = batch_responses(receiver);
         let Some(node) = self.node.get().cloned() else { return responses.boxed() };
         tokio::spawn(async move {
             loop {
@@ -118,11 +124,11 @@ impl PeerHandler for Handler {
                         command,
                         acknowledged,
                     } = forwarded;
-                    let place = AttemptId { session, number, attempt };
+                    let attempt_id = AttemptId { session, number, attempt };
                     let (bytes, arrived, reply) = (
                         command.len(),
                         Instant::now(),
-                        ReplySender::stream(place, answers.clone()),
+                        ReplySender::stream(attempt_id, answers.clone()),
                     );
                     match proto::Command::decode(command) {
                         Ok(command) => {
@@ -130,7 +136,7 @@ impl PeerHandler for Handler {
                             let reply = reply.observed(&command.traceparent, observer);
                             let command = Arc::new(command);
                             let task = PendingCommand {
-                                attempt_id: place,
+                                attempt_id,
                                 term,
                                 command,
                                 bytes,
@@ -158,21 +164,27 @@ impl PeerHandler for Handler {
     ) -> BoxFuture<'_, Result<proto::StatusResponse, Status>> {
         Box::pin(async move {
             let Some(node) = self.node.get() else {
-                self.told.note(request.membership.as_ref());
+                self.learned_membership.record(request.membership.as_ref());
                 let (node_id, cluster_id) =
                     (self.identity.node_id(), self.identity.cluster_id().to_string());
-                let (recovery, found) = (self.starting.text().to_string(), self.found.clone());
-                return Ok(proto::StatusResponse { node_id, cluster_id, recovery, ..found });
+                let (recovery, startup_response) =
+                    (self.starting.text().to_string(), self.startup_response.clone());
+                return Ok(proto::StatusResponse {
+                    node_id,
+                    cluster_id,
+                    recovery,
+                    ..startup_response
+                });
             };
             let mut status = node.status();
             let membership = node.network.peers.membership();
-            let asks = request.target.map_or(0, |target| target.from);
-            if asks != 0
+            let requester = request.target.map_or(0, |target| target.from);
+            if requester != 0
                 && membership
                     .as_ref()
-                    .is_some_and(|membership| membership.get_node(&asks).is_none())
+                    .is_some_and(|membership| membership.get_node(&requester).is_none())
             {
-                status.removed = node.storage.has_removed(asks).await;
+                status.removed = node.storage.has_removed(requester).await;
             }
             if request.asks_membership {
                 status.membership =
@@ -184,7 +196,7 @@ impl PeerHandler for Handler {
 
     fn tell(&self, request: proto::TellRequest) -> Result<proto::TellResponse, Status> {
         let from = request.target.map_or(0, |target| target.from);
-        self.node()?.network.messages.take(from, request.messages);
+        self.node()?.network.messages.deliver(from, request.messages);
         Ok(proto::TellResponse { group: GROUP })
     }
 
@@ -194,7 +206,7 @@ impl PeerHandler for Handler {
             let message = request.message.ok_or_else(|| {
                 Status::invalid_argument("the peer request does not contain a message")
             })?;
-            self.node()?.network.messages.answer(from, message).await
+            self.node()?.network.messages.handle_request(from, message).await
         })
     }
 
@@ -212,7 +224,7 @@ impl PeerHandler for Handler {
                 response.not_leader = !node.consensus.is_leader();
                 return Ok(response);
             }
-            match node.promote_here(request.node_id, timeout).await {
+            match node.promote_as_leader(request.node_id, timeout).await {
                 Ok(promoted) => {
                     response.leader = promoted.leader;
                     response.term = promoted.term;
@@ -245,7 +257,7 @@ impl PeerHandler for Handler {
                 ));
             }
             if node.consensus.is_leader() {
-                return node.join_here(&request).await;
+                return node.join_as_leader(&request).await;
             }
             let leader = node.consensus.leadership.borrow().leader.filter(|_| !request.forwarded);
             let client = leader.and_then(|leader| node.network.peers.client(leader, Lane::Control));
@@ -253,9 +265,9 @@ impl PeerHandler for Handler {
                 return Err(Status::unavailable("no leader is known"));
             };
             let target = leader.map(|leader| node.network.peers.target(leader));
-            let answer =
+            let response =
                 client.join(proto::JoinRequest { target, forwarded: true, ..request }).await?;
-            Ok(answer.into_inner())
+            Ok(response.into_inner())
         })
     }
 
@@ -270,7 +282,7 @@ impl PeerHandler for Handler {
                 response.not_leader = true;
                 return Ok(response);
             }
-            match node.remove_here(request.node_id).await {
+            match node.remove_as_leader(request.node_id).await {
                 Ok(()) => {}
                 Err(RemoveError::UnknownNode(_)) => response.unknown = true,
                 Err(RemoveError::Refused(why)) => response.refused = why,
@@ -288,26 +300,26 @@ impl PeerHandler for Handler {
             proto::PlanRequest { resume: true, .. } => MaintenanceKind::Resume,
             _ => MaintenanceKind::Drain,
         };
-        self.node()?.upkeep.plans.note(planned);
+        self.node()?.upkeep.plans.request(planned);
         Ok(proto::PlanResponse { group: GROUP })
     }
 }
 
 /// Batches responses that are ready at the same time.
-fn gathered(
-    given: mpsc::UnboundedReceiver<proto::ForwardedAnswer>,
+fn batch_responses(
+    receiver: mpsc::UnboundedReceiver<proto::ForwardedAnswer>,
 ) -> impl Stream<Item = Result<proto::ForwardResponse, Status>> {
-    stream::unfold(given, |mut given| async move {
-        let first = given.recv().await?;
+    stream::unfold(receiver, |mut receiver| async move {
+        let first = receiver.recv().await?;
         let mut bytes = first.encoded_len();
         let mut answers = vec![first];
-        while bytes < ANSWERS_BYTES
-            && let Ok(next) = given.try_recv()
+        while bytes < RESPONSE_BATCH_BYTES
+            && let Ok(next) = receiver.try_recv()
         {
             bytes += next.encoded_len();
             answers.push(next);
         }
-        Some((Ok(proto::ForwardResponse { group: GROUP, answers }), given))
+        Some((Ok(proto::ForwardResponse { group: GROUP, answers }), receiver))
     })
 }
 

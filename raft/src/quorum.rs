@@ -36,11 +36,11 @@ impl RaftNode {
         if leadership.leader != Some(self.options.node_id) || !own {
             return None;
         }
-        self.majority_answer_age()
+        self.majority_response_age()
     }
 
     /// The time since a majority, including this node, last acknowledged its heartbeats.
-    pub(crate) fn majority_answer_age(&self) -> Option<Duration> {
+    pub(crate) fn majority_response_age(&self) -> Option<Duration> {
         let voters = self.network.peers.voters();
         let others = voters.iter().filter(|&&id| id != self.options.node_id);
         let mut ages: Vec<Duration> =
@@ -62,7 +62,7 @@ impl RaftNode {
         let now = self.upkeep.clock.monotonic();
         // Recorded so that it still counts for a while after another node takes over.
         if let Some(age) = self.quorum_age() {
-            self.upkeep.note_quorum(now.saturating_sub(age));
+            self.upkeep.record_quorum(now.saturating_sub(age));
         }
         let last = *self.upkeep.last_quorum.lock();
         last.is_some_and(|at| now.saturating_sub(at) <= self.quorum_age_max())
@@ -78,7 +78,7 @@ impl RaftNode {
         // healed, so the members are probed again. Concurrent writes share one probe.
         let mut probed_at = self.consensus.submitter.quorum_probed_at().lock().await;
         let age = |at| self.upkeep.clock.monotonic().saturating_sub(at);
-        if probed_at.is_none_or(|at| age(at) > reports::FRESH) {
+        if probed_at.is_none_or(|at| age(at) > reports::STATUS_REUSE_AGE_MAX) {
             // Boxed, so that the probe does not enlarge the future of every write.
             Box::pin(reports::refresh_statuses(self)).await;
             *probed_at = Some(self.upkeep.clock.monotonic());
@@ -135,7 +135,7 @@ impl RaftNode {
 
 impl NodeUpkeep {
     /// Records that a leader had a quorum at `at`, on this node's monotonic clock.
-    pub(crate) fn note_quorum(&self, at: Duration) {
+    pub(crate) fn record_quorum(&self, at: Duration) {
         let mut last = self.last_quorum.lock();
         *last = (*last).max(Some(at));
     }

@@ -4,13 +4,13 @@ use std::io;
 use std::sync::Arc;
 
 use aerodb_engine::Engine;
-use aerodb_engine::apply::{ApplyEntry, ApplyPayload, ApplyResult as Engineered};
+use aerodb_engine::apply::{ApplyEntry, ApplyPayload, ApplyResult};
 use futures::{Stream, StreamExt};
 use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use tokio::sync::watch;
 
-use crate::applied_position::AppliedPosition as Progress;
+use crate::applied_position::AppliedPosition;
 use crate::convert;
 use crate::fence::Fence;
 use crate::metrics::Metrics;
@@ -29,14 +29,14 @@ const BATCH_BYTES_MAX: usize = 4 << 20;
 /// The maximum size of effects applied on the consensus thread. Size is a poor measure of work: a
 /// 100-byte delete copies the whole document to history. This limit allows about 20 documents,
 /// which heartbeats can wait for whatever their size.
-const BYTES_HERE_MAX: usize = 2 << 10;
+const INLINE_APPLY_BYTES_MAX: usize = 2 << 10;
 
 /// The state machine that openraft drives. Clones share the state.
 #[derive(Clone)]
 pub(crate) struct StateMachine {
     pub(crate) engine: Arc<Engine>,
     pub(crate) snapshots: Arc<SnapshotStore>,
-    pub(crate) applied: Arc<watch::Sender<Progress>>,
+    pub(crate) applied: Arc<watch::Sender<AppliedPosition>>,
     /// The applied revision, for `Handle::watch_revision`.
     pub(crate) revision: Arc<watch::Sender<u64>>,
     /// The revision of the catalog: wakes tasks that depend on collections and indexes, but not on
@@ -61,7 +61,7 @@ impl StateMachine {
     fn publish_applied(&self, meta: &aerodb_proto::StateMeta) {
         self.identity.set_cluster_level(meta.level_in_force());
         send_if_changed(&self.revision, meta.revision);
-        self.applied.send_replace(Progress::of(meta));
+        self.applied.send_replace(AppliedPosition::from_meta(meta));
         send_if_changed(&self.catalog, meta.catalog_revision);
     }
 
@@ -75,7 +75,7 @@ impl StateMachine {
         Ok(applied.into_iter().map(from_engine).collect())
     }
 
-    fn snapshot_of(&self, dir: SnapshotDir) -> io::Result<Snapshot> {
+    fn wrap_snapshot(&self, dir: SnapshotDir) -> io::Result<Snapshot> {
         let meta = manifest::meta(&dir.manifest).map_err(|error| self.fence_on_error(error))?;
         Ok(Snapshot { meta, snapshot: dir })
     }
@@ -86,8 +86,8 @@ fn send_if_changed(sender: &watch::Sender<u64>, revision: u64) {
 }
 
 /// Whether these entries apply quickly enough for heartbeats to wait for them.
-fn is_little(entries: &[ReplicatedEntry]) -> bool {
-    entries.iter().map(effect_bytes).sum::<usize>() <= BYTES_HERE_MAX
+fn can_apply_inline(entries: &[ReplicatedEntry]) -> bool {
+    entries.iter().map(effect_bytes).sum::<usize>() <= INLINE_APPLY_BYTES_MAX
 }
 
 fn effect_bytes(entry: &ReplicatedEntry) -> usize {
@@ -116,11 +116,11 @@ pub(crate) fn to_apply(entry: &ReplicatedEntry) -> ApplyEntry {
     ApplyEntry { log_id: convert::log_id_proto(&entry.log_id), payload }
 }
 
-fn from_engine(applied: Engineered) -> EntryResult {
+fn from_engine(applied: ApplyResult) -> EntryResult {
     match applied {
-        Engineered::Internal => EntryResult::Internal,
-        Engineered::Effective => EntryResult::Effective,
-        Engineered::Void => EntryResult::Void,
+        ApplyResult::Internal => EntryResult::Internal,
+        ApplyResult::Effective => EntryResult::Effective,
+        ApplyResult::Void => EntryResult::Void,
     }
 }
 
@@ -148,9 +148,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let (entries, responders): (Vec<_>, Vec<_>) = ready.drain(..length).unzip();
             // Apply usually takes a few microseconds in memory, less than waking another thread.
             // Large batches and write stalls must not block the consensus thread.
-            let applied = if !is_little(&entries) || self.engine.is_stalled() {
-                let here = self.clone();
-                run_blocking(self.spawner.as_ref(), move || here.apply_batch(&entries)).await?
+            let applied = if !can_apply_inline(&entries) || self.engine.is_stalled() {
+                let state_machine = self.clone();
+                run_blocking(self.spawner.as_ref(), move || state_machine.apply_batch(&entries))
+                    .await?
             } else {
                 self.apply_batch(&entries)?
             };
@@ -197,7 +198,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        self.snapshots.current().map(|dir| self.snapshot_of(dir)).transpose()
+        self.snapshots.current().map(|dir| self.wrap_snapshot(dir)).transpose()
     }
 }
 
@@ -213,7 +214,7 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
             index = dir.manifest.last_log_id.map(|id| id.index),
             "a snapshot was built"
         );
-        self.snapshot_of(dir)
+        self.wrap_snapshot(dir)
     }
 }
 
@@ -303,7 +304,7 @@ mod tests {
         let engine = Arc::new(Engine::open(env, &dir.join("state"), Limits::default()).unwrap());
         let snapshots = SnapshotStore::open(dir.join("snapshots"), engine.clone()).unwrap();
         StateMachine {
-            applied: Arc::new(watch::Sender::new(AppliedPosition::of(&engine.meta()))),
+            applied: Arc::new(watch::Sender::new(AppliedPosition::from_meta(&engine.meta()))),
             revision: Arc::default(),
             catalog: Arc::default(),
             engine,
@@ -326,7 +327,7 @@ mod tests {
             payload: Payload::Normal(Proposal(vec![0; 100].into())),
         };
         let entries = |count: u64| (1..=count).map(delete).collect::<Vec<_>>();
-        assert!(super::is_little(&entries(20)) && !super::is_little(&entries(30)));
+        assert!(super::can_apply_inline(&entries(20)) && !super::can_apply_inline(&entries(30)));
     }
 
     /// A restarted node may have up to 256 MiB of entries to apply.

@@ -28,24 +28,24 @@ use proto::{Command, outcome};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::applied_position::AppliedPosition;
-use crate::log::note_cluster;
+use crate::log::write_cluster_id;
 use crate::members;
-use crate::members::reports::{self, ASK_EVERY, SILENCE_MAX};
+use crate::members::reports::{self, SILENCE_MAX, STATUS_POLL_INTERVAL};
 use crate::members::topology::{Lag, LagSample};
 use crate::metrics::Metrics;
 use crate::node::RaftNode;
 use crate::read::lease;
 use crate::runtime::spawn::run_blocking;
-use crate::start::bootstrap::draw_cluster_id;
+use crate::start::bootstrap::generate_cluster_id;
 use crate::time::clock::Clock;
 use crate::time::cluster_clock::VoterClock;
 use crate::time::lag;
 
 /// Members other than the leader are polled only every this many rounds, because their status is
 /// less urgent.
-const ASK_OTHERS_EVERY: u64 = 2;
+const FOLLOWER_POLL_ROUNDS: u64 = 2;
 /// The interval of the more expensive upkeep tasks.
-const TEND_EVERY: Duration = Duration::from_secs(1);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// How many times longer than usual the log may grow while a snapshot is being sent.
 const GROWTH_WHILE_SENDING_MAX: u64 = 4;
 /// How often the leader looks for expired history and idempotency keys.
@@ -55,24 +55,26 @@ const SAMPLE_EVERY: Duration = Duration::from_secs(10);
 const SAMPLES_MAX: usize = 360;
 /// The maximum number of idempotency keys deleted per command, and per collection round.
 const KEYS_PER_COMMAND: usize = 1_000;
-const KEYS_PER_TURN: usize = 100_000;
+const KEYS_PER_ROUND: usize = 100_000;
 /// The delay between checks of whether this node has caught up.
 const RECOVERY_PAUSE: Duration = Duration::from_millis(20);
 /// The timeout of the node's internal commands.
-const PATIENCE: Duration = Duration::from_secs(5);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts all background tasks.
 pub(crate) fn start(node: &Arc<RaftNode>) {
-    tokio::spawn(recover(node.clone()));
-    tokio::spawn(keep_figures(node.clone()));
-    let asked = Arc::new(AtomicU64::new(0));
-    every(node, ASK_EVERY, move |node| ask_all(node, asked.fetch_add(1, Ordering::Relaxed)));
-    every(node, TEND_EVERY, tend);
-    every(node, TEND_EVERY, members::pause::leave_leadership);
-    every(node, COLLECT_EVERY, collect);
-    every(node, SAMPLE_EVERY, sample);
-    every(node, COLLECT_EVERY, vectors::train_index);
-    tokio::spawn(name_cluster(node.clone()));
+    tokio::spawn(wait_for_recovery(node.clone()));
+    tokio::spawn(watch_raft_metrics(node.clone()));
+    let rounds = Arc::new(AtomicU64::new(0));
+    spawn_periodic(node, STATUS_POLL_INTERVAL, move |node| {
+        poll_members(node, rounds.fetch_add(1, Ordering::Relaxed))
+    });
+    spawn_periodic(node, MAINTENANCE_INTERVAL, maintain_storage);
+    spawn_periodic(node, MAINTENANCE_INTERVAL, members::pause::transfer_leadership_if_paused);
+    spawn_periodic(node, COLLECT_EVERY, collect_garbage);
+    spawn_periodic(node, SAMPLE_EVERY, sample_lag_and_disk);
+    spawn_periodic(node, COLLECT_EVERY, vectors::train_index);
+    tokio::spawn(initialize_cluster(node.clone()));
     tokio::spawn(build::build_indexes(node.clone()));
     tokio::spawn(expire::expire_documents(node.clone()));
     tokio::spawn(snapshots::restore_collections(node.clone()));
@@ -81,12 +83,12 @@ pub(crate) fn start(node: &Arc<RaftNode>) {
     tokio::spawn(silence::yield_without_majority(node.clone()));
     tokio::spawn(members::leader_zone::return_leadership(node.clone()));
     if node.options.leader_leases {
-        every(node, lease::RENEW_EVERY, lease::renew_lease);
+        spawn_periodic(node, lease::RENEW_EVERY, lease::renew_lease);
     }
 }
 
 /// Spawns a task that runs `work` once per `period` until the node stops.
-pub(crate) fn every<F>(
+pub(crate) fn spawn_periodic<F>(
     node: &Arc<RaftNode>,
     period: Duration,
     work: impl Fn(Arc<RaftNode>) -> F + Send + 'static,
@@ -108,7 +110,7 @@ pub(crate) fn every<F>(
 
 /// Waits until this node has applied what the cluster had committed. Until then, its state may be
 /// older than it was before the restart, because the state has no write-ahead log.
-async fn recover(node: Arc<RaftNode>) {
+async fn wait_for_recovery(node: Arc<RaftNode>) {
     loop {
         tokio::select! {
             () = node.upkeep.stop.cancelled() => return,
@@ -125,7 +127,7 @@ async fn recover(node: Arc<RaftNode>) {
 }
 
 /// Updates the cheap metrics on changes, so that an idle node is not woken for them.
-async fn keep_figures(node: Arc<RaftNode>) {
+async fn watch_raft_metrics(node: Arc<RaftNode>) {
     let (mut data, mut server) =
         (node.consensus.raft.data_metrics(), node.consensus.raft.server_metrics());
     let figures = |node: &RaftNode| {
@@ -136,7 +138,7 @@ async fn keep_figures(node: Arc<RaftNode>) {
         )
     };
     let mut noted = figures(&node);
-    note(&node);
+    update_raft_metrics(&node);
     loop {
         let changed = tokio::select! {
             () = node.upkeep.stop.cancelled() => return,
@@ -146,7 +148,7 @@ async fn keep_figures(node: Arc<RaftNode>) {
         if changed.is_err() {
             return;
         }
-        note(&node);
+        update_raft_metrics(&node);
         let now = figures(&node);
         // Heartbeats change Raft's metrics but none of these values.
         if std::mem::replace(&mut noted, now) != now {
@@ -159,11 +161,11 @@ async fn keep_figures(node: Arc<RaftNode>) {
 }
 
 /// Updates the cheap metrics.
-fn note(node: &RaftNode) {
+fn update_raft_metrics(node: &RaftNode) {
     let (leadership, applied): (_, AppliedPosition) =
         (*node.consensus.leadership.borrow(), *node.storage.applied.borrow());
     let committed = node.consensus.committed_index();
-    node.upkeep.lag_clock.lock().note(node.upkeep.clock.monotonic(), committed);
+    node.upkeep.lag_clock.lock().record(node.upkeep.clock.monotonic(), committed);
     let metrics = &node.upkeep.metrics;
     metrics.term.set(leadership.term as i64);
     metrics.is_leader.set(i64::from(node.leads_majority()));
@@ -174,25 +176,27 @@ fn note(node: &RaftNode) {
 }
 
 /// Polls the other members' statuses and updates the lag metrics.
-async fn ask_all(node: Arc<RaftNode>, turn: u64) {
+async fn poll_members(node: Arc<RaftNode>, round: u64) {
     // A quorum can expire without any event.
-    note(&node);
+    update_raft_metrics(&node);
     members::vault_keys::compare_vault_keys(&node);
     let others: Vec<u64> = node.network.peers.others().into_keys().collect();
     let leader = node.consensus.leadership.borrow().leader;
-    let due = |id: &&u64| turn.is_multiple_of(ASK_OTHERS_EVERY) || Some(**id) == leader;
-    futures::future::join_all(others.iter().filter(due).map(|&id| reports::ask(node.clone(), id)))
-        .await;
+    let due = |id: &&u64| round.is_multiple_of(FOLLOWER_POLL_ROUNDS) || Some(**id) == leader;
+    futures::future::join_all(
+        others.iter().filter(due).map(|&id| reports::poll_status(node.clone(), id)),
+    )
+    .await;
     node.upkeep.member_reports.lock().retain(|id, _| others.contains(id));
-    show_lag(&node);
-    show_silence(&node);
-    show_levels(&node);
+    export_lag(&node);
+    export_peer_silence(&node);
+    export_feature_levels(&node);
     compare_clocks(&node);
 }
 
-fn show_lag(node: &RaftNode) {
+fn export_lag(node: &RaftNode) {
     let (entries, seconds) = (&node.upkeep.metrics.lag_entries, &node.upkeep.metrics.lag_seconds);
-    let lags = lags(node);
+    let lags = compute_lags(node);
     entries.reset();
     seconds.reset();
     for (id, lag) in lags {
@@ -211,7 +215,7 @@ fn show_lag(node: &RaftNode) {
 
 /// On the leader, exports the time since each peer's last response, or since startup if it has
 /// never responded.
-fn show_silence(node: &RaftNode) {
+fn export_peer_silence(node: &RaftNode) {
     let silence = &node.upkeep.metrics.peer_silent_seconds;
     silence.reset();
     if !node.consensus.is_leader() {
@@ -219,8 +223,9 @@ fn show_silence(node: &RaftNode) {
     }
     let now = node.upkeep.clock.monotonic();
     for id in node.network.peers.others().into_keys() {
-        let heard = node.upkeep.member_report(id).map(|heard| heard.at).unwrap_or_default();
-        let silent = now.saturating_sub(heard);
+        let last_contact =
+            node.upkeep.member_report(id).map(|report| report.at).unwrap_or_default();
+        let silent = now.saturating_sub(last_contact);
         silence.with_label_values(&[&id.to_string()]).set(silent.as_secs_f64());
     }
 }
@@ -229,7 +234,7 @@ fn show_silence(node: &RaftNode) {
 fn compare_clocks(node: &RaftNode) {
     let now = node.upkeep.clock.monotonic();
     let reported = |id: u64| match node.upkeep.member_report(id) {
-        Some(heard) if now.saturating_sub(heard.at) <= SILENCE_MAX => heard.clock,
+        Some(report) if now.saturating_sub(report.at) <= SILENCE_MAX => report.clock,
         _ => VoterClock::Silent,
     };
     let others = node.network.peers.voters().into_iter().filter(|id| *id != node.options.node_id);
@@ -238,25 +243,25 @@ fn compare_clocks(node: &RaftNode) {
     node.upkeep.metrics.clock_ahead_seconds.set(ahead_ms as f64 / 1e3);
 }
 
-fn show_levels(node: &RaftNode) {
+fn export_feature_levels(node: &RaftNode) {
     node.upkeep.metrics.feature_level.set(i64::from(node.storage.engine.meta().level_in_force()));
-    let programs = &node.upkeep.metrics.program_feature_level;
-    programs.reset();
+    let gauges = &node.upkeep.metrics.program_feature_level;
+    gauges.reset();
     let own = (node.options.node_id, node.options.feature_level);
-    let heard = node
+    let others = node
         .upkeep
         .member_reports
         .lock()
         .iter()
-        .map(|(id, heard)| (*id, heard.status.feature_level))
+        .map(|(id, report)| (*id, report.status.feature_level))
         .collect::<Vec<_>>();
-    for (id, level) in heard.into_iter().chain([own]) {
-        programs.with_label_values(&[&id.to_string()]).set(i64::from(level));
+    for (id, level) in others.into_iter().chain([own]) {
+        gauges.with_label_values(&[&id.to_string()]).set(i64::from(level));
     }
 }
 
 /// The lag of every member, as far as this node knows.
-fn lags(node: &RaftNode) -> BTreeMap<u64, Lag> {
+fn compute_lags(node: &RaftNode) -> BTreeMap<u64, Lag> {
     let committed = node.consensus.committed_index();
     let now = node.upkeep.clock.monotonic();
     let mut applied: BTreeMap<u64, u64> = node
@@ -264,7 +269,7 @@ fn lags(node: &RaftNode) -> BTreeMap<u64, Lag> {
         .member_reports
         .lock()
         .iter()
-        .map(|(id, heard)| (*id, heard.status.applied.map_or(0, |id| id.index)))
+        .map(|(id, report)| (*id, report.status.applied.map_or(0, |id| id.index)))
         .collect();
     applied.insert(node.options.node_id, node.storage.applied.borrow().index);
     let clock = node.upkeep.lag_clock.lock();
@@ -276,7 +281,7 @@ fn lags(node: &RaftNode) -> BTreeMap<u64, Lag> {
     applied.into_iter().map(|(id, applied)| (id, lag(applied))).collect()
 }
 
-async fn sample(node: Arc<RaftNode>) {
+async fn sample_lag_and_disk(node: Arc<RaftNode>) {
     let here = node.clone();
     run_blocking(node.storage.spawner.as_ref(), move || {
         here.upkeep.process.measure(&here.options.data_dir)
@@ -284,7 +289,7 @@ async fn sample(node: Arc<RaftNode>) {
     .await;
     node.upkeep.metrics.disk_size_bytes.set(node.upkeep.process.disk_size_bytes() as i64);
     node.upkeep.metrics.disk_free_bytes.set(node.upkeep.process.disk_free_bytes() as i64);
-    let sample = LagSample { time_ms: node.upkeep.clock.now_ms(), nodes: lags(&node) };
+    let sample = LagSample { time_ms: node.upkeep.clock.now_ms(), nodes: compute_lags(&node) };
     let mut samples = node.upkeep.lag_samples.lock();
     samples.push_back(sample);
     if samples.len() > SAMPLES_MAX {
@@ -293,38 +298,38 @@ async fn sample(node: Arc<RaftNode>) {
 }
 
 /// Storage upkeep: checks for errors, updates metrics, takes snapshots and deletes old history.
-async fn tend(node: Arc<RaftNode>) {
-    note(&node);
+async fn maintain_storage(node: Arc<RaftNode>) {
+    update_raft_metrics(&node);
     let (engine, metrics) = (node.storage.engine.clone(), node.upkeep.metrics.clone());
-    let work = move || tend_storage(&engine, &metrics);
-    let tended = run_blocking(node.storage.spawner.as_ref(), work).await;
-    if let Err(error) = tended {
+    let work = move || maintain_state(&engine, &metrics);
+    let maintained = run_blocking(node.storage.spawner.as_ref(), work).await;
+    if let Err(error) = maintained {
         node.storage.fence.fence(&error.to_string());
         return;
     }
-    tend_log(&node).await;
+    maintain_log(&node).await;
 }
 
 /// Takes a snapshot when the log has grown too long, and purges entries before the last snapshot
 /// when they use too much disk space.
-async fn tend_log(node: &RaftNode) {
+async fn maintain_log(node: &RaftNode) {
     let options = &node.options;
     let applied = node.storage.applied.borrow().index;
     let covered =
         node.consensus.raft.metrics().borrow_watched().snapshot.map_or(0, |last| last.index());
     let bytes = node.storage.log.bytes_between(covered + 1, applied + 1).await.unwrap_or(0);
-    let grown = |times: u64| {
+    let exceeds_limit = |times: u64| {
         applied.saturating_sub(covered) > times * options.snapshot_log_entries
             || bytes > times * options.snapshot_log_bytes
     };
     // A node that receives a snapshot continues from it with the log, so the log is retained
     // meanwhile. A new snapshot would purge it and make the receiver start over repeatedly. The
     // growth is still bounded, however slow the receiver is.
-    let patience =
+    let growth_factor =
         if node.network.transfers.running().is_empty() { 1 } else { GROWTH_WHILE_SENDING_MAX };
     let stopped =
         |fatal| tracing::debug!(%fatal, "log maintenance skipped: replication has stopped");
-    if grown(patience)
+    if exceeds_limit(growth_factor)
         && let Err(fatal) = node.consensus.raft.trigger().snapshot().await
     {
         return stopped(fatal);
@@ -344,7 +349,7 @@ async fn tend_log(node: &RaftNode) {
     }
 }
 
-fn tend_storage(engine: &Engine, metrics: &Metrics) -> Result<(), aerodb_engine::Error> {
+fn maintain_state(engine: &Engine, metrics: &Metrics) -> Result<(), aerodb_engine::Error> {
     // Without a write-ahead log, a failed flush is not reported to any writer.
     let errors = engine.background_errors();
     if errors > 0 {
@@ -363,7 +368,7 @@ fn tend_storage(engine: &Engine, metrics: &Metrics) -> Result<(), aerodb_engine:
     }
     let backup = engine.last_backup()?;
     metrics.backup_time.set(backup.map_or(0.0, |backup| backup.time_ms as f64 / 1e3));
-    show_builds(engine, metrics);
+    export_build_progress(engine, metrics);
     for _ in 0..50 {
         if !engine.collect_step()? {
             break;
@@ -373,7 +378,7 @@ fn tend_storage(engine: &Engine, metrics: &Metrics) -> Result<(), aerodb_engine:
 }
 
 /// Exports the progress of index builds, omitting values that cannot be read.
-fn show_builds(engine: &Engine, metrics: &Metrics) {
+fn export_build_progress(engine: &Engine, metrics: &Metrics) {
     metrics.index_build.reset();
     let builds = engine.view().ok().and_then(|view| view.builds().ok()).unwrap_or_default();
     for build in builds {
@@ -382,14 +387,14 @@ fn show_builds(engine: &Engine, metrics: &Metrics) {
 }
 
 /// On the leader, proposes deleting expired history and idempotency keys.
-async fn collect(node: Arc<RaftNode>) {
+async fn collect_garbage(node: Arc<RaftNode>) {
     if !node.consensus.is_leader() || !node.upkeep.time.is_agreed() {
         return;
     }
     snapshots::remove_unneeded(&node).await;
     let now_ms = node.upkeep.time.now_ms();
     let Ok(view) = node.storage.engine.view() else { return };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + COMMAND_TIMEOUT;
     let propose = |op| {
         node.consensus
             .submitter
@@ -401,9 +406,9 @@ async fn collect(node: Arc<RaftNode>) {
     }
     let before_ms = now_ms.saturating_sub(node.storage.engine.limits().idempotency_ms);
     let find = move || {
-        let old = view.idempotency_before(before_ms, KEYS_PER_TURN)?;
+        let old = view.idempotency_before(before_ms, KEYS_PER_ROUND)?;
         let ahead = match view.feature_level() >= proto::FEATURE_LEVEL_6 {
-            true => view.idempotency_ahead(now_ms, KEYS_PER_TURN)?,
+            true => view.idempotency_ahead(now_ms, KEYS_PER_ROUND)?,
             false => Vec::new(),
         };
         Ok((old, ahead))
@@ -430,7 +435,7 @@ async fn collect(node: Arc<RaftNode>) {
 
 /// The first leader gives the cluster its identity and its first service key; the others learn them
 /// from the log.
-async fn name_cluster(node: Arc<RaftNode>) {
+async fn initialize_cluster(node: Arc<RaftNode>) {
     loop {
         match node.storage.engine.cluster_id() {
             Ok(id) if !id.is_empty() => {
@@ -438,9 +443,9 @@ async fn name_cluster(node: Arc<RaftNode>) {
                 // below feature level 8. It must be durable first: a node that forgets its cluster
                 // in a crash would follow another one.
                 let (store, noted) = (node.storage.log_db.clone(), id.clone());
-                let note = move || note_cluster(&*store, &noted);
+                let write_id = move || write_cluster_id(&*store, &noted);
                 if *node.network.identity.cluster_id() != id
-                    && let Err(error) = run_blocking(node.storage.spawner.as_ref(), note).await
+                    && let Err(error) = run_blocking(node.storage.spawner.as_ref(), write_id).await
                 {
                     return node.storage.fence.fence(&error.to_string());
                 }
@@ -448,7 +453,7 @@ async fn name_cluster(node: Arc<RaftNode>) {
                 node.network.identity.set_founded();
                 return;
             }
-            Ok(_) if node.consensus.is_leader() => propose_name(&node).await,
+            Ok(_) if node.consensus.is_leader() => propose_identity(&node).await,
             Ok(_) => {}
             Err(error) => return node.storage.fence.fence(&error.to_string()),
         }
@@ -459,10 +464,13 @@ async fn name_cluster(node: Arc<RaftNode>) {
     }
 }
 
-async fn propose_name(node: &Arc<RaftNode>) {
+async fn propose_identity(node: &Arc<RaftNode>) {
     let agreed = node.network.identity.cluster_id();
-    let cluster_id =
-        if agreed.is_empty() { draw_cluster_id(&node.upkeep.random) } else { agreed.to_string() };
+    let cluster_id = if agreed.is_empty() {
+        generate_cluster_id(&node.upkeep.random)
+    } else {
+        agreed.to_string()
+    };
     let mut secret = [0; 32];
     (node.upkeep.random)(&mut secret);
     let key_id = aerodb_engine::view::api_key_id(&node.options.service_key);
@@ -473,15 +481,15 @@ async fn propose_name(node: &Arc<RaftNode>) {
             id: key_id,
             fields: bytes::Bytes::from_static(br#"{"name":"first service key","role":"service"}"#),
         }),
-        feature_level: levels::of_new_cluster(node).await,
+        feature_level: levels::choose_initial_level(node).await,
     };
     let command = Command { op: Some(Op::Bootstrap(bootstrap)), ..Command::default() };
     let decided =
-        node.consensus.submitter.submit_internal(command, Instant::now() + PATIENCE).await;
+        node.consensus.submitter.submit_internal(command, Instant::now() + COMMAND_TIMEOUT).await;
     if let Ok(outcome) = decided
         && outcome.changed
         && matches!(outcome.result, Some(outcome::Result::Done(_)))
     {
-        node.upkeep.named_cluster.send_replace(true);
+        node.upkeep.initialized_cluster.send_replace(true);
     }
 }

@@ -247,7 +247,7 @@ impl DecideModel {
         }
     }
 
-    /// Takes the result of the oldest entry in flight (`Epoch::take_entry_result`).
+    /// Takes the result of the oldest entry in flight (`Epoch::handle_entry_result`).
     pub(crate) fn take_entry_result(&self, state: &mut ModelState, node: NodeId) -> Option<()> {
         let result = self.result(state, node)?;
         let epoch = state.nodes[node as usize].lead.as_mut()?.epoch.as_mut()?;
@@ -354,7 +354,7 @@ impl DecideModel {
     }
 
     /// The end of the term: what was handed over has an unknown fate, the rest was never taken
-    /// (`Epoch::give_up`).
+    /// (`Epoch::abandon_term`).
     fn give_up(&self, state: &mut ModelState, node: NodeId) {
         self.take_back(state, node);
         self.turn_away(state, node);

@@ -8,11 +8,11 @@ use std::fmt;
 use std::marker::PhantomData;
 
 /// The number of buckets per power of two. Values below it have one bucket each.
-const EACH: usize = 4;
+const BUCKETS_PER_DOUBLING: usize = 4;
 /// The number of buckets that cover all `u64` values.
-const BUCKETS: usize = EACH * 63;
+const BUCKETS: usize = BUCKETS_PER_DOUBLING * 63;
 /// The width of a chart's longest bar, in characters.
-const BAR: u64 = 40;
+const BAR_WIDTH_MAX: u64 = 40;
 
 /// A histogram with logarithmic buckets. `T` exists only to match the replaced crate's API.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl<T> Histogram<T> {
 
     /// Records a value `count` times.
     pub fn record_n(&mut self, value: u64, count: u64) {
-        self.counts[bucket(value)] += count;
+        self.counts[find_bucket(value)] += count;
     }
 
     /// How many values were counted.
@@ -46,14 +46,18 @@ impl<T> Histogram<T> {
 
     /// The given quantile (0 to 1), rounded down to the lower bound of its bucket.
     #[must_use]
-    pub fn percentile(&self, part: f64) -> u64 {
-        let wanted = ((self.total() as f64 * part).ceil() as u64).max(1);
+    pub fn percentile(&self, quantile: f64) -> u64 {
+        let wanted = ((self.total() as f64 * quantile).ceil() as u64).max(1);
         let mut seen = 0;
         let reaches = |(_, count): &(usize, &u64)| {
             seen += **count;
             seen >= wanted
         };
-        self.counts.iter().enumerate().find(reaches).map_or(0, |(bucket, _)| lowest(bucket))
+        self.counts
+            .iter()
+            .enumerate()
+            .find(reaches)
+            .map_or(0, |(bucket, _)| find_lower_bound(bucket))
     }
 
     /// Computes all of [`PercentileStats`].
@@ -80,20 +84,21 @@ impl<T> Default for Histogram<T> {
 }
 
 /// The bucket of a value: its highest bit, and the two bits that follow.
-fn bucket(value: u64) -> usize {
-    if value < EACH as u64 {
+fn find_bucket(value: u64) -> usize {
+    if value < BUCKETS_PER_DOUBLING as u64 {
         return value as usize;
     }
     let shift = 61 - value.leading_zeros();
-    shift as usize * EACH + (value >> shift) as usize
+    shift as usize * BUCKETS_PER_DOUBLING + (value >> shift) as usize
 }
 
 /// The lowest value of a bucket.
-fn lowest(bucket: usize) -> u64 {
-    if bucket < EACH {
+fn find_lower_bound(bucket: usize) -> u64 {
+    if bucket < BUCKETS_PER_DOUBLING {
         return bucket as u64;
     }
-    ((EACH + bucket % EACH) as u64) << (bucket / EACH - 1)
+    ((BUCKETS_PER_DOUBLING + bucket % BUCKETS_PER_DOUBLING) as u64)
+        << (bucket / BUCKETS_PER_DOUBLING - 1)
 }
 
 /// Percentiles of the values that were counted.
@@ -166,8 +171,8 @@ impl<T> fmt::Display for AsciiChart<T> {
             writeln!(f, "{name}")?;
             let most = histogram.counts.iter().copied().max().unwrap_or(0).max(1);
             for (bucket, count) in histogram.counts.iter().enumerate().filter(|(_, n)| **n > 0) {
-                let bar = "#".repeat((count.saturating_mul(BAR) / most) as usize);
-                writeln!(f, "{:>20} {count:>10} {bar}", lowest(bucket))?;
+                let bar = "#".repeat((count.saturating_mul(BAR_WIDTH_MAX) / most) as usize);
+                writeln!(f, "{:>20} {count:>10} {bar}", find_lower_bound(bucket))?;
             }
         }
         Ok(())
@@ -182,9 +187,9 @@ mod tests {
     fn each_value_is_in_its_bucket() {
         let near = |power: u32| [-1, 0, 1].map(|step| (1_u64 << power).wrapping_add_signed(step));
         for value in (0..=63).flat_map(near).chain(0..100).chain([u64::MAX]) {
-            let bucket = bucket(value);
-            assert!(bucket < BUCKETS && lowest(bucket) <= value, "{value}");
-            assert!(bucket + 1 == BUCKETS || value < lowest(bucket + 1), "{value}");
+            let bucket = find_bucket(value);
+            assert!(bucket < BUCKETS && find_lower_bound(bucket) <= value, "{value}");
+            assert!(bucket + 1 == BUCKETS || value < find_lower_bound(bucket + 1), "{value}");
         }
     }
 

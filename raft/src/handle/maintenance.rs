@@ -20,7 +20,7 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 impl Handle {
     /// Waits until maintenance of this node is requested. Only one task may wait.
     pub async fn wait_for_maintenance(&self) -> MaintenanceKind {
-        self.node.upkeep.plans.planned().await
+        self.node.upkeep.plans.wait_for_request().await
     }
 
     /// Requests maintenance of a member.
@@ -34,7 +34,7 @@ impl Handle {
     ) -> Result<(), PromoteError> {
         let node = &self.node;
         if id == self.node_id() {
-            node.upkeep.plans.note(planned);
+            node.upkeep.plans.request(planned);
             return Ok(());
         }
         let Some(mut client) = node.network.peers.client(id, Lane::Control) else {
@@ -62,7 +62,7 @@ impl Handle {
     /// If too few other voters would be serving, or the member does not respond.
     pub async fn pause_node(&self, id: u64) -> Result<(), PauseError> {
         // Another member may have just been paused.
-        reports::ask_anew(&self.node).await;
+        reports::poll_all_statuses(&self.node).await;
         self.node.check_pause(id)?;
         let was_paused = self.node.serves(id) == Some(false);
         self.request_maintenance(id, MaintenanceKind::Pause).await?;
@@ -70,7 +70,7 @@ impl Handle {
             return Ok(());
         }
         // Of two concurrent pauses, at least one now sees the other and is rolled back.
-        reports::ask_anew(&self.node).await;
+        reports::poll_all_statuses(&self.node).await;
         if let Err(refused) = self.node.check_others_serve(id) {
             self.request_maintenance(id, MaintenanceKind::Resume).await?;
             return Err(refused);

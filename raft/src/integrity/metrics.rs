@@ -50,7 +50,7 @@ impl IntegrityMetrics {
         })
     }
 
-    pub(super) fn show(&self, status: &proto::IntegrityStatus) {
+    pub(super) fn update(&self, status: &proto::IntegrityStatus) {
         self.repairs.inc_by(status.repairs.saturating_sub(self.repairs.get()));
         self.last_repair.set((status.last_repair_ms / 1_000) as i64);
         self.damaged.set(i64::from(!status.damage.is_empty()));

@@ -84,7 +84,7 @@ impl Integrity {
             scrub_requested: Notify::new(),
             damage_reported: Notify::new(),
         };
-        integrity.metrics.show(&integrity.status());
+        integrity.metrics.update(&integrity.status());
         Ok(integrity)
     }
 
@@ -123,7 +123,7 @@ impl Integrity {
             live.damage = Some((urgency, damage.to_owned()));
         }
         tracing::error!(event = "damage_found", damage, "found corrupted data on this node");
-        self.metrics.show(&self.status());
+        self.metrics.update(&self.status());
         self.damage_reported.notify_one();
     }
 
@@ -153,14 +153,14 @@ pub(crate) fn start(node: &Arc<RaftNode>, env: Arc<dyn StoreEnv>, sender: PeerCl
     let inbox = |topic| node.network.messages.inbox(topic);
     let (snapshot_requests, scrub_requests, digest_requests) =
         (inbox(state_transfer::TOPIC), inbox(SCRUB_TOPIC), inbox(digests::TOPIC));
-    spawn_until_stopped(node, record::keep_identity(node.clone()));
+    spawn_until_stopped(node, record::refresh_identity_copy(node.clone()));
     spawn_until_stopped(node, quarantine::clear_after_recovery(node.clone()));
     spawn_until_stopped(node, restart::restart_when_damaged(node.clone()));
     spawn_until_stopped(node, state_transfer::serve(node.clone(), snapshot_requests, sender));
     spawn_until_stopped(node, scrub::accept_requests(node.clone(), scrub_requests));
     spawn_until_stopped(node, scrub::run_schedule(node.clone(), env));
     spawn_until_stopped(node, digests::serve(node.clone(), digest_requests));
-    crate::upkeep::every(node, digests::COMPARE_EVERY, digests::report_divergence);
+    crate::upkeep::spawn_periodic(node, digests::COMPARE_EVERY, digests::report_divergence);
     let node = node.clone();
     tokio::spawn(async move {
         node.upkeep.stop.cancelled().await;

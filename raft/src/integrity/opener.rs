@@ -284,7 +284,7 @@ impl StoreOpener {
             Err(_) => self.open_log(false)?.map_err(|damage| self.data_error(damage))?,
         };
         self.mark_loss(&engine, &*log.store).map_err(|error| self.data_error(error))?;
-        self.integrity.metrics.show(&self.integrity.status());
+        self.integrity.metrics.update(&self.integrity.status());
         Ok((engine, log.store))
     }
 

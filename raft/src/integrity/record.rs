@@ -76,7 +76,7 @@ fn decode(bytes: &[u8]) -> Option<proto::IntegrityRecord> {
 }
 
 /// Keeps the copy of this node's identity and membership current.
-pub(super) async fn keep_identity(node: Arc<RaftNode>) {
+pub(super) async fn refresh_identity_copy(node: Arc<RaftNode>) {
     let mut has_warned = false;
     loop {
         let record = node.storage.integrity.record();

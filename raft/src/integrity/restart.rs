@@ -41,7 +41,7 @@ pub(super) async fn restart_when_damaged(node: Arc<RaftNode>) {
 /// the quorum. If several nodes are damaged, the lowest ID restarts first.
 async fn can_be_spared(node: &Arc<RaftNode>) -> bool {
     let asked = node.upkeep.clock.monotonic();
-    reports::ask_anew(node).await;
+    reports::poll_all_statuses(node).await;
     let others = node.network.peers.other_voters();
     let is_healthy = |id: &u64| {
         node.upkeep.member_report(*id).is_some_and(|report| {

@@ -85,7 +85,7 @@ async fn scrub(node: &Arc<RaftNode>, env: &Arc<dyn StoreEnv>) {
         let mut live = integrity.live.lock();
         (live.is_scrubbing, live.is_scrub_requested) = (true, false);
     }
-    integrity.metrics.show(&integrity.status());
+    integrity.metrics.update(&integrity.status());
     let started = clock.monotonic();
     match verify_all(node, env).await {
         Ok(bytes) => {
@@ -110,7 +110,7 @@ async fn scrub(node: &Arc<RaftNode>, env: &Arc<dyn StoreEnv>) {
         }
     }
     integrity.live.lock().is_scrubbing = false;
-    integrity.metrics.show(&integrity.status());
+    integrity.metrics.update(&integrity.status());
 }
 
 /// Returns the bytes that were verified. Damage is an error of the kind `InvalidData`.

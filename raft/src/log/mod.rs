@@ -40,7 +40,7 @@ use crate::types::{Payload, ReplicatedEntry, StoredMembership};
 pub(crate) use error::Error;
 pub(crate) use metrics::LogMetrics;
 pub(crate) use reader::LogReader;
-pub(crate) use records::{LOG_FAMILIES, note_cluster, read_node_record, write_node_record};
+pub(crate) use records::{LOG_FAMILIES, read_node_record, write_cluster_id, write_node_record};
 pub(crate) use store::LogStore;
 pub(crate) use vote_hold::VOTE_HOLD;
 
@@ -90,7 +90,7 @@ pub(crate) struct LogExtent {
 
 /// Checks that the records in `store` form a log. With `reads_all`, every entry is verified.
 pub(crate) fn check(store: &dyn kv::KvStore, reads_all: bool) -> Result<LogExtent, Error> {
-    let found = store::find(store)?;
+    let found = store::read_recovered_log(store)?;
     // The vote is saved before any entry of its term.
     let last_term =
         found.ends.as_ref().map(|(_, last)| last.entry.log_id.committed_leader_id().term);

@@ -49,12 +49,12 @@ pub(super) struct StoredEntry {
 impl StoredEntry {
     /// The cumulative size of the log at the start of this entry.
     pub(super) fn begins_at(&self) -> u64 {
-        self.position.saturating_sub(weight(&self.entry))
+        self.position.saturating_sub(entry_bytes(&self.entry))
     }
 }
 
 /// The size in bytes that limits and metrics count for an entry.
-pub(super) fn weight(entry: &ReplicatedEntry) -> u64 {
+pub(super) fn entry_bytes(entry: &ReplicatedEntry) -> u64 {
     let payload = match &entry.payload {
         Payload::Blank => 0,
         Payload::Normal(proposal) => proposal.0.len(),
@@ -84,7 +84,7 @@ pub(super) fn encode_entry(entry: &ReplicatedEntry, position: u64) -> Bytes {
 pub(super) fn decode_entry(key: &[u8], value: Vec<u8>) -> Result<StoredEntry, Error> {
     let index = key_index(key)?;
     let what = || format!("entry {index}");
-    let mut rest = open(value, what)?;
+    let mut rest = verify_checksum(value, what)?;
     if rest.len() < POSITION_BYTES {
         return Err(Error::Damaged(format!("entry {index} is truncated")));
     }
@@ -149,7 +149,7 @@ pub(super) fn read_range(
     mut found: Vec<ReplicatedEntry>,
 ) -> Result<Vec<ReplicatedEntry>, Error> {
     let mut scan = view.scan(ENTRY, &entry_key(from), &entry_key(to), false);
-    let mut bytes: u64 = found.iter().map(weight).sum();
+    let mut bytes: u64 = found.iter().map(entry_bytes).sum();
     for expected in from..to {
         let Some((key, value)) = scan.next()? else {
             return Err(Error::Damaged(format!("entry {expected} is missing")));
@@ -161,7 +161,7 @@ pub(super) fn read_range(
                 "entry {expected} is missing: the next entry is {index}"
             )));
         }
-        bytes = bytes.saturating_add(weight(&stored.entry));
+        bytes = bytes.saturating_add(entry_bytes(&stored.entry));
         if !found.is_empty() && bytes > bytes_max {
             break;
         }
@@ -189,7 +189,7 @@ fn read_message<M: Message + Default>(store: &dyn KvStore, key: &[u8]) -> Result
         return Ok(None);
     };
     let what = || format!("the record `{}`", String::from_utf8_lossy(key));
-    let body = open(value, what)?;
+    let body = verify_checksum(value, what)?;
     M::decode(body).map(Some).map_err(|e| Error::Damaged(format!("{} cannot be read: {e}", what())))
 }
 
@@ -209,7 +209,7 @@ pub(crate) fn write_node_record(
 }
 
 /// Durably records the ID of the node's cluster.
-pub(crate) fn note_cluster(store: &dyn KvStore, cluster_id: &str) -> Result<(), Error> {
+pub(crate) fn write_cluster_id(store: &dyn KvStore, cluster_id: &str) -> Result<(), Error> {
     let record = read_node_record(store)?.unwrap_or_default();
     write_node_record(store, &proto::NodeRecord { cluster_id: cluster_id.to_owned(), ..record })
 }
@@ -222,7 +222,7 @@ fn write_checksum(mut value: Vec<u8>) -> Bytes {
 }
 
 /// Verifies and strips a record's CRC.
-fn open(value: Vec<u8>, what: impl Fn() -> String) -> Result<Bytes, Error> {
+fn verify_checksum(value: Vec<u8>, what: impl Fn() -> String) -> Result<Bytes, Error> {
     let mut body = Bytes::from(value);
     if body.len() < CRC_BYTES {
         return Err(Error::Damaged(format!("{} is truncated", what())));

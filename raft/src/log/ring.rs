@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::records::weight;
+use super::records::entry_bytes;
 use crate::types::ReplicatedEntry;
 
 /// An entry in the ring.
@@ -30,7 +30,7 @@ impl Ring {
 
     /// Appends an entry to a log whose cumulative size is `end`, and returns the entry's position.
     pub(super) fn push(&mut self, entry: ReplicatedEntry, end: u64, job: u64) -> u64 {
-        let bytes = weight(&entry);
+        let bytes = entry_bytes(&entry);
         let position = end + bytes;
         debug_assert!(
             self.slots
@@ -66,7 +66,7 @@ impl Ring {
             return;
         };
         let offset = usize::try_from(offset).unwrap_or(usize::MAX).min(self.slots.len());
-        let mut bytes = if into.is_empty() { 0 } else { into.iter().map(weight).sum() };
+        let mut bytes = if into.is_empty() { 0 } else { into.iter().map(entry_bytes).sum() };
         for slot in self.slots.range(offset..) {
             bytes += slot.bytes;
             let full = into.len() >= entries_max || (!into.is_empty() && bytes > bytes_max);

@@ -20,7 +20,7 @@ pub(super) struct LogCore {
     /// Held only briefly, and never across I/O.
     pub(super) state: Mutex<MemoryLog>,
     /// The part of `state` that can be read without the lock.
-    pub(super) standing: Arc<ArcSwap<SoleVoterState>>,
+    pub(super) sole_voter: Arc<ArcSwap<SoleVoterState>>,
 }
 
 /// A request for entries.
@@ -111,8 +111,8 @@ impl LogCore {
             let truncations = {
                 let state = self.state.lock();
                 state.check()?;
-                if let Some(place) = state.locate_entry(index) {
-                    return Ok(Some(place));
+                if let Some(location) = state.locate_entry(index) {
+                    return Ok(Some(location));
                 }
                 if index < state.first() || index >= state.next_index() {
                     return Ok(None);

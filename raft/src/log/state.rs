@@ -23,13 +23,13 @@ pub(super) struct MemoryLog {
     purged: Option<LogId>,
     committed: CommittedLogId,
     /// True until `committed` has been passed to the writer.
-    committed_is_news: bool,
-    standing: Arc<ArcSwap<SoleVoterState>>,
+    is_committed_dirty: bool,
+    sole_voter: Arc<ArcSwap<SoleVoterState>>,
     /// The cumulative size of the log at the start of the first entry and the end of the last.
     start_bytes: u64,
     end_bytes: u64,
     /// The numbers of jobs queued and completed.
-    jobs_given: u64,
+    jobs_queued: u64,
     jobs_done: u64,
     /// Incremented by each truncation. A concurrent disk read may mix old and new entries.
     truncations: u64,
@@ -83,14 +83,14 @@ impl MemoryLog {
             last: found.purged,
             purged: found.purged,
             committed: found.committed,
-            committed_is_news: false,
-            standing: Arc::new(ArcSwap::from_pointee(SoleVoterState {
+            is_committed_dirty: false,
+            sole_voter: Arc::new(ArcSwap::from_pointee(SoleVoterState {
                 vote: found.vote,
                 memberships: 0,
             })),
             start_bytes: 0,
             end_bytes: 0,
-            jobs_given: 0,
+            jobs_queued: 0,
             jobs_done: 0,
             truncations: 0,
             failed: None,
@@ -146,12 +146,12 @@ impl MemoryLog {
         if let (true, Some(first)) = (self.is_empty(), entries.first()) {
             self.first = first.log_id.index();
         }
-        let (job, begins_at) = (self.jobs_given + 1, self.end_bytes);
+        let (job, begins_at) = (self.jobs_queued + 1, self.end_bytes);
         let memberships =
             entries.iter().filter(|entry| matches!(entry.payload, Payload::Membership(_))).count()
                 as u64;
         if memberships > 0 {
-            self.set_standing(|standing| standing.memberships += memberships);
+            self.update_sole_voter(|sole_voter| sole_voter.memberships += memberships);
         }
         for entry in &entries {
             self.end_bytes = self.ring.push(entry.clone(), self.end_bytes, job);
@@ -172,12 +172,12 @@ impl MemoryLog {
         )))
     }
 
-    /// Drops the entries after `last`. `place` is its location from `locate_entry`, and is required
-    /// unless all entries are dropped. Returns `None` if there is nothing to drop.
+    /// Drops the entries after `last`, whose `location` is required unless all entries are dropped.
+    /// Returns `None` if there is nothing to drop.
     pub(super) fn truncate_after(
         &mut self,
         last: Option<LogId>,
-        place: Option<&EntryLocation>,
+        location: Option<&EntryLocation>,
     ) -> Result<Option<LogChange>, Error> {
         let from = last.map_or(0, |id| id.index() + 1);
         let to = self.next_index();
@@ -196,13 +196,13 @@ impl MemoryLog {
             self.first = self.purged.map_or(0, |id| id.index() + 1);
             self.end_bytes = self.start_bytes;
         } else {
-            let Some(place) = place.filter(|place| Some(place.log_id) == last) else {
+            let Some(location) = location.filter(|location| Some(location.log_id) == last) else {
                 return Err(Error::Misuse(format!(
                     "cannot truncate after entry {last:?}, which is not in the log"
                 )));
             };
             self.last = last;
-            self.end_bytes = place.ends_at;
+            self.end_bytes = location.ends_at;
         }
         self.ring.truncate(from);
         self.truncations += 1;
@@ -216,19 +216,19 @@ impl MemoryLog {
             return None;
         }
         let next = upto.index() + 1;
-        let mut measure = false;
+        let mut needs_position = false;
         if next >= self.next_index() {
             self.last = Some(upto);
             self.start_bytes = self.end_bytes;
-        } else if let Some(place) = self.locate_entry(next) {
-            self.start_bytes = place.begins_at;
+        } else if let Some(location) = self.locate_entry(next) {
+            self.start_bytes = location.begins_at;
         } else {
-            measure = next > self.first;
+            needs_position = next > self.first;
         }
         self.first = self.first.max(next);
         self.purged = Some(upto);
         self.ring.purge(next);
-        Some(LogChange::Purge { upto, measure })
+        Some(LogChange::Purge { upto, needs_position })
     }
 
     /// Records the committed log ID, which must be in the log. It is persisted with the next job.
@@ -240,19 +240,19 @@ impl MemoryLog {
             )));
         }
         self.committed = committed;
-        self.committed_is_news = true;
+        self.is_committed_dirty = true;
         Ok(())
     }
 
     /// The commit position, if the writer does not have it yet.
     pub(super) fn take_committed(&mut self) -> Option<CommittedLogId> {
-        std::mem::take(&mut self.committed_is_news).then_some(self.committed)
+        std::mem::take(&mut self.is_committed_dirty).then_some(self.committed)
     }
 
     /// Allocates the next job number. Jobs are written in this order.
-    pub(super) fn give_job(&mut self) -> u64 {
-        self.jobs_given += 1;
-        self.jobs_given
+    pub(super) fn allocate_job(&mut self) -> u64 {
+        self.jobs_queued += 1;
+        self.jobs_queued
     }
 
     /// Records that all jobs up to `job` are on disk. `vote` and `start_bytes` are their results.
@@ -260,7 +260,7 @@ impl MemoryLog {
         self.jobs_done = job;
         self.ring.evict(job);
         if vote.is_some() {
-            self.set_standing(|standing| standing.vote = vote);
+            self.update_sole_voter(|sole_voter| sole_voter.vote = vote);
         }
         if let Some(start) = start_bytes {
             // A later purge may already have advanced it.
@@ -306,7 +306,7 @@ impl MemoryLog {
         let slot = self.ring.get(index)?;
         let before =
             index.checked_sub(1).and_then(|index| self.ring.get(index)).map(|slot| slot.position);
-        let begins_at = before.unwrap_or(slot.position - super::records::weight(&slot.entry));
+        let begins_at = before.unwrap_or(slot.position - super::records::entry_bytes(&slot.entry));
         Some(EntryLocation { log_id: slot.entry.log_id, begins_at, ends_at: slot.position })
     }
 
@@ -339,18 +339,18 @@ impl MemoryLog {
     }
 
     pub(super) fn vote(&self) -> Option<Vote> {
-        self.standing.load().vote
+        self.sole_voter.load().vote
     }
 
     /// The part of the state that can be read without its lock.
-    pub(super) fn standing(&self) -> Arc<ArcSwap<SoleVoterState>> {
-        self.standing.clone()
+    pub(super) fn sole_voter(&self) -> Arc<ArcSwap<SoleVoterState>> {
+        self.sole_voter.clone()
     }
 
-    fn set_standing(&self, change: impl FnOnce(&mut SoleVoterState)) {
-        let mut standing = **self.standing.load();
-        change(&mut standing);
-        self.standing.store(Arc::new(standing));
+    fn update_sole_voter(&self, change: impl FnOnce(&mut SoleVoterState)) {
+        let mut sole_voter = **self.sole_voter.load();
+        change(&mut sole_voter);
+        self.sole_voter.store(Arc::new(sole_voter));
     }
 
     /// The index that comes after the last one.

@@ -37,12 +37,13 @@ impl LogStore {
         options: LogOptions,
         hooks: LogHooks,
     ) -> Result<Self, Error> {
-        let state = MemoryLog::restore(find(store.as_ref())?, options.ring_bytes_max)?;
+        let state =
+            MemoryLog::restore(read_recovered_log(store.as_ref())?, options.ring_bytes_max)?;
         hooks.metrics.log_bytes.set(state.bytes() as i64);
         hooks.metrics.log_entries.set(state.entries() as i64);
-        let (standing, state) = (state.standing(), Mutex::new(state));
+        let (sole_voter, state) = (state.sole_voter(), Mutex::new(state));
         let vote_hold = Arc::new(VoteHold::new(hooks.clock.clone()));
-        let shared = Arc::new(LogCore { store, spawner, options, hooks, state, standing });
+        let shared = Arc::new(LogCore { store, spawner, options, hooks, state, sole_voter });
         let (queue, jobs) = WriterQueue::new();
         let (purged_tx, purged) = watch::channel(0);
         let writing = writer::run(shared.clone(), jobs, purged_tx);
@@ -96,13 +97,13 @@ impl LogStore {
 
     /// The durable vote.
     pub(crate) fn vote(&self) -> Option<Vote> {
-        self.shared.standing.load().vote
+        self.shared.sole_voter.load().vote
     }
 
     /// The durable vote, and the number of membership entries appended since the log was opened.
     pub(crate) fn sole_voter_state(&self) -> (Option<Vote>, u64) {
-        let standing = self.shared.standing.load();
-        (standing.vote, standing.memberships)
+        let sole_voter = self.shared.sole_voter.load();
+        (sole_voter.vote, sole_voter.memberships)
     }
 
     /// The total size of the log's entries. It may briefly include entries that were just purged.
@@ -174,13 +175,13 @@ impl LogStore {
             let mut state = self.shared.state.lock();
             match state.check().and_then(|()| change(&mut state)) {
                 Ok(Some(work)) => {
-                    let (number, committed) = (state.give_job(), state.take_committed());
+                    let (number, committed) = (state.allocate_job(), state.take_committed());
                     self.queue.send(&self.shared, number, committed, work, done).err()
                 }
                 // Nothing changed, so there is nothing to persist.
                 Ok(None) => {
                     drop(state);
-                    done.answer(Ok(()));
+                    done.complete(Ok(()));
                     None
                 }
                 Err(error) => Some((error, done)),
@@ -188,7 +189,7 @@ impl LogStore {
         };
         let Some((error, done)) = refused else { return Ok(()) };
         let error = self.shared.fail(error);
-        done.answer(Err(error.clone()));
+        done.complete(Err(error.clone()));
         Err(error)
     }
 
@@ -205,7 +206,7 @@ impl LogStore {
 
 /// Reads the state of the log in `store`. The entries between the first and the last are checked
 /// when they are read.
-pub(super) fn find(store: &dyn KvStore) -> Result<RecoveredLog, Error> {
+pub(super) fn read_recovered_log(store: &dyn KvStore) -> Result<RecoveredLog, Error> {
     let purged = records::read_log_id(store, PURGED)?;
     let from = purged.map_or(0, |id| id.index() + 1);
     let view = store.snapshot();
@@ -242,7 +243,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         Ok(self
-            .change(JobCallback::Nobody, |state| state.set_committed(committed).map(|()| None))?)
+            .change(JobCallback::Ignored, |state| state.set_committed(committed).map(|()| None))?)
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
@@ -265,14 +266,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
-        let place = match last_log_id {
+        let location = match last_log_id {
             Some(id) => self.shared.locate_entry(id.index()).await?,
             None => None,
         };
-        Ok(self.wait_for(|state| state.truncate_after(last_log_id, place.as_ref())).await?)
+        Ok(self.wait_for(|state| state.truncate_after(last_log_id, location.as_ref())).await?)
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
-        Ok(self.change(JobCallback::Nobody, |state| Ok(state.purge(log_id)))?)
+        Ok(self.change(JobCallback::Ignored, |state| Ok(state.purge(log_id)))?)
     }
 }

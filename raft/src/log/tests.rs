@@ -12,7 +12,7 @@ use openraft::RaftLogReader;
 use openraft::storage::{LogState, RaftLogStorage};
 use tokio::time::sleep;
 
-use super::records::{COMMITTED, ENTRY, META, PURGED, VOTE, encode_entry, entry_key, weight};
+use super::records::{COMMITTED, ENTRY, META, PURGED, VOTE, encode_entry, entry_bytes, entry_key};
 use super::testing::{
     AppendCallback, LogFixture, StoreProbe, entries, entry, id, open_log, open_store,
 };
@@ -441,7 +441,7 @@ async fn log_store_fails_on_gaps_duplicates_and_committed_truncations() {
 
 #[tokio::test]
 async fn reads_for_replication_are_bounded_and_return_at_least_one() {
-    let bytes = weight(&entry(1, 0, 100));
+    let bytes = entry_bytes(&entry(1, 0, 100));
     for ring_bytes_max in [0, 5 * bytes, 1 << 20] {
         let options = LogOptions {
             ring_bytes_max,
@@ -570,7 +570,7 @@ async fn log_bytes_are_counted_across_purges_truncations_and_restarts() {
 
 async fn check_bytes(rig: &LogFixture) {
     let held = all(rig).await;
-    let sum = |entries: &[ReplicatedEntry]| entries.iter().map(weight).sum::<u64>();
+    let sum = |entries: &[ReplicatedEntry]| entries.iter().map(entry_bytes).sum::<u64>();
     assert_eq!(rig.log.first_index(), held[0].log_id.index());
     assert_eq!(rig.log.log_bytes(), sum(&held));
     assert_eq!(rig.log.bytes_between(0, 1000).await.unwrap(), sum(&held));

@@ -11,8 +11,8 @@ use openraft::storage::IOFlushed;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::records::{
-    COMMITTED, ENTRY, META, PURGED, VOTE, encode_entry, encode_log_id, encode_vote, entry_key,
-    read_entry, weight,
+    COMMITTED, ENTRY, META, PURGED, VOTE, encode_entry, encode_log_id, encode_vote, entry_bytes,
+    entry_key, read_entry,
 };
 use super::shared::LogCore;
 use super::{Error, LogOptions};
@@ -30,7 +30,7 @@ pub(super) enum LogChange {
     Purge {
         upto: LogId,
         /// The new first entry is only on disk, so its position must be looked up.
-        measure: bool,
+        needs_position: bool,
     },
     /// A barrier: when it completes, all earlier changes are durable.
     Sync,
@@ -51,15 +51,15 @@ impl LogChange {
 
 /// How a job's result is reported.
 pub(super) enum JobCallback {
-    Nobody,
+    Ignored,
     Flushed(IOFlushed<TypeConfig>),
     Waiter(oneshot::Sender<Result<(), Error>>),
 }
 
 impl JobCallback {
-    pub(super) fn answer(self, result: Result<(), Error>) {
+    pub(super) fn complete(self, result: Result<(), Error>) {
         match self {
-            JobCallback::Nobody => {}
+            JobCallback::Ignored => {}
             JobCallback::Flushed(callback) => callback.io_completed(result.map_err(Into::into)),
             // The waiting task may have given up.
             JobCallback::Waiter(waiter) => drop(waiter.send(result)),
@@ -117,20 +117,20 @@ pub(super) async fn run(
     purged: watch::Sender<u64>,
 ) {
     while let Some(first) = jobs.recv().await {
-        let fold = collect_batch(first, &mut jobs, &shared.options);
+        let group = collect_batch(first, &mut jobs, &shared.options);
         let metrics = &shared.hooks.metrics;
-        metrics.queue_depth.sub(fold.len() as i64);
-        metrics.queue_bytes.sub(fold.iter().map(|job| job.work.bytes()).sum::<u64>() as i64);
+        metrics.queue_depth.sub(group.len() as i64);
+        metrics.queue_bytes.sub(group.iter().map(|job| job.work.bytes()).sum::<u64>() as i64);
 
-        let written = shared.check().and_then(|()| write(&shared, &fold));
+        let written = shared.check().and_then(|()| write(&shared, &group));
         let result = written.map_err(|error| shared.fail(error));
         if result.is_ok()
-            && let Some(index) = fold.iter().filter_map(|job| job.work.purged_index()).max()
+            && let Some(index) = group.iter().filter_map(|job| job.work.purged_index()).max()
         {
             purged.send_replace(index);
         }
-        for job in fold {
-            job.done.answer(result.clone());
+        for job in group {
+            job.done.complete(result.clone());
         }
     }
 }
@@ -142,19 +142,19 @@ fn collect_batch(
     options: &LogOptions,
 ) -> Vec<WriterJob> {
     let mut bytes = first.work.bytes();
-    let mut fold = vec![first];
-    while bytes < options.write_batch_bytes_max && fold.len() < options.write_batch_jobs_max {
+    let mut group = vec![first];
+    while bytes < options.write_batch_bytes_max && group.len() < options.write_batch_jobs_max {
         let Ok(job) = jobs.try_recv() else { break };
         bytes += job.work.bytes();
-        fold.push(job);
+        group.push(job);
     }
-    fold
+    group
 }
 
-/// Makes all jobs in `fold` durable, then updates the in-memory state.
-fn write(shared: &LogCore, fold: &[WriterJob]) -> Result<(), Error> {
+/// Makes all jobs in `group` durable, then updates the in-memory state.
+fn write(shared: &LogCore, group: &[WriterJob]) -> Result<(), Error> {
     let mut batch = LogWriteBatch::default();
-    for job in fold {
+    for job in group {
         batch.committed = job.committed.or(batch.committed);
         batch.add(shared, &job.work)?;
     }
@@ -170,7 +170,7 @@ fn write(shared: &LogCore, fold: &[WriterJob]) -> Result<(), Error> {
             metrics.batch_bytes.observe(bytes as f64);
         }
     }
-    let last = fold.last().map_or(0, |job| job.number);
+    let last = group.last().map_or(0, |job| job.number);
     let mut state = shared.state.lock();
     state.set_jobs_done(last, vote, start_bytes);
     let metrics = &shared.hooks.metrics;
@@ -210,7 +210,7 @@ impl LogWriteBatch {
             LogChange::Append { entries, begins_at, .. } => {
                 let mut position = *begins_at;
                 for entry in entries {
-                    position += weight(entry);
+                    position += entry_bytes(entry);
                     self.writes.put(
                         ENTRY,
                         entry_key(entry.log_id.index()),
@@ -227,7 +227,9 @@ impl LogWriteBatch {
             LogChange::Truncate { from, to } => {
                 self.writes.delete_range(ENTRY, entry_key(*from), entry_key(*to))
             }
-            LogChange::Purge { upto, measure } => self.purge(shared, *upto, *measure)?,
+            LogChange::Purge { upto, needs_position } => {
+                self.purge(shared, *upto, *needs_position)?
+            }
             // All earlier writes are already durable.
             LogChange::Sync => {}
         }
@@ -235,13 +237,13 @@ impl LogWriteBatch {
     }
 
     /// The final guard against losing acknowledged writes: the state must hold them durably.
-    fn purge(&mut self, shared: &LogCore, upto: LogId, measure: bool) -> Result<(), Error> {
+    fn purge(&mut self, shared: &LogCore, upto: LogId, needs_position: bool) -> Result<(), Error> {
         let durable = (shared.hooks.durable_applied)()?;
         if durable.is_none_or(|durable| durable < upto.index()) {
             return Err(Error::PurgeBeyondDurable { upto: upto.index(), durable });
         }
         let next = upto.index() + 1;
-        if measure {
+        if needs_position {
             self.start_bytes = Some(read_entry(shared.store.as_ref(), next)?.begins_at());
         }
         self.writes.put(META, PURGED, encode_log_id(&upto));

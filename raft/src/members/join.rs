@@ -23,11 +23,11 @@ impl RaftNode {
     ///
     /// # Errors
     /// If the same request may succeed later. A permanent rejection is returned as a response.
-    pub(crate) async fn join_here(
+    pub(crate) async fn join_as_leader(
         self: &Arc<Self>,
         request: &proto::JoinRequest,
     ) -> Result<proto::JoinResponse, Status> {
-        let _one = self.consensus.joining.lock().await;
+        let _guard = self.consensus.joining.lock().await;
         let refused = |refused: String| {
             Ok(proto::JoinResponse { group: GROUP, refused, ..Default::default() })
         };
@@ -82,20 +82,22 @@ impl RaftNode {
             }
             // The previous node at this address is gone. A node with the same certificate name may
             // still be running elsewhere.
-            let namesake = records.iter().find(|(id, record)| {
+            let same_certificate = records.iter().find(|(id, record)| {
                 !request.certificate.is_empty()
                     && record.certificate == request.certificate
                     && members.contains_key(id)
             });
-            let namesake = namesake.map(|(id, _)| *id);
-            let former = members
+            let same_certificate = same_certificate.map(|(id, _)| *id);
+            let same_address = members
                 .iter()
                 .find(|(_, peer)| peer.peer_addr == request.peer_addr)
                 .map(|(id, _)| *id);
             let is_up = |id: &u64| {
                 *id == self.options.node_id || self.upkeep.reachable_members().contains(id)
             };
-            if let Some(other) = namesake.filter(|id| former != Some(*id) && is_up(id)) {
+            if let Some(other) =
+                same_certificate.filter(|id| same_address != Some(*id) && is_up(id))
+            {
                 return refused(format!(
                     "node {other} is up and has a certificate for the same name, {}: issue a \
                      separate certificate for the joining node",
@@ -108,15 +110,18 @@ impl RaftNode {
                 peer_addr: request.peer_addr.clone(),
                 incarnation: incarnation.clone(),
                 certificate: request.certificate.clone(),
-                replaces: Some(request.replaces).filter(|id| *id != 0).or(namesake).or(former),
+                replaces: Some(request.replaces)
+                    .filter(|id| *id != 0)
+                    .or(same_certificate)
+                    .or(same_address),
             };
             // Earlier joins from this address that never completed.
-            let given_up = records.iter().filter(|(id, other)| {
+            let abandoned = records.iter().filter(|(id, other)| {
                 other.peer_addr == request.peer_addr
                     && other.wanted != DesiredRole::Removed
                     && !members.contains_key(id)
             });
-            let given_up: MemberRecords = given_up
+            let abandoned: MemberRecords = abandoned
                 .map(|(id, other)| {
                     (*id, MemberRecord { wanted: DesiredRole::Removed, ..other.clone() })
                 })
@@ -124,7 +129,7 @@ impl RaftNode {
             let highest = records.keys().chain(members.keys()).max().copied().unwrap_or(0);
             if self
                 .consensus
-                .write_records(revision, Some((highest + 1, &record)), &given_up)
+                .write_records(revision, Some((highest + 1, &record)), &abandoned)
                 .await
                 .map_err(unavailable)?
             {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::reports::{ASK_EVERY, SILENCE_MAX};
+use super::reports::{SILENCE_MAX, STATUS_POLL_INTERVAL};
 use crate::node::RaftNode;
 
 /// How long a node must be healthy before it gets the leadership.
@@ -86,12 +86,18 @@ pub(crate) async fn return_leadership(node: Arc<RaftNode>) {
         return;
     }
     let mut schedule = ReturnSchedule::default();
-    while node.upkeep.stop.run_until_cancelled(tokio::time::sleep(ASK_EVERY)).await.is_some() {
+    while node
+        .upkeep
+        .stop
+        .run_until_cancelled(tokio::time::sleep(STATUS_POLL_INTERVAL))
+        .await
+        .is_some()
+    {
         let healthy = node.list_preferred_successors();
         let Some(id) = schedule.choose_successor(&healthy, node.upkeep.clock.monotonic()) else {
             continue;
         };
-        match node.promote_here(id, node.options.promotion_catch_up).await {
+        match node.promote_as_leader(id, node.options.promotion_catch_up).await {
             Ok(_) => tracing::info!(node = id, "returned leadership to the preferred zone"),
             Err(error) => {
                 tracing::info!(?error, node = id, "cannot return leadership to the preferred zone")

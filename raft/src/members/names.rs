@@ -37,7 +37,7 @@ pub(super) struct RecordedNames {
 
 impl CertificateNames {
     /// `is_ca_shared` is true if the CA also issues certificates outside the cluster.
-    pub(crate) fn of(options: &Options, is_ca_shared: bool) -> Self {
+    pub(crate) fn new(options: &Options, is_ca_shared: bool) -> Self {
         let shared_ca = is_ca_shared.then(|| SharedCa {
             names: options.peer_names.iter().map(|name| name.to_lowercase()).collect(),
             join_token: options.join_token.clone(),
@@ -59,8 +59,8 @@ impl CertificateNames {
                     .to_owned(),
             );
         }
-        let is_right: bool = shared.join_token.as_bytes().ct_eq(token.as_bytes()).into();
-        match is_right {
+        let is_match: bool = shared.join_token.as_bytes().ct_eq(token.as_bytes()).into();
+        match is_match {
             true => Ok(()),
             false => {
                 Err("the join token does not match the cluster's: use the same join_token_file as \
@@ -136,9 +136,9 @@ mod tests {
             join_token: "t0".into(),
             ..Options::new(1, "")
         };
-        let own = CertificateNames::of(&options, false);
+        let own = CertificateNames::new(&options, false);
         assert_eq!((own.check_new("web", ""), own.check(Some("web"), 9, false)), (Ok(()), Ok(())));
-        let shared = CertificateNames::of(&options, true);
+        let shared = CertificateNames::new(&options, true);
         assert_eq!(shared.check(Some("db1"), 1, true), Ok(()), "the first members");
         let recorded = [(1, "db1".to_owned())].into();
         shared.set(RecordedNames { names: recorded, removed: [].into() });

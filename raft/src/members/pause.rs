@@ -101,7 +101,7 @@ impl RaftNode {
 }
 
 /// Transfers leadership if this node is a paused leader.
-pub(crate) async fn leave_leadership(node: Arc<RaftNode>) {
+pub(crate) async fn transfer_leadership_if_paused(node: Arc<RaftNode>) {
     if !node.upkeep.plans.is_paused() || !node.consensus.is_leader() {
         return;
     }

@@ -16,14 +16,14 @@ pub(super) struct MembershipState<'a> {
     /// Nodes that respond, including the leader and nodes that are not members yet.
     pub(super) up: BTreeSet<u64>,
     /// Learners that have caught up and are reachable from all running voters.
-    pub(super) fit: BTreeSet<u64>,
+    pub(super) ready_learners: BTreeSet<u64>,
 }
 
 /// A single change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum MembershipStep {
     /// Completes a voter change (joint consensus) that a previous leader started.
-    Settle,
+    FinishJointConsensus,
     /// Starts replicating the log to a node.
     AddLearner(u64),
     /// Marks the second node for removal, now that the first can replace it.
@@ -33,14 +33,14 @@ pub(super) enum MembershipStep {
     /// Removes a non-voting member.
     RemoveLearner(u64),
     /// Transfers leadership, because the leader itself is to be removed.
-    HandOver,
+    TransferLeadership,
 }
 
 /// The step's description in logs.
 impl fmt::Display for MembershipStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Settle => f.write_str("finish the previous membership change"),
+            Self::FinishJointConsensus => f.write_str("finish the previous membership change"),
             Self::AddLearner(id) => write!(f, "add node {id}"),
             Self::Replace(id, replaced) => write!(f, "replace node {replaced} with node {id}"),
             Self::SetVoters(voters) => {
@@ -48,64 +48,77 @@ impl fmt::Display for MembershipStep {
                 write!(f, "set the voters to {}", voters.join(", "))
             }
             Self::RemoveLearner(id) => write!(f, "remove node {id}"),
-            Self::HandOver => f.write_str("transfer leadership"),
+            Self::TransferLeadership => f.write_str("transfer leadership"),
         }
     }
 }
 
 impl MembershipStep {
     /// The nodes that this step removes from the cluster.
-    pub(super) fn leavers(&self, now: &Membership) -> Vec<u64> {
+    pub(super) fn departing_nodes(&self, current: &Membership) -> Vec<u64> {
         match self {
-            Self::SetVoters(voters) => now.voter_ids().filter(|id| !voters.contains(id)).collect(),
+            Self::SetVoters(voters) => {
+                current.voter_ids().filter(|id| !voters.contains(id)).collect()
+            }
             Self::RemoveLearner(id) => vec![*id],
-            Self::Settle | Self::AddLearner(_) | Self::Replace(..) | Self::HandOver => Vec::new(),
+            Self::FinishJointConsensus
+            | Self::AddLearner(_)
+            | Self::Replace(..)
+            | Self::TransferLeadership => Vec::new(),
         }
     }
 }
 
 /// Whether more than half of `voters` are up.
-pub(super) fn healthy(voters: &BTreeSet<u64>, up: &BTreeSet<u64>) -> bool {
+pub(super) fn has_majority(voters: &BTreeSet<u64>, up: &BTreeSet<u64>) -> bool {
     voters.intersection(up).count() > voters.len() / 2
 }
 
 /// The next change, or `None` if none is needed or currently possible. Steps are considered in the
 /// order of [`MembershipStep`]'s variants, so nodes are added before others are removed.
-pub(super) fn next(now: &MembershipState<'_>) -> Option<MembershipStep> {
-    let [voters] = now.membership.get_joint_config().as_slice() else {
-        return Some(MembershipStep::Settle);
+pub(super) fn next(current: &MembershipState<'_>) -> Option<MembershipStep> {
+    let [voters] = current.membership.get_joint_config().as_slice() else {
+        return Some(MembershipStep::FinishJointConsensus);
     };
-    let members: BTreeSet<u64> = now.membership.nodes().map(|(id, _)| *id).collect();
-    let records = || now.records.iter().map(|(id, record)| (*id, record));
+    let members: BTreeSet<u64> = current.membership.nodes().map(|(id, _)| *id).collect();
+    let records = || current.records.iter().map(|(id, record)| (*id, record));
     let wanted = |id: u64, wanted: DesiredRole| {
-        now.records.get(&id).is_some_and(|record| record.wanted == wanted)
+        current.records.get(&id).is_some_and(|record| record.wanted == wanted)
     };
 
     let missing = records().find(|(id, record)| {
-        record.wanted != DesiredRole::Removed && !members.contains(id) && now.up.contains(id)
+        record.wanted != DesiredRole::Removed && !members.contains(id) && current.up.contains(id)
     });
     if let Some((id, _)) = missing {
         return Some(MembershipStep::AddLearner(id));
     }
     let replacing = records().find_map(|(id, record)| {
-        let replaced = record
-            .replaces
-            .filter(|_| record.wanted != DesiredRole::Removed && now.fit.contains(&id))?;
+        let replaced = record.replaces.filter(|_| {
+            record.wanted != DesiredRole::Removed && current.ready_learners.contains(&id)
+        })?;
         Some(MembershipStep::Replace(id, replaced))
     });
     if replacing.is_some() {
         return replacing;
     }
-    let joins =
-        now.fit.iter().copied().find(|id| wanted(*id, DesiredRole::Voter) && !voters.contains(id));
-    let leaves =
-        voters.iter().copied().find(|id| wanted(*id, DesiredRole::Removed) && *id != now.leader);
+    let joins = current
+        .ready_learners
+        .iter()
+        .copied()
+        .find(|id| wanted(*id, DesiredRole::Voter) && !voters.contains(id));
+    let leaves = voters
+        .iter()
+        .copied()
+        .find(|id| wanted(*id, DesiredRole::Removed) && *id != current.leader);
     // Prefer swapping one voter for another; otherwise add or remove one.
     for (joins, leaves) in [(joins, leaves), (joins, None), (None, leaves)] {
         let mut target = voters.clone();
         target.extend(joins);
         target.retain(|id| Some(*id) != leaves);
-        if target != *voters && healthy(voters, &now.up) && healthy(&target, &now.up) {
+        if target != *voters
+            && has_majority(voters, &current.up)
+            && has_majority(&target, &current.up)
+        {
             return Some(MembershipStep::SetVoters(target));
         }
     }
@@ -114,8 +127,8 @@ pub(super) fn next(now: &MembershipState<'_>) -> Option<MembershipStep> {
     {
         return Some(MembershipStep::RemoveLearner(id));
     }
-    (wanted(now.leader, DesiredRole::Removed) && voters.len() > 1)
-        .then_some(MembershipStep::HandOver)
+    (wanted(current.leader, DesiredRole::Removed) && voters.len() > 1)
+        .then_some(MembershipStep::TransferLeadership)
 }
 
 #[cfg(test)]
@@ -139,7 +152,7 @@ mod tests {
         learners: &[u64],
         records: &[(u64, DesiredRole, u64)],
         up: &[u64],
-        fit: &[u64],
+        ready_learners: &[u64],
         expected: Option<MembershipStep>,
     ) {
         let ids = voters.iter().flat_map(|ids| ids.iter()).chain(learners);
@@ -158,14 +171,14 @@ mod tests {
             )
         };
         let records = records.iter().map(record).collect();
-        let now = MembershipState {
+        let current = MembershipState {
             leader: 1,
             membership: &membership,
             records: &records,
             up: set(up),
-            fit: set(fit),
+            ready_learners: set(ready_learners),
         };
-        assert_eq!(next(&now), expected);
+        assert_eq!(next(&current), expected);
     }
 
     const THREE: &[&[u64]] = &[&[1, 2, 3]];
@@ -249,7 +262,7 @@ mod tests {
             &[(1, DesiredRole::Removed, 0)],
             ALL,
             &[],
-            Some(MembershipStep::HandOver),
+            Some(MembershipStep::TransferLeadership),
         );
         check(&[&[1]], &[], &[(1, DesiredRole::Removed, 0)], &[1], &[], None);
         check(THREE, &[], &[(4, DesiredRole::Removed, 0)], ALL, &[], None);
@@ -263,7 +276,7 @@ mod tests {
             &[(3, DesiredRole::Removed, 0)],
             ALL,
             &[],
-            Some(MembershipStep::Settle),
+            Some(MembershipStep::FinishJointConsensus),
         );
     }
 }

@@ -66,7 +66,7 @@ const SERVING: &str = "serving";
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Promotion {
-    fn of(checks: Vec<EligibilityCheck>) -> Self {
+    fn from_checks(checks: Vec<EligibilityCheck>) -> Self {
         Self { eligible: checks.iter().all(|check| check.ok), checks }
     }
 
@@ -89,7 +89,7 @@ impl RaftNode {
             format!("node {node} {} a voter", if voter { "is" } else { "is not" }),
         )];
         if node == self.options.node_id {
-            return Promotion::of(checks);
+            return Promotion::from_checks(checks);
         }
         let contact = self.consensus.heartbeat_age(node);
         // The age includes a heartbeat interval and a round trip, which is long across zones.
@@ -115,25 +115,25 @@ impl RaftNode {
             Some(lag) => check("lag", lag <= max, format!("{lag} entries behind (limit: {max})")),
             None => check("lag", false, "replication lag is not known yet".to_owned()),
         });
-        let status = self.upkeep.member_report(node).map(|heard| heard.status);
+        let status = self.upkeep.member_report(node).map(|report| report.status);
         let state = match status.unwrap_or_default() {
             status if status.recovering => "recovering its data",
             status if status.paused => "paused",
             _ => SERVING,
         };
         checks.push(check("state", state == SERVING, state.to_owned()));
-        Promotion::of(checks)
+        Promotion::from_checks(checks)
     }
 
     /// Makes `node` the leader. Runs on the leader, one promotion at a time. Continues if the
     /// caller is cancelled, because an aborted promotion would leave the intake stopped.
-    pub(crate) async fn promote_here(
+    pub(crate) async fn promote_as_leader(
         self: &Arc<Self>,
         node: u64,
         timeout: Duration,
     ) -> Result<LeaderPromotion, PromoteError> {
-        let here = self.clone();
-        match tokio::spawn(async move { here.run_promotion(node, timeout).await }).await {
+        let leader = self.clone();
+        match tokio::spawn(async move { leader.run_promotion(node, timeout).await }).await {
             Ok(outcome) => outcome,
             Err(_) => Err(Error::ShuttingDown.into()),
         }
@@ -148,7 +148,7 @@ impl RaftNode {
         if !self.network.peers.all().contains_key(&node) {
             return Err(PromoteError::UnknownNode(node));
         }
-        let _one = self.consensus.promoting.lock().await;
+        let _guard = self.consensus.promoting.lock().await;
         let leadership = *self.consensus.leadership.borrow();
         if leadership.leader == Some(node) {
             return Ok(LeaderPromotion { leader: node, term: leadership.term, took_ms: 0 });
@@ -163,7 +163,8 @@ impl RaftNode {
         if *self.consensus.leadership.borrow() != leadership {
             return Err(Error::NoLeader.into());
         }
-        self.wait_until_fit(node, begun + timeout.min(self.options.promotion_catch_up)).await?;
+        self.wait_until_eligible(node, begun + timeout.min(self.options.promotion_catch_up))
+            .await?;
         match tokio::time::timeout(self.options.election_max, self.consensus.proposer.drain()).await
         {
             Ok(true) => {}
@@ -179,7 +180,7 @@ impl RaftNode {
         }
         // Everything decided is applied here, and the replica is about to receive the last of it.
         let timeout = self.options.election_min;
-        let ready = self.consensus.wait_until_level(node, timeout).await
+        let ready = self.consensus.wait_until_replicated(node, timeout).await
             && self.network.is_responding(node, timeout).await;
         let final_check = self.eligibility(node);
         if !ready || !final_check.eligible {
@@ -217,14 +218,14 @@ impl RaftNode {
     }
 
     /// Waits until `deadline` for a replica whose only failed check is its lag.
-    async fn wait_until_fit(&self, node: u64, deadline: Instant) -> Result<(), PromoteError> {
+    async fn wait_until_eligible(&self, node: u64, deadline: Instant) -> Result<(), PromoteError> {
         loop {
             let now = self.eligibility(node);
             if now.eligible {
                 return Ok(());
             }
-            let is_unfit = now.checks.iter().any(|check| !check.ok && check.name != "lag");
-            if is_unfit || Instant::now() >= deadline {
+            let has_other_failure = now.checks.iter().any(|check| !check.ok && check.name != "lag");
+            if has_other_failure || Instant::now() >= deadline {
                 return Err(PromoteError::NotEligible(now.failed()));
             }
             sleep(CHECK_INTERVAL).await;
@@ -250,7 +251,7 @@ impl NodeNetwork {
 
 impl NodeConsensus {
     /// Waits, with writes paused, until the replica has the whole log. Returns false on timeout.
-    async fn wait_until_level(&self, node: u64, timeout: Duration) -> bool {
+    async fn wait_until_replicated(&self, node: u64, timeout: Duration) -> bool {
         let deadline = Instant::now() + timeout;
         while self.replication_lag(node) != Some(0) {
             if Instant::now() >= deadline {

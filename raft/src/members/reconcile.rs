@@ -24,20 +24,20 @@ use crate::runtime::spawn::run_blocking;
 use crate::types::{MemberAddresses, StoredMembership};
 
 /// How often the leader checks for pending changes.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a joining or leaving node may take to respond.
-const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long to wait for one change. After that, it continues in the background and is rechecked.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs for the node's lifetime, and changes the membership while the node leads.
 pub(crate) async fn reconcile_members(node: Arc<RaftNode>) {
     loop {
-        let done = node.look_after_members().await;
+        let done = node.reconcile_once().await;
         if let Err(error) = &done {
             tracing::debug!(%error, "membership change postponed");
         }
-        let pause = if matches!(done, Ok(true)) { Duration::ZERO } else { LOOK_EVERY };
+        let pause = if matches!(done, Ok(true)) { Duration::ZERO } else { CHECK_INTERVAL };
         tokio::select! {
             () = node.upkeep.stop.cancelled() => return,
             () = sleep(pause) => {}
@@ -48,7 +48,7 @@ pub(crate) async fn reconcile_members(node: Arc<RaftNode>) {
 impl RaftNode {
     /// Synchronizes certificate names and, on the leader, makes the next change. Returns false if
     /// there is none.
-    async fn look_after_members(self: &Arc<Self>) -> Result<bool, Error> {
+    async fn reconcile_once(self: &Arc<Self>) -> Result<bool, Error> {
         let has_tls = self.network.connector.certificate_expires_ms().is_some();
         if !self.consensus.is_leader() && !has_tls {
             return Ok(false);
@@ -56,7 +56,7 @@ impl RaftNode {
         let Some(stored) = self.network.peers.membership() else { return Ok(false) };
         let (revision, records) = self.storage.records().await?;
         if has_tls {
-            self.keep_names(revision, &records, &stored).await?;
+            self.sync_certificate_names(revision, &records, &stored).await?;
         }
         if !self.consensus.is_leader() {
             return Ok(false);
@@ -64,24 +64,25 @@ impl RaftNode {
         if records.is_empty() && stored.get_joint_config().len() < 2 {
             return Ok(false);
         }
-        let situation = MembershipState {
+        let state = MembershipState {
             leader: self.options.node_id,
             membership: stored.membership(),
             records: &records,
-            up: self.up(&records, &stored).await,
-            fit: self.fit(&stored),
+            up: self.find_responding_nodes(&records, &stored).await,
+            ready_learners: self.find_ready_learners(&stored),
         };
-        let Some(step) = plan::next(&situation) else { return Ok(false) };
-        if self.has_open_requests(&step.leavers(stored.membership())).await {
+        let Some(step) = plan::next(&state) else { return Ok(false) };
+        let is_draining = self.drain_nodes(&step.departing_nodes(stored.membership())).await;
+        if is_draining {
             return Ok(false);
         }
         tracing::info!(event = "members_changing", %step, "changing the cluster membership");
         match step {
-            MembershipStep::HandOver => self.hand_over().await,
+            MembershipStep::TransferLeadership => self.hand_over().await,
             MembershipStep::Replace(id, replaced) => {
-                self.note_replacement(id, replaced, (revision, &records), &stored).await
+                self.record_replacement(id, replaced, (revision, &records), &stored).await
             }
-            MembershipStep::Settle => {
+            MembershipStep::FinishJointConsensus => {
                 self.consensus
                     .change(ChangeMembers::AddVoterIds(BTreeSet::new()), false, &stored)
                     .await
@@ -103,19 +104,19 @@ impl RaftNode {
 
     /// Asks the nodes being removed to drain. Returns true while any of them is still serving. The
     /// request is repeated on every call, because a node may have restarted.
-    async fn has_open_requests(&self, leavers: &[u64]) -> bool {
+    async fn drain_nodes(&self, departing_nodes: &[u64]) -> bool {
         let up = self.upkeep.reachable_members();
         let is_serving = |id: &&u64| {
             let report = self.upkeep.member_report(**id).filter(|_| up.contains(*id));
-            report.is_some_and(|heard| heard.status.takes_requests)
+            report.is_some_and(|report| report.status.takes_requests)
         };
-        let serving: Vec<u64> = leavers.iter().filter(is_serving).copied().collect();
+        let serving: Vec<u64> = departing_nodes.iter().filter(is_serving).copied().collect();
         for &id in &serving {
             let Some(mut client) = self.network.peers.client(id, Lane::Control) else { continue };
             let target = Some(self.network.peers.target(id));
             let request =
                 proto::PlanRequest { target, leave: true, ..proto::PlanRequest::default() };
-            if !matches!(timeout(ANSWER_PATIENCE, client.plan(request)).await, Ok(Ok(_))) {
+            if !matches!(timeout(RESPONSE_TIMEOUT, client.plan(request)).await, Ok(Ok(_))) {
                 tracing::debug!(node = id, "cannot notify a node of its pending removal");
             }
         }
@@ -124,7 +125,7 @@ impl RaftNode {
 
     /// Loads the recorded certificate names, and records missing ones. The leader records every
     /// member's name that it has seen; other nodes record only the leader's.
-    async fn keep_names(
+    async fn sync_certificate_names(
         &self,
         revision: u64,
         records: &MemberRecords,
@@ -153,7 +154,7 @@ impl RaftNode {
             let record = records
                 .get(&id)
                 .cloned()
-                .unwrap_or_else(|| MemberRecord::of(peer, DesiredRole::Voter));
+                .unwrap_or_else(|| MemberRecord::new(peer, DesiredRole::Voter));
             changed.insert(id, MemberRecord { certificate, ..record });
         }
         if !changed.is_empty()
@@ -165,7 +166,7 @@ impl RaftNode {
     }
 
     /// Marks `replaced` for removal now that `id` can take over, and writes an audit log entry.
-    async fn note_replacement(
+    async fn record_replacement(
         self: &Arc<Self>,
         id: u64,
         replaced: u64,
@@ -178,7 +179,7 @@ impl RaftNode {
         }
         let known = records.get(&replaced).cloned();
         let known = known.or_else(|| {
-            Some(MemberRecord::of(stored.membership().get_node(&replaced)?, DesiredRole::Removed))
+            Some(MemberRecord::new(stored.membership().get_node(&replaced)?, DesiredRole::Removed))
         });
         changed.insert(
             replaced,
@@ -205,7 +206,7 @@ impl RaftNode {
             )
         });
         for id in others {
-            match self.promote_here(id, CHANGE_PATIENCE).await {
+            match self.promote_as_leader(id, CHANGE_TIMEOUT).await {
                 Ok(_) => return Ok(true),
                 Err(error) => {
                     tracing::info!(%error, node = id, "cannot transfer leadership to the node")
@@ -216,7 +217,11 @@ impl RaftNode {
     }
 
     /// The nodes that respond, including this one. Joining nodes are probed now.
-    async fn up(&self, records: &MemberRecords, stored: &StoredMembership) -> BTreeSet<u64> {
+    async fn find_responding_nodes(
+        &self,
+        records: &MemberRecords,
+        stored: &StoredMembership,
+    ) -> BTreeSet<u64> {
         let mut up = self.upkeep.reachable_members();
         up.insert(self.options.node_id);
         let is_member = |id: &u64| stored.membership().get_node(id).is_some();
@@ -229,7 +234,7 @@ impl RaftNode {
                 target: Some(self.network.peers.target(id)),
                 ..Default::default()
             };
-            if matches!(timeout(ANSWER_PATIENCE, client.status(request)).await, Ok(Ok(_))) {
+            if matches!(timeout(RESPONSE_TIMEOUT, client.status(request)).await, Ok(Ok(_))) {
                 up.insert(id);
             }
         }
@@ -238,13 +243,13 @@ impl RaftNode {
 
     /// Learners that are ready to vote: they have caught up, have all files, and are reachable from
     /// every running voter. The running voters must be a majority.
-    fn fit(&self, stored: &StoredMembership) -> BTreeSet<u64> {
+    fn find_ready_learners(&self, stored: &StoredMembership) -> BTreeSet<u64> {
         let voters: Vec<u64> = stored.voter_ids().collect();
         let now = self.upkeep.clock.monotonic();
         let fresh = |id: u64| {
             self.upkeep
                 .member_report(id)
-                .filter(|heard| now.saturating_sub(heard.at) <= SILENCE_MAX)
+                .filter(|report| now.saturating_sub(report.at) <= SILENCE_MAX)
         };
         // Each reachable voter reports whether it can reach the learner. A voter that is recovering
         // from a lost disk is ignored: it does not vote yet, and may be waiting for the node that
@@ -252,27 +257,27 @@ impl RaftNode {
         let reached_by = |voter: u64, id: u64| match voter == self.options.node_id {
             true => Some(fresh(id).is_some()),
             false => {
-                let heard = fresh(voter).filter(|heard| !heard.status.recovering);
-                heard.map(|heard| heard.status.reaches.contains(&id))
+                let report = fresh(voter).filter(|report| !report.status.recovering);
+                report.map(|report| report.status.reaches.contains(&id))
             }
         };
-        let fits = |id: u64| {
+        let is_ready = |id: u64| {
             let caught_up = self
                 .consensus
                 .replication_lag(id)
                 .is_some_and(|lag| lag <= self.options.promotion_lag_max);
             let serves = fresh(id)
-                .is_some_and(|heard| !heard.status.recovering && !heard.status.fetches_files);
-            let words: Vec<bool> =
+                .is_some_and(|report| !report.status.recovering && !report.status.fetches_files);
+            let reachability: Vec<bool> =
                 voters.iter().filter_map(|voter| reached_by(*voter, id)).collect();
             caught_up
                 && serves
-                && words.len() > voters.len() / 2
-                && words.iter().all(|reached| *reached)
+                && reachability.len() > voters.len() / 2
+                && reachability.iter().all(|reached| *reached)
         };
         let learners =
             stored.membership().nodes().map(|(id, _)| *id).filter(|id| !voters.contains(id));
-        learners.filter(|id| fits(*id)).collect()
+        learners.filter(|id| is_ready(*id)).collect()
     }
 }
 
@@ -320,7 +325,7 @@ impl NodeConsensus {
     ) -> Result<bool, Error> {
         let command = command.map_err(|error| Error::TooLarge(error.to_string()))?;
         let outcome =
-            self.submitter.submit_internal(command, Instant::now() + CHANGE_PATIENCE).await?;
+            self.submitter.submit_internal(command, Instant::now() + CHANGE_TIMEOUT).await?;
         match outcome.result {
             Some(proto::outcome::Result::Refusal(refusal))
                 if matches!(&*refusal.code, "already_exists" | "conflict" | "compacted") =>
@@ -342,11 +347,11 @@ impl NodeConsensus {
         planned_for: &StoredMembership,
     ) -> Result<bool, Error> {
         // A membership change and a leadership transfer would interrupt each other.
-        let _one = self.promoting.lock().await;
+        let _guard = self.promoting.lock().await;
         let unchanged =
             Precondition::LastMembershipLogId { last_membership_log_id: *planned_for.log_id() };
         let changing = self.raft.change_membership_if(change, retain, [unchanged]);
-        match timeout(CHANGE_PATIENCE, changing).await {
+        match timeout(CHANGE_TIMEOUT, changing).await {
             Ok(Ok(_)) => Ok(true),
             Ok(Err(error)) => Err(Error::DeadlineExceeded(error.to_string())),
             Err(_) => Err(Error::QuorumLost),

@@ -100,7 +100,7 @@ impl MemberReplacement {
 
 impl MemberRecord {
     /// Creates a record for a member that has none.
-    pub(super) fn of(peer: &MemberAddresses, wanted: DesiredRole) -> Self {
+    pub(super) fn new(peer: &MemberAddresses, wanted: DesiredRole) -> Self {
         let (http_addr, peer_addr) = (peer.http_addr.clone(), peer.peer_addr.clone());
         Self { wanted, http_addr, peer_addr, ..Self::default() }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::plan::healthy;
+use super::plan::has_majority;
 use super::record::{DesiredRole, MemberRecord, MemberRecords};
 use super::reports;
 use crate::error::Error;
@@ -39,18 +39,18 @@ fn format_ids(ids: impl IntoIterator<Item = u64>) -> String {
 
 impl RaftNode {
     /// Marks a member for removal. The reconciler then changes the membership.
-    pub(crate) async fn remove_here(self: &Arc<Self>, id: u64) -> Result<(), RemoveError> {
-        let _one = self.consensus.joining.lock().await;
+    pub(crate) async fn remove_as_leader(self: &Arc<Self>, id: u64) -> Result<(), RemoveError> {
+        let _guard = self.consensus.joining.lock().await;
         loop {
             self.read(ReadConsistency::Linearizable, READ_TIMEOUT).await?;
-            if self.note_removal(id).await? {
+            if self.mark_for_removal(id).await? {
                 return Ok(());
             }
         }
     }
 
     /// Returns `Ok(false)` on a conflict with a concurrent write.
-    async fn note_removal(self: &Arc<Self>, id: u64) -> Result<bool, RemoveError> {
+    async fn mark_for_removal(self: &Arc<Self>, id: u64) -> Result<bool, RemoveError> {
         let ((revision, records), members) =
             (self.storage.records().await?, self.network.peers.all());
         let known = records.get(&id).cloned();
@@ -58,10 +58,10 @@ impl RaftNode {
             return Ok(true);
         }
         let known = known
-            .or_else(|| members.get(&id).map(|peer| MemberRecord::of(peer, DesiredRole::Voter)));
+            .or_else(|| members.get(&id).map(|peer| MemberRecord::new(peer, DesiredRole::Voter)));
         let Some(record) = known else { return Err(RemoveError::UnknownNode(id)) };
         reports::refresh_statuses(self).await;
-        if let Some(why) = self.cannot_do_without(id) {
+        if let Some(why) = self.find_removal_obstacle(id) {
             return Err(RemoveError::Refused(why));
         }
         let removed = MemberRecord { wanted: DesiredRole::Removed, replaces: None, ..record };
@@ -73,7 +73,7 @@ impl RaftNode {
 
     /// Why `id` cannot be removed now, if so. The current and the remaining voters both need a
     /// reachable majority, and that of the remaining voters must have fetched all files.
-    fn cannot_do_without(&self, id: u64) -> Option<String> {
+    fn find_removal_obstacle(&self, id: u64) -> Option<String> {
         let voters: BTreeSet<u64> = self.network.peers.voters().into_iter().collect();
         if !voters.contains(&id) {
             return None;
@@ -87,14 +87,14 @@ impl RaftNode {
                  (`aerodb server --join`)"
             ));
         }
-        if healthy(&voters, &up) && healthy(&rest, &up) {
+        if has_majority(&voters, &up) && has_majority(&rest, &up) {
             // Chunks missing on all nodes are lost and do not delay the removal.
             let fetches = |voter: &u64| match *voter == self.options.node_id {
                 true => self.storage.files.lock().fetching,
                 false => self
                     .upkeep
                     .member_report(*voter)
-                    .is_some_and(|heard| heard.status.fetches_files),
+                    .is_some_and(|report| report.status.fetches_files),
             };
             let fetching: BTreeSet<u64> = rest.iter().copied().filter(fetches).collect();
             let complete = up.difference(&fetching).copied().collect();
@@ -105,9 +105,9 @@ impl RaftNode {
                     format_ids(fetching.clone())
                 )
             };
-            return (!healthy(&rest, &complete)).then(waits);
+            return (!has_majority(&rest, &complete)).then(waits);
         }
-        if !healthy(&voters, &up) {
+        if !has_majority(&voters, &up) {
             let down = format_ids(voters.difference(&up).copied());
             let voters = format_ids(voters);
             return Some(format!(

@@ -17,11 +17,11 @@ use crate::start::bootstrap;
 use crate::time::cluster_clock::VoterClock;
 
 /// How often the leader's status is polled. A follower's view of it is up to this much out of date.
-pub(crate) const ASK_EVERY: Duration = Duration::from_millis(500);
+pub(crate) const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Age up to which a member's status is reused for the topology.
-pub(crate) const FRESH: Duration = Duration::from_millis(100);
+pub(crate) const STATUS_REUSE_AGE_MAX: Duration = Duration::from_millis(100);
 /// How long the topology waits for refreshed statuses.
-pub(crate) const ASK_AGAIN_PATIENCE: Duration = Duration::from_millis(200);
+pub(crate) const REFRESH_TIMEOUT: Duration = Duration::from_millis(200);
 /// After this much silence a member counts as unreachable.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(2_000);
 
@@ -29,44 +29,46 @@ pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(2_000);
 pub(crate) async fn refresh_statuses(node: &Arc<RaftNode>) {
     let now = node.upkeep.clock.monotonic();
     let fresh = |id: &u64| {
-        node.upkeep.member_report(*id).is_some_and(|heard| now.saturating_sub(heard.at) < FRESH)
+        node.upkeep
+            .member_report(*id)
+            .is_some_and(|report| now.saturating_sub(report.at) < STATUS_REUSE_AGE_MAX)
     };
     let stale: Vec<u64> = node.network.peers.others().into_keys().filter(|id| !fresh(id)).collect();
-    let asked = futures::future::join_all(stale.into_iter().map(|id| ask(node.clone(), id)));
-    drop(timeout(ASK_AGAIN_PATIENCE, asked).await);
+    let asked =
+        futures::future::join_all(stale.into_iter().map(|id| poll_status(node.clone(), id)));
+    drop(timeout(REFRESH_TIMEOUT, asked).await);
 }
 
 /// Polls all other members until each has responded or counts as unreachable.
-pub(crate) async fn ask_anew(node: &Arc<RaftNode>) {
+pub(crate) async fn poll_all_statuses(node: &Arc<RaftNode>) {
     let begun = node.upkeep.clock.monotonic();
     let others = node.network.peers.others().into_keys();
-    futures::future::join_all(others.map(|id| ask_until_heard(node.clone(), id, begun))).await;
+    futures::future::join_all(others.map(|id| poll_until_response(node.clone(), id, begun))).await;
 }
 
-async fn ask_until_heard(node: Arc<RaftNode>, id: u64, begun: Duration) {
+async fn poll_until_response(node: Arc<RaftNode>, id: u64, begun: Duration) {
     loop {
-        ask(node.clone(), id).await;
+        poll_status(node.clone(), id).await;
         let now = node.upkeep.clock.monotonic();
-        let is_awaited = node
-            .upkeep
-            .member_report(id)
-            .is_some_and(|heard| heard.at < begun && now.saturating_sub(heard.at) <= SILENCE_MAX);
+        let is_awaited = node.upkeep.member_report(id).is_some_and(|report| {
+            report.at < begun && now.saturating_sub(report.at) <= SILENCE_MAX
+        });
         if !is_awaited {
             return;
         }
-        sleep(FRESH).await;
+        sleep(STATUS_REUSE_AGE_MAX).await;
     }
 }
 
 /// Requests and records a member's status.
-pub(crate) async fn ask(node: Arc<RaftNode>, id: u64) {
+pub(crate) async fn poll_status(node: Arc<RaftNode>, id: u64) {
     let Some(mut client) = node.network.peers.client(id, Lane::Control) else { return };
     // A node that has lost its data learns the members from this request.
-    let knows = node
+    let knows_members = node
         .upkeep
         .member_report(id)
-        .is_some_and(|heard| heard.status.initialized && !heard.status.recovering);
-    let membership = node.network.peers.membership().filter(|_| !knows);
+        .is_some_and(|report| report.status.initialized && !report.status.recovering);
+    let membership = node.network.peers.membership().filter(|_| !knows_members);
     let request = proto::StatusRequest {
         target: Some(node.network.peers.target(id)),
         membership: membership.map(|membership| convert::stored_membership_proto(&membership)),
@@ -74,15 +76,15 @@ pub(crate) async fn ask(node: Arc<RaftNode>, id: u64) {
     };
     // The response is dated conservatively, from when the request was sent.
     let asked = node.upkeep.clock.monotonic();
-    if let Ok(Ok(response)) = timeout(ASK_EVERY, client.status(request)).await {
+    if let Ok(Ok(response)) = timeout(STATUS_POLL_INTERVAL, client.status(request)).await {
         let status = response.into_inner();
-        if let Some(problem) = bootstrap::too_new(&status) {
+        if let Some(problem) = bootstrap::describe_unsupported_level(&status) {
             return node.storage.fence.fence(&problem);
         }
-        let is_news = || {
+        let has_changed = || {
             node.upkeep.member_report(id).is_none_or(|it| it.status.cluster_id != status.cluster_id)
         };
-        if node.network.identity.check_cluster(&status.cluster_id).is_err() && is_news() {
+        if node.network.identity.check_cluster(&status.cluster_id).is_err() && has_changed() {
             tracing::warn!(
                 peer = id,
                 cluster = status.cluster_id,
@@ -96,14 +98,14 @@ pub(crate) async fn ask(node: Arc<RaftNode>, id: u64) {
         // A leader that is partitioned together with this node knows nothing newer either, so its
         // report is dated from when it last had a quorum.
         if let Some(age) = status.quorum_age_ms {
-            let heard_now = aerodb_engine::planted!("age-from-arrival");
-            let at = if heard_now {
+            let dates_from_arrival = aerodb_engine::planted!("age-from-arrival");
+            let at = if dates_from_arrival {
                 node.upkeep.clock.monotonic()
             } else {
                 asked.saturating_sub(Duration::from_millis(age))
             };
-            node.upkeep.note_quorum(at);
-            node.upkeep.commit_reports.lock().note(at, status.committed.map_or(0, |id| id.index));
+            node.upkeep.record_quorum(at);
+            node.upkeep.commit_reports.lock().record(at, status.committed.map_or(0, |id| id.index));
         }
         let at = node.upkeep.clock.monotonic();
         // The member read its clock between the request and the response.
@@ -127,10 +129,10 @@ impl NodeUpkeep {
     /// The members that have responded recently.
     pub(crate) fn reachable_members(&self) -> BTreeSet<u64> {
         let now = self.clock.monotonic();
-        let heard = self.member_reports.lock();
-        heard
+        let reports = self.member_reports.lock();
+        reports
             .iter()
-            .filter(|(_, heard)| now.saturating_sub(heard.at) <= SILENCE_MAX)
+            .filter(|(_, report)| now.saturating_sub(report.at) <= SILENCE_MAX)
             .map(|(id, _)| *id)
             .collect()
     }

@@ -26,7 +26,7 @@ pub struct Message {
     pub body: Bytes,
     /// The response channel, if the sender expects a response.
     answer: Option<oneshot::Sender<Bytes>>,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Message {
@@ -69,7 +69,7 @@ pub(super) struct Inboxes {
 
 struct InboxSender {
     messages: mpsc::Sender<Message>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
 }
 
 impl Inboxes {
@@ -80,7 +80,7 @@ impl Inboxes {
     pub(super) fn open(&self, topic: &str) -> Inbox {
         let (sender, messages) = mpsc::channel(INBOX_MESSAGES_MAX);
         let slot =
-            InboxSender { messages: sender, room: Arc::new(Semaphore::new(INBOX_BYTES_MAX)) };
+            InboxSender { messages: sender, capacity: Arc::new(Semaphore::new(INBOX_BYTES_MAX)) };
         self.open.write().insert(topic.to_owned(), slot);
         Inbox { messages }
     }
@@ -118,8 +118,8 @@ impl Inboxes {
         let slot = open.get(&message.topic).ok_or_else(unserved)?;
         let busy = || Status::resource_exhausted("too many messages are queued");
         let bytes = u32::try_from(message.body.len()).map_err(|_| busy())?;
-        let room = slot.room.clone().try_acquire_many_owned(bytes).map_err(|_| busy())?;
-        let message = Message { from, body: message.body, answer, _room: room };
+        let permit = slot.capacity.clone().try_acquire_many_owned(bytes).map_err(|_| busy())?;
+        let message = Message { from, body: message.body, answer, _permit: permit };
         slot.messages.try_send(message).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => busy(),
             mpsc::error::TrySendError::Closed(_) => unserved(),

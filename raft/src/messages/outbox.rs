@@ -36,7 +36,7 @@ type QueuedMessage = (proto::PeerMessage, OwnedSemaphorePermit);
 
 struct OutboxQueue {
     waiting: mpsc::Sender<QueuedMessage>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
 }
 
 impl Outboxes {
@@ -51,13 +51,13 @@ impl Outboxes {
         let queue = queues.entry(to).or_insert_with(|| {
             let (waiting, taken) = mpsc::channel(QUEUE_MESSAGES_MAX);
             tokio::spawn(deliver(to, taken, self.peers.clone(), self.dropped.clone()));
-            OutboxQueue { waiting, room: Arc::new(Semaphore::new(QUEUE_BYTES_MAX)) }
+            OutboxQueue { waiting, capacity: Arc::new(Semaphore::new(QUEUE_BYTES_MAX)) }
         });
-        let room = u32::try_from(message.body.len()).ok().and_then(|bytes| {
-            let room = queue.room.clone().try_acquire_many_owned(bytes);
-            room.ok()
+        let permit = u32::try_from(message.body.len()).ok().and_then(|bytes| {
+            let permit = queue.capacity.clone().try_acquire_many_owned(bytes);
+            permit.ok()
         });
-        let sent = room.is_some_and(|room| queue.waiting.try_send((message, room)).is_ok());
+        let sent = permit.is_some_and(|permit| queue.waiting.try_send((message, permit)).is_ok());
         if !sent {
             self.dropped.inc();
             return Err(MessageError::Busy(to));
@@ -72,14 +72,14 @@ async fn deliver(
     peers: Peers,
     dropped: IntCounter,
 ) {
-    while let Some((first, room)) = waiting.recv().await {
-        let (mut bytes, mut messages, mut rooms) = (first.body.len(), vec![first], vec![room]);
+    while let Some((first, permit)) = waiting.recv().await {
+        let (mut bytes, mut messages, mut permits) = (first.body.len(), vec![first], vec![permit]);
         while bytes < CALL_BYTES
-            && let Ok((next, room)) = waiting.try_recv()
+            && let Ok((next, permit)) = waiting.try_recv()
         {
             bytes += next.body.len();
             messages.push(next);
-            rooms.push(room);
+            permits.push(permit);
         }
         let Some(mut client) = peers.client(to, Lane::Messages) else { return };
         let count = messages.len() as u64;

@@ -99,7 +99,7 @@ impl Executor<BoxFuture<'static, ()>> for ClientExecutor {
 pub(crate) struct PeerConnections {
     connector: Arc<dyn Connector>,
     spawner: Arc<dyn Spawner>,
-    served: Handle,
+    client_runtime: Handle,
     options: NetworkOptions,
     nodes: Mutex<BTreeMap<u64, Lanes>>,
 }
@@ -111,7 +111,13 @@ impl PeerConnections {
         spawner: Arc<dyn Spawner>,
         options: NetworkOptions,
     ) -> Self {
-        Self { connector, spawner, served: Handle::current(), options, nodes: Mutex::default() }
+        Self {
+            connector,
+            spawner,
+            client_runtime: Handle::current(),
+            options,
+            nodes: Mutex::default(),
+        }
     }
 
     /// Whether this node presents a certificate to its peers.
@@ -194,7 +200,7 @@ impl PeerConnections {
             Traffic::Raft => endpoint.executor(ConsensusExecutor(self.spawner.clone())),
             // Snapshots must not delay heartbeats. Tasks that await command responses run on the
             // client threads, so the task that wakes them runs there too.
-            Traffic::Other => endpoint.executor(ClientExecutor(self.served.clone())),
+            Traffic::Other => endpoint.executor(ClientExecutor(self.client_runtime.clone())),
         };
         endpoint
             .initial_stream_window_size(STREAM_WINDOW_BYTES)

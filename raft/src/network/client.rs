@@ -43,7 +43,7 @@ pub(crate) struct PeerClientFactory {
     channels: Arc<PeerConnections>,
     transfers: Arc<OutgoingTransfers>,
     spawner: Arc<dyn Spawner>,
-    log_begins: FirstLogIndex,
+    first_log_index: FirstLogIndex,
     announced_commit: Arc<AtomicU64>,
     verifier: Option<SnapshotVerifier>,
 }
@@ -56,14 +56,14 @@ impl PeerClientFactory {
         identity: Arc<NodeIdentity>,
         channels: Arc<PeerConnections>,
         spawner: Arc<dyn Spawner>,
-        log_begins: FirstLogIndex,
+        first_log_index: FirstLogIndex,
     ) -> Self {
         Self {
             identity,
             channels,
             transfers: Arc::default(),
             spawner,
-            log_begins,
+            first_log_index,
             announced_commit: Arc::default(),
             verifier: None,
         }
@@ -82,7 +82,7 @@ impl PeerClientFactory {
         snapshot: &SnapshotDir,
         install_timeout: Duration,
     ) -> Result<(), StreamingError<TypeConfig>> {
-        let client = self.node(target, peer, false);
+        let client = self.build_client(target, peer, false);
         client.send_snapshot(no_leader_vote(), snapshot, install_timeout).await.map(drop)
     }
 
@@ -96,13 +96,18 @@ impl PeerClientFactory {
         &self.transfers
     }
 
-    fn node(&self, target: u64, peer: &MemberAddresses, heartbeats: bool) -> RaftPeerClient {
+    fn build_client(
+        &self,
+        target: u64,
+        peer: &MemberAddresses,
+        heartbeats: bool,
+    ) -> RaftPeerClient {
         let link = PeerLink {
             identity: self.identity.clone(),
             channels: self.channels.clone(),
             lanes: self.channels.connections_to(target, &peer.peer_addr),
             to: target,
-            log_begins: self.log_begins.clone(),
+            first_log_index: self.first_log_index.clone(),
             announced_commit: self.announced_commit.clone(),
         };
         RaftPeerClient {
@@ -119,7 +124,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerClientFactory {
     type Network = RaftPeerClient;
 
     async fn new_client(&mut self, target: u64, node: &MemberAddresses) -> RaftPeerClient {
-        self.node(target, node, false)
+        self.build_client(target, node, false)
     }
 
     async fn new_heartbeat_client(
@@ -127,7 +132,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerClientFactory {
         target: u64,
         node: &MemberAddresses,
     ) -> RaftPeerClient {
-        self.node(target, node, true)
+        self.build_client(target, node, true)
     }
 }
 
@@ -138,7 +143,7 @@ pub(super) struct PeerLink {
     channels: Arc<PeerConnections>,
     lanes: Lanes,
     to: u64,
-    log_begins: FirstLogIndex,
+    first_log_index: FirstLogIndex,
     announced_commit: Arc<AtomicU64>,
 }
 
@@ -156,8 +161,8 @@ impl PeerLink {
     }
 
     /// The index of the first entry that this node could send.
-    pub(super) fn log_begins(&self) -> u64 {
-        (self.log_begins)()
+    pub(super) fn first_log_index(&self) -> u64 {
+        (self.first_log_index)()
     }
 
     /// Encodes `request` and records its commit index, which the receiver may then expose to reads.
@@ -184,8 +189,8 @@ impl PeerLink {
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, RpcError> {
         match tokio::time::timeout(limit, call).await {
-            Ok(answer) => {
-                answer.map(Response::into_inner).map_err(|status| errors::from_status(&status))
+            Ok(response) => {
+                response.map(Response::into_inner).map_err(|status| errors::from_status(&status))
             }
             Err(_) => Err(self.timeout(action, limit)),
         }
@@ -231,8 +236,8 @@ impl RaftPeerClient {
     ) -> Result<AppendResult, RpcError> {
         let mut client = link.client(Lane::Control);
         let call = client.append_once(link.announce(request));
-        let answer = link.with_timeout(RPCTypes::AppendEntries, limit, call).await?;
-        wire::appended_from_wire(&answer).map_err(|status| errors::from_status(&status))
+        let response = link.with_timeout(RPCTypes::AppendEntries, limit, call).await?;
+        wire::appended_from_wire(&response).map_err(|status| errors::from_status(&status))
     }
 
     /// Makes one call per request, and stops at the first failure.
@@ -247,9 +252,9 @@ impl RaftPeerClient {
         stream::unfold(Some((link, input)), move |state| async move {
             let (link, mut input) = state?;
             let request = input.next().await?;
-            let answer = Self::append_once(&link, &request, limit).await;
-            let rest = matches!(answer, Ok(Ok(_))).then_some((link, input));
-            Some((answer, rest))
+            let response = Self::append_once(&link, &request, limit).await;
+            let rest = matches!(response, Ok(Ok(_))).then_some((link, input));
+            Some((response, rest))
         })
         .boxed()
     }
@@ -266,8 +271,8 @@ impl NetStreamAppend<TypeConfig> for RaftPeerClient {
     {
         let link = self.link.clone();
         if self.heartbeats {
-            let answers = Self::append_one_by_one(link, input, option.soft_ttl());
-            return Box::pin(async move { Ok(answers) });
+            let responses = Self::append_one_by_one(link, input, option.soft_ttl());
+            return Box::pin(async move { Ok(responses) });
         }
         let stall = option.soft_ttl().max(link.options().append_stall_timeout);
         Box::pin(async move {
@@ -280,8 +285,8 @@ impl NetVote<TypeConfig> for RaftPeerClient {
     async fn vote(&mut self, ballot: Ballot, option: RPCOption) -> Result<VoteResult, RpcError> {
         let mut client = self.link.client(Lane::Control);
         let call = client.vote(wire::ballot_to_wire(&ballot, self.link.target()));
-        let answer = self.link.with_timeout(RPCTypes::Vote, option.soft_ttl(), call).await?;
-        wire::voted_from_wire(&answer).map_err(|status| errors::from_status(&status))
+        let response = self.link.with_timeout(RPCTypes::Vote, option.soft_ttl(), call).await?;
+        wire::voted_from_wire(&response).map_err(|status| errors::from_status(&status))
     }
 
     /// Without this method, openraft would treat every pre-vote as granted.
@@ -292,8 +297,8 @@ impl NetVote<TypeConfig> for RaftPeerClient {
     ) -> Result<VoteResult, RpcError> {
         let mut client = self.link.client(Lane::Control);
         let call = client.pre_vote(wire::ballot_to_wire(&ballot, self.link.target()));
-        let answer = self.link.with_timeout(RPCTypes::Vote, option.soft_ttl(), call).await?;
-        wire::voted_from_wire(&answer).map_err(|status| errors::from_status(&status))
+        let response = self.link.with_timeout(RPCTypes::Vote, option.soft_ttl(), call).await?;
+        wire::voted_from_wire(&response).map_err(|status| errors::from_status(&status))
     }
 }
 
@@ -305,9 +310,9 @@ impl NetTransferLeader<TypeConfig> for RaftPeerClient {
     ) -> Result<LeaderTransferResult, RpcError> {
         let mut client = self.link.client(Lane::Control);
         let call = client.transfer_leader(wire::transfer_to_wire(&transfer, self.link.target()));
-        let answer =
+        let response =
             self.link.with_timeout(RPCTypes::TransferLeader, option.soft_ttl(), call).await?;
-        wire::transferred_from_wire(&answer, &transfer)
+        wire::transferred_from_wire(&response, &transfer)
             .map_err(|status| errors::from_status(&status))
     }
 }
@@ -326,7 +331,7 @@ impl NetSnapshot<TypeConfig> for RaftPeerClient {
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),
-            answer = sending => Ok(SnapshotResponse::new(answer?)),
+            response = sending => Ok(SnapshotResponse::new(response?)),
         }
     }
 }

@@ -90,7 +90,7 @@ pub struct BoxedIo {
     io: Box<dyn Duplex>,
     remote: RemotePeer,
     /// The permit under the connection limit, released when the connection closes.
-    _place: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl BoxedIo {
@@ -100,7 +100,7 @@ impl BoxedIo {
         remote: impl AsRef<str>,
     ) -> Self {
         let remote = RemotePeer { addr: remote.as_ref().into(), name: None };
-        Self { io: Box::new(io), remote, _place: None }
+        Self { io: Box::new(io), remote, _permit: None }
     }
 
     /// Records that the other end has authenticated as `name` with a certificate.
@@ -119,8 +119,8 @@ impl BoxedIo {
         self.remote.name.as_deref()
     }
 
-    pub(super) fn holding(self, place: OwnedSemaphorePermit) -> Self {
-        Self { _place: Some(place), ..self }
+    pub(super) fn with_permit(self, permit: OwnedSemaphorePermit) -> Self {
+        Self { _permit: Some(permit), ..self }
     }
 }
 

@@ -13,12 +13,12 @@ pub(crate) type RpcError = RPCError<TypeConfig>;
 /// A stream or connection that broke mid-call is retried immediately. Errors that are likely to
 /// persist (a closed port, a rejection, an unsupported message) back off.
 pub(crate) fn from_status(status: &Status) -> RpcError {
-    let said = || format!("{:?}: {}", status.code(), status.message());
+    let describe = || format!("{:?}: {}", status.code(), status.message());
     match status.code() {
         Code::Cancelled | Code::Unknown | Code::Internal | Code::Aborted | Code::DataLoss => {
-            broken(said())
+            broken(describe())
         }
-        _ => RPCError::Unreachable(Unreachable::from_string(said())),
+        _ => RPCError::Unreachable(Unreachable::from_string(describe())),
     }
 }
 

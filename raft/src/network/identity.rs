@@ -127,12 +127,12 @@ impl NodeIdentity {
                 "a peer claims to be node {me}, but that ID belongs to the node at {addr}: give \
                  each node a unique ID"
             ))),
-            Some(target) => self.check_program(target),
+            Some(target) => self.check_feature_level(target),
             None => Ok(()),
         }
     }
 
-    fn check_program(&self, target: &proto::Target) -> Result<(), Status> {
+    fn check_feature_level(&self, target: &proto::Target) -> Result<(), Status> {
         // Binaries of the first release send no level.
         let (theirs, needed) = (
             target.feature_level.max(proto::FEATURE_LEVEL_FIRST),

@@ -19,7 +19,7 @@ pub(crate) const FRAME_BYTES_MAX: u32 = 256 << 10;
 /// The maximum number of streams per connection that the caller reset before they were accepted. A
 /// node that was suspended finds one for each missed heartbeat, and closing the connection because
 /// of them would only delay it further.
-pub(crate) const GIVEN_UP_STREAMS_MAX: usize = 1024;
+pub(crate) const RESET_STREAMS_MAX: usize = 1024;
 
 /// The timeouts and limits of the peer network.
 #[derive(Clone, Debug)]

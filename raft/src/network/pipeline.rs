@@ -22,13 +22,13 @@ use super::commit_delay::CommitDelay;
 use super::errors::{self, RpcError};
 use super::wire::{self, Append, AppendResult};
 
-/// Opens a stream to the node, sends `input` and returns the responses. `stall` is the response
-/// timeout.
+/// Opens a stream to the node, sends `input` and returns the responses. `stall_timeout` limits the
+/// wait for each response.
 pub(crate) async fn open<S>(
     link: &PeerLink,
     mut client: PeerRpcClient,
     mut input: S,
-    stall: Duration,
+    stall_timeout: Duration,
 ) -> Result<BoxStream<'static, Result<AppendResult, RpcError>>, RpcError>
 where
     S: Stream<Item = Append> + Send + Unpin + 'static,
@@ -38,19 +38,19 @@ where
     let Some(first) = input.next().await else { return Ok(stream::empty().boxed()) };
     let (requests, outgoing) = mpsc::channel(link.options().append_in_flight_max);
     let opening = client.append(ReceiverStream::new(outgoing));
-    let answers = match tokio::time::timeout(stall, opening).await {
+    let responses = match tokio::time::timeout(stall_timeout, opening).await {
         Ok(opened) => opened.map_err(|status| errors::from_status(&status))?.into_inner(),
-        Err(_) => return Err(link.timeout(RPCTypes::AppendEntries, stall)),
+        Err(_) => return Err(link.timeout(RPCTypes::AppendEntries, stall_timeout)),
     };
     let mut pipeline = Pipeline {
         link: link.clone(),
         input: Some(input),
         requests: Some(requests),
-        answers,
+        responses,
         in_flight: VecDeque::new(),
         in_flight_bytes: 0,
-        heard: Instant::now(),
-        stall,
+        last_response_at: Instant::now(),
+        stall_timeout,
         commit_delay: CommitDelay::default(),
         delayed_notice: None,
     };
@@ -73,13 +73,13 @@ struct Pipeline<S> {
     input: Option<S>,
     /// `None` once the input has ended, which makes the node close its response stream.
     requests: Option<mpsc::Sender<proto::AppendRequest>>,
-    answers: Streaming<proto::AppendResponse>,
+    responses: Streaming<proto::AppendResponse>,
     /// Requests that await a response, oldest first.
     in_flight: VecDeque<PendingAppend>,
     in_flight_bytes: usize,
     /// When the last response arrived.
-    heard: Instant,
-    stall: Duration,
+    last_response_at: Instant,
+    stall_timeout: Duration,
     commit_delay: CommitDelay,
     /// A request without entries that the next request replaces, and when to send it otherwise.
     delayed_notice: Option<(Append, Instant)>,
@@ -94,7 +94,7 @@ struct PendingAppend {
 /// The next event on a stream.
 enum PipelineEvent {
     Request(Option<Append>),
-    Answer(Result<Option<proto::AppendResponse>, tonic::Status>),
+    Response(Result<Option<proto::AppendResponse>, tonic::Status>),
     NoticeDue,
     Stalled,
 }
@@ -104,7 +104,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
     async fn next(&mut self) -> Option<Result<AppendResult, RpcError>> {
         loop {
             match self.wait().await {
-                PipelineEvent::Request(Some(request)) if self.leads_nowhere(&request) => {
+                PipelineEvent::Request(Some(request)) if self.needs_snapshot(&request) => {
                     tracing::debug!("the log was purged under an append stream");
                     return Some(Err(errors::broken(
                         "the node needs a snapshot because the log entries that it is missing have \
@@ -117,31 +117,35 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
                     (self.input, self.requests) = (None, None);
                 }
                 PipelineEvent::NoticeDue => self.send_delayed_notice(),
-                PipelineEvent::Answer(Ok(Some(answer))) => return Some(self.answered(&answer)),
-                PipelineEvent::Answer(Ok(None))
+                PipelineEvent::Response(Ok(Some(response))) => {
+                    return Some(self.handle_response(&response));
+                }
+                PipelineEvent::Response(Ok(None))
                     if self.input.is_none() && self.in_flight.is_empty() =>
                 {
                     return None;
                 }
-                PipelineEvent::Answer(Ok(None)) => {
+                PipelineEvent::Response(Ok(None)) => {
                     return Some(Err(errors::broken("the node closed the stream")));
                 }
-                PipelineEvent::Answer(Err(status)) => {
+                PipelineEvent::Response(Err(status)) => {
                     return Some(Err(errors::from_status(&status)));
                 }
                 PipelineEvent::Stalled => {
-                    return Some(Err(self.link.timeout(RPCTypes::AppendEntries, self.stall)));
+                    return Some(Err(self
+                        .link
+                        .timeout(RPCTypes::AppendEntries, self.stall_timeout)));
                 }
             }
         }
     }
 
     async fn wait(&mut self) -> PipelineEvent {
-        let (deadline, room) = (self.deadline(), self.has_room());
-        let (input, answers) = (&mut self.input, &mut self.answers);
+        let (deadline, has_capacity) = (self.deadline(), self.has_capacity());
+        let (input, responses) = (&mut self.input, &mut self.responses);
         let request = async {
             match input {
-                Some(input) if room => input.next().await,
+                Some(input) if has_capacity => input.next().await,
                 _ => std::future::pending().await,
             }
         };
@@ -154,7 +158,7 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
         };
         tokio::select! {
             biased;
-            answer = answers.message() => PipelineEvent::Answer(answer),
+            response = responses.message() => PipelineEvent::Response(response),
             request = request => PipelineEvent::Request(request),
             () = sleep_until(notice_due) => PipelineEvent::NoticeDue,
             () = sleep_until(deadline) => PipelineEvent::Stalled,
@@ -164,20 +168,20 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
     /// Whether a request is empty because the next entries were purged. openraft would repeat it
     /// forever, because it switches to a snapshot only after this stream ends. A stream's first
     /// request is always sent, because it may be a one-time probe for where the logs match.
-    fn leads_nowhere(&self, request: &Append) -> bool {
+    fn needs_snapshot(&self, request: &Append) -> bool {
         let next = request.prev_log_id.map_or(0, |id| id.index() + 1);
-        request.entries.is_empty() && next < self.link.log_begins()
+        request.entries.is_empty() && next < self.link.first_log_index()
     }
 
     /// The response deadline of the oldest in-flight request, if any.
     fn deadline(&self) -> Option<Instant> {
         let oldest = self.in_flight.front()?;
         let rate = self.link.options().append_bytes_per_second_min.max(1);
-        let carrying = Duration::from_millis(self.in_flight_bytes as u64 * 1000 / rate);
-        Some(oldest.sent.max(self.heard) + self.stall + carrying)
+        let transfer_time = Duration::from_millis(self.in_flight_bytes as u64 * 1000 / rate);
+        Some(oldest.sent.max(self.last_response_at) + self.stall_timeout + transfer_time)
     }
 
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         let options = self.link.options();
         self.in_flight.is_empty()
             || (self.in_flight.len() < options.append_in_flight_max
@@ -215,12 +219,15 @@ impl<S: Stream<Item = Append> + Send + Unpin> Pipeline<S> {
         self.in_flight_bytes += bytes;
     }
 
-    fn answered(&mut self, answer: &proto::AppendResponse) -> Result<AppendResult, RpcError> {
+    fn handle_response(
+        &mut self,
+        response: &proto::AppendResponse,
+    ) -> Result<AppendResult, RpcError> {
         let Some(request) = self.in_flight.pop_front() else {
             return Err(errors::broken("the node sent an unexpected response"));
         };
         self.in_flight_bytes -= request.bytes;
-        self.heard = Instant::now();
-        wire::appended_from_wire(answer).map_err(|status| errors::from_status(&status))
+        self.last_response_at = Instant::now();
+        wire::appended_from_wire(response).map_err(|status| errors::from_status(&status))
     }
 }

@@ -21,8 +21,8 @@ use super::connector::{BoxedIo, RemotePeer};
 use super::consensus::{Consensus, RaftStopped};
 use super::identity::{GROUP, NodeIdentity, VoteGate};
 use super::options::{
-    CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, GIVEN_UP_STREAMS_MAX, MESSAGE_BYTES_MAX,
-    NetworkOptions, STREAM_WINDOW_BYTES,
+    CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, NetworkOptions, RESET_STREAMS_MAX,
+    STREAM_WINDOW_BYTES,
 };
 use super::refusals::Refusals;
 use super::wire;
@@ -126,8 +126,8 @@ pub(crate) async fn serve(
         // Only cleans up connections whose peer is gone; clients send their own pings.
         .http2_keepalive_interval(Some(options.keepalive_timeout_bulk * 5))
         .http2_keepalive_timeout(Some(options.keepalive_timeout_bulk))
-        .http2_max_pending_accept_reset_streams(Some(GIVEN_UP_STREAMS_MAX))
-        .http2_max_local_error_reset_streams(Some(GIVEN_UP_STREAMS_MAX))
+        .http2_max_pending_accept_reset_streams(Some(RESET_STREAMS_MAX))
+        .http2_max_local_error_reset_streams(Some(RESET_STREAMS_MAX))
         .serve_with_incoming_shutdown(peer, incoming, stop.clone().cancelled_owned());
     let too_long = async {
         stop.cancelled().await;
@@ -141,12 +141,12 @@ pub(crate) async fn serve(
 
 /// Sets a constant `Date` header. Otherwise hyper would read the system clock every second. No node
 /// uses the header, and in a simulation it would change the number of bytes sent.
-fn set_constant_date<B>(mut answer: http::Response<B>) -> http::Response<B> {
-    answer.headers_mut().insert(
+fn set_constant_date<B>(mut response: http::Response<B>) -> http::Response<B> {
+    response.headers_mut().insert(
         http::header::DATE,
         http::HeaderValue::from_static("Thu, 01 Jan 1970 00:00:00 GMT"),
     );
-    answer
+    response
 }
 
 /// Yields connections up to the limit, and closes the others.
@@ -154,12 +154,12 @@ fn limit_connections(
     accepted: BoxStream<'static, BoxedIo>,
     connections_max: usize,
 ) -> impl Stream<Item = BoxedIo> {
-    let places = Arc::new(Semaphore::new(connections_max));
+    let permits = Arc::new(Semaphore::new(connections_max));
     accepted.filter_map(move |io| {
-        let place = places.clone().try_acquire_owned();
+        let permit = permits.clone().try_acquire_owned();
         async move {
-            match place {
-                Ok(place) => Some(io.holding(place)),
+            match permit {
+                Ok(permit) => Some(io.with_permit(permit)),
                 Err(_) => {
                     tracing::warn!(
                         remote = io.remote(),
@@ -304,11 +304,11 @@ impl PeerService {
 
 /// Yields the responses, followed by the rejection that ended the stream, if any.
 fn with_refusal<T: Send + 'static>(
-    answers: impl Stream<Item = Result<T, Status>> + Send + 'static,
+    responses: impl Stream<Item = Result<T, Status>> + Send + 'static,
     refusal: Refusal,
 ) -> BoxStream<'static, Result<T, Status>> {
     let last = stream::once(async move { refusal.lock().take() });
-    answers.chain(last.filter_map(|refused| async move { refused.map(Err) })).boxed()
+    responses.chain(last.filter_map(|refused| async move { refused.map(Err) })).boxed()
 }
 
 fn stopped_status(fatal: RaftStopped) -> Status {
@@ -325,10 +325,10 @@ impl Peer for PeerService {
         request: Request<Streaming<proto::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let (requests, refusal) = self.admit_messages(request, Self::admit_append);
-        let answers = self.consensus.append_stream(requests);
-        let answers = answers
-            .map(|answer| answer.map(|a| wire::appended_to_wire(&a)).map_err(stopped_status));
-        Ok(Response::new(with_refusal(answers, refusal)))
+        let responses = self.consensus.append_stream(requests);
+        let responses = responses
+            .map(|response| response.map(|a| wire::appended_to_wire(&a)).map_err(stopped_status));
+        Ok(Response::new(with_refusal(responses, refusal)))
     }
 
     async fn append_once(
@@ -336,8 +336,8 @@ impl Peer for PeerService {
         request: Request<proto::AppendRequest>,
     ) -> Result<Response<proto::AppendResponse>, Status> {
         let request = self.admit_append(&identify_sender(&request), request.into_inner())?;
-        let answer = self.consensus.append_once(request).await.map_err(stopped_status)?;
-        Ok(Response::new(wire::appended_to_wire(&answer)))
+        let response = self.consensus.append_once(request).await.map_err(stopped_status)?;
+        Ok(Response::new(wire::appended_to_wire(&response)))
     }
 
     async fn vote(
@@ -345,8 +345,8 @@ impl Peer for PeerService {
         request: Request<proto::VoteRequest>,
     ) -> Result<Response<proto::VoteResponse>, Status> {
         let ballot = self.admit_ballot(&request)?;
-        let answer = self.consensus.vote(ballot).await.map_err(stopped_status)?;
-        Ok(Response::new(wire::voted_to_wire(&answer)))
+        let response = self.consensus.vote(ballot).await.map_err(stopped_status)?;
+        Ok(Response::new(wire::voted_to_wire(&response)))
     }
 
     async fn pre_vote(
@@ -354,8 +354,8 @@ impl Peer for PeerService {
         request: Request<proto::VoteRequest>,
     ) -> Result<Response<proto::VoteResponse>, Status> {
         let ballot = self.admit_ballot(&request)?;
-        let answer = self.consensus.pre_vote(ballot).await.map_err(stopped_status)?;
-        Ok(Response::new(wire::voted_to_wire(&answer)))
+        let response = self.consensus.pre_vote(ballot).await.map_err(stopped_status)?;
+        Ok(Response::new(wire::voted_to_wire(&response)))
     }
 
     async fn transfer_leader(
@@ -366,8 +366,8 @@ impl Peer for PeerService {
         self.gate.check_vote()?;
         self.check_raft(&sender, message.target.as_ref())?;
         let transfer = wire::transfer_from_wire(&message)?;
-        let answer = self.consensus.transfer_leader(transfer).await.map_err(stopped_status)?;
-        Ok(Response::new(wire::transferred_to_wire(&answer)))
+        let response = self.consensus.transfer_leader(transfer).await.map_err(stopped_status)?;
+        Ok(Response::new(wire::transferred_to_wire(&response)))
     }
 
     async fn offer_snapshot(
@@ -407,9 +407,9 @@ impl Peer for PeerService {
         let transfer = self.receive(request).await?;
         // Spawned, so that an installation is tracked to completion even if the sender disconnects.
         let installing = tokio::spawn(self.clone().install(transfer));
-        let answer =
+        let response =
             installing.await.map_err(|_| Status::unavailable("the node is stopping"))??;
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
     async fn read_index(

@@ -42,8 +42,8 @@ pub(super) async fn send(
     install_timeout: Duration,
 ) -> Result<Vote, SnapshotStreamError> {
     let offer = match offer(link, vote, snapshot).await? {
-        OfferAnswer::Refused(higher) => return Ok(higher),
-        OfferAnswer::Taken(offer) => offer,
+        OfferResponse::Refused(higher) => return Ok(higher),
+        OfferResponse::Accepted(offer) => offer,
     };
     let total = snapshot.manifest.files.iter().map(|file| file.size_bytes).sum();
     let progress = transfers.begin(link.to(), total, offer.have_bytes.iter().sum());
@@ -64,19 +64,19 @@ pub(super) async fn send(
         tokio::time::sleep(install_timeout).await;
         Err(link.timeout(RPCTypes::InstallSnapshot, install_timeout).into())
     };
-    let answer = tokio::select! {
+    let response = tokio::select! {
         biased;
         // The response may arrive early if the receiver rejects a chunk.
-        answer = call => answer.map_err(|status| errors::from_status(&status))?,
+        response = call => response.map_err(|status| errors::from_status(&status))?,
         failure = sending => return failure,
     };
-    let found = convert::required_vote(answer.into_inner().vote.as_ref());
+    let found = convert::required_vote(response.into_inner().vote.as_ref());
     found.map_err(|malformed| errors::broken(malformed).into())
 }
 
 /// The receiver's response to an offer.
-enum OfferAnswer {
-    Taken(proto::OfferSnapshotResponse),
+enum OfferResponse {
+    Accepted(proto::OfferSnapshotResponse),
     /// It knows a higher vote.
     Refused(Vote),
 }
@@ -85,7 +85,7 @@ async fn offer(
     link: &PeerLink,
     vote: Vote,
     snapshot: &SnapshotDir,
-) -> Result<OfferAnswer, RpcError> {
+) -> Result<OfferResponse, RpcError> {
     let request = proto::OfferSnapshotRequest {
         target: Some(link.target()),
         vote: Some(convert::vote_proto(&vote)),
@@ -93,11 +93,11 @@ async fn offer(
     };
     let mut client = link.client(Lane::Snapshot);
     let limit = link.options().snapshot_idle_timeout;
-    let answer =
+    let response =
         link.with_timeout(RPCTypes::InstallSnapshot, limit, client.offer_snapshot(request)).await?;
-    Ok(match &answer.higher_vote {
-        Some(higher) => OfferAnswer::Refused(convert::vote(higher)),
-        None => OfferAnswer::Taken(answer),
+    Ok(match &response.higher_vote {
+        Some(higher) => OfferResponse::Refused(convert::vote(higher)),
+        None => OfferResponse::Accepted(response),
     })
 }
 
@@ -116,7 +116,7 @@ impl SnapshotFeeder<'_> {
     async fn run(self, mut reader: SnapshotReader) -> Result<(), SnapshotStreamError> {
         let idle = self.link.options().snapshot_idle_timeout;
         // An empty chunk identifies the transfer even if no data is missing.
-        self.hand_over(
+        self.send_chunk(
             self.build_chunk(SnapshotPiece { file: 0, offset: 0, data: Bytes::new() }),
             idle,
         )
@@ -130,12 +130,12 @@ impl SnapshotFeeder<'_> {
             .await;
             let Some(piece) = read? else { return Ok(()) };
             let bytes = piece.data.len() as u64;
-            self.hand_over(self.build_chunk(piece), idle).await?;
+            self.send_chunk(self.build_chunk(piece), idle).await?;
             self.progress.add(bytes);
         }
     }
 
-    async fn hand_over(
+    async fn send_chunk(
         &self,
         chunk: proto::SnapshotChunk,
         idle: Duration,

@@ -27,7 +27,7 @@ pub(super) struct BatchDelay {
     /// The fraction of recent waits that reached their target.
     success_rate: f64,
     /// The number of entries completed since a wait last updated `success_rate`.
-    passed: u32,
+    entries_since_probe: u32,
     wait: Option<BatchWait>,
 }
 
@@ -41,18 +41,17 @@ struct BatchWait {
 
 impl BatchDelay {
     pub(super) fn new() -> Self {
-        Self { success_rate: 1.0, passed: 0, wait: None }
+        Self { success_rate: 1.0, entries_since_probe: 0, wait: None }
     }
 
-    /// Records that `commands` have just got their responses. `took` is the latency of such an
-    /// entry.
-    pub(super) fn answered(&mut self, commands: usize, took: Duration) {
-        self.passed += 1;
-        if self.success_rate >= SUCCESS_RATE_MIN || self.passed >= PROBE_EVERY {
+    /// Records that `commands` have just got their responses. `latency` is that of an entry.
+    pub(super) fn record_responses(&mut self, commands: usize, latency: Duration) {
+        self.entries_since_probe += 1;
+        if self.success_rate >= SUCCESS_RATE_MIN || self.entries_since_probe >= PROBE_EVERY {
             self.wait = Some(BatchWait {
                 answered: commands,
                 target: None,
-                until: Instant::now() + took.min(WAIT_MAX),
+                until: Instant::now() + latency.min(WAIT_MAX),
             });
         }
     }
@@ -73,7 +72,7 @@ impl BatchDelay {
         // failure.
         if !is_first && target > 1 {
             self.success_rate += (f64::from(u8::from(!is_over)) - self.success_rate) * SMOOTHING;
-            self.passed = 0;
+            self.entries_since_probe = 0;
         }
         true
     }
@@ -101,7 +100,7 @@ mod tests {
     async fn batch_delay_waits_for_most_of_the_answered_clients() {
         let mut gather = BatchDelay::new();
         assert!(gather.is_entry_ready(1), "nobody was answered");
-        gather.answered(28, TOOK);
+        gather.record_responses(28, TOOK);
         // 36 arrived in the meantime, so the entry waits for 48 of 64.
         assert!(!gather.is_entry_ready(36));
         advance(Duration::from_millis(1)).await;
@@ -113,16 +112,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn batch_delay_never_holds_up_a_lone_client() {
         let mut gather = BatchDelay::new();
-        gather.answered(1, TOOK);
+        gather.record_responses(1, TOOK);
         assert!(!gather.is_entry_ready(0), "there is nothing to go");
         assert!(gather.is_entry_ready(1));
     }
 
     #[tokio::test(start_paused = true)]
     async fn batch_delay_is_bounded_by_the_time_of_an_entry_and_a_maximum() {
-        for (took, bound) in [(TOOK, TOOK), (Duration::from_secs(1), WAIT_MAX)] {
+        for (latency, bound) in [(TOOK, TOOK), (Duration::from_secs(1), WAIT_MAX)] {
             let mut gather = BatchDelay::new();
-            gather.answered(8, took);
+            gather.record_responses(8, latency);
             assert!(!gather.is_entry_ready(1));
             assert_eq!(gather.deadline(), Some(Instant::now() + bound));
             advance(bound - Duration::from_micros(1)).await;
@@ -138,7 +137,7 @@ mod tests {
         // Entries are mostly not delayed when answered clients send no next request.
         let mut waits = 0;
         for _ in 0..320 {
-            gather.answered(8, TOOK);
+            gather.record_responses(8, TOOK);
             if !gather.is_entry_ready(1) {
                 waits += 1;
                 advance(TOOK).await;
@@ -148,10 +147,10 @@ mod tests {
         assert!((20..=40).contains(&waits), "{waits}");
         // If all clients come back, soon every entry waits.
         for _ in 0..320 {
-            gather.answered(8, TOOK);
+            gather.record_responses(8, TOOK);
             let _ = gather.is_entry_ready(1) || gather.is_entry_ready(8);
         }
-        gather.answered(8, TOOK);
+        gather.record_responses(8, TOOK);
         assert!(!gather.is_entry_ready(1));
     }
 
@@ -159,7 +158,7 @@ mod tests {
     async fn batch_delay_does_not_pay_for_late_clients() {
         let mut gather = BatchDelay::new();
         for _ in 0..16 {
-            gather.answered(8, TOOK);
+            gather.record_responses(8, TOOK);
             if !gather.is_entry_ready(0) {
                 advance(10 * TOOK).await;
                 assert!(gather.is_entry_ready(8), "all at once, long after");
@@ -171,7 +170,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn batch_delay_ends_when_the_entry_is_sent() {
         let mut gather = BatchDelay::new();
-        gather.answered(8, TOOK);
+        gather.record_responses(8, TOOK);
         assert!(!gather.is_entry_ready(1));
         gather.entry_sent();
         assert!(gather.is_entry_ready(1) && gather.deadline().is_none());

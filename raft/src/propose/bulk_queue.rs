@@ -54,7 +54,7 @@ pub(super) struct BulkQueue {
     /// Bulk commands pause for compaction until this time.
     paused_until: Option<Instant>,
     /// The minimum latency of entries that wait for no bulk command.
-    shortest: MinLatency,
+    min_latency: MinLatency,
     /// The bandwidth-delay product: the weight that fills one round trip.
     round_trip_weight: usize,
 }
@@ -83,25 +83,25 @@ impl BulkQueue {
     }
 
     /// Notes a request that would wait behind bulk commands.
-    pub(super) fn note_other_request(&mut self, now: Instant) {
+    pub(super) fn record_other_request(&mut self, now: Instant) {
         self.window_until = Some(now + WINDOW_HOLDS_FOR);
     }
 
     /// Resets the latency measurements, because a new term has different followers.
     pub(super) fn forget_round_trips(&mut self) {
-        (self.shortest, self.round_trip_weight) = (MinLatency::default(), 0);
+        (self.min_latency, self.round_trip_weight) = (MinLatency::default(), 0);
     }
 
     /// Records that an entry sent at `began` is applied, with no bulk command in or before it.
-    pub(super) fn small_entry_done(&mut self, began: Instant) {
+    pub(super) fn record_small_entry(&mut self, began: Instant) {
         let now = Instant::now();
-        let round_trip = self.shortest.note(now, now.duration_since(began).as_secs_f64());
+        let round_trip = self.min_latency.record(now, now.duration_since(began).as_secs_f64());
         self.round_trip_weight = (round_trip * WINDOW_WEIGHT_PER_SECOND) as usize;
     }
 
     /// Records that an entry with bulk commands is applied. For each SST file in the compaction
     /// `backlog`, the next one waits half as long as this one took.
-    pub(super) fn bulk_entry_done(&mut self, began: Instant, backlog: u32) {
+    pub(super) fn record_bulk_entry(&mut self, began: Instant, backlog: u32) {
         if backlog > 0 {
             let now = Instant::now();
             let pause = (now.duration_since(began) * backlog / 2).min(HOLD_MAX);

@@ -23,8 +23,8 @@ use aerodb_engine::decide::{CallerKind, DenialReason, WorkGrant, WriteHold};
 use aerodb_proto::Command;
 use tokio::time::Instant;
 
-use super::worker::{DetachedWorker, RunEnd, RunHistory, RunOrder, deny_for};
-use super::{PendingCommand, ProposeResult, at};
+use super::worker::{DetachedWorker, RunEnd, RunHistory, RunOrder, deny_as_busy};
+use super::{PendingCommand, ProposeResult, sleep_until_deadline};
 
 /// While others write, a caller gets one part in this many of the decide task's time.
 const SHARE_PARTS: u32 = 4;
@@ -182,7 +182,7 @@ impl CallerQueue {
         let grant = if wait.is_zero() {
             self.choose_grant(Some(&caller))
         } else {
-            WorkGrant::Denied(deny_for(wait))
+            WorkGrant::Denied(deny_as_busy(wait))
         };
         Some((task, grant))
     }
@@ -212,7 +212,7 @@ impl CallerQueue {
         let stage = if self.has_capacity(&held.caller, held.task.bytes, held.is_trusted()) {
             HeldStage::Queued(now)
         } else {
-            HeldStage::Granted(WorkGrant::Denied(deny_for(Duration::ZERO)), now)
+            HeldStage::Granted(WorkGrant::Denied(deny_as_busy(Duration::ZERO)), now)
         };
         self.hold(held, stage);
     }
@@ -358,7 +358,7 @@ impl CallerQueue {
             tokio::select! {
                 biased;
                 end = self.worker.wait_for_end() => self.finish_run(end),
-                () = at(due) => {}
+                () = sleep_until_deadline(due) => {}
             }
         }
         // The tasks that deliver other commands may share this thread.
@@ -385,7 +385,7 @@ impl CallerQueue {
                 self.failure = Some(error);
                 return;
             }
-            RunEnd::Abandoned => Err(deny_for(Duration::ZERO)),
+            RunEnd::Abandoned => Err(deny_as_busy(Duration::ZERO)),
         };
         let (grant, due) = granted.unwrap_or_else(|reason| (WorkGrant::Denied(reason), now));
         *stage = HeldStage::Granted(grant, due);
@@ -417,7 +417,9 @@ impl CallerQueue {
         let wait = self.worker.find_turn(&held.caller, now) - now;
         let grant = match stage {
             HeldStage::Granted(grant, _) => grant,
-            HeldStage::Paced if held.expiry() <= now => WorkGrant::Denied(deny_for(Duration::ZERO)),
+            HeldStage::Paced if held.expiry() <= now => {
+                WorkGrant::Denied(deny_as_busy(Duration::ZERO))
+            }
             HeldStage::Paced => {
                 self.count_turn(&held.caller);
                 self.choose_grant(Some(&held.caller))
@@ -430,7 +432,7 @@ impl CallerQueue {
                 self.held.insert(index, (held, HeldStage::Pinning(decided_seq)));
                 return Ok(Some(turn));
             }
-            HeldStage::Queued(_) => WorkGrant::Denied(deny_for(wait)),
+            HeldStage::Queued(_) => WorkGrant::Denied(deny_as_busy(wait)),
             HeldStage::Pinning(seq) if applied_seq >= seq => {
                 let order = self.worker.start(held.task.command.clone(), &held.caller, &held.runs);
                 self.held.insert(index, (held, HeldStage::Running));
@@ -439,7 +441,7 @@ impl CallerQueue {
             HeldStage::Pinning(_) | HeldStage::Running => {
                 self.worker.cancel();
                 WorkGrant::Denied(if held.runs.deadline().is_some_and(|deadline| deadline > now) {
-                    deny_for(Duration::ZERO)
+                    deny_as_busy(Duration::ZERO)
                 } else if held.runs.is_holding() {
                     DenialReason::Conflicts
                 } else {

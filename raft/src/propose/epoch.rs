@@ -32,8 +32,8 @@ use super::caller_queue::{CallerQueue, CallerTurn, CommandCost, HeldCommand, OVE
 use super::pipeline_depth::PipelineDepth;
 use super::worker::RunOrder;
 use super::{
-    AttemptId, IntakeQueue, PendingCommand, ProposeResult, ProposerContext, ProposerControl, at,
-    refusals,
+    AttemptId, IntakeQueue, PendingCommand, ProposeResult, ProposerContext, ProposerControl,
+    refusals, sleep_until_deadline,
 };
 use crate::leadership::Leadership;
 use crate::types::{CommittedLeaderId, EntryResult, Proposal, TypeConfig};
@@ -59,7 +59,7 @@ struct InFlightEntry {
     /// The weight of its bulk commands.
     bulk: usize,
     /// Neither it nor an entry in flight before it has bulk commands.
-    is_unhindered: bool,
+    is_free_of_bulk: bool,
     tasks: Vec<(PendingCommand, Outcome)>,
     result: CommitReceiver,
 }
@@ -77,7 +77,7 @@ struct LargeCommit {
 pub(super) type SeenAttempts = HashMap<(u64, u64), u32>;
 
 pub(super) struct Epoch<'a> {
-    parts: &'a mut ProposerContext,
+    context: &'a mut ProposerContext,
     depth: &'a mut PipelineDepth,
     decider: Decider,
     /// Commands to be decided before those of the intake.
@@ -98,11 +98,11 @@ pub(super) struct Epoch<'a> {
     /// [`SeenAttempts`] keep a late first attempt from being decided again.
     acknowledged: VecDeque<(u64, u64, NumberRange)>,
     /// Responses that write nothing, each with the entry that it depends on (rule 4).
-    answers: VecDeque<(u64, PendingCommand, Outcome)>,
+    read_responses: VecDeque<(u64, PendingCommand, Outcome)>,
     /// Commands that had no effect in this epoch, in order.
-    again: Vec<PendingCommand>,
+    to_retry: Vec<PendingCommand>,
     applied_seq: u64,
-    gather: BatchDelay,
+    batch_delay: BatchDelay,
     /// Notified once no entry is in flight, to complete a drain.
     draining: Option<oneshot::Sender<()>>,
     /// True during a drain, when no commands are accepted.
@@ -112,15 +112,15 @@ pub(super) struct Epoch<'a> {
 
 impl<'a> Epoch<'a> {
     pub(super) fn new(
-        parts: &'a mut ProposerContext,
+        context: &'a mut ProposerContext,
         depth: &'a mut PipelineDepth,
         decider: Decider,
         waiting: &'a mut VecDeque<PendingCommand>,
         seen: &'a mut SeenAttempts,
     ) -> Self {
         Self {
-            applied_seq: parts.engine.meta().seq,
-            parts,
+            applied_seq: context.engine.meta().seq,
+            context,
             depth,
             decider,
             waiting,
@@ -132,9 +132,9 @@ impl<'a> Epoch<'a> {
             building_bulk: 0,
             in_flight: VecDeque::new(),
             acknowledged: VecDeque::new(),
-            answers: VecDeque::new(),
-            again: Vec::new(),
-            gather: BatchDelay::new(),
+            read_responses: VecDeque::new(),
+            to_retry: Vec::new(),
+            batch_delay: BatchDelay::new(),
             draining: None,
             paused: false,
             end: None,
@@ -148,13 +148,13 @@ impl<'a> Epoch<'a> {
     ) -> Result<EpochEnd, Error> {
         loop {
             if self.term_is_over() {
-                self.give_up();
+                self.abandon_term();
                 return Ok(EpochEnd::TermOver);
             }
             self.fill_entry(tasks).await?;
-            self.answer_reads();
+            self.respond_to_reads();
             if let Some(end) = self.end.filter(|_| self.in_flight.is_empty()) {
-                self.take_back();
+                self.requeue_unanswered();
                 return Ok(end);
             }
             if self.in_flight.is_empty()
@@ -163,26 +163,27 @@ impl<'a> Epoch<'a> {
                 // A promotion that has been abandoned in the meantime sends `Resume`.
                 let _ = drained.send(());
             }
-            let (takes, bulk) = (self.accepts_commands(), self.bulk_in_flight());
-            let until = self.gather.deadline().filter(|_| takes && self.decider.has_work());
-            let ProposerContext { leadership, .. } = &mut *self.parts;
+            let (is_accepting, bulk) = (self.accepts_commands(), self.bulk_in_flight());
+            let until =
+                self.batch_delay.deadline().filter(|_| is_accepting && self.decider.has_work());
+            let ProposerContext { leadership, .. } = &mut *self.context;
             tokio::select! {
                 result = wait_for_oldest(&mut self.in_flight) => {
                     self.handle_entry_result(result, &mut tasks.bulk)
                 }
-                task = tasks.recv(bulk), if takes => match task {
+                task = tasks.recv(bulk), if is_accepting => match task {
                     Some(task) => self.waiting.push_back(task),
                     None => self.end = Some(EpochEnd::TermOver),
                 },
-                () = self.callers.wait_for_turn(self.applied_seq), if takes => {
+                () = self.callers.wait_for_turn(self.applied_seq), if is_accepting => {
                     self.take_turn().await?;
                 }
                 changed = leadership.changed() => if changed.is_err() {
                     // Raft has stopped, so there will be no results for the entries in flight.
-                    self.give_up();
+                    self.abandon_term();
                     return Ok(EpochEnd::TermOver);
                 },
-                () = at(until) => {}
+                () = sleep_until_deadline(until) => {}
                 control = controls.recv() => match control {
                     Some(ProposerControl::Drain(drained)) => self.drain(drained).await,
                     Some(ProposerControl::Resume) => (self.paused, self.draining) = (false, None),
@@ -194,8 +195,9 @@ impl<'a> Epoch<'a> {
     }
 
     fn term_is_over(&self) -> bool {
-        let here = Leadership { term: self.decider.term(), leader: Some(self.parts.node_id) };
-        *self.parts.leadership.borrow() != here
+        let as_leader =
+            Leadership { term: self.decider.term(), leader: Some(self.context.node_id) };
+        *self.context.leadership.borrow() != as_leader
     }
 
     fn accepts_commands(&self) -> bool {
@@ -213,7 +215,7 @@ impl<'a> Epoch<'a> {
     /// Stops accepting commands, and signals `drained` once all accepted ones are applied.
     async fn drain(&mut self, drained: oneshot::Sender<()>) {
         if self.end.is_none() {
-            self.hand_over().await;
+            self.submit_entry().await;
         }
         (self.paused, self.draining) = (true, Some(drained));
     }
@@ -229,25 +231,25 @@ impl<'a> Epoch<'a> {
             let next = self.waiting.pop_front().or_else(|| tasks.try_recv(self.bulk_in_flight()));
             let Some(task) = next else { break };
             if self.is_full_for(&task) {
-                self.hand_over().await;
+                self.submit_entry().await;
                 self.waiting.push_front(task);
-            } else if let Some(again) = self.decide(task)? {
-                self.hand_over().await;
-                self.waiting.push_front(again);
+            } else if let Some(to_retry) = self.decide(task)? {
+                self.submit_entry().await;
+                self.waiting.push_front(to_retry);
             }
         }
         if self.accepts_commands()
-            && self.gather.is_entry_ready(self.building.len())
+            && self.batch_delay.is_entry_ready(self.building.len())
             && self.decider.has_work()
         {
-            self.hand_over().await;
+            self.submit_entry().await;
         }
         Ok(())
     }
 
     fn is_full_for(&self, task: &PendingCommand) -> bool {
         self.decider.has_work()
-            && self.decider.building_bytes() + task.bytes > self.parts.entry_bytes_max
+            && self.decider.building_bytes() + task.bytes > self.context.entry_bytes_max
     }
 
     /// Lets held commands go first for a moment. Under sustained load, new commands would otherwise
@@ -277,14 +279,14 @@ impl<'a> Epoch<'a> {
     /// Starts a detached run on its own thread.
     fn start_run(&self, order: RunOrder) {
         let RunOrder { command, is_low_priority, is_cancelled, result } = order;
-        let (engine, now_ms) = (self.parts.engine.clone(), self.parts.clock.now_ms());
+        let (engine, now_ms) = (self.context.engine.clone(), self.context.clock.now_ms());
         let mut secret = [0; 32];
-        (self.parts.random)(&mut secret);
+        (self.context.random)(&mut secret);
         let run = move || {
             // Sending fails if the epoch has ended meanwhile.
             drop(result.send(DetachedRun::run(&engine, &command, (now_ms, secret), is_cancelled)));
         };
-        self.parts.spawner.on_demand("detached", is_low_priority, Box::new(run));
+        self.context.spawner.on_demand("detached", is_low_priority, Box::new(run));
     }
 
     /// Decides a command from the caller queue, and unblocks the writes that its run has held. A
@@ -292,7 +294,7 @@ impl<'a> Epoch<'a> {
     async fn decide_held(&mut self, mut held: HeldCommand, grant: WorkGrant) -> Result<(), Error> {
         let is_large = is_large(&grant);
         if is_large || self.is_full_for(&held.task) {
-            self.hand_over().await;
+            self.submit_entry().await;
         }
         let last_run = self.callers.end_run(&mut held);
         let began = Instant::now();
@@ -307,15 +309,15 @@ impl<'a> Epoch<'a> {
         match verdict {
             Ok(verdict) => {
                 let is_proposed = matches!(verdict, CommandVerdict::Proposed(_));
-                if let Some(again) = self.handle_verdict(held.task, verdict) {
-                    self.waiting.push_front(again);
+                if let Some(to_retry) = self.handle_verdict(held.task, verdict) {
+                    self.waiting.push_front(to_retry);
                 }
                 if is_large && is_proposed {
                     let (seq, bytes) = (self.decider.next_seq(), self.decider.building_bytes());
                     let (runs, held_for) = (held.runs.count, held.runs.held_for);
                     self.large_commit = Some(LargeCommit { seq, began, bytes, runs, held_for });
                     self.building_bulk += bytes;
-                    self.hand_over().await;
+                    self.submit_entry().await;
                 }
             }
             Err(CommandDeferral::Conflict(hold)) => {
@@ -348,27 +350,28 @@ impl<'a> Epoch<'a> {
     /// Decides or holds one command. Returns it if the entry under construction must be submitted
     /// first.
     fn decide(&mut self, task: PendingCommand) -> Result<Option<PendingCommand>, Error> {
-        let place = task.attempt_id;
+        let attempt_id = task.attempt_id;
         if task.term != self.decider.term() {
             task.reply.send(ProposeResult::NotTaken { overloaded: false });
             return Ok(None);
         }
-        if place.session != 0 {
-            self.decider.acknowledge(place.session, &task.acknowledged)?;
-            let certain = self.decider.next_seq();
-            self.acknowledged
-                .extend(task.acknowledged.iter().map(|range| (certain, place.session, *range)));
-            let seen = self.seen.entry((place.session, place.number)).or_insert(0);
-            if place.attempt < *seen {
+        if attempt_id.session != 0 {
+            self.decider.acknowledge(attempt_id.session, &task.acknowledged)?;
+            let ack_seq = self.decider.next_seq();
+            self.acknowledged.extend(
+                task.acknowledged.iter().map(|range| (ack_seq, attempt_id.session, *range)),
+            );
+            let seen = self.seen.entry((attempt_id.session, attempt_id.number)).or_insert(0);
+            if attempt_id.attempt < *seen {
                 task.reply.send(ProposeResult::Stale);
                 return Ok(None);
             }
-            *seen = place.attempt;
+            *seen = attempt_id.attempt;
         }
         let Some(task) = self.callers.replace_attempt(task) else { return Ok(None) };
         // Identifying the caller twice is worth it only if its command may have to wait.
         let holder = if self.callers.has_debts() {
-            self.decider.find_share_holder(&task.command, self.parts.clock.now_ms())?
+            self.decider.find_share_holder(&task.command, self.context.clock.now_ms())?
         } else {
             None
         };
@@ -379,7 +382,7 @@ impl<'a> Epoch<'a> {
         let Some((task, grant)) = admitted else { return Ok(None) };
         // Internal commands are never queued: without a sequence number, their resends could not be
         // recognized.
-        let grant = if place.session == 0 { WorkGrant::Whole } else { grant };
+        let grant = if attempt_id.session == 0 { WorkGrant::Whole } else { grant };
         Ok(match self.evaluate(&task, grant)? {
             Ok(verdict) => self.handle_verdict(task, verdict),
             Err(CommandDeferral::Expensive(caller, kind)) => {
@@ -409,7 +412,7 @@ impl<'a> Epoch<'a> {
         // A large write is charged as exclusive time.
         let is_charged = task.command.caller.is_some() && !is_large(&grant);
         let (began, bytes_before) = (Instant::now(), self.decider.building_bytes());
-        let now_ms = self.parts.clock.now_ms();
+        let now_ms = self.context.clock.now_ms();
         let SharedVerdict { verdict, holder } =
             self.decider.decide_within(number, &task.command, now_ms, grant)?;
         if is_charged {
@@ -434,7 +437,7 @@ impl<'a> Epoch<'a> {
             }
             CommandVerdict::Read { outcome, after_seq } => {
                 refusals::log(&task.command, &outcome);
-                self.answers.push_back((after_seq, task, outcome));
+                self.read_responses.push_back((after_seq, task, outcome));
             }
             CommandVerdict::Stale => task.reply.send(ProposeResult::Stale),
             CommandVerdict::SessionGone => task.reply.send(ProposeResult::SessionGone),
@@ -445,13 +448,13 @@ impl<'a> Epoch<'a> {
 
     /// Forgets the attempts of numbers whose acknowledgement is applied.
     fn forget_acknowledged(&mut self) {
-        let certain = self
+        let count = self
             .acknowledged
             .iter()
-            .take_while(|(certain, ..)| *certain <= self.applied_seq)
+            .take_while(|(ack_seq, ..)| *ack_seq <= self.applied_seq)
             .count();
-        let certain: Vec<_> = self.acknowledged.drain(..certain).collect();
-        for (_, session, range) in certain {
+        let applied: Vec<_> = self.acknowledged.drain(..count).collect();
+        for (_, session, range) in applied {
             self.forget_commands(session, range.first, range.last);
         }
     }
@@ -467,18 +470,18 @@ impl<'a> Epoch<'a> {
     }
 
     /// Submits the entry under construction to Raft, bound to this term.
-    async fn hand_over(&mut self) {
+    async fn submit_entry(&mut self) {
         let Some((seq, batch)) = self.decider.close() else { return };
-        self.gather.entry_sent();
+        self.batch_delay.entry_sent();
         let tasks = std::mem::take(&mut self.building);
         let bytes = batch.encode_to_vec();
-        self.parts.metrics.entry_commands.observe(tasks.len() as f64);
-        self.parts.metrics.entry_bytes.observe(bytes.len() as f64);
-        self.depth.handed_over(bytes.len());
+        self.context.metrics.entry_commands.observe(tasks.len() as f64);
+        self.context.metrics.entry_bytes.observe(bytes.len() as f64);
+        self.depth.record_submission(bytes.len());
         let began = Instant::now();
         let (responder, result) = ProgressResponder::complete_only();
         let request = self
-            .parts
+            .context
             .raft
             .write(Proposal(bytes.into()))
             .with_leader(CommittedLeaderId::new(self.decider.term()))
@@ -487,10 +490,17 @@ impl<'a> Epoch<'a> {
             tracing::error!(%fatal, "the Raft log no longer accepts entries");
             self.end = Some(EpochEnd::TermOver);
         }
-        let is_unhindered = self.bulk_in_flight() == 0;
+        let is_free_of_bulk = self.bulk_in_flight() == 0;
         let bulk = std::mem::take(&mut self.building_bulk);
-        self.in_flight.push_back(InFlightEntry { seq, began, bulk, is_unhindered, tasks, result });
-        self.parts.metrics.entries_in_flight.set(self.in_flight.len() as i64);
+        self.in_flight.push_back(InFlightEntry {
+            seq,
+            began,
+            bulk,
+            is_free_of_bulk,
+            tasks,
+            result,
+        });
+        self.context.metrics.entries_in_flight.set(self.in_flight.len() as i64);
     }
 
     /// Handles the result of the oldest entry in flight.
@@ -501,20 +511,20 @@ impl<'a> Epoch<'a> {
     ) {
         let in_flight = self.in_flight.len();
         let Some(entry) = self.in_flight.pop_front() else { return };
-        self.parts.metrics.entries_in_flight.set(self.in_flight.len() as i64);
+        self.context.metrics.entries_in_flight.set(self.in_flight.len() as i64);
         match result {
             Some(Ok(response))
                 if *response.response() == EntryResult::Effective
                     || planted!("void-acknowledged") =>
             {
-                self.depth.done(entry.began, in_flight);
+                self.depth.record_completion(entry.began, in_flight);
                 self.pace_bulk(&entry, held);
                 self.applied_seq = entry.seq;
                 self.decider.applied(entry.seq);
                 self.end_large_commit();
                 self.forget_acknowledged();
                 if let Some(took) = self.depth.single_entry_latency() {
-                    self.gather.answered(entry.tasks.len(), took);
+                    self.batch_delay.record_responses(entry.tasks.len(), took);
                 }
                 let now = Instant::now();
                 for (task, outcome) in entry.tasks {
@@ -532,7 +542,7 @@ impl<'a> Epoch<'a> {
                     );
                     self.end = Some(EpochEnd::LeaseExpired);
                 }
-                self.take_again(entry.tasks);
+                self.retry_later(entry.tasks);
             }
             // Raft rejected the entry without appending it.
             Some(Err(ClientWriteError::ForwardToLeader(refusal))) => {
@@ -541,7 +551,7 @@ impl<'a> Epoch<'a> {
                     ForwardReason::LeadershipTransfer => EpochEnd::Barred,
                     ForwardReason::NotLeader => EpochEnd::TermOver,
                 });
-                self.take_again(entry.tasks);
+                self.retry_later(entry.tasks);
             }
             // The entry may still be committed. The sender finds out by resending the command.
             Some(Err(_)) | None => {
@@ -555,33 +565,34 @@ impl<'a> Epoch<'a> {
 
     /// Reports an entry's latency to the bulk queue, and whether reads are waiting.
     fn pace_bulk(&self, entry: &InFlightEntry, held: &mut BulkQueue) {
-        if entry.is_unhindered {
-            held.small_entry_done(entry.began);
+        if entry.is_free_of_bulk {
+            held.record_small_entry(entry.began);
         }
         if entry.bulk == 0 {
             return;
         }
-        if self.parts.reads.take_was_asked() {
-            held.note_other_request(Instant::now());
+        if self.context.reads.take_was_asked() {
+            held.record_other_request(Instant::now());
         }
-        held.bulk_entry_done(entry.began, self.parts.engine.compaction_backlog());
+        held.record_bulk_entry(entry.began, self.context.engine.compaction_backlog());
     }
 
     /// Commands that had no effect are decided again, before all others and in their order.
-    fn take_again(&mut self, tasks: Vec<(PendingCommand, Outcome)>) {
-        self.again.extend(tasks.into_iter().map(|(task, _)| task));
+    fn retry_later(&mut self, tasks: Vec<(PendingCommand, Outcome)>) {
+        self.to_retry.extend(tasks.into_iter().map(|(task, _)| task));
     }
 
     /// Sends the responses that write nothing, once their entries are applied and a ReadIndex that
     /// starts now has succeeded in this term (rule 4).
-    fn answer_reads(&mut self) {
+    fn respond_to_reads(&mut self) {
         let applied = self.applied_seq;
-        let ready = self.answers.iter().take_while(|(after, _, _)| *after <= applied).count();
+        let ready =
+            self.read_responses.iter().take_while(|(after, _, _)| *after <= applied).count();
         if ready == 0 {
             return;
         }
-        let ready: Vec<_> = self.answers.drain(..ready).collect();
-        let (reads, term) = (self.parts.reads.clone(), self.decider.term());
+        let ready: Vec<_> = self.read_responses.drain(..ready).collect();
+        let (reads, term) = (self.context.reads.clone(), self.decider.term());
         tokio::spawn(async move {
             let confirmed = planted!("refusal-without-round")
                 || matches!(reads.confirm().await, Ok(point) if point.term == term);
@@ -597,27 +608,27 @@ impl<'a> Epoch<'a> {
     }
 
     /// At the end of an epoch, requeues all commands that have no response yet.
-    fn take_back(&mut self) {
+    fn requeue_unanswered(&mut self) {
         let building = std::mem::take(&mut self.building);
-        self.take_again(building);
-        self.again.extend(self.answers.drain(..).map(|(_, task, _)| task));
-        self.again.append(&mut self.blocked);
-        self.again.extend(self.callers.take_all());
-        for task in self.again.drain(..).rev() {
+        self.retry_later(building);
+        self.to_retry.extend(self.read_responses.drain(..).map(|(_, task, _)| task));
+        self.to_retry.append(&mut self.blocked);
+        self.to_retry.extend(self.callers.take_all());
+        for task in self.to_retry.drain(..).rev() {
             self.waiting.push_front(task);
         }
     }
 
     /// At the end of the term, reports the outcome of submitted commands as unknown. The others
     /// were never accepted.
-    fn give_up(&mut self) {
+    fn abandon_term(&mut self) {
         for entry in self.in_flight.drain(..) {
             for (task, _) in entry.tasks {
                 task.reply.send(ProposeResult::Unknown);
             }
         }
-        self.parts.metrics.entries_in_flight.set(0);
-        self.take_back();
+        self.context.metrics.entries_in_flight.set(0);
+        self.requeue_unanswered();
     }
 }
 

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::bulk_queue::{BulkQueue, bulk_weight};
-use super::{PendingCommand, ProposeResult, at};
+use super::{PendingCommand, ProposeResult, sleep_until_deadline};
 use crate::metrics::Metrics;
 
 /// The acceptable queueing delay.
@@ -90,7 +90,7 @@ impl IntakeQueue {
     /// senders are dropped.
     pub(super) async fn recv(&mut self, in_flight: usize) -> Option<PendingCommand> {
         loop {
-            if let Some(task) = self.due_bulk(in_flight) {
+            if let Some(task) = self.pop_due_bulk(in_flight) {
                 return Some(task);
             }
             tokio::select! {
@@ -98,7 +98,7 @@ impl IntakeQueue {
                 task = self.tasks.recv() => if let Some(task) = self.admit(task?) {
                     return Some(task);
                 },
-                () = at(self.bulk.due(in_flight)) => {}
+                () = sleep_until_deadline(self.bulk.due(in_flight)) => {}
             }
         }
     }
@@ -115,14 +115,14 @@ impl IntakeQueue {
             Some(task) => task,
             None => self.tasks.recv().await?,
         };
-        self.note_gone(&task);
+        self.record_dequeued(&task);
         Some(task)
     }
 
     /// The next task as by [`IntakeQueue::recv`], if there is one now.
     pub(super) fn try_recv(&mut self, in_flight: usize) -> Option<PendingCommand> {
         loop {
-            if let Some(task) = self.due_bulk(in_flight) {
+            if let Some(task) = self.pop_due_bulk(in_flight) {
                 return Some(task);
             }
             let Ok(task) = self.tasks.try_recv() else {
@@ -135,14 +135,14 @@ impl IntakeQueue {
         }
     }
 
-    fn due_bulk(&mut self, in_flight: usize) -> Option<PendingCommand> {
+    fn pop_due_bulk(&mut self, in_flight: usize) -> Option<PendingCommand> {
         let (due, now) = (self.bulk.due(in_flight)?, Instant::now());
         let task = if due <= now { self.bulk.pop()? } else { return None };
-        self.note_gone(&task);
+        self.record_dequeued(&task);
         Some(PendingCommand { taken: now, ..task })
     }
 
-    fn note_gone(&self, task: &PendingCommand) {
+    fn record_dequeued(&self, task: &PendingCommand) {
         let before = self.bytes.fetch_sub(task.bytes, Ordering::Relaxed);
         self.metrics.intake_bytes.set((before - task.bytes) as i64);
         self.metrics.intake_depth.set((self.tasks.len() + self.bulk.len()) as i64);
@@ -151,20 +151,20 @@ impl IntakeQueue {
     /// Returns the task if it is to be decided now. Otherwise it is held or rejected.
     fn admit(&mut self, task: PendingCommand) -> Option<PendingCommand> {
         let now = Instant::now();
-        let is_of_client = task.attempt_id.session != 0;
+        let is_from_client = task.attempt_id.session != 0;
         // The nodes' own commands are few, and no client retries them.
-        let is_refused = self.is_standing(task.arrived, now) && is_of_client;
+        let is_refused = self.is_standing(task.arrived, now) && is_from_client;
         if !is_refused && bulk_weight(&task) > 0 {
             self.bulk.push(task);
             return None;
         }
-        self.note_gone(&task);
+        self.record_dequeued(&task);
         if is_refused {
             task.reply.send(ProposeResult::NotTaken { overloaded: true });
             return None;
         }
-        if is_of_client {
-            self.bulk.note_other_request(now);
+        if is_from_client {
+            self.bulk.record_other_request(now);
         }
         Some(PendingCommand { taken: now, ..task })
     }
@@ -191,7 +191,7 @@ mod tests {
     use crate::propose::{AttemptId, ReplySender};
 
     fn task(number: u64, bytes: usize) -> (PendingCommand, oneshot::Receiver<ProposeResult>) {
-        let (reply, answer) = ReplySender::here();
+        let (reply, answer) = ReplySender::local();
         let place = AttemptId { session: 1, number, attempt: 1 };
         let arrived = Instant::now();
         let (command, acknowledged) = (Arc::default(), Vec::new());
@@ -315,7 +315,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn bulk_commands_fill_a_long_round_trip() {
         let (_entrance, mut intake) = intake_with(&[9, BATCH, BATCH, BATCH, BATCH]);
-        intake.bulk.small_entry_done(Instant::now() - Duration::from_millis(50));
+        intake.bulk.record_small_entry(Instant::now() - Duration::from_millis(50));
         assert_eq!(taken(&mut intake), [0, 1, 2, 3]);
     }
 
@@ -337,7 +337,7 @@ mod tests {
         for (backlog, pause) in [(0, Duration::ZERO), (2, TOOK), (6, TOOK * 3)] {
             let (_entrance, mut intake) = intake_with(&[BATCH, BATCH]);
             let began = Instant::now();
-            intake.bulk.bulk_entry_done(began - TOOK, backlog);
+            intake.bulk.record_bulk_entry(began - TOOK, backlog);
             assert!(intake.recv(0).await.is_some());
             assert_eq!(began.elapsed(), pause);
             assert_eq!(intake.try_recv(BATCH).is_some(), backlog == 0);

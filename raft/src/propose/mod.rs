@@ -69,7 +69,7 @@ pub(crate) struct ProposerContext {
 /// Hands commands to the proposer. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Proposer {
-    entrance: IntakeSender,
+    sender: IntakeSender,
     control: mpsc::Sender<ProposerControl>,
 }
 
@@ -87,23 +87,24 @@ pub(crate) enum ProposerControl {
 
 impl Proposer {
     /// Starts the task that decides.
-    pub(crate) fn start(parts: ProposerContext) -> Self {
-        let (entrance, tasks) =
-            intake(parts.intake_max, parts.intake_bytes_max, parts.metrics.clone());
+    pub(crate) fn start(context: ProposerContext) -> Self {
+        let (sender, tasks) =
+            intake(context.intake_max, context.intake_bytes_max, context.metrics.clone());
         let (control, controls) = mpsc::channel(16);
-        let depth = PipelineDepth::new(parts.entries_in_flight_min, parts.entries_in_flight_max);
-        tokio::spawn(ProposerLoop { parts, tasks, controls, depth, barred: None }.run());
-        Self { entrance, control }
+        let depth =
+            PipelineDepth::new(context.entries_in_flight_min, context.entries_in_flight_max);
+        tokio::spawn(ProposerLoop { context, tasks, controls, depth, barred: None }.run());
+        Self { sender, control }
     }
 
     /// Submits a command. It is rejected immediately if the intake is full.
     pub(crate) fn submit(&self, task: PendingCommand) {
-        self.entrance.submit(task);
+        self.sender.submit(task);
     }
 
     #[cfg(test)]
     pub(crate) async fn ended(&self) {
-        self.entrance.closed().await;
+        self.sender.closed().await;
     }
 
     /// Stops deciding and waits until all submitted entries are applied. Returns false if this node
@@ -125,7 +126,7 @@ impl Proposer {
 }
 
 struct ProposerLoop {
-    parts: ProposerContext,
+    context: ProposerContext,
     tasks: IntakeQueue,
     controls: mpsc::Receiver<ProposerControl>,
     depth: PipelineDepth,
@@ -140,7 +141,7 @@ impl ProposerLoop {
             let outcome = self.lead(term).await;
             tracing::info!(event = "leader_left", term, "this node is no longer the leader");
             if let Err(error) = outcome {
-                self.parts.fence.fence(&error.to_string());
+                self.context.fence.fence(&error.to_string());
                 return;
             }
         }
@@ -151,18 +152,18 @@ impl ProposerLoop {
     async fn wait_to_lead(&mut self) -> Option<u64> {
         loop {
             // An error means that Raft has stopped, and that the last known leader is out of date.
-            self.parts.leadership.has_changed().ok()?;
-            let leadership = *self.parts.leadership.borrow_and_update();
-            let applied = *self.parts.applied.borrow_and_update();
-            let leads = leadership.leader == Some(self.parts.node_id)
+            self.context.leadership.has_changed().ok()?;
+            let leadership = *self.context.leadership.borrow_and_update();
+            let applied = *self.context.applied.borrow_and_update();
+            let leads = leadership.leader == Some(self.context.node_id)
                 && self.barred != Some(leadership.term);
             if leads && applied.term == leadership.term {
                 return Some(leadership.term);
             }
             tokio::select! {
-                changed = self.parts.leadership.changed() => changed.ok()?,
+                changed = self.context.leadership.changed() => changed.ok()?,
                 // On a follower, this would wake a worker thread for every entry.
-                changed = self.parts.applied.changed(), if leads => changed.ok()?,
+                changed = self.context.applied.changed(), if leads => changed.ok()?,
                 // A newly elected leader keeps commands queued until its first entry is applied.
                 task = self.tasks.recv_any(), if !leads => task?.reply.send(ProposeResult::NotTaken { overloaded: false }),
                 // Dropping the sender says that this node does not lead.
@@ -175,12 +176,14 @@ impl ProposerLoop {
         let mut waiting = VecDeque::new();
         let mut seen = HashMap::new();
         // Latencies from an earlier term do not apply, because the followers are different.
-        self.depth =
-            PipelineDepth::new(self.parts.entries_in_flight_min, self.parts.entries_in_flight_max);
+        self.depth = PipelineDepth::new(
+            self.context.entries_in_flight_min,
+            self.context.entries_in_flight_max,
+        );
         self.tasks.bulk.forget_round_trips();
         loop {
-            let mut decider = Decider::begin(self.parts.engine.clone(), term)?;
-            let random = self.parts.random.clone();
+            let mut decider = Decider::begin(self.context.engine.clone(), term)?;
+            let random = self.context.random.clone();
             decider.set_secret_source(move || {
                 let mut secret = [0; 32];
                 random(&mut secret);
@@ -188,7 +191,7 @@ impl ProposerLoop {
             });
             self.tasks.reset_queue_age();
             let mut epoch =
-                Epoch::new(&mut self.parts, &mut self.depth, decider, &mut waiting, &mut seen);
+                Epoch::new(&mut self.context, &mut self.depth, decider, &mut waiting, &mut seen);
             let end = epoch.run(&mut self.tasks, &mut self.controls).await?;
             tracing::debug!(term, ?end, "an epoch ended");
             match end {
@@ -212,13 +215,13 @@ impl ProposerLoop {
     /// expired lease would end the next epoch immediately. Returns false if the term is over.
     async fn confirm_leadership(&mut self, term: u64) -> bool {
         loop {
-            let leadership = *self.parts.leadership.borrow_and_update();
-            if leadership != (Leadership { term, leader: Some(self.parts.node_id) }) {
+            let leadership = *self.context.leadership.borrow_and_update();
+            if leadership != (Leadership { term, leader: Some(self.context.node_id) }) {
                 return false;
             }
             tokio::select! {
-                changed = self.parts.leadership.changed() => if changed.is_err() { return false },
-                point = self.parts.reads.confirm_by_heartbeats() => match point {
+                changed = self.context.leadership.changed() => if changed.is_err() { return false },
+                point = self.context.reads.confirm_by_heartbeats() => match point {
                     Ok(ReadPoint { term: confirmed, .. }) if confirmed == term => return true,
                     // Retry: the next heartbeats show whether this node still leads.
                     _ => tokio::time::sleep(std::time::Duration::from_millis(20)).await,
@@ -228,10 +231,10 @@ impl ProposerLoop {
     }
 }
 
-/// Sleeps until `moment`, or forever if there is none.
-async fn at(moment: Option<Instant>) {
-    match moment {
-        Some(moment) => tokio::time::sleep_until(moment).await,
+/// Sleeps until `deadline`, or forever if there is none.
+async fn sleep_until_deadline(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline).await,
         None => std::future::pending().await,
     }
 }

@@ -31,10 +31,10 @@ pub(super) struct PipelineDepth {
     max: f64,
     allowed: f64,
     /// The average latency from submission to result, in seconds. Initially 0.
-    took: f64,
+    latency: f64,
     /// The average size of an entry.
     bytes: f64,
-    shortest: MinLatency,
+    min_latency: MinLatency,
 }
 
 impl PipelineDepth {
@@ -42,7 +42,14 @@ impl PipelineDepth {
     pub(super) fn new(min: usize, max: usize) -> Self {
         let max = max.max(1) as f64;
         let min = (min as f64).clamp(1.0, max);
-        Self { min, max, allowed: min, took: 0.0, bytes: 0.0, shortest: MinLatency::default() }
+        Self {
+            min,
+            max,
+            allowed: min,
+            latency: 0.0,
+            bytes: 0.0,
+            min_latency: MinLatency::default(),
+        }
     }
 
     /// How many entries may be in flight.
@@ -53,22 +60,22 @@ impl PipelineDepth {
 
     /// The latency of an entry, if the depth is one.
     pub(super) fn single_entry_latency(&self) -> Option<Duration> {
-        (self.allowed() == 1).then(|| Duration::from_secs_f64(self.took))
+        (self.allowed() == 1).then(|| Duration::from_secs_f64(self.latency))
     }
 
     /// Records that an entry of `bytes` was submitted.
-    pub(super) fn handed_over(&mut self, bytes: usize) {
+    pub(super) fn record_submission(&mut self, bytes: usize) {
         self.bytes += (bytes as f64 - self.bytes) * SMOOTHING;
     }
 
     /// Records that an entry submitted at `began` has completed. `in_flight` includes that entry.
-    pub(super) fn done(&mut self, began: Instant, in_flight: usize) {
+    pub(super) fn record_completion(&mut self, began: Instant, in_flight: usize) {
         let now = Instant::now();
-        let took = now.duration_since(began).as_secs_f64();
-        let shortest = self.shortest.note(now, took);
-        self.took += (took - self.took) * SMOOTHING;
-        let waiting =
-            in_flight as f64 * (1.0 - shortest / self.took.max(shortest).max(f64::MIN_POSITIVE));
+        let latency = now.duration_since(began).as_secs_f64();
+        let min_latency = self.min_latency.record(now, latency);
+        self.latency += (latency - self.latency) * SMOOTHING;
+        let waiting = in_flight as f64
+            * (1.0 - min_latency / self.latency.max(min_latency).max(f64::MIN_POSITIVE));
         if waiting > WAITING_MAX {
             self.allowed = (self.allowed - STEP).max(self.min);
         } else if waiting < WAITING_MIN && in_flight >= self.allowed as usize {
@@ -84,15 +91,15 @@ mod tests {
 
     use super::*;
 
-    /// Keeps the pipeline full, with the latency that `took` returns for each depth. Returns the
+    /// Keeps the pipeline full, with the latency that `latency` returns for each depth. Returns the
     /// mean depth at the end.
-    async fn settle(depth: &mut PipelineDepth, took: impl Fn(usize) -> Duration) -> f64 {
+    async fn settle(depth: &mut PipelineDepth, latency: impl Fn(usize) -> Duration) -> f64 {
         let mut sum = 0;
         for round in 0..2_000 {
             let in_flight = depth.allowed();
             let began = Instant::now();
-            advance(took(in_flight)).await;
-            depth.done(began, in_flight);
+            advance(latency(in_flight)).await;
+            depth.record_completion(began, in_flight);
             sum += if round >= 1_000 { in_flight } else { 0 };
         }
         sum as f64 / 1_000.0
@@ -107,7 +114,7 @@ mod tests {
         let mut depth = PipelineDepth::new(1, 4);
         let began = Instant::now();
         advance(Duration::from_micros(500)).await;
-        depth.done(began, 1);
+        depth.record_completion(began, 1);
         assert_eq!(
             settle(&mut depth, |in_flight| Duration::from_millis(1 + in_flight as u64)).await,
             1.0
@@ -125,9 +132,9 @@ mod tests {
     async fn pipeline_depth_is_full_for_large_entries() {
         let mut depth = PipelineDepth::new(1, 4);
         assert_eq!(depth.allowed(), 1);
-        (0..100).for_each(|_| depth.handed_over(1 << 20));
+        (0..100).for_each(|_| depth.record_submission(1 << 20));
         assert_eq!(depth.allowed(), 4);
-        (0..100).for_each(|_| depth.handed_over(100));
+        (0..100).for_each(|_| depth.record_submission(100));
         assert_eq!(depth.allowed(), 1);
         assert_eq!(PipelineDepth::new(4, 4).allowed(), 4);
     }

@@ -88,10 +88,10 @@ pub(crate) enum ProposeResult {
 pub(crate) struct ReplySender(Option<ReplyRoute>);
 
 enum ReplyRoute {
-    Here(oneshot::Sender<ProposeResult>),
+    Local(oneshot::Sender<ProposeResult>),
     Stream {
-        place: AttemptId,
-        answers: mpsc::UnboundedSender<ForwardedAnswer>,
+        attempt_id: AttemptId,
+        responses: mpsc::UnboundedSender<ForwardedAnswer>,
         trace: Option<Box<TracedReply>>,
     },
 }
@@ -104,17 +104,17 @@ struct TracedReply {
 
 impl ReplySender {
     /// A reply to a caller on this node.
-    pub(crate) fn here() -> (Self, oneshot::Receiver<ProposeResult>) {
+    pub(crate) fn local() -> (Self, oneshot::Receiver<ProposeResult>) {
         let (tx, rx) = oneshot::channel();
-        (Self(Some(ReplyRoute::Here(tx))), rx)
+        (Self(Some(ReplyRoute::Local(tx))), rx)
     }
 
     /// A reply over the stream that the command arrived on.
     pub(crate) fn stream(
-        place: AttemptId,
-        answers: mpsc::UnboundedSender<ForwardedAnswer>,
+        attempt_id: AttemptId,
+        responses: mpsc::UnboundedSender<ForwardedAnswer>,
     ) -> Self {
-        Self(Some(ReplyRoute::Stream { place, answers, trace: None }))
+        Self(Some(ReplyRoute::Stream { attempt_id, responses, trace: None }))
     }
 
     /// Tells `observer` how long the command took, if its request is traced.
@@ -134,20 +134,20 @@ impl ReplySender {
     }
 
     /// Sends the response. It is not an error if the caller is gone.
-    pub(crate) fn send(mut self, answer: ProposeResult) {
-        self.send_result(answer);
+    pub(crate) fn send(mut self, response: ProposeResult) {
+        self.send_result(response);
     }
 
-    fn send_result(&mut self, answer: ProposeResult) {
+    fn send_result(&mut self, response: ProposeResult) {
         match self.0.take() {
             None => {}
-            Some(ReplyRoute::Here(tx)) => drop(tx.send(answer)),
-            Some(ReplyRoute::Stream { place, answers, trace }) => {
-                let stages = match &answer {
+            Some(ReplyRoute::Local(tx)) => drop(tx.send(response)),
+            Some(ReplyRoute::Stream { attempt_id, responses, trace }) => {
+                let stages = match &response {
                     ProposeResult::Outcome(_, Some(stages)) => Some(**stages),
                     _ => None,
                 };
-                drop(answers.send(to_wire(place, answer)));
+                drop(responses.send(to_wire(attempt_id, response)));
                 if let (Some(trace), Some(stages)) = (trace, stages) {
                     (trace.observer)(&trace.traceparent, stages);
                 }
@@ -162,13 +162,13 @@ impl Drop for ReplySender {
     }
 }
 
-fn to_wire(place: AttemptId, answer: ProposeResult) -> ForwardedAnswer {
+fn to_wire(attempt_id: AttemptId, response: ProposeResult) -> ForwardedAnswer {
     use forwarded_answer::Result as Wire;
     let mut stages = None;
-    let result = match answer {
+    let result = match response {
         ProposeResult::Outcome(mut outcome, took) => {
             stages = took.map(|took| stages_to_wire(&took));
-            leave_out_repeats(&mut outcome);
+            omit_repeated_bodies(&mut outcome);
             Wire::Outcome(outcome)
         }
         ProposeResult::NotTaken { overloaded } => {
@@ -178,7 +178,7 @@ fn to_wire(place: AttemptId, answer: ProposeResult) -> ForwardedAnswer {
         ProposeResult::Unknown => Wire::Unknown(true),
         ProposeResult::Stale => Wire::Stale(true),
     };
-    let AttemptId { session, number, attempt } = place;
+    let AttemptId { session, number, attempt } = attempt_id;
     ForwardedAnswer { session, number, attempt, result: Some(result), stages }
 }
 
@@ -203,7 +203,7 @@ fn stages_from_wire(stages: proto::LeaderStages) -> LeaderStages {
 /// Omits the body of a document that the response already contains, because an upsert can name one
 /// a thousand times. The node that received the request copies it back, or on an older version
 /// reads it from its state.
-fn leave_out_repeats(outcome: &mut Outcome) {
+fn omit_repeated_bodies(outcome: &mut Outcome) {
     let mut carried = HashSet::new();
     for (collection, document) in outcome.documents_mut() {
         let proto::DocumentRef { id, revision, body } = document;
@@ -216,11 +216,11 @@ fn leave_out_repeats(outcome: &mut Outcome) {
 impl ProposeResult {
     /// Converts a response from a stream. An unknown kind from a newer version counts as an unknown
     /// outcome.
-    pub(crate) fn from_wire(answer: ForwardedAnswer) -> Self {
+    pub(crate) fn from_wire(response: ForwardedAnswer) -> Self {
         use forwarded_answer::Result as Wire;
-        match answer.result {
+        match response.result {
             Some(Wire::Outcome(outcome)) => {
-                let stages = answer.stages.map(|stages| Box::new(stages_from_wire(stages)));
+                let stages = response.stages.map(|stages| Box::new(stages_from_wire(stages)));
                 Self::Outcome(outcome, stages)
             }
             Some(Wire::NotTaken(not_taken)) => Self::NotTaken { overloaded: not_taken.overloaded },
@@ -248,18 +248,19 @@ mod tests {
         let observer: CommandObserver = Arc::new(move |traceparent: &str, stages| {
             observed.lock().push((traceparent.to_owned(), stages));
         });
-        let answer = ProposeResult::Outcome(Outcome::default(), Some(Box::new(stages)));
+        let response = ProposeResult::Outcome(Outcome::default(), Some(Box::new(stages)));
         for (traceparent, told) in [("", 0), ("00-1", 1)] {
-            let (answers, mut given) = mpsc::unbounded_channel();
-            let reply = ReplySender::stream(PLACE, answers).observed(traceparent, Some(&observer));
-            reply.send(answer.clone());
-            assert_eq!(ProposeResult::from_wire(given.try_recv().unwrap()), answer);
+            let (responses, mut given) = mpsc::unbounded_channel();
+            let reply =
+                ReplySender::stream(PLACE, responses).observed(traceparent, Some(&observer));
+            reply.send(response.clone());
+            assert_eq!(ProposeResult::from_wire(given.try_recv().unwrap()), response);
             assert_eq!(seen.lock().len(), told);
         }
         assert_eq!(*seen.lock(), [("00-1".to_owned(), stages)]);
         // An older leader sends no timings.
-        let (answers, mut given) = mpsc::unbounded_channel();
-        ReplySender::stream(PLACE, answers).send(answer);
+        let (responses, mut given) = mpsc::unbounded_channel();
+        ReplySender::stream(PLACE, responses).send(response);
         let older = ForwardedAnswer { stages: None, ..given.try_recv().unwrap() };
         assert!(matches!(ProposeResult::from_wire(older), ProposeResult::Outcome(_, None)));
     }

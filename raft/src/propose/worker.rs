@@ -33,7 +33,7 @@ const EXCLUSIVE_WAIT_MAX: Duration = Duration::from_secs(2);
 const RUNS_MAX: u32 = 3;
 /// How long all runs of one command can hold other writes, for trusted and other callers.
 const TRUSTED_HOLD_MAX: Duration = Duration::from_secs(4);
-const BOUND_HOLD_MAX: Duration = Duration::from_secs(1);
+const UNTRUSTED_HOLD_MAX: Duration = Duration::from_secs(1);
 /// The time limit of a run without a hold.
 const RUN_TIME_MAX: Duration = Duration::from_secs(30);
 
@@ -68,7 +68,8 @@ impl RunHistory {
     }
 
     fn hold_time_left(&self) -> Duration {
-        let max = if self.kind == CallerKind::Trusted { TRUSTED_HOLD_MAX } else { BOUND_HOLD_MAX };
+        let max =
+            if self.kind == CallerKind::Trusted { TRUSTED_HOLD_MAX } else { UNTRUSTED_HOLD_MAX };
         max.saturating_sub(self.held_for)
     }
 
@@ -205,13 +206,13 @@ impl DetachedWorker {
             CallerKind::Trusted if !is_contended => Ok(now),
             CallerKind::Trusted => Ok((now + wait).min(since + EXCLUSIVE_WAIT_MAX).max(now)),
             _ if wait <= EXCLUSIVE_WAIT_MAX => Ok(now + wait),
-            _ => Err(deny_for(wait)),
+            _ => Err(deny_as_busy(wait)),
         }
     }
 }
 
 /// The denial of a caller that would have to `wait`.
-pub(super) fn deny_for(wait: Duration) -> DenialReason {
+pub(super) fn deny_as_busy(wait: Duration) -> DenialReason {
     DenialReason::Busy { retry_after_ms: u64::try_from(wait.as_millis()).unwrap_or(u64::MAX) }
 }
 
@@ -262,7 +263,7 @@ mod tests {
         let now = Instant::now();
         assert_eq!(
             worker.find_exclusive_turn((CallerKind::User, now), false),
-            Err(deny_for(SECOND * 4))
+            Err(deny_as_busy(SECOND * 4))
         );
         assert_eq!(worker.find_exclusive_turn((CallerKind::Trusted, now), false), Ok(now));
         assert_eq!(

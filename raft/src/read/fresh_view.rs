@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::node::{NodeStorage, RaftNode};
 
 /// The delay between attempts of a read during an election.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// How much longer a read waits if its node is still applying at the deadline.
 const LARGE_APPLY_TIME_MAX: Duration = Duration::from_secs(7);
 
@@ -59,13 +59,13 @@ impl RaftNode {
     ) -> Result<FreshView, Error> {
         self.check_fence()?;
         if matches!(consistency, ReadConsistency::Linearizable)
-            && let Some(view) = self.linearizable_at_once()?
+            && let Some(view) = self.try_read_linearizable()?
         {
             return Ok(FreshView { view, age: None });
         }
         let deadline = Instant::now() + timeout;
         match consistency {
-            ReadConsistency::Linearizable => self.linearizable(deadline).await,
+            ReadConsistency::Linearizable => self.read_linearizable(deadline).await,
             ReadConsistency::Session { min_revision } => {
                 let reached =
                     self.storage.catch_up(deadline, |now| now.revision >= min_revision).await;
@@ -78,7 +78,7 @@ impl RaftNode {
             }
             ReadConsistency::AtLeast { revision } => {
                 if self.storage.applied.borrow().revision < revision {
-                    let read = self.linearizable(deadline).await?;
+                    let read = self.read_linearizable(deadline).await?;
                     let current = read.view.revision();
                     return if current < revision {
                         Err(Error::RevisionAhead { current })
@@ -89,7 +89,7 @@ impl RaftNode {
                 Ok(FreshView { view: self.storage.local_view()?, age: None })
             }
             ReadConsistency::Stale { max_staleness } => {
-                let age = self.age();
+                let age = self.estimate_age();
                 match (max_staleness, age) {
                     (Some(max), Some(age)) if age > max => Err(Error::TooStale { age }),
                     (Some(_), None) => Err(Error::TooStale { age: Duration::MAX }),
@@ -101,7 +101,7 @@ impl RaftNode {
 
     /// Returns a linearizable view without waiting, if this node is the sole voter or holds a
     /// lease, and has applied the read index.
-    fn linearizable_at_once(&self) -> Result<Option<Arc<StateView>>, Error> {
+    fn try_read_linearizable(&self) -> Result<Option<Arc<StateView>>, Error> {
         let leased = self.confirm_by_lease();
         let Some(point) = leased.or_else(|| self.consensus.reads.confirm_at_once()) else {
             return Ok(None);
@@ -115,7 +115,7 @@ impl RaftNode {
         Ok(is_current.then_some(view))
     }
 
-    async fn linearizable(&self, deadline: Instant) -> Result<FreshView, Error> {
+    async fn read_linearizable(&self, deadline: Instant) -> Result<FreshView, Error> {
         if planted!("read-without-round") {
             return Ok(FreshView { view: self.storage.local_view()?, age: None });
         }
@@ -143,10 +143,10 @@ impl RaftNode {
                 }
                 // Retry during an election. A partitioned node returns the error at the deadline.
                 Ok(Err(error @ (Error::NoLeader | Error::QuorumLost))) => {
-                    if Instant::now() + PAUSE >= deadline {
+                    if Instant::now() + RETRY_DELAY >= deadline {
                         return Err(error);
                     }
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                 }
                 Ok(Err(error)) => return Err(error),
                 Err(_) => return Err(Error::NoLeader),
@@ -156,7 +156,7 @@ impl RaftNode {
 
     /// An upper bound on the age of this node's data, or `None` if the node has not learned how
     /// current its data is since it started.
-    fn age(&self) -> Option<Duration> {
+    fn estimate_age(&self) -> Option<Duration> {
         if !*self.upkeep.recovered.borrow() {
             return None;
         }
@@ -202,22 +202,22 @@ impl NodeStorage {
         })
     }
 
-    /// Like [`Self::reach`], but waits longer for a large write that is being applied.
+    /// Like [`Self::wait_for_applied`], but waits longer for a large write that is being applied.
     async fn catch_up(
         &self,
         deadline: Instant,
         condition: impl Fn(&AppliedPosition) -> bool + Copy,
     ) -> Result<(), ()> {
-        match self.reach(deadline, condition).await {
+        match self.wait_for_applied(deadline, condition).await {
             Err(()) if self.engine.is_applying() => {
-                self.reach(deadline + LARGE_APPLY_TIME_MAX, condition).await
+                self.wait_for_applied(deadline + LARGE_APPLY_TIME_MAX, condition).await
             }
             reached => reached,
         }
     }
 
     /// Waits until the applied position satisfies `condition`.
-    pub(crate) async fn reach(
+    pub(crate) async fn wait_for_applied(
         &self,
         deadline: Instant,
         condition: impl FnMut(&AppliedPosition) -> bool,

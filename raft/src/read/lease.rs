@@ -91,7 +91,7 @@ pub(crate) async fn renew_lease(node: Arc<RaftNode>) {
     let (node_id, clock, log) = (node.options.node_id, &node.upkeep.clock, &node.storage.log);
     let (started, started_ms) = (clock.monotonic(), clock.now_ms());
     let memberships = log.sole_voter_state().1;
-    let term = node.consensus.voter.stands_behind(node_id);
+    let term = node.consensus.voter.find_supported_term(node_id);
     if !log.vote_hold().promise(term) {
         return;
     }

@@ -65,7 +65,7 @@ impl LeaderReads {
             Box::pin(async move {
                 // The timeout also covers the Raft core, because all later reads wait for this
                 // round.
-                let round = round(&raft, &sole_voter, &voter_check, &silent);
+                let round = run_round(&raft, &sole_voter, &voter_check, &silent);
                 let round = tokio::time::timeout(round_timeout, round);
                 round.await.unwrap_or(Err(Error::QuorumLost))
             })
@@ -98,7 +98,7 @@ impl LeaderReads {
         self.was_asked.swap(false, Ordering::Relaxed)
     }
 
-    fn note_asked(&self) {
+    fn record_request(&self) {
         // Load first: most calls then skip the store, which avoids cache-line contention.
         if !self.was_asked.load(Ordering::Relaxed) {
             self.was_asked.store(true, Ordering::Relaxed);
@@ -112,19 +112,19 @@ impl LeaderReads {
         voter: u64,
         seconds_term: u64,
     ) -> Result<ReadPoint, Error> {
-        self.note_asked();
+        self.record_request();
         match self.voter_check.confirm_by_voter(voter, seconds_term).await? {
             Some(point) => Ok(point),
             // Do not use the sole voter's cached read index, which can predate later writes. The
             // requester may not have applied those.
-            None => self.round().await,
+            None => self.join_round().await,
         }
     }
 
     /// A read index by Raft's heartbeats, which also renew the leader's lease. The voter check does
     /// not renew it.
     pub(crate) async fn confirm_by_heartbeats(&self) -> Result<ReadPoint, Error> {
-        tokio::time::timeout(self.round_timeout, heartbeats(&self.raft, &self.silent))
+        tokio::time::timeout(self.round_timeout, confirm_with_heartbeats(&self.raft, &self.silent))
             .await
             .unwrap_or(Err(Error::QuorumLost))
     }
@@ -133,12 +133,12 @@ impl LeaderReads {
     pub(crate) async fn confirm(&self) -> Result<ReadPoint, Error> {
         match self.sole_voter.confirm() {
             Some(point) => Ok(point),
-            None => self.round().await,
+            None => self.join_round().await,
         }
     }
 
-    async fn round(&self) -> Result<ReadPoint, Error> {
-        self.note_asked();
+    async fn join_round(&self) -> Result<ReadPoint, Error> {
+        self.record_request();
         #[cfg(planted)]
         if aerodb_engine::planted!("round-used-twice") {
             let former = *self.former.lock();
@@ -150,22 +150,25 @@ impl LeaderReads {
     }
 }
 
-async fn round(
+async fn run_round(
     raft: &Raft,
     sole_voter: &SoleVoter,
     voter_check: &VoterCheck,
     silent: &watch::Sender<bool>,
 ) -> Result<ReadPoint, Error> {
-    if let Some(point) = sole_voter.ask().await? {
+    if let Some(point) = sole_voter.request_read_point().await? {
         return Ok(point);
     }
-    match voter_check.ask().await? {
+    match voter_check.request_read_point().await? {
         Some(point) => Ok(point),
-        None => heartbeats(raft, silent).await,
+        None => confirm_with_heartbeats(raft, silent).await,
     }
 }
 
-async fn heartbeats(raft: &Raft, silent: &watch::Sender<bool>) -> Result<ReadPoint, Error> {
+async fn confirm_with_heartbeats(
+    raft: &Raft,
+    silent: &watch::Sender<bool>,
+) -> Result<ReadPoint, Error> {
     // An error means that the node is stopping, which Raft also reports.
     drop(silent.subscribe().wait_for(|silent| !silent).await);
     let linearizer = raft
@@ -221,11 +224,12 @@ impl ReadIndexClient {
                     return leader.confirm().await;
                 }
                 let mut client = peers.client(known, Lane::Control).ok_or(Error::NoLeader)?;
-                let seconds_term = voter.stands_behind(known);
+                let seconds_term = voter.find_supported_term(known);
                 let request =
                     proto::ReadIndexRequest { target: Some(peers.target(known)), seconds_term };
-                let answer = tokio::time::timeout(round_timeout, client.read_index(request)).await;
-                match answer {
+                let response =
+                    tokio::time::timeout(round_timeout, client.read_index(request)).await;
+                match response {
                     Ok(Ok(response)) => {
                         let response = response.into_inner();
                         let index = response.read_log_id.unwrap_or_default().index;

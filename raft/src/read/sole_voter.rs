@@ -54,14 +54,14 @@ impl SoleVoter {
         let found = self.confirmed.load();
         let found = found.as_deref()?;
         let (vote, memberships) = self.log.sole_voter_state();
-        let leads = vote.is_some_and(|vote| {
+        let is_leader = vote.is_some_and(|vote| {
             (vote.leader_id.term, vote.leader_id.voted_for) == (found.point.term, self.node_id)
         });
-        (leads && memberships == found.memberships).then_some(found.point)
+        (is_leader && memberships == found.memberships).then_some(found.point)
     }
 
     /// Queries the Raft core. Returns a read index if this node is the leader and the only member.
-    pub(crate) async fn ask(&self) -> Result<Option<ReadPoint>, Error> {
+    pub(crate) async fn request_read_point(&self) -> Result<Option<ReadPoint>, Error> {
         // A shortcut for larger clusters. The core makes the authoritative check.
         if self.peers.membership().is_none_or(|members| members.nodes().count() > 1) {
             return Ok(None);
@@ -80,14 +80,14 @@ impl SoleVoter {
 
 fn read_point(state: &RaftState<TypeConfig>, node_id: u64) -> Option<ReadPoint> {
     let vote = state.vote_ref();
-    let leads = vote.committed && vote.leader_id.voted_for == node_id;
+    let is_leader = vote.committed && vote.leader_id.voted_for == node_id;
     let members = &state.membership_state;
-    let settled = members.committed().log_id() == members.effective().log_id();
+    let is_membership_committed = members.committed().log_id() == members.effective().log_id();
     let alone = members.effective().nodes().all(|(id, _)| *id == node_id)
         && members.effective().voter_ids().any(|id| id == node_id);
     // A leader knows what its predecessors committed only once an entry of its term is committed.
     let committed = state.cluster_committed()?;
-    let knows = committed.committed_leader_id().term == vote.leader_id.term;
-    (leads && settled && alone && knows)
+    let has_committed_in_term = committed.committed_leader_id().term == vote.leader_id.term;
+    (is_leader && is_membership_committed && alone && has_committed_in_term)
         .then(|| ReadPoint { term: vote.leader_id.term, index: committed.index() })
 }

@@ -33,7 +33,7 @@ use crate::types::TypeConfig;
 /// The largest number of voters of which two are a majority.
 const VOTERS_MAX: usize = 3;
 /// How long to wait for the voter before falling back to heartbeats.
-const ANSWER_WITHIN: Duration = Duration::from_millis(50);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// This node as a voter. Cheap to clone.
 #[derive(Clone)]
@@ -46,7 +46,7 @@ pub(crate) struct Voter {
 impl Voter {
     /// The term in which this node's durable vote supports `leader`, or 0 if it does not. A vote is
     /// on disk before any other node learns of it.
-    pub(crate) fn stands_behind(&self, leader: u64) -> u64 {
+    pub(crate) fn find_supported_term(&self, leader: u64) -> u64 {
         let vote =
             self.log.vote().filter(|vote| vote.committed && vote.leader_id.voted_for == leader);
         vote.filter(|_| !*self.relearning.borrow()).map_or(0, |vote| vote.leader_id.term)
@@ -60,12 +60,12 @@ pub(crate) struct VoterCheck {
     raft: Raft,
     peers: Peers,
     /// Selects the voter to ask: the one that last confirmed.
-    asked: Arc<AtomicUsize>,
+    voter_index: Arc<AtomicUsize>,
 }
 
 impl VoterCheck {
     pub(crate) fn new(node_id: u64, raft: Raft, peers: Peers) -> Self {
-        Self { node_id, raft, peers, asked: Arc::default() }
+        Self { node_id, raft, peers, voter_index: Arc::default() }
     }
 
     /// The read index, if this node is the leader of `term`. `voter` must have supported it in that
@@ -84,23 +84,23 @@ impl VoterCheck {
     }
 
     /// Asks one voter. `None`: it follows another leader, or heartbeats are needed.
-    pub(crate) async fn ask(&self) -> Result<Option<ReadPoint>, Error> {
+    pub(crate) async fn request_read_point(&self) -> Result<Option<ReadPoint>, Error> {
         let mut voters = self.peers.voters();
         if voters.len() > VOTERS_MAX {
             return Ok(None);
         }
         voters.retain(|voter| *voter != self.node_id);
-        let asked = self.asked.load(Ordering::Relaxed);
-        let Some(&voter) = voters.get(asked % voters.len().max(1)) else { return Ok(None) };
+        let voter_index = self.voter_index.load(Ordering::Relaxed);
+        let Some(&voter) = voters.get(voter_index % voters.len().max(1)) else { return Ok(None) };
         let Some(mut client) = self.peers.client(voter, Lane::Control) else { return Ok(None) };
         let request =
             proto::SecondRequest { target: Some(self.peers.target(voter)), asks_lease: false };
-        let point = match tokio::time::timeout(ANSWER_WITHIN, client.second(request)).await {
-            Ok(Ok(answer)) => self.confirm_by_voter(voter, answer.into_inner().term).await?,
+        let point = match tokio::time::timeout(RESPONSE_TIMEOUT, client.second(request)).await {
+            Ok(Ok(response)) => self.confirm_by_voter(voter, response.into_inner().term).await?,
             Ok(Err(_)) | Err(_) => None,
         };
         if point.is_none() {
-            self.asked.store(asked.wrapping_add(1), Ordering::Relaxed);
+            self.voter_index.store(voter_index.wrapping_add(1), Ordering::Relaxed);
         }
         Ok(point)
     }
@@ -115,10 +115,10 @@ pub(super) fn find_read_point(
 ) -> Option<ReadPoint> {
     let vote = state.vote_ref();
     // A restarted leader finds this vote on disk, but openraft marks it as uncommitted in memory.
-    let leads =
+    let is_leader =
         vote.committed && vote.leader_id.voted_for == node_id && vote.leader_id.term == term;
     let members = &state.membership_state;
-    let settled = members.committed().log_id() == members.effective().log_id();
+    let is_membership_committed = members.committed().log_id() == members.effective().log_id();
     let is_majority = match members.effective().membership().get_joint_config().as_slice() {
         [voters] => {
             let supporters = voters.iter().filter(|id| **id != node_id && is_supporter(**id));
@@ -128,7 +128,7 @@ pub(super) fn find_read_point(
     };
     // A leader knows what its predecessors committed only once an entry of its term is committed.
     let committed = state.cluster_committed()?;
-    let knows = committed.committed_leader_id().term == term;
-    let confirmed = leads && settled && is_majority && knows;
+    let has_committed_in_term = committed.committed_leader_id().term == term;
+    let confirmed = is_leader && is_membership_committed && is_majority && has_committed_in_term;
     confirmed.then(|| ReadPoint { term, index: committed.index() })
 }

@@ -52,7 +52,7 @@ impl ResourceMonitor for SystemResourceMonitor {
     }
 
     fn disk_used_bytes(&self, dir: &Path) -> u64 {
-        folder_bytes(dir)
+        measure_directory(dir)
     }
 }
 
@@ -111,10 +111,10 @@ impl ProcessStats {
     }
 }
 
-fn folder_bytes(dir: &Path) -> u64 {
+fn measure_directory(dir: &Path) -> u64 {
     let Ok(entries) = std::fs::read_dir(dir) else { return 0 };
     let sizes = entries.filter_map(Result::ok).map(|entry| match entry.metadata() {
-        Ok(found) if found.is_dir() => folder_bytes(&entry.path()),
+        Ok(found) if found.is_dir() => measure_directory(&entry.path()),
         Ok(found) => found.len(),
         Err(_) => 0,
     });

@@ -63,9 +63,9 @@ pub(crate) fn scan(
             return Err(InvalidManifest(format!("{name} is not a regular file")).into());
         }
         check_name(name)?;
-        let about = entry.metadata()?;
+        let metadata = entry.metadata()?;
         let (size_bytes, crc32c) =
-            match former.and_then(|former| find_linked_file(former, name, &about)) {
+            match former.and_then(|former| find_linked_file(former, name, &metadata)) {
                 Some(known) => (known.size_bytes, known.crc32c),
                 None => checksum(&entry.path())?,
             };
@@ -80,12 +80,12 @@ pub(crate) fn scan(
 fn find_linked_file<'s>(
     snapshot: &'s SnapshotDir,
     name: &str,
-    about: &Metadata,
+    metadata: &Metadata,
 ) -> Option<&'s proto::SnapshotFile> {
     let files = &snapshot.manifest.files;
     let known = &files[files.binary_search_by(|file| file.name.as_str().cmp(name)).ok()?];
-    let there = fs::metadata(snapshot.path().join(name)).ok()?;
-    let is_same = (there.dev(), there.ino()) == (about.dev(), about.ino());
+    let existing = fs::metadata(snapshot.path().join(name)).ok()?;
+    let is_same = (existing.dev(), existing.ino()) == (metadata.dev(), metadata.ino());
     is_same.then_some(known)
 }
 

@@ -13,7 +13,7 @@ mod store;
 pub(crate) mod transfer;
 mod verifier;
 
-pub(crate) use store::{SnapshotStore, remove, remove_notes};
+pub(crate) use store::{SnapshotStore, remove, remove_info_log_and_lock};
 pub(crate) use verifier::SnapshotVerifier;
 
 /// openraft's snapshot type.
@@ -24,7 +24,7 @@ pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotDir>;
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotDir {
     /// The directory that holds its files.
-    folder: Arc<SharedDir>,
+    directory: Arc<SharedDir>,
     /// List of the files.
     pub(crate) manifest: proto::SnapshotManifest,
     /// The result of verifying its block checksums: a description of the damage, if there is any.
@@ -33,11 +33,11 @@ pub(crate) struct SnapshotDir {
 
 impl SnapshotDir {
     pub(crate) fn new(path: PathBuf, manifest: proto::SnapshotManifest) -> Self {
-        Self { folder: Arc::new(SharedDir::new(path)), manifest, verdict: Arc::default() }
+        Self { directory: Arc::new(SharedDir::new(path)), manifest, verdict: Arc::default() }
     }
 
     pub(crate) fn path(&self) -> &Path {
-        self.folder.path()
+        self.directory.path()
     }
 
     /// The index of the first log entry that it does not contain.
@@ -47,6 +47,6 @@ impl SnapshotDir {
 
     /// Marks the snapshot as replaced by a newer one. Its last reader removes it.
     fn retire(&self) {
-        self.folder.retire();
+        self.directory.retire();
     }
 }

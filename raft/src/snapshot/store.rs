@@ -65,7 +65,7 @@ impl SnapshotStore {
         let dir = self.root.join(BUILDING);
         remove(&dir)?;
         let contents = self.engine.checkpoint(&dir)?;
-        remove_notes(&dir)?;
+        remove_info_log_and_lock(&dir)?;
         let manifest = proto::SnapshotManifest {
             last_log_id: contents.meta.applied,
             membership: Some(contents.membership),
@@ -158,7 +158,7 @@ pub(crate) fn remove(dir: &Path) -> io::Result<()> {
 
 /// Removes RocksDB's info log and lock file, which opening the checkpoint creates. They are not
 /// part of the snapshot.
-pub(crate) fn remove_notes(dir: &Path) -> io::Result<()> {
+pub(crate) fn remove_info_log_and_lock(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();

@@ -26,7 +26,7 @@ use super::relearn::relearn;
 use super::survey::{LearnedMembership, MemberSurvey, name_nodes};
 use crate::convert;
 use crate::integrity::Integrity;
-use crate::log::{LogStore, note_cluster};
+use crate::log::{LogStore, write_cluster_id};
 use crate::members::peers::Peers;
 use crate::network::NodeIdentity;
 use crate::node::RaftNode;
@@ -121,11 +121,11 @@ impl BootstrapContext<'_> {
         loop {
             let survey = MemberSurvey::take(self.peers, self.learned, self.identity).await;
             survey.check_admission()?;
-            let has_lived = self.learned.has_had_leader() || survey.shows_earlier_leader();
-            let waiting = if marked.is_some() || (has_lived && !planted!("wiped-node-votes")) {
+            let has_had_leader = self.learned.has_had_leader() || survey.shows_earlier_leader();
+            let waiting = if marked.is_some() || (has_had_leader && !planted!("wiped-node-votes")) {
                 self.try_relearn(&survey, marked.unwrap_or(LogLoss::Entries), log).await?
             } else {
-                self.try_found(&survey)?
+                self.try_create_cluster(&survey)?
             };
             let reason = match waiting {
                 Ok(mode) => return Ok(mode),
@@ -180,7 +180,7 @@ impl BootstrapContext<'_> {
     }
 
     /// Founds a cluster if all founders have responded; otherwise returns why the node waits.
-    fn try_found(
+    fn try_create_cluster(
         &self,
         survey: &MemberSurvey,
     ) -> Result<Result<BootstrapMode, String>, StartError> {
@@ -204,7 +204,7 @@ impl BootstrapContext<'_> {
                 Some(lowest) => {
                     return Ok(Err(format!("waiting for node {lowest} to choose the cluster ID")));
                 }
-                None => self.store_cluster_id(&draw_cluster_id(self.random))?,
+                None => self.store_cluster_id(&generate_cluster_id(self.random))?,
             }
         }
         Ok(Ok(BootstrapMode::New))
@@ -226,7 +226,7 @@ impl BootstrapContext<'_> {
     }
 
     fn store_cluster_id(&self, id: &str) -> Result<(), StartError> {
-        note_cluster(self.log_db, id).map_err(|error| wrap_io_error(error.into()))?;
+        write_cluster_id(self.log_db, id).map_err(|error| wrap_io_error(error.into()))?;
         self.identity.set_cluster_id(id);
         Ok(())
     }
@@ -245,14 +245,14 @@ pub(super) fn describe_loss(loss: LogLoss) -> &'static str {
 }
 
 /// A random cluster ID.
-pub(crate) fn draw_cluster_id(random: &Random) -> String {
+pub(crate) fn generate_cluster_id(random: &Random) -> String {
     let mut id = [0; 16];
     random(&mut id);
     id.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Why this binary is too old for the responding member's cluster, if it is.
-pub(crate) fn too_new(member: &proto::StatusResponse) -> Option<String> {
+pub(crate) fn describe_unsupported_level(member: &proto::StatusResponse) -> Option<String> {
     let (theirs, known) = (member.cluster_feature_level, proto::FEATURE_LEVEL);
     (theirs > known).then(|| {
         format!(
@@ -265,11 +265,11 @@ pub(crate) fn too_new(member: &proto::StatusResponse) -> Option<String> {
 /// Starts the node's participation in Raft.
 pub(crate) async fn start_participating(
     node: &Arc<RaftNode>,
-    begin: BootstrapMode,
+    mode: BootstrapMode,
     learned: Arc<LearnedMembership>,
 ) -> Result<(), StartError> {
     node.consensus.gate.set_accept_appends(true);
-    match begin {
+    match mode {
         BootstrapMode::Resume | BootstrapMode::Join => node.consensus.gate.set_accept_votes(true),
         BootstrapMode::New => {
             let initialized = node.consensus.raft.initialize(node.network.peers.all()).await;

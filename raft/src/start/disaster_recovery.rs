@@ -62,8 +62,8 @@ pub fn recover(
     data_dir: &Path,
     identity: &proto::Identity,
 ) -> Result<SurvivingState, RecoveryError> {
-    let workshop = data_dir.join(STAGING_DIR);
-    remove(&workshop).map_err(recovery_error)?;
+    let staging = data_dir.join(STAGING_DIR);
+    remove(&staging).map_err(recovery_error)?;
     let engine = Arc::new(
         Engine::open(env.clone(), &data_dir.join("state"), Limits::default())
             .map_err(recovery_error)?,
@@ -74,13 +74,13 @@ pub fn recover(
         ));
     }
     let converted = build_new_state(env, data_dir, &engine, identity);
-    let survived = converted.inspect_err(|_| drop(remove(&workshop)))?;
+    let survived = converted.inspect_err(|_| drop(remove(&staging)))?;
     // It can hold the last copy of writes that the new cluster lacks.
     preserve_quarantine(data_dir, &survived.former_cluster_id).map_err(recovery_error)?;
     // A single rename activates the new state.
-    let made = Engine::folder_of_files(&workshop.join("state")).map_err(recovery_error)?;
-    engine.install(&made).map_err(recovery_error)?;
-    remove(&workshop).map_err(recovery_error)?;
+    let new_state = Engine::folder_of_files(&staging.join("state")).map_err(recovery_error)?;
+    engine.install(&new_state).map_err(recovery_error)?;
+    remove(&staging).map_err(recovery_error)?;
     Ok(survived)
 }
 
@@ -91,16 +91,16 @@ fn build_new_state(
     engine: &Arc<Engine>,
     identity: &proto::Identity,
 ) -> Result<SurvivingState, RecoveryError> {
-    let workshop = data_dir.join(STAGING_DIR);
+    let staging = data_dir.join(STAGING_DIR);
     let log = env.open(&data_dir.join("log"), &LOG_SPEC).map_err(recovery_error)?;
     // Work on a copy, so that the old cluster can use the directory until the conversion is
     // complete.
-    let files = Engine::folder_for_files(&workshop.join("state")).map_err(recovery_error)?;
+    let files = Engine::folder_for_files(&staging.join("state")).map_err(recovery_error)?;
     remove(&files).map_err(recovery_error)?;
     engine.checkpoint(&files).map_err(recovery_error)?;
-    let copy = Engine::open(env.clone(), &workshop.join("state"), Limits::default())
+    let copy = Engine::open(env.clone(), &staging.join("state"), Limits::default())
         .map_err(recovery_error)?;
-    take_snapshot(&data_dir.join("snapshots"), &copy)?;
+    install_pending_snapshot(&data_dir.join("snapshots"), &copy)?;
     apply_log(&*log, &copy)?;
     let (meta, membership) = (copy.meta(), copy.membership().map_err(recovery_error)?);
     // Checked after applying the log, which may hold all the data of a young cluster.
@@ -129,7 +129,7 @@ fn build_new_state(
 }
 
 /// Installs a snapshot that was received but not yet installed, and so is newer than the state.
-fn take_snapshot(dir: &Path, copy: &Engine) -> Result<(), RecoveryError> {
+fn install_pending_snapshot(dir: &Path, copy: &Engine) -> Result<(), RecoveryError> {
     let current = match SnapshotStore::find_current(dir) {
         // The state and the log are complete without it.
         Err(error) if error.kind() == std::io::ErrorKind::InvalidData => None,

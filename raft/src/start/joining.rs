@@ -29,7 +29,7 @@ const FIRST_ID: u64 = 1;
 
 /// What a data directory contains at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FolderContent {
+pub(crate) enum DataDirContent {
     /// No data yet.
     New,
     /// The state of a former cluster, restored or recovered, which has no members.
@@ -48,13 +48,13 @@ impl OwnRecord {
         store: &dyn KvStore,
         options: &Options,
         random: &Random,
-        content: FolderContent,
+        content: DataDirContent,
     ) -> Result<Self, StartError> {
-        let data = |reason: String| StartError::Data {
+        let data_error = |reason: String| StartError::Data {
             dir: options.data_dir.display().to_string(),
             reason,
         };
-        let found = read_node_record(store).map_err(|error| data(error.to_string()))?;
+        let found = read_node_record(store).map_err(|error| data_error(error.to_string()))?;
         let mut own = found.clone().unwrap_or_default();
         if own.node_id != 0 && options.node_id != 0 && own.node_id != options.node_id {
             return Err(StartError::OtherNode {
@@ -63,7 +63,7 @@ impl OwnRecord {
                 wanted: options.node_id,
             });
         }
-        if own.node_id != 0 && options.node_id == 0 && !own.joined && content == FolderContent::New
+        if own.node_id != 0 && options.node_id == 0 && !own.joined && content == DataDirContent::New
         {
             let id = own.node_id;
             return Err(StartError::Options(format!(
@@ -76,13 +76,13 @@ impl OwnRecord {
         if own.node_id == 0 {
             own.node_id = options.node_id;
         }
-        if own.node_id == 0 && content == FolderContent::Restored {
+        if own.node_id == 0 && content == DataDirContent::Restored {
             own.node_id = FIRST_ID;
         }
-        if own.node_id == 0 && content == FolderContent::Data {
+        if own.node_id == 0 && content == DataDirContent::Data {
             let why = "the data belongs to an initial member and does not record its node ID: \
                        specify it with --node-id";
-            return Err(data(why.to_owned()));
+            return Err(data_error(why.to_owned()));
         }
         if own.incarnation == 0 {
             let mut bytes = [0; 8];
@@ -90,7 +90,7 @@ impl OwnRecord {
             own.incarnation = u64::from_le_bytes(bytes).max(1);
         }
         if found.as_ref() != Some(&own) {
-            write_node_record(store, &own).map_err(|error| data(error.to_string()))?;
+            write_node_record(store, &own).map_err(|error| data_error(error.to_string()))?;
         }
         Ok(Self(own))
     }
@@ -132,8 +132,8 @@ pub(crate) async fn check_cluster(
         let request =
             proto::StatusRequest { target: Some(identity.target(0)), ..Default::default() };
         let mut client = channels.client_at_address(addr);
-        let answer = timeout(CLUSTER_ID_TIMEOUT, client.status(request)).await.ok()?.ok()?;
-        Some(answer.into_inner().cluster_id).filter(|id| !id.is_empty())
+        let response = timeout(CLUSTER_ID_TIMEOUT, client.status(request)).await.ok()?.ok()?;
+        Some(response.into_inner().cluster_id).filter(|id| !id.is_empty())
     });
     let found: BTreeSet<String> = join_all(asked).await.into_iter().flatten().collect();
     if found.is_empty() || found.contains(&*own) {
@@ -185,24 +185,24 @@ pub(crate) async fn join(
         };
         let why = match timeout(JOIN_TIMEOUT, channels.client_at_address(addr).join(request)).await
         {
-            Ok(Ok(answer)) => {
-                let answer = answer.into_inner();
-                if !answer.refused.is_empty() {
-                    return Err(StartError::Refused(answer.refused));
+            Ok(Ok(response)) => {
+                let response = response.into_inner();
+                if !response.refused.is_empty() {
+                    return Err(StartError::Refused(response.refused));
                 }
-                let cluster_id = answer.cluster_id.clone();
+                let cluster_id = response.cluster_id.clone();
                 let record = proto::NodeRecord {
-                    node_id: answer.node_id,
+                    node_id: response.node_id,
                     joined: true,
                     cluster_id,
                     ..own.0.clone()
                 };
-                let noted = write_node_record(store, &record);
-                noted.map_err(|error| StartError::Raft(error.to_string()))?;
-                identity.set_node_id(answer.node_id);
-                identity.set_cluster_id(&answer.cluster_id);
-                tracing::info!(node = answer.node_id, "this node is joining the cluster");
-                return Ok(answer.node_id);
+                let written = write_node_record(store, &record);
+                written.map_err(|error| StartError::Raft(error.to_string()))?;
+                identity.set_node_id(response.node_id);
+                identity.set_cluster_id(&response.cluster_id);
+                tracing::info!(node = response.node_id, "this node is joining the cluster");
+                return Ok(response.node_id);
             }
             Ok(Err(status)) => describe_failure(&status, channels.has_certificate()),
             Err(_) => "no response".to_owned(),

@@ -217,7 +217,7 @@ impl StartingNode {
         let formed =
             disaster_recovery::form_single_node_cluster(&self.options, engine, log, &**log_db)
                 .await;
-        formed.map_err(|e| self.storage.failed(e))
+        formed.map_err(|e| self.storage.data_error(e))
     }
 
     /// Starts serving other nodes. Votes and entries are rejected until the gate opens.
@@ -233,8 +233,8 @@ impl StartingNode {
         };
         let is_new = !found.initialized;
         let handler = Arc::new(Handler::new(found, identity.clone(), options.starting.clone()));
-        let learned = handler.told();
-        learned.note_own(membership.as_ref());
+        let learned = handler.learned_membership();
+        learned.record_own(membership.as_ref());
         let stop = CancellationToken::new();
         let listen_failed = |e: std::io::Error| StartError::Listen {
             addr: options.peer_addr.clone(),
@@ -294,11 +294,13 @@ impl StartingNode {
         let mut log = self.storage.log.clone();
         storage::install_newer_snapshot(engine, snapshots, &*self.services.spawner)
             .await
-            .map_err(|e| self.storage.failed(e))?;
+            .map_err(|e| self.storage.data_error(e))?;
         self.identity.set_cluster_level(engine.meta().level_in_force());
         let applied_id = engine.meta().applied;
         if let Some(id) = &applied_id {
-            log.align_with_state(convert::log_id(id)).await.map_err(|e| self.storage.failed(e))?;
+            log.align_with_state(convert::log_id(id))
+                .await
+                .map_err(|e| self.storage.data_error(e))?;
         }
         // A power failure may leave a snapshot that is older than the applied state. If the log
         // ends before the applied index, Raft restarts it after that index.
@@ -308,7 +310,7 @@ impl StartingNode {
             }
             _ => log.first_index(),
         };
-        snapshots.forget_before(first).map_err(|e| self.storage.failed(e))?;
+        snapshots.forget_before(first).map_err(|e| self.storage.data_error(e))?;
         Ok(applied_id.map_or(0, |id| id.term))
     }
 
@@ -333,9 +335,9 @@ impl StartingNode {
     /// Publishes whether the log has lost entries and whether the cluster has been founded.
     fn publish_data_status(&self) -> Result<(), StartError> {
         let OpenStorage { engine, log_db, integrity, .. } = &self.storage;
-        let marker = loss_marker::read(&**log_db).map_err(|e| self.storage.failed(e))?;
+        let marker = loss_marker::read(&**log_db).map_err(|e| self.storage.data_error(e))?;
         integrity.set_log_loss(marker.map_or(LogLoss::None, |marker| marker.loss));
-        if !engine.cluster_id().map_err(|e| self.storage.failed(e))?.is_empty() {
+        if !engine.cluster_id().map_err(|e| self.storage.data_error(e))?.is_empty() {
             self.identity.set_founded();
         }
         Ok(())
@@ -350,7 +352,7 @@ impl StartingNode {
         let Self { options, metrics, identity, peers, network, .. } = self;
         let Services { clock, spawner, fence, .. } = &self.services;
         let OpenStorage { engine, log, snapshots, .. } = &self.storage;
-        let (applied_tx, applied) = watch::channel(AppliedPosition::of(&engine.meta()));
+        let (applied_tx, applied) = watch::channel(AppliedPosition::from_meta(&engine.meta()));
         let (revision_tx, revision) = watch::channel(engine.meta().revision);
         let (catalog_tx, catalog) = watch::channel(engine.meta().catalog_revision);
         let machine = StateMachine {
@@ -390,7 +392,7 @@ impl StartingNode {
         let raft =
             run_consensus(&**spawner, raft).await.map_err(|e| StartError::Raft(e.to_string()))?;
         peers.attach(raft.clone());
-        fence_when_it_ends(&raft, fence.clone(), port.stop.clone());
+        fence_when_raft_stops(&raft, fence.clone(), port.stop.clone());
         port.consensus.set(raft.clone());
         Ok(RunningRaft { raft, applied, revision, catalog })
     }
@@ -407,7 +409,7 @@ impl StartingNode {
         let OpenStorage { engine, log, .. } = &self.storage;
         let RunningRaft { raft, applied, .. } = running;
         let leadership = leadership::follow(raft);
-        let patience = options.election_max;
+        let round_timeout = options.election_max;
         let node_id = options.node_id;
         let relearning = watch::Sender::new(mode == BootstrapMode::Relearn);
         let voter = Voter { log: log.clone(), relearning: relearning.subscribe() };
@@ -417,7 +419,7 @@ impl StartingNode {
             let (raft, sole_voter) =
                 (raft.clone(), SoleVoter::new(node_id, raft.clone(), peers.clone(), log.clone()));
             run_consensus(&**spawner, async move {
-                LeaderReads::start(raft, sole_voter, voter_check, patience)
+                LeaderReads::start(raft, sole_voter, voter_check, round_timeout)
             })
             .await
         };
@@ -427,7 +429,7 @@ impl StartingNode {
             voter.clone(),
             leadership.clone(),
             peers.clone(),
-            patience * 2,
+            round_timeout * 2,
         );
         let time = Arc::new(ClusterClock::new(clock.clone()));
         let proposer = Proposer::start(ProposerContext {
@@ -490,7 +492,7 @@ impl StartingNode {
         let OpenStorage { engine, log, log_db, incoming, integrity, .. } = storage;
         let RunningRaft { applied, revision, catalog, .. } = running;
         let transfers = network.transfers().clone();
-        let names = CertificateNames::of(&options, connector.is_ca_shared());
+        let names = CertificateNames::new(&options, connector.is_ca_shared());
         RaftNode {
             options,
             storage: NodeStorage {
@@ -531,7 +533,7 @@ impl StartingNode {
                 lag_clock: Mutex::default(),
                 lag_samples: Mutex::default(),
                 recovered: watch::Sender::new(false),
-                named_cluster: watch::Sender::new(false),
+                initialized_cluster: watch::Sender::new(false),
                 stop,
             },
         }
@@ -541,7 +543,7 @@ impl StartingNode {
 /// Fences the node if Raft stops by itself. That happens only on fatal errors, including those that
 /// no store reported, such as a damaged snapshot that it was sending. Otherwise the process would
 /// keep receiving requests that it can never serve.
-fn fence_when_it_ends(raft: &Raft, fence: Fence, stop: CancellationToken) {
+fn fence_when_raft_stops(raft: &Raft, fence: Fence, stop: CancellationToken) {
     let mut metrics = raft.server_metrics();
     tokio::spawn(async move {
         while metrics.changed().await.is_ok() {}

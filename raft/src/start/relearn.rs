@@ -60,7 +60,7 @@ async fn catch_up(node: &RaftNode, learned: &LearnedMembership) {
         let leadership = *node.consensus.leadership.borrow();
         let confirmed = node.consensus.reads.confirm().await;
         let own = node.network.peers.membership();
-        learned.note_own(own.map(|own| convert::stored_membership_proto(&own)).as_ref());
+        learned.record_own(own.map(|own| convert::stored_membership_proto(&own)).as_ref());
         let survey = MemberSurvey::take(&node.network.peers, learned, &node.network.identity).await;
         let status = node.status();
         let leader = leadership.leader.and_then(|leader| {

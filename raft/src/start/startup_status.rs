@@ -24,12 +24,12 @@ impl StartupStatus {
 
     /// Sets the current step, and returns whether it changed.
     pub(crate) fn set_step(&self, text: &str) -> bool {
-        self.text.send_if_modified(|now| {
-            let other = &**now != text;
-            if other {
-                *now = text.into();
+        self.text.send_if_modified(|current| {
+            let has_changed = &**current != text;
+            if has_changed {
+                *current = text.into();
             }
-            other
+            has_changed
         })
     }
 }

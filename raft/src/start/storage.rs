@@ -8,11 +8,11 @@ use aerodb_engine::Engine;
 use aerodb_engine::kv::{self, ErrorReportingEnv, KvStore};
 use aerodb_proto::{self as proto, LogLoss};
 
-use super::joining::{FolderContent, OwnRecord};
+use super::joining::{DataDirContent, OwnRecord};
 use super::survey::newest_membership;
 use super::{Services, StartError};
 use crate::integrity::{Integrity, StoreOpener};
-use crate::log::{self, LogHooks, LogMetrics, LogStore, note_cluster};
+use crate::log::{self, LogHooks, LogMetrics, LogStore, write_cluster_id};
 use crate::options::Options;
 use crate::runtime::spawn::{Spawner, run_blocking};
 use crate::snapshot::transfer::SnapshotReceiver;
@@ -36,14 +36,14 @@ impl OpenStorage {
     pub(super) async fn open(options: &Options, services: &Services) -> Result<Self, StartError> {
         let Services { env, clock, spawner, registry, limits, fence, .. } = services;
         let dir = &options.data_dir;
-        let data = |error: io::Error| StartError::Data {
+        let data_error = |error: io::Error| StartError::Data {
             dir: dir.display().to_string(),
             reason: error.to_string(),
         };
         let invalid = |error: prometheus::Error| StartError::Options(error.to_string());
-        std::fs::create_dir_all(dir.join("log")).map_err(data)?;
-        checkpoint::clean(dir).map_err(data)?;
-        let integrity = Arc::new(Integrity::open(dir, registry).map_err(data)?);
+        std::fs::create_dir_all(dir.join("log")).map_err(data_error)?;
+        checkpoint::clean(dir).map_err(data_error)?;
+        let integrity = Arc::new(Integrity::open(dir, registry).map_err(data_error)?);
 
         // Once the stores are open, any storage error fences the node (A7).
         let is_open = Arc::new(AtomicBool::new(false));
@@ -84,11 +84,12 @@ impl OpenStorage {
             metrics: LogMetrics::new(registry).map_err(invalid)?,
         };
         let log = LogStore::open(log_db.clone(), spawner.clone(), options.log.clone(), hooks)
-            .map_err(|error| data(error.into()))?;
-        let snapshots = SnapshotStore::open(dir.join("snapshots"), engine.clone()).map_err(data)?;
+            .map_err(|error| data_error(error.into()))?;
+        let snapshots =
+            SnapshotStore::open(dir.join("snapshots"), engine.clone()).map_err(data_error)?;
         let verifier = SnapshotVerifier { engine: engine.clone(), integrity: integrity.clone() };
         let incoming = SnapshotReceiver::open(dir.join("snapshots/incoming"), spawner.clone());
-        let incoming = incoming.await.map_err(data)?.with_verifier(verifier.clone());
+        let incoming = incoming.await.map_err(data_error)?.with_verifier(verifier.clone());
         Ok(Self {
             engine,
             log,
@@ -101,28 +102,28 @@ impl OpenStorage {
         })
     }
 
-    pub(super) fn failed(&self, error: impl std::fmt::Display) -> StartError {
+    pub(super) fn data_error(&self, error: impl std::fmt::Display) -> StartError {
         StartError::Data { dir: self.dir.clone(), reason: error.to_string() }
     }
 
     /// What the data directory holds.
-    pub(super) fn content(&self) -> Result<FolderContent, StartError> {
-        if self.engine.lacks_members().map_err(|error| self.failed(error))? {
-            return Ok(FolderContent::Restored);
+    pub(super) fn content(&self) -> Result<DataDirContent, StartError> {
+        if self.engine.lacks_members().map_err(|error| self.data_error(error))? {
+            return Ok(DataDirContent::Restored);
         }
         let is_empty = self.log.last_log_id().is_none() && self.engine.meta().applied.is_none();
         let is_new = is_empty && self.integrity.log_loss() != LogLoss::Entries;
-        Ok(if is_new { FolderContent::New } else { FolderContent::Data })
+        Ok(if is_new { DataDirContent::New } else { DataDirContent::Data })
     }
 
     /// The ID of this node's cluster; empty if it has none yet. A restored state has a new one.
     pub(super) fn cluster_id(&self, own: &OwnRecord) -> Result<String, StartError> {
-        let applied = self.engine.cluster_id().map_err(|error| self.failed(error))?;
+        let applied = self.engine.cluster_id().map_err(|error| self.data_error(error))?;
         if applied.is_empty() {
             return Ok(own.cluster_id().to_owned());
         }
         if applied != own.cluster_id() {
-            note_cluster(&*self.log_db, &applied).map_err(|error| self.failed(error))?;
+            write_cluster_id(&*self.log_db, &applied).map_err(|error| self.data_error(error))?;
         }
         Ok(applied)
     }
@@ -145,11 +146,11 @@ impl OpenStorage {
             return Ok(None);
         }
         let from = self.next_index_of_state().max(self.log.first_index());
-        let of_log = log::last_membership(&*self.log_db, from).map_err(|e| self.failed(e))?;
+        let of_log = log::last_membership(&*self.log_db, from).map_err(|e| self.data_error(e))?;
         Ok(newest_membership([
             self.integrity.record().membership.clone(),
             self.snapshots.current().and_then(|snapshot| snapshot.manifest.membership),
-            Some(self.engine.membership().map_err(|error| self.failed(error))?),
+            Some(self.engine.membership().map_err(|error| self.data_error(error))?),
             of_log.as_ref().map(convert::stored_membership_proto),
         ]))
     }

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::bootstrap::{REMOVED, too_new};
+use super::bootstrap::{REMOVED, describe_unsupported_level};
 use super::error::StartError;
 use crate::convert;
 use crate::members::peers::Peers;
@@ -26,12 +26,12 @@ pub(crate) struct LearnedMembership(Mutex<Option<proto::StoredMembership>>);
 
 impl LearnedMembership {
     /// Records a membership from another node, ignoring the initial one at index 0.
-    pub(crate) fn note(&self, told: Option<&proto::StoredMembership>) {
-        self.note_own(told.filter(|told| told.log_id.is_some_and(|id| id.index > 0)));
+    pub(crate) fn record(&self, received: Option<&proto::StoredMembership>) {
+        self.record_own(received.filter(|received| received.log_id.is_some_and(|id| id.index > 0)));
     }
 
     /// Records a membership from this node's own data.
-    pub(crate) fn note_own(&self, found: Option<&proto::StoredMembership>) {
+    pub(crate) fn record_own(&self, found: Option<&proto::StoredMembership>) {
         let mut newest = self.0.lock();
         *newest = newest_membership([newest.take(), found.cloned()]);
     }
@@ -85,7 +85,7 @@ impl MemberSurvey {
             }
             let members = known.as_ref().and_then(|known| known.membership.as_ref());
             let survey = Self::ask_members(peers, members, &identity.cluster_id()).await;
-            survey.responses().for_each(|status| learned.note(status.membership.as_ref()));
+            survey.responses().for_each(|status| learned.record(status.membership.as_ref()));
             if learned.newest() == known || survey.check_admission().is_err() {
                 return survey;
             }
@@ -139,7 +139,7 @@ impl MemberSurvey {
 
     /// Fails if a response shows that this node cannot be a member.
     pub(crate) fn check_admission(&self) -> Result<(), StartError> {
-        if let Some(problem) = self.responses().find_map(too_new) {
+        if let Some(problem) = self.responses().find_map(describe_unsupported_level) {
             return Err(StartError::OlderProgram(problem));
         }
         if self.responses().any(|status| status.removed) {

@@ -16,7 +16,7 @@ use crate::network::Lane;
 use crate::propose::{AttemptId, ProposeResult};
 
 /// The maximum number of commands buffered for the stream.
-const AHEAD_MAX: usize = 1_024;
+const BUFFERED_COMMANDS_MAX: usize = 1_024;
 /// The target size of a message. The command that reaches it is the message's last, however large
 /// it is.
 const MESSAGE_BYTES: usize = 64 << 10;
@@ -25,35 +25,35 @@ type AttemptKey = (u64, u64, u32);
 /// The senders for outstanding responses. They are sorted by key, so that a broken stream wakes
 /// callers in a deterministic order. `None` once the response stream has ended, after which nothing
 /// can be sent.
-type PendingAnswers = Arc<Mutex<Option<BTreeMap<AttemptKey, oneshot::Sender<ProposeResult>>>>>;
+type PendingResponses = Arc<Mutex<Option<BTreeMap<AttemptKey, oneshot::Sender<ProposeResult>>>>>;
 
 /// A stream to one leader. If it breaks, the outcome of every command on it is unknown.
 pub(super) struct LeaderStream {
     leader: u64,
     commands: mpsc::Sender<ForwardedCommand>,
-    waiting: PendingAnswers,
+    waiting: PendingResponses,
 }
 
 impl LeaderStream {
     /// Opens a stream; `None` when the leader's address is not known.
     pub(super) fn open(peers: &Peers, leader: u64) -> Option<Self> {
         let mut client = peers.client(leader, Lane::Forward)?;
-        let (commands, queued) = mpsc::channel(AHEAD_MAX);
-        let answers_ended = CancellationToken::new();
+        let (commands, queued) = mpsc::channel(BUFFERED_COMMANDS_MAX);
+        let responses_ended = CancellationToken::new();
         // HTTP/2 closes each direction separately. Without this, the leader would keep accepting
         // commands whose responses can no longer be delivered.
         let requests = batch_commands(queued, peers.clone(), leader)
-            .take_until(answers_ended.clone().cancelled_owned());
-        let waiting: PendingAnswers = Arc::new(Mutex::new(Some(BTreeMap::new())));
+            .take_until(responses_ended.clone().cancelled_owned());
+        let waiting: PendingResponses = Arc::new(Mutex::new(Some(BTreeMap::new())));
         let answers = waiting.clone();
         tokio::spawn(async move {
             let ended = match client.forward(requests).await {
-                Ok(response) => hand_out(response.into_inner(), &answers).await,
+                Ok(response) => deliver_responses(response.into_inner(), &answers).await,
                 Err(status) => Err(status),
             };
             let unanswered = answers.lock().take().unwrap_or_default();
-            answers_ended.cancel();
-            note_end(leader, ended.as_ref().err(), unanswered.len());
+            responses_ended.cancel();
+            log_stream_end(leader, ended.as_ref().err(), unanswered.len());
             if ended.is_err_and(|status| never_connected(&status)) {
                 for reply in unanswered.into_values() {
                     drop(reply.send(ProposeResult::NotTaken { overloaded: false }));
@@ -70,7 +70,7 @@ impl LeaderStream {
     }
 
     /// Sends a command. The receiver gets the response, or fails if the stream breaks.
-    pub(super) fn send(&self, place: AttemptId, command: ForwardedCommand) -> SendOutcome {
+    pub(super) fn send(&self, attempt_id: AttemptId, command: ForwardedCommand) -> SendOutcome {
         // Hold the lock while sending, so that the stream cannot end before the caller is
         // registered.
         let mut waiting = self.waiting.lock();
@@ -78,7 +78,7 @@ impl LeaderStream {
         match self.commands.try_send(command) {
             Ok(()) => {
                 let (tx, rx) = oneshot::channel();
-                waiting.insert((place.session, place.number, place.attempt), tx);
+                waiting.insert((attempt_id.session, attempt_id.number, attempt_id.attempt), tx);
                 SendOutcome::Waiting(rx)
             }
             Err(mpsc::error::TrySendError::Full(_)) => SendOutcome::Full,
@@ -88,9 +88,9 @@ impl LeaderStream {
 }
 
 /// Delivers each response to its caller until the response stream ends.
-async fn hand_out(
+async fn deliver_responses(
     mut responses: Streaming<ForwardResponse>,
-    waiting: &PendingAnswers,
+    waiting: &PendingResponses,
 ) -> Result<(), Status> {
     while let Some(response) = responses.message().await? {
         let mut waiting = waiting.lock();
@@ -107,7 +107,7 @@ async fn hand_out(
 
 /// Logs why a stream ended. That is normal when the leader changes or stops, but if commands are in
 /// flight, it explains why they are resent.
-fn note_end(leader: u64, error: Option<&Status>, unanswered: usize) {
+fn log_stream_end(leader: u64, error: Option<&Status>, unanswered: usize) {
     let reason = error.map_or("closed by the leader", Status::message);
     if unanswered == 0 {
         tracing::debug!(leader, reason, "write forwarding stream to the leader closed");
@@ -171,8 +171,11 @@ mod tests {
     use crate::network::fake::{self, ENDS_ANSWERS, NODE, TestPeerServer};
 
     fn send(link: &LeaderStream, number: u64) -> SendOutcome {
-        let place = AttemptId { session: 1, number, attempt: 1 };
-        link.send(place, ForwardedCommand { session: 1, number, attempt: 1, ..Default::default() })
+        let attempt_id = AttemptId { session: 1, number, attempt: 1 };
+        link.send(
+            attempt_id,
+            ForwardedCommand { session: 1, number, attempt: 1, ..Default::default() },
+        )
     }
 
     async fn answer(link: &LeaderStream, number: u64) -> Option<ProposeResult> {

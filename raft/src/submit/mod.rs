@@ -164,7 +164,7 @@ impl Drop for NumberGuard<'_> {
     fn drop(&mut self) {
         let mut session = self.inner.session.lock();
         if session.id == self.session {
-            session.answered(self.number);
+            session.mark_answered(self.number);
         }
     }
 }
@@ -191,10 +191,11 @@ impl SubmitterState {
             attempt += 1;
             // Time without a leader does not indicate overload, so it is not measured.
             let began = Instant::now();
-            let place = AttemptId { session: numbered.session, number: numbered.number, attempt };
-            match self.send_attempt(place, leader, &command, bytes, deadline).await {
+            let attempt_id =
+                AttemptId { session: numbered.session, number: numbered.number, attempt };
+            match self.send_attempt(attempt_id, leader, &command, bytes, deadline).await {
                 SubmitAttempt::Answered(ProposeResult::Outcome(outcome, stages)) => {
-                    self.window.decided(began);
+                    self.window.record_decision(began);
                     let id = leader.leader.unwrap_or_default();
                     return Ok((
                         outcome,
@@ -212,7 +213,7 @@ impl SubmitterState {
                 }
                 SubmitAttempt::Answered(ProposeResult::NotTaken { overloaded }) => {
                     if overloaded {
-                        self.window.turned_away();
+                        self.window.record_rejection();
                         if !unknown {
                             return Err(Error::Overloaded);
                         }
@@ -249,8 +250,8 @@ impl SubmitterState {
         loop {
             let leader = self.wait_for_leader(deadline).await?;
             let number = self.unnumbered.fetch_add(1, Ordering::Relaxed) + 1;
-            let place = AttemptId { session: 0, number, attempt: 1 };
-            match self.send_attempt(place, leader, &command, bytes, deadline).await {
+            let attempt_id = AttemptId { session: 0, number, attempt: 1 };
+            match self.send_attempt(attempt_id, leader, &command, bytes, deadline).await {
                 SubmitAttempt::Answered(ProposeResult::Outcome(outcome, _)) => return Ok(outcome),
                 _ if Instant::now() >= deadline => return Err(Error::NoLeader),
                 _ => self.wait_before_retry(leader, deadline).await,
@@ -261,20 +262,23 @@ impl SubmitterState {
     /// Sends one attempt, and waits for its response, a leader change or the deadline.
     async fn send_attempt(
         &self,
-        place: AttemptId,
+        attempt_id: AttemptId,
         to: Leadership,
         command: &Arc<Command>,
         bytes: usize,
         deadline: Instant,
     ) -> SubmitAttempt {
         let Some(leader) = to.leader else { return SubmitAttempt::NotSent };
-        let acknowledged =
-            if place.session == 0 { Vec::new() } else { self.session.lock().take_unreported() };
-        let answer = if leader == self.node_id {
-            let (reply, answer) = ReplySender::here();
+        let acknowledged = if attempt_id.session == 0 {
+            Vec::new()
+        } else {
+            self.session.lock().take_unreported()
+        };
+        let response = if leader == self.node_id {
+            let (reply, response) = ReplySender::local();
             let (term, command, arrived) = (to.term, command.clone(), Instant::now());
             self.proposer.submit(PendingCommand {
-                attempt_id: place,
+                attempt_id,
                 term,
                 command,
                 bytes,
@@ -283,25 +287,25 @@ impl SubmitterState {
                 acknowledged,
                 reply,
             });
-            answer
+            response
         } else {
-            let AttemptId { session, number, attempt } = place;
+            let AttemptId { session, number, attempt } = attempt_id;
             let (term, command) = (to.term, command.encode_to_vec().into());
             let command =
                 ForwardedCommand { session, number, attempt, term, command, acknowledged };
-            match self.send(leader, place, command) {
-                SendOutcome::Waiting(answer) => answer,
+            match self.send(leader, attempt_id, command) {
+                SendOutcome::Waiting(response) => response,
                 // Many commands can wait for one leader, as after an election. Retry as the stream
                 // drains.
                 SendOutcome::Full | SendOutcome::Broken => return SubmitAttempt::NotSent,
             }
         };
-        self.wait_for_response(answer, to, deadline).await
+        self.wait_for_response(response, to, deadline).await
     }
 
     async fn wait_for_response(
         &self,
-        answer: oneshot::Receiver<ProposeResult>,
+        response: oneshot::Receiver<ProposeResult>,
         to: Leadership,
         deadline: Instant,
     ) -> SubmitAttempt {
@@ -314,7 +318,7 @@ impl SubmitterState {
         let response_deadline = deadline.min(Instant::now() + RESPONSE_TIMEOUT);
         tokio::select! {
             biased;
-            answer = answer => SubmitAttempt::Answered(answer.unwrap_or(ProposeResult::Unknown)),
+            result = response => SubmitAttempt::Answered(result.unwrap_or(ProposeResult::Unknown)),
             () = replaced => SubmitAttempt::Answered(ProposeResult::Unknown),
             () = tokio::time::sleep_until(response_deadline) => {
                 SubmitAttempt::Answered(ProposeResult::Unknown)
@@ -322,13 +326,13 @@ impl SubmitterState {
         }
     }
 
-    fn send(&self, leader: u64, place: AttemptId, command: ForwardedCommand) -> SendOutcome {
+    fn send(&self, leader: u64, attempt_id: AttemptId, command: ForwardedCommand) -> SendOutcome {
         let mut link = self.link.lock();
         if !link.as_ref().is_some_and(|link| link.serves(leader)) {
             *link = LeaderStream::open(&self.peers, leader);
         }
         match link.as_ref() {
-            Some(link) => link.send(place, command),
+            Some(link) => link.send(attempt_id, command),
             None => SendOutcome::Broken,
         }
     }

@@ -16,7 +16,7 @@ pub(super) struct SessionNumbers {
     next: u64,
     answered: RangeSet,
     /// The number of responses since the last acknowledgement.
-    untold: u32,
+    unreported: u32,
 }
 
 impl SessionNumbers {
@@ -32,18 +32,18 @@ impl SessionNumbers {
     }
 
     /// Records that `number` is answered or abandoned, and so will never be sent again.
-    pub(super) fn answered(&mut self, number: u64) {
+    pub(super) fn mark_answered(&mut self, number: u64) {
         self.answered.insert(number, number);
-        self.untold += 1;
+        self.unreported += 1;
     }
 
     /// Periodically returns all answered numbers for acknowledgement, and otherwise nothing.
     /// Sending all of them makes a lost message harmless, and takes only a few ranges.
     pub(super) fn take_unreported(&mut self) -> Vec<NumberRange> {
-        if self.untold < ACKNOWLEDGE_EVERY {
+        if self.unreported < ACKNOWLEDGE_EVERY {
             return Vec::new();
         }
-        self.untold = 0;
+        self.unreported = 0;
         self.answered.to_proto()
     }
 }
@@ -58,13 +58,13 @@ mod tests {
         let numbers: Vec<u64> =
             (0..2 * u64::from(ACKNOWLEDGE_EVERY)).map(|_| session.take_number()).collect();
         let (first, second) = numbers.split_at(ACKNOWLEDGE_EVERY as usize);
-        first.iter().for_each(|&number| session.answered(number));
+        first.iter().for_each(|&number| session.mark_answered(number));
         assert_eq!(
             session.take_unreported(),
             [NumberRange { first: 1, last: u64::from(ACKNOWLEDGE_EVERY) }]
         );
         assert_eq!(session.take_unreported(), []);
-        second.iter().for_each(|&number| session.answered(number));
+        second.iter().for_each(|&number| session.mark_answered(number));
         assert_eq!(
             session.take_unreported(),
             [NumberRange { first: 1, last: 2 * u64::from(ACKNOWLEDGE_EVERY) }]

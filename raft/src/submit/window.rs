@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use crate::time::min_latency::MinLatency;
 
 /// The window never shrinks below this.
-const PLACES_MIN: f64 = 16.0;
+const SLOTS_MIN: f64 = 16.0;
 /// The number of slots added per round trip of the whole window.
 const GROWTH: f64 = 16.0;
 /// Factor by which the window shrinks when the leader refuses a command.
@@ -39,16 +39,16 @@ pub(crate) struct SubmitWindow {
 }
 
 struct WindowState {
-    open: usize,
-    open_max: usize,
+    in_flight: usize,
+    in_flight_max: usize,
     bytes: usize,
     bytes_max: usize,
     /// The current size of the window, in commands.
-    places: f64,
-    shrunk: Option<Instant>,
+    slots: f64,
+    last_shrink: Option<Instant>,
     /// The average latency of commands in seconds. Initially 0.
-    took: f64,
-    shortest: MinLatency,
+    latency: f64,
+    min_latency: MinLatency,
 }
 
 /// A command's slot in the window, which is released on drop.
@@ -58,17 +58,17 @@ pub(super) struct WindowPermit {
 }
 
 impl SubmitWindow {
-    /// A window of at most `open_max` commands of `bytes_max` bytes in all.
-    pub(crate) fn new(open_max: usize, bytes_max: usize) -> Self {
+    /// A window of at most `in_flight_max` commands of `bytes_max` bytes in all.
+    pub(crate) fn new(in_flight_max: usize, bytes_max: usize) -> Self {
         let state = WindowState {
-            open: 0,
-            open_max,
+            in_flight: 0,
+            in_flight_max,
             bytes: 0,
             bytes_max,
-            places: open_max as f64,
-            shrunk: None,
-            took: 0.0,
-            shortest: MinLatency::default(),
+            slots: in_flight_max as f64,
+            last_shrink: None,
+            latency: 0.0,
+            min_latency: MinLatency::default(),
         };
         Self { state: Arc::new(Mutex::new(state)) }
     }
@@ -84,50 +84,54 @@ impl SubmitWindow {
         if !state.has_room(bytes) {
             return None;
         }
-        state.open += 1;
+        state.in_flight += 1;
         state.bytes += bytes;
         drop(state);
         Some(WindowPermit { window: self.clone(), bytes })
     }
 
     /// Records that the leader has decided a command that was sent at `began`.
-    pub(super) fn decided(&self, began: Instant) {
+    pub(super) fn record_decision(&self, began: Instant) {
         let now = Instant::now();
-        let took = now.duration_since(began).as_secs_f64();
+        let latency = now.duration_since(began).as_secs_f64();
         let mut state = self.state.lock();
-        state.took += (took - state.took) * SMOOTHING;
-        let shortest = state.shortest.note(now, took);
-        if state.estimate_queued(shortest) > WAITING_MAX {
+        state.latency += (latency - state.latency) * SMOOTHING;
+        let min_latency = state.min_latency.record(now, latency);
+        if state.estimate_queued(min_latency) > WAITING_MAX {
             state.shrink(now, WAITING_MAX);
-        } else if (state.open as f64) >= state.places / 2.0 {
+        } else if (state.in_flight as f64) >= state.slots / 2.0 {
             // Grow only if the window is at least half full.
-            state.places = (state.places + GROWTH / state.places).min(state.open_max as f64);
+            state.slots = (state.slots + GROWTH / state.slots).min(state.in_flight_max as f64);
         }
     }
 
     /// Records that the leader has rejected a command as overloaded.
-    pub(super) fn turned_away(&self) {
-        self.state.lock().shrink(Instant::now(), PLACES_MIN);
+    pub(super) fn record_rejection(&self) {
+        self.state.lock().shrink(Instant::now(), SLOTS_MIN);
     }
 }
 
 impl WindowState {
     /// The estimated number of commands that are queued.
-    fn estimate_queued(&self, shortest: f64) -> f64 {
-        self.open as f64 * (1.0 - shortest / self.took.max(shortest).max(f64::MIN_POSITIVE))
+    fn estimate_queued(&self, min_latency: f64) -> f64 {
+        self.in_flight as f64
+            * (1.0 - min_latency / self.latency.max(min_latency).max(f64::MIN_POSITIVE))
     }
 
     fn shrink(&mut self, now: Instant, floor: f64) {
-        if self.shrunk.is_none_or(|shrunk| now.duration_since(shrunk) >= SHRINK_COOLDOWN) {
-            let full = self.places.min(self.open as f64);
-            self.places = (full * SHRINK_FACTOR).max(floor.min(self.places));
-            self.shrunk = Some(now);
+        if self
+            .last_shrink
+            .is_none_or(|last_shrink| now.duration_since(last_shrink) >= SHRINK_COOLDOWN)
+        {
+            let full = self.slots.min(self.in_flight as f64);
+            self.slots = (full * SHRINK_FACTOR).max(floor.min(self.slots));
+            self.last_shrink = Some(now);
         }
     }
 
     fn has_room(&self, bytes: usize) -> bool {
         // A command that exceeds the byte limit is allowed if it is the only one.
-        (self.open as f64) < self.places
+        (self.in_flight as f64) < self.slots
             && (self.bytes == 0 || self.bytes + bytes <= self.bytes_max)
     }
 }
@@ -135,7 +139,7 @@ impl WindowState {
 impl Drop for WindowPermit {
     fn drop(&mut self) {
         let mut state = self.window.state.lock();
-        state.open -= 1;
+        state.in_flight -= 1;
         state.bytes -= self.bytes;
     }
 }
@@ -153,36 +157,36 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn submit_window_shrinks_with_the_leaders_refusals_and_grows_again() {
         let window = SubmitWindow::new(100, 1_000);
-        let places = fill(&window);
-        assert_eq!(places.len(), 100);
+        let slots = fill(&window);
+        assert_eq!(slots.len(), 100);
         assert!(!window.has_room());
         // Simultaneous rejections shrink the window only once.
-        (0..10).for_each(|_| window.turned_away());
-        drop(places);
+        (0..10).for_each(|_| window.record_rejection());
+        drop(slots);
         assert_eq!(fill(&window).len(), 75);
         for _ in 0..50 {
             advance(SHRINK_COOLDOWN).await;
-            let places = fill(&window);
-            window.turned_away();
-            drop(places);
+            let slots = fill(&window);
+            window.record_rejection();
+            drop(slots);
         }
-        assert_eq!(fill(&window).len(), PLACES_MIN as usize);
+        assert_eq!(fill(&window).len(), SLOTS_MIN as usize);
         for _ in 0..2_000 {
-            let places = fill(&window);
-            window.decided(Instant::now());
-            drop(places);
+            let slots = fill(&window);
+            window.record_decision(Instant::now());
+            drop(slots);
         }
         assert_eq!(fill(&window).len(), 100);
     }
 
-    /// Repeatedly fills the window with commands whose latency is `took`, and returns its final
+    /// Repeatedly fills the window with commands whose latency is `latency`, and returns its final
     /// size.
-    async fn settle(window: &SubmitWindow, took: impl Fn(usize) -> Duration) -> usize {
+    async fn settle(window: &SubmitWindow, latency: impl Fn(usize) -> Duration) -> usize {
         for _ in 0..400 {
-            let places = fill(window);
+            let slots = fill(window);
             let began = Instant::now();
-            advance(took(places.len())).await;
-            places.iter().for_each(|_| window.decided(began));
+            advance(latency(slots.len())).await;
+            slots.iter().for_each(|_| window.record_decision(began));
         }
         fill(window).len()
     }
@@ -194,8 +198,9 @@ mod tests {
         assert_eq!(settle(&window, |_| Duration::from_millis(100)).await, 4_096);
         // A leader that decides ten commands per millisecond: all but the first ten are queued.
         let window = SubmitWindow::new(4_096, usize::MAX);
-        window.decided(Instant::now() - Duration::from_millis(1));
-        let settled = settle(&window, |open| Duration::from_micros(100 * open as u64)).await;
+        window.record_decision(Instant::now() - Duration::from_millis(1));
+        let settled =
+            settle(&window, |in_flight| Duration::from_micros(100 * in_flight as u64)).await;
         assert!((384..=700).contains(&settled), "{settled}");
     }
 

@@ -54,7 +54,7 @@ async fn proposer_abandons_entries_in_flight_when_replication_stops() {
     member.disk.sync_ms.store(SYNC_MS, Ordering::Relaxed);
     let caller = Some(proto::Caller { key_id: api_key_id(KEY), ..Default::default() });
     let command = proto::Command { caller, op: Some(insert("a")), ..Default::default() };
-    let (reply, result) = ReplySender::here();
+    let (reply, result) = ReplySender::local();
     proposer.submit(PendingCommand {
         attempt_id: AttemptId { session: 0, number: 0, attempt: 1 },
         term: current.term,

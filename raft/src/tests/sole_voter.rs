@@ -24,7 +24,8 @@ async fn sole_voter_confirms_reads_alone_until_it_votes_for_another() {
     let node = single.handle.node().clone();
     let alone = alone(&node);
     assert_eq!(alone.confirm(), None, "the core of Raft was not asked yet");
-    let point = alone.ask().await.unwrap().expect("it leads, and nobody else is there");
+    let point =
+        alone.request_read_point().await.unwrap().expect("it leads, and nobody else is there");
     single.write(create()).await;
     assert_eq!(alone.confirm(), Some(point));
 
@@ -56,11 +57,11 @@ async fn sole_voter_needs_heartbeats_once_there_is_a_learner() {
     let node = single.handle.node().clone();
     let alone = alone(&node);
     single.handle.read(ReadConsistency::Linearizable, PATIENCE).await.unwrap();
-    assert!(alone.ask().await.unwrap().is_some());
+    assert!(alone.request_read_point().await.unwrap().is_some());
     node.consensus.raft.add_learner(2, MemberAddresses::default(), false).await.unwrap();
     assert_eq!(alone.confirm(), None, "what it had found was before the learner");
     assert_eq!(
-        alone.ask().await.unwrap(),
+        alone.request_read_point().await.unwrap(),
         None,
         "the learner may show what the leader has yet to apply"
     );
@@ -75,7 +76,7 @@ async fn sole_voter_never_confirms_with_three_voters() {
     let group = RaftGroup::start(3, |_| ()).await;
     for id in 1..=3 {
         let alone = alone(&group.node(id).node);
-        assert_eq!(alone.ask().await.unwrap(), None);
+        assert_eq!(alone.request_read_point().await.unwrap(), None);
         assert_eq!(alone.confirm(), None);
     }
 }

@@ -18,9 +18,9 @@ async fn another_voter_confirms_a_leader_in_its_own_term_only() {
     group.node(leader).write(create()).await;
     // A node that knows of the leader supports it in its term.
     group.node(other).read(PATIENCE).await.unwrap();
-    assert_eq!(group.node(other).node.consensus.voter.stands_behind(leader), known.term);
+    assert_eq!(group.node(other).node.consensus.voter.find_supported_term(leader), known.term);
     assert_eq!(
-        group.node(other).node.consensus.voter.stands_behind(other),
+        group.node(other).node.consensus.voter.find_supported_term(other),
         0,
         "it votes for the leader, not for itself"
     );
@@ -28,7 +28,7 @@ async fn another_voter_confirms_a_leader_in_its_own_term_only() {
     let leading = check(&group, leader);
     let point = leading.confirm_by_voter(other, known.term).await.unwrap().expect("two of three");
     assert_eq!(point.term, known.term);
-    assert!(leading.ask().await.unwrap().is_some());
+    assert!(leading.request_read_point().await.unwrap().is_some());
     for (voter, term, why) in [
         (other, known.term - 1, "an earlier term"),
         (other, known.term + 1, "a later term"),
@@ -54,10 +54,18 @@ async fn no_voter_confirms_a_deposed_leader() {
     let after = group.leader_after(before.term).await;
     for other in group.others(deposed) {
         let voter = &group.node(other).node.consensus.voter;
-        assert_eq!(voter.stands_behind(deposed), 0, "node {other} has voted for another since");
-        assert_eq!(voter.stands_behind(after.leader.unwrap()), after.term);
+        assert_eq!(
+            voter.find_supported_term(deposed),
+            0,
+            "node {other} has voted for another since"
+        );
+        assert_eq!(voter.find_supported_term(after.leader.unwrap()), after.term);
     }
-    assert_eq!(check(&group, deposed).ask().await.unwrap(), None, "it reaches nobody");
+    assert_eq!(
+        check(&group, deposed).request_read_point().await.unwrap(),
+        None,
+        "it reaches nobody"
+    );
     group.net.heal();
     group.node(deposed).read(PATIENCE).await.unwrap();
     // A delayed response reaches a leader that already knows it was deposed.
@@ -76,6 +84,6 @@ async fn voter_check_is_not_enough_with_five_voters() {
     let leader = known.leader.unwrap();
     group.node(leader).read(PATIENCE).await.unwrap();
     let leading = check(&group, leader);
-    assert_eq!(leading.ask().await.unwrap(), None);
+    assert_eq!(leading.request_read_point().await.unwrap(), None);
     assert_eq!(leading.confirm_by_voter(group.others(leader)[0], known.term).await.unwrap(), None);
 }

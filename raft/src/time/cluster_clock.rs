@@ -144,15 +144,15 @@ fn compare_clocks(own: i64, others: &[VoterClock]) -> ClockAgreement {
         })
         .collect();
     let agrees =
-        |&&(least, most): &&ClockOffset| least - SKEW_MS_MAX <= own && own <= most + SKEW_MS_MAX;
+        |&&(lower, upper): &&ClockOffset| lower - SKEW_MS_MAX <= own && own <= upper + SKEW_MS_MAX;
     let agreeing: Vec<ClockOffset> = known.iter().filter(agrees).copied().collect();
     if agreeing.len() + 1 >= majority {
-        let mut middles: Vec<i64> =
-            agreeing.iter().map(|(least, most)| least.midpoint(*most)).chain([own]).collect();
-        middles.sort_unstable();
-        return ClockAgreement::Right(own - middles[middles.len() / 2]);
+        let mut midpoints: Vec<i64> =
+            agreeing.iter().map(|(lower, upper)| lower.midpoint(*upper)).chain([own]).collect();
+        midpoints.sort_unstable();
+        return ClockAgreement::Right(own - midpoints[midpoints.len() / 2]);
     }
-    match most_common(&known) {
+    match find_largest_agreement(&known) {
         Some((count, time)) if count >= majority => ClockAgreement::Wrong(own - time),
         _ => ClockAgreement::Unknown,
     }
@@ -160,17 +160,20 @@ fn compare_clocks(own: i64, others: &[VoterClock]) -> ClockAgreement {
 
 /// The number of clocks in the largest group that agrees within the allowed skew, and their time
 /// (Marzullo's algorithm).
-fn most_common(offsets: &[ClockOffset]) -> Option<(usize, i64)> {
+fn find_largest_agreement(offsets: &[ClockOffset]) -> Option<(usize, i64)> {
     let slack = SKEW_MS_MAX / 2;
     let covers = |time: i64| {
-        offsets.iter().filter(|(least, most)| least - slack <= time && time <= most + slack).count()
+        offsets
+            .iter()
+            .filter(|(lower, upper)| lower - slack <= time && time <= upper + slack)
+            .count()
     };
     // The maximum overlap occurs at the start of some interval.
     let begin =
-        offsets.iter().map(|(least, _)| least - slack).max_by_key(|begin| covers(*begin))?;
+        offsets.iter().map(|(lower, _)| lower - slack).max_by_key(|begin| covers(*begin))?;
     let ends =
-        offsets.iter().filter(|(least, most)| least - slack <= begin && begin <= most + slack);
-    let end = ends.map(|(_, most)| most + slack).min()?;
+        offsets.iter().filter(|(lower, upper)| lower - slack <= begin && begin <= upper + slack);
+    let end = ends.map(|(_, upper)| upper + slack).min()?;
     Some((covers(begin), begin.midpoint(end)))
 }
 

@@ -13,18 +13,18 @@ use proto::command::Op;
 use proto::{BuildIndex, ChangeSettings, Command, outcome};
 use tokio::time::{Instant, sleep};
 
-use super::PATIENCE;
+use super::COMMAND_TIMEOUT;
 use crate::node::{NodeConsensus, NodeStorage, RaftNode};
 use crate::runtime::spawn::run_blocking;
 
 /// The number of steps of one build that can be in flight while the next one is read.
-const BUILD_STEPS_UNDER_WAY: usize = 2;
+const STEPS_IN_FLIGHT_MAX: usize = 2;
 /// The maximum number and size of the documents read per schema validation step. Few of them reach
 /// decide.
 const CHECK_DOCUMENTS_PER_STEP: u64 = 2_000;
 const CHECK_BYTES_PER_STEP: usize = 2 << 20;
 /// Error codes of transient step rejections.
-const PASSING_REFUSALS: [&str; 2] = ["prepared_too_early", "restoring"];
+const TRANSIENT_ERROR_CODES: [&str; 2] = ["prepared_too_early", "restoring"];
 /// The delay before retrying a failed step.
 const BUILD_PAUSE: Duration = Duration::from_millis(200);
 
@@ -34,7 +34,7 @@ pub(super) async fn build_indexes(node: Arc<RaftNode>) {
     let (mut catalog, mut leadership) =
         (node.storage.catalog.clone(), node.consensus.leadership.clone());
     loop {
-        if node.consensus.is_leader() && !build(&node).await {
+        if node.consensus.is_leader() && !run_pending_steps(&node).await {
             // A proposal may be decided but not applied yet, or the leader may be changing.
             tokio::select! {
                 () = node.upkeep.stop.cancelled() => return,
@@ -43,7 +43,7 @@ pub(super) async fn build_indexes(node: Arc<RaftNode>) {
             continue;
         }
         if !node.consensus.is_leader() {
-            ask_for_replacement(&node).await;
+            request_index_rebuild(&node).await;
         }
         let changed = tokio::select! {
             () = node.upkeep.stop.cancelled() => return,
@@ -57,7 +57,7 @@ pub(super) async fn build_indexes(node: Arc<RaftNode>) {
 }
 
 /// Runs all pending steps. Returns true if none is left or another node leads.
-pub(super) async fn build(node: &Arc<RaftNode>) -> bool {
+pub(super) async fn run_pending_steps(node: &Arc<RaftNode>) -> bool {
     while node.consensus.is_leader() {
         let engine = node.storage.engine.clone();
         let documents_max = node.options.build_step_documents_max;
@@ -108,10 +108,10 @@ fn due_replacement(view: &StateView) -> Result<Option<ChangeSettings>, QueryErro
 }
 
 /// On a follower, requests a rebuild of indexes that lack entries only on this node.
-async fn ask_for_replacement(node: &Arc<RaftNode>) {
+async fn request_index_rebuild(node: &Arc<RaftNode>) {
     let engine = node.storage.engine.clone();
-    let look = move || due_replacement(&*engine.view()?);
-    let due = run_blocking(node.storage.spawner.as_ref(), look).await;
+    let find = move || due_replacement(&*engine.view()?);
+    let due = run_blocking(node.storage.spawner.as_ref(), find).await;
     if let Ok(Some(change)) = due
         && !change.lacking_indexes.is_empty()
     {
@@ -123,25 +123,26 @@ async fn ask_for_replacement(node: &Arc<RaftNode>) {
 /// read while earlier ones replicate. Decide skips a step whose predecessor ended early, and the
 /// state then says where to resume.
 async fn build_index(node: &Arc<RaftNode>, mut step: BuildIndex) -> bool {
-    let mut under_way = FuturesOrdered::new();
+    let mut in_flight = FuturesOrdered::new();
     loop {
-        let behind = read_behind(&node.storage, node.options.build_step_documents_max, &step);
-        under_way.push_back(submit(&node.consensus, Op::BuildIndex(step)));
-        tokio::pin!(behind);
+        let reading =
+            read_following_step(&node.storage, node.options.build_step_documents_max, &step);
+        in_flight.push_back(submit(&node.consensus, Op::BuildIndex(step)));
+        tokio::pin!(reading);
         let next = loop {
             tokio::select! {
                 biased;
-                Some(done) = under_way.next(), if !under_way.is_empty() => {
+                Some(done) = in_flight.next(), if !in_flight.is_empty() => {
                     if !done {
                         return false;
                     }
                 }
-                next = &mut behind => break next,
+                next = &mut reading => break next,
             }
         };
-        let left = if next.is_some() { BUILD_STEPS_UNDER_WAY - 1 } else { 0 };
-        while under_way.len() > left {
-            if under_way.next().await != Some(true) {
+        let left = if next.is_some() { STEPS_IN_FLIGHT_MAX - 1 } else { 0 };
+        while in_flight.len() > left {
+            if in_flight.next().await != Some(true) {
                 return false;
             }
         }
@@ -154,12 +155,12 @@ async fn build_index(node: &Arc<RaftNode>, mut step: BuildIndex) -> bool {
 
 /// Reads the step after `step`. Returns `None` if there is none or the read fails; the caller then
 /// consults the state again.
-fn read_behind(
+fn read_following_step(
     storage: &NodeStorage,
     documents_max: usize,
     step: &BuildIndex,
 ) -> impl Future<Output = Option<BuildIndex>> + use<> {
-    let place = (!step.last).then(|| BuildIndex {
+    let start = (!step.last).then(|| BuildIndex {
         collection_id: step.collection_id,
         index_id: step.index_id,
         after: step.up_to.clone(),
@@ -167,8 +168,8 @@ fn read_behind(
     });
     let (engine, spawner) = (storage.engine.clone(), storage.spawner.clone());
     async move {
-        let place = place?;
-        let read = move || engine.view()?.build_step_at(place, documents_max);
+        let start = start?;
+        let read = move || engine.view()?.build_step_at(start, documents_max);
         run_blocking(spawner.as_ref(), read).await.ok().flatten()
     }
 }
@@ -176,10 +177,10 @@ fn read_behind(
 /// Proposes a step; true once it is applied.
 pub(super) async fn submit(consensus: &NodeConsensus, op: Op) -> bool {
     let command = Command { op: Some(op), ..Command::default() };
-    match consensus.submitter.submit_internal(command, Instant::now() + PATIENCE).await {
+    match consensus.submitter.submit_internal(command, Instant::now() + COMMAND_TIMEOUT).await {
         Ok(proto::Outcome { result: Some(outcome::Result::Refusal(refusal)), .. }) => {
             let (code, detail) = (refusal.code.as_str(), refusal.detail.as_str());
-            match PASSING_REFUSALS.contains(&code) {
+            match TRANSIENT_ERROR_CODES.contains(&code) {
                 true => tracing::debug!(code, detail, "index build or schema validation postponed"),
                 false => tracing::warn!(code, detail, "index build or schema validation rejected"),
             }

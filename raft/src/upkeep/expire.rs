@@ -15,7 +15,7 @@ use proto::command::Op;
 use proto::{Command, outcome};
 use tokio::time::{Instant, sleep};
 
-use super::PATIENCE;
+use super::COMMAND_TIMEOUT;
 use crate::node::RaftNode;
 use crate::runtime::spawn::run_blocking;
 use crate::time::clock::Clock;
@@ -47,7 +47,7 @@ pub(super) async fn expire_documents(node: Arc<RaftNode>) {
         // Nothing expires until a majority has agreed on the time.
         for &index in expiring.iter().filter(|_| node.upkeep.time.is_agreed()) {
             let cursor = cursors.remove(&index).unwrap_or_default();
-            let cursor = expire_turn(&node, index, cursor, &mut kept).await;
+            let cursor = expire_from_index(&node, index, cursor, &mut kept).await;
             cursors.extend(cursor.map(|cursor| (index, cursor)));
         }
         let idle = expiring.is_empty();
@@ -93,7 +93,7 @@ impl ExpiryCursor {
 }
 
 /// Takes some steps through one index. Returns where to resume, or `None` at the index's end.
-async fn expire_turn(
+async fn expire_from_index(
     node: &Arc<RaftNode>,
     index: (u32, u32),
     mut cursor: ExpiryCursor,
@@ -101,11 +101,11 @@ async fn expire_turn(
 ) -> Option<ExpiryCursor> {
     let mut limit = EXPIRE_ENTRIES_PER_STEP;
     for _ in 0..EXPIRE_STEPS_PER_TURN {
-        let (engine, place, now_ms) =
+        let (engine, from, now_ms) =
             (node.storage.engine.clone(), cursor.from.clone(), node.upkeep.time.now_ms());
-        let look = move || engine.view()?.find_expired(index, place.as_deref(), now_ms, limit);
+        let find = move || engine.view()?.find_expired(index, from.as_deref(), now_ms, limit);
         let expired: Result<ExpirySearch, QueryError> =
-            run_blocking(node.storage.spawner.as_ref(), look).await;
+            run_blocking(node.storage.spawner.as_ref(), find).await;
         let ExpirySearch { mut command, next } = match expired {
             Ok(expired) => expired,
             Err(error) => {
@@ -114,12 +114,16 @@ async fn expire_turn(
             }
         };
         cursor.skip_decided(&mut command);
-        kept.leave_out(&mut command);
+        kept.exclude_from(&mut command);
         let documents = command.documents.len();
         if documents > 0 {
             let seen = command.clone();
             let command = Command { op: Some(Op::Expire(command)), ..Command::default() };
-            match node.consensus.submitter.submit_internal(command, Instant::now() + PATIENCE).await
+            match node
+                .consensus
+                .submitter
+                .submit_internal(command, Instant::now() + COMMAND_TIMEOUT)
+                .await
             {
                 Ok(outcome) => match outcome.result {
                     // Too much for one command. Retry in smaller steps, and finally skip a document
@@ -171,11 +175,11 @@ impl RetainedDocuments {
     }
 
     /// Removes the documents that were kept and have not changed since.
-    fn leave_out(&self, command: &mut proto::ExpireDocuments) {
+    fn exclude_from(&self, command: &mut proto::ExpireDocuments) {
         if !self.documents.is_empty() {
-            let of = command.collection_id;
+            let collection_id = command.collection_id;
             command.documents.retain(|seen| {
-                let kept_at = self.documents.get(&(of, seen.id.clone()));
+                let kept_at = self.documents.get(&(collection_id, seen.id.clone()));
                 kept_at.is_none_or(|revision| seen.revision > *revision)
             });
         }
@@ -192,12 +196,12 @@ impl RetainedDocuments {
             self.since = Some(Instant::now());
         }
         let ids: HashSet<String> = done.kept.into_iter().collect();
-        let stay = seen.documents.iter().filter(|document| ids.contains(&document.id));
-        let stay = stay.map(|document| {
+        let retained = seen.documents.iter().filter(|document| ids.contains(&document.id));
+        let retained = retained.map(|document| {
             ((seen.collection_id, document.id.clone()), revision.max(document.revision))
         });
-        let room = KEPT_DOCUMENTS_MAX.saturating_sub(self.documents.len());
-        self.documents.extend(stay.take(room));
+        let capacity = KEPT_DOCUMENTS_MAX.saturating_sub(self.documents.len());
+        self.documents.extend(retained.take(capacity));
     }
 }
 
@@ -219,7 +223,7 @@ mod tests {
         kept.record_kept(&build_page(&[("a", 3), ("b", 4)]), done, 7);
         // The trigger has updated `a`, and a later write has updated `b`.
         let mut page = build_page(&[("a", 7), ("b", 8), ("c", 5)]);
-        kept.leave_out(&mut page);
+        kept.exclude_from(&mut page);
         assert_eq!(page, build_page(&[("b", 8), ("c", 5)]));
     }
 

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use crate::node::RaftNode;
 
 /// How often a leader checks its quorum.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long heartbeats are suspended, in multiples of `election_max`. A follower withholds its vote
 /// during the first, and another node stands for election within the second.
 const SILENT_ELECTIONS: u32 = 4;
@@ -32,7 +32,7 @@ pub(super) async fn yield_without_majority(node: Arc<RaftNode>) {
         tokio::select! {
             () = node.upkeep.stop.cancelled() => return,
             changed = leadership.changed() => if changed.is_err() { return },
-            () = node.lead_by_majority(), if leads => {}
+            () = node.regulate_heartbeats(), if leads => {}
         }
     }
 }
@@ -40,13 +40,14 @@ pub(super) async fn yield_without_majority(node: Arc<RaftNode>) {
 impl RaftNode {
     /// Sends heartbeats continuously while a majority responds, and intermittently otherwise. Never
     /// returns.
-    async fn lead_by_majority(&self) {
-        let look_every = LOOK_EVERY.max(self.options.heartbeat * PROBE_HEARTBEATS);
+    async fn regulate_heartbeats(&self) {
+        let check_interval = CHECK_INTERVAL.max(self.options.heartbeat * PROBE_HEARTBEATS);
         let begun = self.upkeep.clock.monotonic();
         loop {
-            sleep(look_every).await;
-            let led = || self.upkeep.clock.monotonic().saturating_sub(begun);
-            if self.majority_answer_age().unwrap_or_else(led) <= self.quorum_age_max() {
+            sleep(check_interval).await;
+            let time_as_leader = || self.upkeep.clock.monotonic().saturating_sub(begun);
+            if self.majority_response_age().unwrap_or_else(time_as_leader) <= self.quorum_age_max()
+            {
                 continue;
             }
             tracing::debug!(

@@ -13,7 +13,7 @@ use proto::command::Op;
 use proto::{Command, Outcome, RestoreProblem, outcome};
 use tokio::time::{Instant, sleep};
 
-use super::PATIENCE;
+use super::COMMAND_TIMEOUT;
 use crate::node::RaftNode;
 use crate::runtime::spawn::run_blocking;
 
@@ -100,7 +100,8 @@ async fn run_restore_steps(node: &Arc<RaftNode>) -> bool {
 /// Submits an internal command. Returns `None` if it must be retried later.
 async fn propose(node: &RaftNode, op: Op) -> Option<Outcome> {
     let command = Command { op: Some(op), ..Command::default() };
-    let deciding = node.consensus.submitter.submit_internal(command, Instant::now() + PATIENCE);
+    let deciding =
+        node.consensus.submitter.submit_internal(command, Instant::now() + COMMAND_TIMEOUT);
     deciding.await.inspect_err(|error| tracing::debug!(%error, "snapshot operation postponed")).ok()
 }
 
@@ -112,7 +113,7 @@ pub(super) async fn remove_unneeded(node: &Arc<RaftNode>) {
     let has_no_room = process.disk_free_bytes() < process.disk_size_bytes() / FREE_PARTS;
     for _ in 0..REMOVED_MAX {
         let engine = node.storage.engine.clone();
-        let look = move || {
+        let find = move || {
             let view = engine.view()?;
             if view.feature_level() < proto::FEATURE_LEVEL_7 {
                 return Ok((None, None));
@@ -123,7 +124,7 @@ pub(super) async fn remove_unneeded(node: &Arc<RaftNode>) {
             }
         };
         let found: Result<(Option<u32>, Option<String>), QueryError> =
-            run_blocking(node.storage.spawner.as_ref(), look).await;
+            run_blocking(node.storage.spawner.as_ref(), find).await;
         let op = match found {
             Ok((Some(collection), _)) => Op::PurgeCollection(collection),
             Ok((None, Some(name))) => {

@@ -322,21 +322,24 @@ pub(super) fn network_over(connector: Arc<dyn Connector>) -> PeerClientFactory {
     network_with(connector, 0)
 }
 
-/// Node 1, over connections of `connector`, with a log that begins at `log_begins`.
-fn network_with(connector: Arc<dyn Connector>, log_begins: u64) -> PeerClientFactory {
+/// Node 1, over connections of `connector`, with a log that begins at `first_log_index`.
+fn network_with(connector: Arc<dyn Connector>, first_log_index: u64) -> PeerClientFactory {
     let identity = Arc::new(NodeIdentity::new(1, "127.0.0.1:1", "here"));
     let channels = Arc::new(PeerConnections::new(connector, Arc::new(TaskSpawner), options()));
     PeerClientFactory::new(
         identity,
         channels,
         Arc::new(ThreadSpawner::default()),
-        Arc::new(move || log_begins),
+        Arc::new(move || first_log_index),
     )
 }
 
-/// A client of a node whose log begins at `log_begins`.
-pub(super) async fn client_of_purged(server: &TestPeerServer, log_begins: u64) -> RaftPeerClient {
-    network_with(Arc::new(TcpConnector), log_begins).new_client(NODE, &server.peer()).await
+/// A client of a node whose log begins at `first_log_index`.
+pub(super) async fn client_of_purged(
+    server: &TestPeerServer,
+    first_log_index: u64,
+) -> RaftPeerClient {
+    network_with(Arc::new(TcpConnector), first_log_index).new_client(NODE, &server.peer()).await
 }
 
 pub(super) fn network() -> PeerClientFactory {

@@ -13,7 +13,7 @@ fn task(number: u64, attempt: u32) -> PendingCommand {
         arrived: now,
         taken: now,
         acknowledged: Vec::new(),
-        reply: ReplySender::here().0,
+        reply: ReplySender::local().0,
     }
 }
 

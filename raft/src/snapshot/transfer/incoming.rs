@@ -50,17 +50,17 @@ impl From<manifest::InvalidManifest> for SnapshotReceiveError {
 
 impl From<SnapshotReceiveError> for Status {
     fn from(refused: SnapshotReceiveError) -> Self {
-        let said = refused.to_string();
+        let message = refused.to_string();
         match refused {
-            SnapshotReceiveError::Invalid(_) => Status::invalid_argument(said),
+            SnapshotReceiveError::Invalid(_) => Status::invalid_argument(message),
             SnapshotReceiveError::Superseded(_) | SnapshotReceiveError::Broken(_) => {
-                Status::aborted(said)
+                Status::aborted(message)
             }
-            SnapshotReceiveError::Damaged(_) => Status::data_loss(said),
-            SnapshotReceiveError::Busy => Status::unavailable(said),
+            SnapshotReceiveError::Damaged(_) => Status::data_loss(message),
+            SnapshotReceiveError::Busy => Status::unavailable(message),
             SnapshotReceiveError::Io(_) => {
-                tracing::error!(error = %said, "cannot receive a snapshot");
-                Status::unavailable(said)
+                tracing::error!(error = %message, "cannot receive a snapshot");
+                Status::unavailable(message)
             }
         }
     }
@@ -86,7 +86,7 @@ pub(crate) struct ReceivedSnapshot {
 
 /// Receives snapshots, one at a time.
 pub(crate) struct SnapshotReceiver {
-    store: Arc<Mutex<TransferFolder>>,
+    store: Arc<Mutex<TransferDir>>,
     /// The progress of the current transfer.
     progress: Arc<Mutex<Option<Arc<TransferProgress>>>>,
     spawner: Arc<dyn Spawner>,
@@ -97,7 +97,7 @@ impl SnapshotReceiver {
     /// Receives into `root` (`<data>/snapshots/incoming`). Files of an earlier run are kept if the
     /// transfer can be resumed.
     pub(crate) async fn open(root: PathBuf, spawner: Arc<dyn Spawner>) -> io::Result<Self> {
-        let store = run_blocking(spawner.as_ref(), move || TransferFolder::open(root)).await?;
+        let store = run_blocking(spawner.as_ref(), move || TransferDir::open(root)).await?;
         Ok(Self {
             store: Arc::new(Mutex::new(store)),
             progress: Arc::default(),
@@ -184,7 +184,7 @@ impl SnapshotReceiver {
     /// caller is cancelled.
     async fn with_store<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut TransferFolder) -> Result<T, SnapshotReceiveError> + Send + 'static,
+        work: impl FnOnce(&mut TransferDir) -> Result<T, SnapshotReceiveError> + Send + 'static,
     ) -> Result<T, SnapshotReceiveError> {
         let store = self.store.clone();
         run_blocking(self.spawner.as_ref(), move || work(&mut store.lock())).await
@@ -192,7 +192,7 @@ impl SnapshotReceiver {
 }
 
 /// The incoming directory and its current transfer. Its methods block.
-struct TransferFolder {
+struct TransferDir {
     root: PathBuf,
     /// The number of accepted offers, which makes transfer names unique.
     offers: u64,
@@ -219,18 +219,18 @@ struct PartialFile {
     crc: Option<u32>,
 }
 
-impl TransferFolder {
+impl TransferDir {
     fn open(root: PathBuf) -> io::Result<Self> {
         fs::create_dir_all(&root)?;
         // Names start with the log index, so the last resumable directory is the newest.
-        let mut folders = list_entries(&root)?;
-        folders.sort();
+        let mut directories = list_entries(&root)?;
+        directories.sort();
         let resumable = |path: &PathBuf| {
             manifest::read(path)
                 .is_ok_and(|found| path.file_name().is_some_and(|f| *f == *manifest::name(&found)))
         };
-        let kept = folders.iter().rev().find(|path| resumable(path)).cloned();
-        for path in folders.iter().filter(|path| Some(*path) != kept.as_ref()) {
+        let kept = directories.iter().rev().find(|path| resumable(path)).cloned();
+        for path in directories.iter().filter(|path| Some(*path) != kept.as_ref()) {
             remove(path)?;
         }
         Ok(Self { root, offers: 0, current: None })

@@ -87,9 +87,12 @@ impl Handle {
         let node = &self.node;
         let members = node.network.peers.all();
         let reports = node.upkeep.member_reports.lock();
-        let reported_address = |id: u64| match id == node.options.node_id {
-            true => Some(&node.options.http_addr),
-            false => reports.get(&id).map(|report| &report.status.http_addr),
+        let reported_address = |id: u64| {
+            if id == node.options.node_id {
+                Some(&node.options.http_addr)
+            } else {
+                reports.get(&id).map(|report| &report.status.http_addr)
+            }
         };
         members
             .into_iter()
@@ -412,11 +415,10 @@ impl Handle {
                 recovery: status.recovery,
                 is_diverged: diverged.contains(&id),
                 integrity: status.integrity.unwrap_or_default(),
-                snapshot_transfer: match is_self {
-                    true => node.network.incoming.progress(),
-                    false => {
-                        sending.iter().find(|(to, ..)| *to == id).map(|&(_, done, all)| (done, all))
-                    }
+                snapshot_transfer: if is_self {
+                    node.network.incoming.progress()
+                } else {
+                    sending.iter().find(|(to, ..)| *to == id).map(|&(_, done, all)| (done, all))
                 },
             });
         }

@@ -15,24 +15,21 @@ pub(crate) struct Leadership {
 /// Follows the leader that openraft reports, until Raft stops.
 pub(crate) fn follow(raft: &Raft) -> watch::Receiver<Leadership> {
     let mut metrics = raft.server_metrics();
-    let read = |metrics: &mut dyn FnMut() -> (u64, u64, bool)| {
-        let (term, voted_for, leads) = metrics();
-        Leadership { term, leader: leads.then_some(voted_for) }
-    };
-    let mut now = {
+    let read_leadership = {
         let metrics = metrics.clone();
         move || {
             let metrics = metrics.borrow_watched();
             let (term, voted_for) = (metrics.vote.leader_id.term, metrics.vote.leader_id.voted_for);
             // A restarted leader finds its own committed vote on disk, but no longer leads.
-            let former = voted_for == metrics.id && !metrics.state.is_leader();
-            (term, voted_for, metrics.vote.committed && !former)
+            let is_former_leader = voted_for == metrics.id && !metrics.state.is_leader();
+            let is_elected = metrics.vote.committed && !is_former_leader;
+            Leadership { term, leader: is_elected.then_some(voted_for) }
         }
     };
-    let (tx, rx) = watch::channel(read(&mut now));
+    let (tx, rx) = watch::channel(read_leadership());
     tokio::spawn(async move {
         while metrics.changed().await.is_ok() {
-            let leadership = read(&mut now);
+            let leadership = read_leadership();
             tx.send_if_modified(|current| std::mem::replace(current, leadership) != leadership);
         }
     });

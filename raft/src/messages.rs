@@ -109,9 +109,10 @@ impl Messages {
         if to == self.peers.node_id() {
             return self.inboxes.deliver(to, message).map_err(|status| convert_status(to, &status));
         }
-        match self.peers.is_member(to) {
-            true => self.outboxes.send(to, message),
-            false => Err(MessageError::UnknownNode(to)),
+        if self.peers.is_member(to) {
+            self.outboxes.send(to, message)
+        } else {
+            Err(MessageError::UnknownNode(to))
         }
     }
 
@@ -192,9 +193,10 @@ impl Messages {
 }
 
 fn build_message(topic: &str, body: Bytes) -> Result<proto::PeerMessage, MessageError> {
-    match body.len() > MESSAGE_BYTES_MAX {
-        true => Err(MessageError::TooLarge),
-        false => Ok(proto::PeerMessage { topic: topic.to_owned(), body }),
+    if body.len() > MESSAGE_BYTES_MAX {
+        Err(MessageError::TooLarge)
+    } else {
+        Ok(proto::PeerMessage { topic: topic.to_owned(), body })
     }
 }
 

@@ -123,12 +123,13 @@ impl RaftNode {
         let is_silent = |id: &&u64| **id != self.options.node_id && !reached.contains(*id);
         let silent: Vec<String> =
             voters.iter().filter(is_silent).map(|id| format!("node {id}")).collect();
-        match voters.len() - silent.len() > voters.len() / 2 {
-            true => "no leader has the support of a majority; waiting for an election".into(),
-            false => format!(
+        if voters.len() - silent.len() > voters.len() / 2 {
+            "no leader has the support of a majority; waiting for an election".into()
+        } else {
+            format!(
                 "a majority of the voters is unreachable: no response from {}",
                 silent.join(", ")
-            ),
+            )
         }
     }
 }

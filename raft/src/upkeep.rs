@@ -407,9 +407,10 @@ async fn collect_garbage(node: Arc<RaftNode>) {
     let before_ms = now_ms.saturating_sub(node.storage.engine.limits().idempotency_ms);
     let find = move || {
         let old = view.idempotency_before(before_ms, KEYS_PER_ROUND)?;
-        let ahead = match view.feature_level() >= proto::FEATURE_LEVEL_6 {
-            true => view.idempotency_ahead(now_ms, KEYS_PER_ROUND)?,
-            false => Vec::new(),
+        let ahead = if view.feature_level() >= proto::FEATURE_LEVEL_6 {
+            view.idempotency_ahead(now_ms, KEYS_PER_ROUND)?
+        } else {
+            Vec::new()
         };
         Ok((old, ahead))
     };

@@ -60,13 +60,12 @@ impl CertificateNames {
             );
         }
         let is_match: bool = shared.join_token.as_bytes().ct_eq(token.as_bytes()).into();
-        match is_match {
-            true => Ok(()),
-            false => {
-                Err("the join token does not match the cluster's: use the same join_token_file as \
+        if is_match {
+            Ok(())
+        } else {
+            Err("the join token does not match the cluster's: use the same join_token_file as \
                  the members"
-                    .to_owned())
-            }
+                .to_owned())
         }
     }
 

@@ -254,9 +254,10 @@ impl RaftNode {
         // Each reachable voter reports whether it can reach the learner. A voter that is recovering
         // from a lost disk is ignored: it does not vote yet, and may be waiting for the node that
         // this learner is to replace.
-        let reached_by = |voter: u64, id: u64| match voter == self.options.node_id {
-            true => Some(fresh(id).is_some()),
-            false => {
+        let reached_by = |voter: u64, id: u64| {
+            if voter == self.options.node_id {
+                Some(fresh(id).is_some())
+            } else {
                 let report = fresh(voter).filter(|report| !report.status.recovering);
                 report.map(|report| report.status.reaches.contains(&id))
             }

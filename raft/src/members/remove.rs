@@ -89,12 +89,14 @@ impl RaftNode {
         }
         if has_majority(&voters, &up) && has_majority(&rest, &up) {
             // Chunks missing on all nodes are lost and do not delay the removal.
-            let fetches = |voter: &u64| match *voter == self.options.node_id {
-                true => self.storage.files.lock().fetching,
-                false => self
-                    .upkeep
-                    .member_report(*voter)
-                    .is_some_and(|report| report.status.fetches_files),
+            let fetches = |voter: &u64| {
+                if *voter == self.options.node_id {
+                    self.storage.files.lock().fetching
+                } else {
+                    self.upkeep
+                        .member_report(*voter)
+                        .is_some_and(|report| report.status.fetches_files)
+                }
             };
             let fetching: BTreeSet<u64> = rest.iter().copied().filter(fetches).collect();
             let complete = up.difference(&fetching).copied().collect();

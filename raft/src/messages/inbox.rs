@@ -101,9 +101,10 @@ impl Inboxes {
         let answer = answered.await.map_err(|_| {
             Status::aborted("the receiving service dropped the request without responding")
         })?;
-        match answer.len() > MESSAGE_BYTES_MAX {
-            true => Err(Status::aborted("the response is too large")),
-            false => Ok(answer),
+        if answer.len() > MESSAGE_BYTES_MAX {
+            Err(Status::aborted("the response is too large"))
+        } else {
+            Ok(answer)
         }
     }
 

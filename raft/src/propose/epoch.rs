@@ -599,9 +599,10 @@ impl<'a> Epoch<'a> {
             let now = Instant::now();
             for (_, task, outcome) in ready {
                 let stages = task.stages(task.taken, now);
-                task.reply.send(match confirmed {
-                    true => ProposeResult::Outcome(outcome, Some(stages)),
-                    false => ProposeResult::NotTaken { overloaded: false },
+                task.reply.send(if confirmed {
+                    ProposeResult::Outcome(outcome, Some(stages))
+                } else {
+                    ProposeResult::NotTaken { overloaded: false }
                 });
             }
         });

@@ -60,9 +60,10 @@ impl IntakeSender {
     /// Queues `task`, or rejects it immediately if the intake is full.
     pub(super) fn submit(&self, task: PendingCommand) {
         let (bytes, before) = (task.bytes, self.bytes.fetch_add(task.bytes, Ordering::Relaxed));
-        let refused = match before + bytes > self.bytes_max {
-            true => Err(mpsc::error::TrySendError::Full(task)),
-            false => self.tasks.try_send(task),
+        let refused = if before + bytes > self.bytes_max {
+            Err(mpsc::error::TrySendError::Full(task))
+        } else {
+            self.tasks.try_send(task)
         };
         if let Err(refused) = refused {
             self.bytes.fetch_sub(bytes, Ordering::Relaxed);

@@ -230,12 +230,11 @@ fn describe_failure(status: &Status, has_certificate: bool) -> String {
             ErrorKind::BrokenPipe | ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof
         )
     });
-    match broke && !has_certificate {
-        true => {
-            "the member closed the connection; if the members use certificates, this node also \
+    if broke && !has_certificate {
+        "the member closed the connection; if the members use certificates, this node also \
              needs one (--cert-dir)"
-                .to_owned()
-        }
-        false => cause.to_string(),
+            .to_owned()
+    } else {
+        cause.to_string()
     }
 }

@@ -180,9 +180,10 @@ pub(super) async fn submit(consensus: &NodeConsensus, op: Op) -> bool {
     match consensus.submitter.submit_internal(command, Instant::now() + COMMAND_TIMEOUT).await {
         Ok(proto::Outcome { result: Some(outcome::Result::Refusal(refusal)), .. }) => {
             let (code, detail) = (refusal.code.as_str(), refusal.detail.as_str());
-            match TRANSIENT_ERROR_CODES.contains(&code) {
-                true => tracing::debug!(code, detail, "index build or schema validation postponed"),
-                false => tracing::warn!(code, detail, "index build or schema validation rejected"),
+            if TRANSIENT_ERROR_CODES.contains(&code) {
+                tracing::debug!(code, detail, "index build or schema validation postponed")
+            } else {
+                tracing::warn!(code, detail, "index build or schema validation rejected")
             }
             false
         }

@@ -38,9 +38,10 @@ pub(super) async fn expire_documents(node: Arc<RaftNode>) {
     let mut cursors: HashMap<(u32, u32), ExpiryCursor> = HashMap::new();
     let mut kept = RetainedDocuments::default();
     loop {
-        let expiring = match node.consensus.is_leader() {
-            true => node.storage.engine.view().map(|view| view.expiring()).unwrap_or_default(),
-            false => Vec::new(),
+        let expiring = if node.consensus.is_leader() {
+            node.storage.engine.view().map(|view| view.expiring()).unwrap_or_default()
+        } else {
+            Vec::new()
         };
         cursors.retain(|index, _| expiring.contains(index));
         kept.forget_old();

@@ -67,9 +67,10 @@ impl PlaceArea {
         match self {
             PlaceArea::Circle(center, distance) => center.distance(place) <= *distance,
             PlaceArea::Box(from, to) => {
-                let is_between = match from.longitude <= to.longitude {
-                    true => (from.longitude..=to.longitude).contains(&place.longitude),
-                    false => place.longitude >= from.longitude || place.longitude <= to.longitude,
+                let is_between = if from.longitude <= to.longitude {
+                    (from.longitude..=to.longitude).contains(&place.longitude)
+                } else {
+                    place.longitude >= from.longitude || place.longitude <= to.longitude
                 };
                 (is_between || place.is_pole())
                     && (from.latitude..=to.latitude).contains(&place.latitude)
@@ -146,22 +147,24 @@ fn bound_circle(center: Place, distance: f64) -> Vec<PlaceBox> {
         longitude if longitude > 180.0 => longitude - 360.0,
         longitude => longitude,
     };
-    match width >= 180.0 {
-        true => vec![[-180.0, south, 180.0, north]],
-        false => split_at_antimeridian(
+    if width >= 180.0 {
+        vec![[-180.0, south, 180.0, north]]
+    } else {
+        split_at_antimeridian(
             wrap(center.longitude - width),
             wrap(center.longitude + width),
             south,
             north,
-        ),
+        )
     }
 }
 
 /// One box, or two if it crosses the antimeridian.
 fn split_at_antimeridian(west: f64, east: f64, south: f64, north: f64) -> Vec<PlaceBox> {
-    match west <= east {
-        true => vec![[west, south, east, north]],
-        false => vec![[west, south, 180.0, north], [-180.0, south, east, north]],
+    if west <= east {
+        vec![[west, south, east, north]]
+    } else {
+        vec![[west, south, 180.0, north], [-180.0, south, east, north]]
     }
 }
 

@@ -32,9 +32,10 @@ impl Place {
     /// # Errors
     /// If a coordinate is out of range, such as a latitude of 200.
     pub fn new(longitude: f64, latitude: f64) -> Result<Self, PlaceError> {
-        match longitude.abs() <= 180.0 && latitude.abs() <= 90.0 {
-            true => Ok(Self { longitude, latitude }),
-            false => Err(PlaceError(longitude, latitude)),
+        if longitude.abs() <= 180.0 && latitude.abs() <= 90.0 {
+            Ok(Self { longitude, latitude })
+        } else {
+            Err(PlaceError(longitude, latitude))
         }
     }
 

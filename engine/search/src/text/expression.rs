@@ -39,10 +39,7 @@ pub(crate) fn parse_web_syntax(text: &str, analysis: &TextAnalysis) -> Option<Se
             }
             node = parse_web_token(word, analysis);
         }
-        all.extend(match negated {
-            true => node.map(|node| SearchNode::Not(Box::new(node))),
-            false => node,
-        });
+        all.extend(if negated { node.map(|node| SearchNode::Not(Box::new(node))) } else { node });
     }
     alternatives.extend(SearchNode::all(all));
     SearchNode::any(alternatives)
@@ -204,10 +201,7 @@ impl OperatorReader<'_> {
         self.rest = self.rest.trim_start();
         let text = self.analysis.normalize_operators(&text);
         let words = without_clitics(&text, self.analysis.tokenize_query(&text));
-        Ok(match is_prefix {
-            true => SearchNode::prefix_phrase(words),
-            false => SearchNode::phrase(words),
-        })
+        Ok(if is_prefix { SearchNode::prefix_phrase(words) } else { SearchNode::phrase(words) })
     }
 
     fn build_error(&self, problem: &str) -> SearchError {

@@ -61,9 +61,10 @@ impl VectorCenters {
         let mut groups: Vec<(f32, u16)> =
             centers.map(|(group, center)| (dot_product(center, vector), group as u16)).collect();
         groups.sort_by(|a, b| b.0.total_cmp(&a.0).then(a.1.cmp(&b.1)));
-        match groups.is_empty() {
-            true => vec![0],
-            false => groups.into_iter().map(|(_, group)| group).collect(),
+        if groups.is_empty() {
+            vec![0]
+        } else {
+            groups.into_iter().map(|(_, group)| group).collect()
         }
     }
 }

@@ -19,6 +19,7 @@ mod pinning;
 pub(crate) mod polymorphic;
 mod query;
 mod search;
+mod select;
 mod semi_join;
 mod stable;
 mod system_columns;

@@ -1,54 +1,27 @@
-//! Binds queries: `SELECT`, `VALUES`, set operations and `WITH`.
+//! Binds the outer structure of a query: `WITH`, set operations, `VALUES` and `LIMIT`.
 //!
-//! [`QueryBinder::bind_statement`] handles the clauses that all queries share, and dispatches on
-//! the body. A `SELECT` becomes a chain of plan nodes in SQL's evaluation order: `FROM`, `WHERE`,
-//! aggregation, `HAVING`, windows, set-returning calls, projection, sort, `DISTINCT` and `LIMIT`.
-//!
-//! Every query writes its output columns to consecutive slots (see `plan`), starting at `base`.
-//! Sort keys that are not in the select list follow as hidden columns.
+//! [`QueryBinder::bind_statement`] is the entry point, also for subqueries. It leaves a `SELECT`
+//! body to `select` and a write to `modify`. The plan of every query writes its output columns to
+//! consecutive slots (see `plan`), of which the first is called `base`.
 
 use std::sync::Arc;
 
 use super::expr::{assign, convert, unify_types};
 use super::from::rename_fields;
 use super::optimize::optimize;
-use super::{NameScope, PendingCalls, QueryBinder, QueryOutput, VisibleCte, describe_columns};
+use super::{PendingCalls, QueryBinder, QueryOutput, VisibleCte, describe_columns};
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::tree::*;
-use crate::{IndexKind, SqlResult, SqlType, SqlValue, TableField};
+use crate::{SqlResult, SqlType, SqlValue};
 
-type NamedExprs = Vec<(String, BoundExpr)>;
-
-/// The name that PostgreSQL gives to an output column.
-fn guess_name(expr: &SyntaxExpr) -> Option<String> {
-    match expr {
-        SyntaxExpr::Name(path, _) => path.last().cloned(),
-        SyntaxExpr::Field(_, name) => Some(name.clone()),
-        SyntaxExpr::Call(call) => Some(call.name.name.clone()),
-        SyntaxExpr::Cast(operand, _) => guess_name(operand),
-        SyntaxExpr::Operator(symbol, operands, _) if symbol.starts_with('[') => {
-            guess_name(&operands[0])
-        }
-        SyntaxExpr::Case { .. } => Some("case".to_owned()),
-        SyntaxExpr::Array(_) | SyntaxExpr::Subquery(SubqueryKind::Array, _) => {
-            Some("array".to_owned())
-        }
-        SyntaxExpr::Subquery(SubqueryKind::Exists, _) => Some("exists".to_owned()),
-        SyntaxExpr::Subquery(_, query) => match &query.body {
-            QueryBody::Select(select)
-                if let [SelectItem::Expr(only, alias)] = &select.items[..] =>
-            {
-                alias.clone().or_else(|| guess_name(only))
-            }
-            _ => None,
-        },
-        _ => None,
-    }
-}
+pub(super) type NamedExprs = Vec<(String, BoundExpr)>;
 
 /// The position of the output column that a sort or group key refers to, by name or by number.
-fn find_output(key: &SyntaxExpr, outputs: &[(String, BoundExpr)]) -> SqlResult<Option<usize>> {
+pub(super) fn find_output(
+    key: &SyntaxExpr,
+    outputs: &[(String, BoundExpr)],
+) -> SqlResult<Option<usize>> {
     match key {
         SyntaxExpr::Constant(SqlValue::Int(number), _)
             if (1..=outputs.len() as i64).contains(number) =>
@@ -74,38 +47,7 @@ fn find_output(key: &SyntaxExpr, outputs: &[(String, BoundExpr)]) -> SqlResult<O
     }
 }
 
-/// Fails if `expr` reads one of the `ungrouped` slots outside the expressions in `keys`.
-fn check_grouping(expr: &BoundExpr, keys: &[BoundExpr], ungrouped: &[usize]) -> SqlResult<()> {
-    if keys.contains(expr) {
-        return Ok(());
-    }
-    if expr.operands.is_empty() && expr.reads(|slot| ungrouped.contains(&slot)) {
-        bail!("42803", "a column must appear in GROUP BY or be used in an aggregate function");
-    }
-    with_stack(|| {
-        expr.operands.iter().try_for_each(|operand| check_grouping(operand, keys, ungrouped))
-    })
-}
-
-/// The slots of `scope` that can differ within a group. Grouping by a table's primary key fixes all
-/// of its columns.
-fn list_ungrouped(scope: &NameScope, keys: &[BoundExpr]) -> Vec<usize> {
-    let is_key = |slot: usize| keys.iter().any(|key| key.as_slot() == Some(slot));
-    let mut varying = scope.clone();
-    varying.relations.retain(|relation| {
-        let indexes = relation.table.iter().flat_map(|table| &table.definition.indexes);
-        let is_grouped = |field: &TableField| match field {
-            TableField::Column(at) => is_key(relation.base + at),
-            TableField::Undeclared(_) => false,
-        };
-        !indexes
-            .filter(|index| index.kind == IndexKind::Primary)
-            .any(|index| index.fields.iter().all(is_grouped))
-    });
-    varying.list_slots().into_iter().filter(|slot| !is_key(*slot)).collect()
-}
-
-fn sort_rows(
+pub(super) fn sort_rows(
     input: PlanNode,
     slots: std::ops::Range<usize>,
     keys: Vec<(usize, SortDirection)>,
@@ -118,7 +60,10 @@ fn sort_rows(
 }
 
 /// References to consecutive slots from `base` on, with the names and types of `columns`.
-fn name_slots(columns: impl IntoIterator<Item = (String, SqlType)>, base: usize) -> NamedExprs {
+pub(super) fn name_slots(
+    columns: impl IntoIterator<Item = (String, SqlType)>,
+    base: usize,
+) -> NamedExprs {
     columns
         .into_iter()
         .zip(base..)
@@ -356,233 +301,5 @@ impl QueryBinder<'_> {
         );
         let columns = name_slots((1..).map(|number| format!("column{number}")).zip(types), base);
         Ok(QueryOutput { plan: PlanNode::Values(rows, base), columns })
-    }
-
-    /// Binds a select list or `RETURNING` list, and expands each `*`.
-    pub(super) fn bind_items(&mut self, items: &[SelectItem]) -> SqlResult<NamedExprs> {
-        let mut outputs = Vec::new();
-        for item in items {
-            let columns = match item {
-                SelectItem::Expr(expr, alias) => {
-                    let name =
-                        alias.clone().or_else(|| guess_name(expr)).unwrap_or("?column?".to_owned());
-                    outputs.push((name, self.bind_expr(expr)?));
-                    continue;
-                }
-                SelectItem::Star(None, _) => {
-                    match self.scopes.last().filter(|scope| !scope.relations.is_empty()) {
-                        Some(scope) => scope.columns.clone(),
-                        None => bail!("42601", "SELECT * with no tables specified is not valid"),
-                    }
-                }
-                SelectItem::Star(Some(row), _) => self.spread_row(row)?,
-            };
-            if let SelectItem::Star(row, position) = item {
-                self.pin_star(row.as_ref(), &columns, *position)?;
-            }
-            for (name, column) in columns {
-                outputs.push((name, self.note_use(column)?));
-            }
-        }
-        Ok(outputs)
-    }
-
-    /// Expands `row.*` into the columns of a relation or the fields of a composite value.
-    pub(super) fn spread_row(&mut self, row: &SyntaxExpr) -> SqlResult<NamedExprs> {
-        let mut relations = self.scopes.iter().rev().flat_map(|scope| &scope.relations);
-        if let SyntaxExpr::Name(path, _) = row
-            && let Some(relation) = relations.find(|it| Some(&it.name) == path.last())
-        {
-            return Ok(relation.list_columns());
-        }
-        let row = self.bind_expr(row)?;
-        let SqlType::Row(row_type) = &row.result else {
-            bail!("42809", "type {} is not composite", row.result)
-        };
-        let read = |(at, (name, result)): (usize, &(String, SqlType))| {
-            Ok((
-                name.clone(),
-                BoundExpr::new(
-                    ExprKind::Field(at),
-                    vec![self.note_use(row.clone())?],
-                    result.clone(),
-                ),
-            ))
-        };
-        row_type.fields.iter().enumerate().map(read).collect()
-    }
-
-    /// Adds a projection of `outputs`, of which the first `visible` are the query's columns. Also
-    /// returns its first slot.
-    pub(super) fn project(
-        &mut self,
-        input: PlanNode,
-        outputs: NamedExprs,
-        visible: usize,
-    ) -> SqlResult<(QueryOutput, usize)> {
-        let base = self.allocate_slots(outputs.len())?;
-        let columns = name_slots(
-            outputs[..visible].iter().map(|(name, it)| (name.clone(), it.result.clone())),
-            base,
-        );
-        let plan = PlanNode::Project(
-            Box::new(input),
-            outputs.into_iter().map(|(_, expr)| expr).collect(),
-            base,
-        );
-        Ok((QueryOutput { plan, columns }, base))
-    }
-
-    /// The position of a sort key in `outputs`, to which it is added if necessary.
-    fn place_key(
-        &mut self,
-        key: &SyntaxExpr,
-        outputs: &mut NamedExprs,
-        visible: usize,
-    ) -> SqlResult<usize> {
-        if let Some(at) = find_output(key, &outputs[..visible])? {
-            return Ok(at);
-        }
-        let key = self.bind_expr(key)?;
-        Ok(outputs.iter().position(|output| output.1 == key).unwrap_or_else(|| {
-            outputs.push((String::new(), key));
-            outputs.len() - 1
-        }))
-    }
-
-    fn bind_group_key(
-        &mut self,
-        key: &SyntaxExpr,
-        outputs: &[(String, BoundExpr)],
-    ) -> SqlResult<BoundExpr> {
-        // Unlike in `ORDER BY`, a column of the input wins over one of the output.
-        let mut inputs = self.scopes.last().into_iter().flat_map(|scope| &scope.columns);
-        let is_input = matches!(key, SyntaxExpr::Name(path, _) if inputs.any(|it| it.0 == path[0]));
-        match if is_input { None } else { find_output(key, outputs)? } {
-            Some(at) => self.note_use(outputs[at].1.clone()),
-            None => self.bind_expr(key),
-        }
-    }
-
-    fn bind_select(
-        &mut self,
-        select: &SelectSyntax,
-        order: &[OrderSyntax],
-    ) -> SqlResult<QueryOutput> {
-        let (mut plan, scope) = match &select.from {
-            Some(from) => self.bind_from(from, self.scopes.len())?,
-            None => (PlanNode::Unit, NameScope::default()),
-        };
-        self.scopes.push(scope);
-        plan = PlanNode::Filter(
-            Box::new(plan),
-            self.bind_condition(select.filter.as_ref(), "argument of WHERE")?,
-        );
-        // `Some` allows a kind of call in the clauses that are bound next, and collects the calls.
-        self.pending.aggregates = Some(Vec::new());
-        let having = self.bind_condition(select.having.as_ref(), "argument of HAVING")?;
-        (self.pending.windows, self.pending.sets) = (Some(Vec::new()), Some(Vec::new()));
-        let mut outputs = self.bind_items(&select.items)?;
-        let visible = outputs.len();
-        let sort_keys = order
-            .iter()
-            .map(|(key, direction)| Ok((self.place_key(key, &mut outputs, visible)?, *direction)));
-        let sort_keys = sort_keys.collect::<SqlResult<Vec<_>>>()?;
-        let distinct = match &select.distinct {
-            None => None,
-            Some(on) if on.is_empty() => Some((0..visible).collect()),
-            Some(on) => Some(
-                on.iter()
-                    .map(|key| self.place_key(key, &mut outputs, visible))
-                    .collect::<SqlResult<Vec<_>>>()?,
-            ),
-        };
-        if let Some(distinct) = &distinct {
-            let leading = sort_keys.iter().take_while(|key| distinct.contains(&key.0)).count();
-            let is_covered = select.distinct.iter().any(|on| !on.is_empty())
-                && distinct.iter().all(|at| sort_keys[..leading].iter().any(|key| key.0 == *at));
-            if leading < sort_keys.len() && !is_covered {
-                bail!("42P10", "ORDER BY expressions must match those of SELECT DISTINCT");
-            }
-        }
-        let aggregates = self.pending.aggregates.take().unwrap_or_default();
-        let (windows, sets) = (
-            self.pending.windows.take().unwrap_or_default(),
-            self.pending.sets.take().unwrap_or_default(),
-        );
-        let keys = select
-            .group
-            .iter()
-            .map(|key| self.bind_group_key(key, &outputs[..visible]))
-            .collect::<SqlResult<Vec<_>>>()?;
-        let scope = self.scopes.pop().unwrap_or_default();
-
-        // Aggregation and windows buffer rows, and must carry along the input columns that later
-        // expressions read.
-        let window_inputs =
-            windows.iter().flat_map(|it| it.arguments.iter().chain(&it.filter).chain(&it.order));
-        let later: Vec<_> = outputs
-            .iter()
-            .map(|it| &it.1)
-            .chain(&having)
-            .chain(sets.iter().map(|it| &it.call))
-            .chain(window_inputs)
-            .collect();
-        let mut needed = std::collections::BTreeSet::new();
-        for expr in &later {
-            expr.reads(|slot| {
-                needed.insert(slot);
-                false
-            });
-        }
-        let mut carried: Vec<_> =
-            scope.list_slots().into_iter().filter(|slot| needed.contains(slot)).collect();
-        if !aggregates.is_empty() || !keys.is_empty() || select.having.is_some() {
-            let is_computed =
-                |slot: usize| aggregates.iter().chain(&windows).any(|it| it.slot == slot);
-            if keys.iter().any(|key| key.reads(is_computed)) {
-                bail!("42803", "aggregate and window functions are not allowed in GROUP BY");
-            }
-            if keys.iter().any(|key| {
-                key.any(&mut |kind| matches!(kind, ExprKind::BuiltIn(it) if it.is_volatile))
-                    || key.reads(|slot| sets.iter().any(|it| it.slots.contains(&slot)))
-            }) {
-                refuse!(
-                    "a volatile or set-returning function in GROUP BY",
-                    "Compute it in a subquery."
-                );
-            }
-            let ungrouped = list_ungrouped(&scope, &keys);
-            later.iter().try_for_each(|expr| check_grouping(expr, &keys, &ungrouped))?;
-            let inputs = carried.clone();
-            carried.extend(aggregates.iter().map(|call| call.slot));
-            plan = PlanNode::Aggregate {
-                input: Box::new(plan),
-                keys,
-                calls: aggregates,
-                carried: inputs,
-            };
-            plan = PlanNode::Filter(Box::new(plan), having);
-        }
-        if !windows.is_empty() {
-            plan = PlanNode::Window { input: Box::new(plan), calls: windows, carried };
-        }
-        if !sets.is_empty() {
-            plan = PlanNode::Expand {
-                input: Box::new(plan),
-                calls: sets,
-                ordinal_slot: self.allocate_slots(1)?,
-            };
-        }
-        let width = outputs.len();
-        let (mut output, base) = self.project(plan, outputs, visible)?;
-        output.plan = sort_rows(output.plan, base..base + width, sort_keys);
-        if let Some(distinct) = distinct {
-            output.plan = PlanNode::Distinct(
-                Box::new(output.plan),
-                distinct.iter().map(|at| base + at).collect(),
-            );
-        }
-        Ok(output)
     }
 }

@@ -21,6 +21,7 @@ mod search;
 mod semi_join;
 mod sort;
 mod view;
+mod window;
 pub(crate) mod write;
 
 use std::collections::BTreeMap;

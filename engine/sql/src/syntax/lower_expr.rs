@@ -9,10 +9,10 @@ use std::rc::Rc;
 
 use sqlparser::ast::{self, Expr, Spanned};
 
-use super::rewrite::{ALL_FIELDS, ALL_PATTERNS, ANY_ELEMENT, VARIADIC_ARGUMENT};
+use super::rewrite::{ALL_FIELDS, ALL_PATTERNS, ANY_ELEMENT};
 use super::tokens::{TokenCursor, locate, tokenize, with_parser_stack};
 use super::tree::*;
-use crate::limits::{COLUMNS_MAX, PLAN_NODES_MAX, check_syntax_depth, too_complex, with_stack};
+use crate::limits::{PLAN_NODES_MAX, check_syntax_depth, too_complex, with_stack};
 use crate::{ExactDecimal, SourcePosition, SqlError, SqlResult, SqlType, SqlValue};
 
 /// The error hint for the syntax of other SQL dialects.
@@ -40,12 +40,12 @@ pub(super) fn refuse_clauses(clauses: &[(bool, &str)], alternative: &str) -> Sql
     }
 }
 
-fn make_literal(text: &str) -> SyntaxExpr {
+pub(super) fn make_literal(text: &str) -> SyntaxExpr {
     SyntaxExpr::Constant(SqlValue::text(text), SqlType::Unknown)
 }
 
 /// `row.*` in a row constructor.
-fn spread_fields(row: SyntaxExpr) -> SyntaxExpr {
+pub(super) fn spread_fields(row: SyntaxExpr) -> SyntaxExpr {
     SyntaxExpr::Field(Box::new(row), ALL_FIELDS.to_owned())
 }
 
@@ -85,7 +85,7 @@ pub(super) fn lower_type(data_type: &ast::DataType) -> SqlResult<TypeSyntax> {
 
 /// The operand of a cast to `jsonpath`, or any other expression itself. A path is text here, so the
 /// cast is accepted only where the path is evaluated.
-fn strip_path_cast(expr: &Expr) -> &Expr {
+pub(super) fn strip_path_cast(expr: &Expr) -> &Expr {
     match expr {
         Expr::Cast { kind: _, expr, data_type, format: None }
             if data_type.to_string().trim_matches('"').eq_ignore_ascii_case("jsonpath") =>
@@ -204,7 +204,7 @@ impl<'a> TreeLowering<'a> {
         }
     }
 
-    fn call_built_in(&mut self, name: &str, arguments: Vec<SyntaxExpr>) -> SyntaxExpr {
+    pub(super) fn call_built_in(&mut self, name: &str, arguments: Vec<SyntaxExpr>) -> SyntaxExpr {
         let name = QualifiedName { schema: Some("pg_catalog".to_owned()), name: name.to_owned() };
         SyntaxExpr::Call(Box::new(self.make_call(name, arguments)))
     }
@@ -218,7 +218,11 @@ impl<'a> TreeLowering<'a> {
         Ok(self.call_built_in(name, arguments))
     }
 
-    fn lower_subquery(&mut self, kind: SubqueryKind, query: &ast::Query) -> SqlResult<SyntaxExpr> {
+    pub(super) fn lower_subquery(
+        &mut self,
+        kind: SubqueryKind,
+        query: &ast::Query,
+    ) -> SqlResult<SyntaxExpr> {
         Ok(SyntaxExpr::Subquery(kind, Box::new(self.lower_query(query)?)))
     }
 
@@ -276,7 +280,7 @@ impl<'a> TreeLowering<'a> {
 
     /// Whether `collation` sorts by code point, as opposed to being a name of the default
     /// collation.
-    fn is_binary_collation(&mut self, collation: &ast::ObjectName) -> SqlResult<bool> {
+    pub(super) fn is_binary_collation(&mut self, collation: &ast::ObjectName) -> SqlResult<bool> {
         match self.lower_name(collation)?.name.as_str() {
             "C" | "POSIX" | "ucs_basic" => Ok(true),
             "default" | "unicode" | "und-x-icu" | "en-x-icu" | "en-US-x-icu" => Ok(false),
@@ -618,205 +622,5 @@ impl<'a> TreeLowering<'a> {
                 return Err(SqlError::unsupported(what, alternative).at(position));
             }
         })
-    }
-
-    pub(super) fn lower_call(
-        &mut self,
-        name: &ast::ObjectName,
-        arguments: &[ast::FunctionArg],
-    ) -> SqlResult<CallSyntax> {
-        use ast::FunctionArgOperator::{Assignment, RightArrow};
-        use ast::{FunctionArg::*, FunctionArgExpr as Argument};
-        let name = self.lower_name(name)?;
-        if !(self.summary.is_resolved_late && crate::builtins::is_pgsodium_object(&name)) {
-            crate::builtins::refuse_known_gap(&name)?;
-        }
-        if arguments.len() > COLUMNS_MAX {
-            return Err(too_complex("columns_max", COLUMNS_MAX));
-        }
-        let mut call = self.make_call(name, Vec::new());
-        for argument in arguments {
-            let value = match argument {
-                Unnamed(value) if call.argument_names.is_empty() => value,
-                Unnamed(_) => bail!("42601", "positional argument cannot follow named argument"),
-                Named { name, arg, operator: RightArrow | Assignment }
-                | ExprNamed {
-                    name: Expr::Identifier(name),
-                    arg,
-                    operator: RightArrow | Assignment,
-                } => {
-                    call.argument_names.push(self.lower_ident(name)?);
-                    arg
-                }
-                Named { .. } | ExprNamed { .. } => {
-                    refuse!("this form of argument", "Write name => value.")
-                }
-            };
-            match value {
-                Argument::Expr(expr) if call.name.name.starts_with("jsonb_path_") => {
-                    call.arguments.push(self.lower_expr(strip_path_cast(expr))?);
-                }
-                Argument::Expr(expr) => call.arguments.push(self.lower_expr(expr)?),
-                Argument::QualifiedWildcard(path) => {
-                    let row = SyntaxExpr::Name(self.lower_path(path)?, self.position);
-                    call.arguments.push(if call.is_row_constructor() {
-                        spread_fields(row)
-                    } else {
-                        row
-                    });
-                }
-                Argument::Wildcard if arguments.len() == 1 => call.is_star = true,
-                Argument::Wildcard | Argument::WildcardWithOptions(_) => {
-                    refuse!("* as an argument", "Name the table.")
-                }
-            }
-        }
-        // Dumps write the arguments of a variadic built-in function as an array.
-        if call.argument_names == [VARIADIC_ARGUMENT]
-            && !crate::builtins::find_function(&call.name).is_empty()
-            && let Some(SyntaxExpr::Array(items)) =
-                call.arguments.pop_if(|last| matches!(last, SyntaxExpr::Array(_)))
-        {
-            if items.iter().any(|item| matches!(item, SyntaxExpr::Array(_))) {
-                refuse!("VARIADIC with a multidimensional array", "List the arguments.");
-            }
-            call.argument_names.clear();
-            call.arguments.extend(items);
-        }
-        Ok(call)
-    }
-
-    fn lower_function(&mut self, function: &ast::Function) -> SqlResult<SyntaxExpr> {
-        use ast::FunctionArguments as Arguments;
-        let ast::Function {
-            name,
-            uses_odbc_syntax,
-            parameters,
-            args,
-            within_group,
-            filter,
-            null_treatment,
-            over,
-        } = function;
-        let is_named = |word: &str| name.to_string().eq_ignore_ascii_case(word);
-        let mut call = match args {
-            Arguments::None => self.lower_call(name, &[])?,
-            Arguments::Subquery(query)
-                if is_named("array") && filter.is_none() && over.is_none() =>
-            {
-                return self.lower_subquery(SubqueryKind::Array, query);
-            }
-            Arguments::Subquery(_) => {
-                bail!("42601", "a subquery as an argument needs its own parentheses")
-            }
-            Arguments::List(ast::FunctionArgumentList { duplicate_treatment, args, clauses }) => {
-                let mut call = self.lower_call(name, args)?;
-                call.is_distinct = *duplicate_treatment == Some(ast::DuplicateTreatment::Distinct);
-                for clause in clauses {
-                    let ast::FunctionArgumentClause::OrderBy(order) = clause else {
-                        refuse!("this clause in a call", "Only ORDER BY can follow the arguments.");
-                    };
-                    call.order = self.lower_all(order, Self::lower_order)?;
-                }
-                call
-            }
-        };
-        let is_ordered_set =
-            ["percentile_cont", "percentile_disc", "mode"].contains(&&*call.name.name);
-        match &within_group[..] {
-            [] => {}
-            // The sorted value becomes the first argument of an ordinary aggregate.
-            [order] if is_ordered_set => {
-                call.arguments.insert(0, self.lower_expr(&order.expr)?);
-                call.order = vec![self.lower_order(order)?];
-            }
-            _ => refuse!("WITHIN GROUP for this function", "Use a window function."),
-        }
-        refuse_clauses(
-            &[
-                (*uses_odbc_syntax, "an ODBC escape"),
-                (!matches!(parameters, Arguments::None), "a second argument list"),
-                (null_treatment.is_some(), "IGNORE NULLS or RESPECT NULLS"),
-            ],
-            FOREIGN_SYNTAX,
-        )?;
-        call.filter = self.lower_optional(filter.as_deref())?;
-        call.window = match over {
-            Some(ast::WindowType::WindowSpec(window)) => Some(self.lower_window(window)?),
-            Some(ast::WindowType::NamedWindow(name)) => Some(self.lower_named_window(name)?),
-            None => None,
-        };
-        Ok(SyntaxExpr::Call(Box::new(call)))
-    }
-
-    fn lower_named_window(&mut self, name: &ast::Ident) -> SqlResult<WindowSyntax> {
-        let name = self.lower_ident(name)?;
-        let Some(window) = self.windows.get(&name).cloned() else {
-            bail!("42704", "window \"{name}\" does not exist");
-        };
-        self.descend(|this| this.lower_window(&window))
-    }
-
-    fn lower_window(&mut self, window: &ast::WindowSpec) -> SqlResult<WindowSyntax> {
-        use ast::WindowFrameBound::*;
-        let ast::WindowSpec { window_name, partition_by, order_by, window_frame } = window;
-        let mut frame = WindowFrame { start: None, end: Some(0), includes_peers: true };
-        let (mut partition, mut order) = (Vec::new(), Vec::new());
-        if let Some(name) = window_name {
-            WindowSyntax { partition, order, frame } = self.lower_named_window(name)?;
-        }
-        if let Some(ast::WindowFrame { units, start_bound, end_bound }) = window_frame {
-            frame.includes_peers = *units != ast::WindowFrameUnits::Rows;
-            let mut lower_bound = |bound: &ast::WindowFrameBound| match bound {
-                CurrentRow => Ok(Some(0)),
-                Preceding(None) | Following(None) => Ok(None),
-                Preceding(Some(offset)) | Following(Some(offset)) => {
-                    match self.lower_expr(offset)? {
-                        SyntaxExpr::Constant(SqlValue::Int(rows @ 0..), SqlType::Int4)
-                            if !frame.includes_peers =>
-                        {
-                            Ok(Some(if matches!(bound, Preceding(_)) { -rows } else { rows }))
-                        }
-                        _ => refuse!("this frame offset", "Use ROWS with a constant."),
-                    }
-                }
-            };
-            if matches!((start_bound, end_bound), (Following(None), _) | (_, Some(Preceding(None))))
-            {
-                bail!("42P20", "the frame cannot start after its end");
-            }
-            (frame.start, frame.end) = (
-                lower_bound(start_bound)?,
-                lower_bound(end_bound.as_ref().unwrap_or(&CurrentRow))?,
-            );
-        }
-        partition.extend(self.lower_all(partition_by, Self::lower_expr)?);
-        order.extend(self.lower_all(order_by, Self::lower_order)?);
-        Ok(WindowSyntax { partition, order, frame })
-    }
-
-    pub(super) fn lower_order(&mut self, order: &ast::OrderByExpr) -> SqlResult<OrderSyntax> {
-        let ast::OrderByExpr {
-            expr,
-            options: ast::OrderByOptions { sort, nulls_first },
-            with_fill,
-        } = order;
-        let expr = match expr {
-            Expr::Collate { expr, collation } if self.is_binary_collation(collation)? => {
-                let arguments = vec![self.lower_expr(expr)?, make_literal("UTF8")];
-                self.call_built_in("convert_to", arguments)
-            }
-            other => self.lower_expr(other)?,
-        };
-        refuse_clauses(&[(with_fill.is_some(), "WITH FILL")], FOREIGN_SYNTAX)?;
-        let is_descending = match sort {
-            None | Some(ast::OrderBySort::Asc) => false,
-            Some(ast::OrderBySort::Desc) => true,
-            Some(ast::OrderBySort::Using(_)) => refuse!("ORDER BY ... USING", "Use ASC or DESC."),
-        };
-        Ok((
-            expr,
-            SortDirection { is_descending, nulls_first: nulls_first.unwrap_or(is_descending) },
-        ))
     }
 }

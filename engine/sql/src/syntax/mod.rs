@@ -6,6 +6,7 @@ pub(crate) mod definitions;
 pub(crate) mod dialect;
 mod firing;
 pub(crate) mod json_path;
+mod lower_call;
 mod lower_expr;
 mod lower_query;
 pub(crate) mod plpgsql;

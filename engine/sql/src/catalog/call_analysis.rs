@@ -1,0 +1,78 @@
+//! Determines from syntax alone whether code can write, and which functions it calls that do not
+//! exist. Both use the [`SyntaxSummary`] that the parser records for each body.
+
+use std::collections::BTreeSet;
+
+use super::{SqlCatalog, SqlFunction};
+use crate::builtins::{self};
+use crate::syntax::definitions::{FunctionSyntax, TopLevelSyntax};
+use crate::syntax::tree::{QualifiedName, SyntaxSummary};
+use crate::{SqlStatement, SqlType};
+
+/// The summaries of a function's body and defaults.
+fn summarize(function: &FunctionSyntax) -> impl Iterator<Item = &SyntaxSummary> {
+    let defaults = function.parameters.iter().filter_map(|parameter| parameter.default.as_ref());
+    defaults.chain([&function.program]).map(|program| &program.summary)
+}
+
+impl SqlCatalog {
+    /// Whether a call of `function` can write, itself or through any function that it names.
+    pub fn can_call_write(&self, function: &SqlFunction) -> bool {
+        self.reaches_write(summarize(&function.syntax).collect())
+    }
+
+    /// Whether `statement` can write.
+    pub fn can_statement_write(&self, statement: &SqlStatement) -> bool {
+        match &statement.0 {
+            TopLevelSyntax::Query(program) | TopLevelSyntax::Do(program) => {
+                self.reaches_write(vec![&program.summary])
+            }
+            _ => true,
+        }
+    }
+
+    /// What `function` uses but is unavailable: unknown functions, pgsodium tables and
+    /// administrative statements.
+    pub fn list_missing_calls(&self, function: &SqlFunction) -> Vec<String> {
+        let path = function.syntax.options.search_path.as_deref();
+        let calls = summarize(&function.syntax).flat_map(|summary| &summary.calls);
+        let missing = calls.filter(|name| {
+            !builtins::is_function(name)
+                && self.find_functions(name, path).is_empty()
+                && !self.is_field(name)
+        });
+        let verbs = function.syntax.program.summary.refused_verbs.iter();
+        let statements = verbs.map(|verb| format!("{} in a function", verb.to_uppercase()));
+        let tables = &function.syntax.program.summary.pgsodium_tables;
+        missing.chain(tables).map(ToString::to_string).chain(statements).collect()
+    }
+
+    /// Whether a call of `name` can read a field of a composite type.
+    fn is_field(&self, name: &QualifiedName) -> bool {
+        name.schema.is_none()
+            && self.types.iter().any(|(key, named)| {
+                matches!(named, SqlType::Row(row) if row.find(&name.name).is_some())
+                    && !self.tables.contains_key(key)
+            })
+    }
+
+    /// Whether the code in `pending` or a function that it calls can write. Follows calls by name
+    /// alone, to every overload in every schema, so it never misses a write.
+    fn reaches_write<'a>(&'a self, mut pending: Vec<&'a SyntaxSummary>) -> bool {
+        let mut seen = BTreeSet::new();
+        while let Some(summary) = pending.pop() {
+            if summary.has_writes || summary.calls.iter().any(builtins::is_writing) {
+                return true;
+            }
+            for call in summary.calls.iter().filter(|call| seen.insert(&call.name)) {
+                let overloads = self
+                    .functions
+                    .iter()
+                    .filter(|(key, _)| key.1 == call.name)
+                    .flat_map(|(_, all)| all);
+                pending.extend(overloads.flat_map(|function| summarize(&function.syntax)));
+            }
+        }
+        false
+    }
+}

@@ -1,0 +1,239 @@
+//! Applies the statements that create and drop functions and triggers, and that grant or revoke
+//! `EXECUTE`.
+
+use std::sync::Arc;
+
+use super::{DEFAULT_GRANTEES, SqlCatalog, SqlFunction, SqlTrigger, TriggerAction};
+use crate::builtins::{self};
+use crate::syntax::definitions::{FunctionSelector, FunctionSyntax, TopLevelSyntax, TriggerSyntax};
+use crate::syntax::tree::TypeSyntax;
+use crate::{RowType, SqlResult, SqlStatement, SqlType};
+
+impl SqlCatalog {
+    /// Applies `CREATE` or `DROP` of a function or trigger, `GRANT` or `REVOKE`. The names inside
+    /// a function's body are resolved when it runs, so it can precede the tables that it uses.
+    pub fn define(&mut self, statement: &SqlStatement) -> SqlResult<()> {
+        self.clear_plans();
+        match &statement.0 {
+            TopLevelSyntax::Query(_) | TopLevelSyntax::Do(_) => {
+                bail!("42601", "the statement is not a definition")
+            }
+            TopLevelSyntax::CreateFunction { function, replaces } => {
+                self.create_function(function, *replaces)
+            }
+            TopLevelSyntax::CreateTrigger { trigger, replaces } => {
+                self.create_trigger(trigger, *replaces)
+            }
+            TopLevelSyntax::DropFunction { functions, is_optional, cascades } => {
+                self.drop_functions(functions, *is_optional, *cascades)
+            }
+            TopLevelSyntax::DropTrigger { name, table, is_optional } => {
+                let view = self.find_view(table, None).map(|view| &view.table);
+                let id = view.or(self.find_table(table, None).ok()).map(|it| it.definition.id);
+                let triggers = id.and_then(|id| self.triggers.get_mut(&id));
+                let dropped =
+                    triggers.and_then(|all| all.extract_if(.., |it| it.name() == name).next());
+                if dropped.is_none() && !is_optional {
+                    bail!("42704", "trigger \"{name}\" for table \"{table}\" does not exist");
+                }
+                Ok(())
+            }
+            TopLevelSyntax::Grant { functions, schemas, roles, is_granted } => {
+                let selected = functions
+                    .iter()
+                    .map(|it| self.select_function(it))
+                    .collect::<SqlResult<Vec<_>>>()?;
+                for (key, overloads) in &mut self.functions {
+                    let is_selected = |it: &&mut Arc<SqlFunction>| {
+                        schemas.contains(&key.0) || selected.iter().any(|one| Arc::ptr_eq(one, it))
+                    };
+                    for function in overloads.iter_mut().filter(is_selected) {
+                        let grantees = &mut Arc::make_mut(function).grantees;
+                        grantees.retain(|role| !roles.contains(role));
+                        grantees.extend(roles.iter().filter(|_| *is_granted).cloned());
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn select_function(&self, (name, inputs): &FunctionSelector) -> SqlResult<Arc<SqlFunction>> {
+        let mut overloads = self.find_functions(name, None);
+        if let Some(inputs) = inputs {
+            let types = inputs
+                .iter()
+                .map(|it| self.resolve_signature_type(it))
+                .collect::<SqlResult<Vec<_>>>()?;
+            overloads.retain(|function| function.takes(&types));
+        }
+        match overloads[..] {
+            [function] => Ok(function.clone()),
+            [] => bail!("42883", "function {name} does not exist"),
+            _ => bail!("42725", "function name \"{name}\" is not unique"),
+        }
+    }
+
+    fn drop_functions(
+        &mut self,
+        selectors: &[FunctionSelector],
+        is_optional: bool,
+        cascades: bool,
+    ) -> SqlResult<()> {
+        let selected = selectors.iter().map(|selector| self.select_function(selector));
+        let selected = selected
+            .filter(|it| !(is_optional && it.as_ref().is_err_and(|error| error.code != "42725")));
+        let selected = selected.collect::<SqlResult<Vec<_>>>()?;
+        let is_dependent = |trigger: &SqlTrigger| {
+            matches!(&trigger.action, TriggerAction::Function((schema, name))
+                if selected.iter().any(|it| it.inputs.is_empty() && it.name() == (schema, name)))
+        };
+        if let Some(trigger) =
+            self.triggers.values().flatten().find(|it| !cascades && is_dependent(it))
+        {
+            bail!(
+                "2BP01",
+                "cannot drop the function because trigger {} depends on it",
+                trigger.name()
+            );
+        }
+        self.triggers.values_mut().for_each(|all| all.retain(|trigger| !is_dependent(trigger)));
+        self.functions
+            .values_mut()
+            .for_each(|all| all.retain(|it| !selected.iter().any(|one| Arc::ptr_eq(one, it))));
+        Ok(())
+    }
+
+    fn create_function(&mut self, syntax: &Arc<FunctionSyntax>, replaces: bool) -> SqlResult<()> {
+        let parameters = &syntax.parameters;
+        let resolve = |declared: &TypeSyntax| self.resolve_signature_type(declared);
+        let parameter_types =
+            parameters.iter().map(|it| resolve(&it.declared)).collect::<SqlResult<Vec<_>>>()?;
+        let inputs: Vec<_> =
+            (0..parameters.len()).filter(|&slot| parameters[slot].is_input).collect();
+        let outputs: Vec<_> =
+            (0..parameters.len()).filter(|&slot| parameters[slot].is_output).collect();
+        if !inputs.is_sorted_by_key(|&slot| parameters[slot].default.is_some()) {
+            bail!(
+                "42P13",
+                "input parameters after one with a default value must also have defaults"
+            );
+        }
+        let result = match (&syntax.returns, &outputs[..]) {
+            (Some(declared), _) => resolve(declared)?,
+            (None, &[only]) => parameter_types[only].clone(),
+            (None, _) => SqlType::Row(RowType::new(
+                outputs
+                    .iter()
+                    .map(|&slot| (parameters[slot].name.clone(), parameter_types[slot].clone()))
+                    .collect(),
+            )?),
+        };
+        let input_types: Vec<_> =
+            inputs.iter().map(|&slot| parameter_types[slot].clone()).collect();
+        let is_generic = |it: &SqlType| *it.element().unwrap_or(it) == SqlType::Unknown;
+        let is_polymorphic = input_types.iter().any(is_generic);
+        if !is_polymorphic && parameter_types.iter().chain([&result]).any(is_generic) {
+            bail!("42P13", "a polymorphic result needs a polymorphic input");
+        }
+        let grantees = match &self.default_grantees {
+            Some(roles) => roles.iter().cloned().collect(),
+            None => DEFAULT_GRANTEES.map(str::to_owned).into(),
+        };
+        let mut function = SqlFunction {
+            syntax: syntax.clone(),
+            parameter_types,
+            inputs,
+            outputs,
+            result,
+            is_polymorphic,
+            grantees,
+        };
+        let (schema, name) = function.name();
+        if schema == "pg_catalog"
+            || syntax.name.schema.is_some()
+                && builtins::is_function(&syntax.name)
+                && !matches!(schema, "public" | "jobs")
+        {
+            bail!("42723", "function {} is built in and cannot be replaced", syntax.name);
+        }
+        let overloads = self.functions.entry((schema.to_owned(), name.to_owned())).or_default();
+        match overloads.iter_mut().find(|existing| existing.takes(&input_types)) {
+            None => overloads.push(Arc::new(function)),
+            Some(_) if !replaces => bail!(
+                "42723",
+                "function \"{}\" already exists with same argument types",
+                syntax.name
+            ),
+            Some(existing) => {
+                let describe = |it: &SqlFunction| {
+                    (it.result.clone(), it.returns_set(), it.syntax.options.is_trigger)
+                };
+                if describe(existing) != describe(&function) {
+                    bail!("42P13", "cannot change return type of existing function; drop it first");
+                }
+                function.grantees.clone_from(&existing.grantees);
+                *existing = Arc::new(function);
+            }
+        }
+        Ok(())
+    }
+
+    fn create_trigger(&mut self, syntax: &Arc<TriggerSyntax>, replaces: bool) -> SqlResult<()> {
+        let table = match (self.find_view(&syntax.table, None), syntax.is_instead) {
+            (Some(view), true) => view.table.clone(),
+            (Some(_), false) => refuse!("this trigger on a view", "Use INSTEAD OF."),
+            (None, _) => self.find_table(&syntax.table, None)?.clone(),
+        };
+        if syntax.is_instead && self.find_view(&syntax.table, None).is_none() {
+            bail!(
+                "42809",
+                "\"{}\" is a table, so it cannot have INSTEAD OF triggers",
+                syntax.table
+            );
+        }
+        syntax.columns.iter().try_for_each(|column| table.find_field(column).map(drop))?;
+        let function = &syntax.function;
+        let key = (function.schema.clone().unwrap_or("public".to_owned()), function.name.clone());
+        let action = match (self.find_trigger_function(&key), key.1.as_str()) {
+            (Some(defined), _) if defined.syntax.options.is_trigger => TriggerAction::Function(key),
+            (Some(_), _) => bail!("42P17", "function {function} must return type trigger"),
+            (None, "moddatetime") => {
+                let is_valid = syntax.is_before
+                    && syntax.firing.is_per_row
+                    && syntax.operations == [crate::RowOperation::Update];
+                let column = syntax.arguments.first().and_then(|name| table.row_type.find(name));
+                let is_time = |at: &usize| {
+                    let column_type = table.field_types[*at].base();
+                    matches!(column_type, SqlType::Timestamp | SqlType::TimestampTz)
+                };
+                let Some(column) = column.filter(|at| is_valid && is_time(at)) else {
+                    bail!("42P17", "moddatetime needs BEFORE UPDATE and a timestamp column");
+                };
+                TriggerAction::Touch(column)
+            }
+            (None, "http_request")
+                if key.0 == "supabase_functions" && syntax.arguments.len() >= 2 =>
+            {
+                TriggerAction::Webhook
+            }
+            (None, "do_nothing") if key.0 == "aerodb_guards" => TriggerAction::DoNothing,
+            (None, "refuse_write") if key.0 == "aerodb_guards" => TriggerAction::RefuseWrite,
+            (None, "materialized_view") if key.0 == "aerodb_guards" => TriggerAction::Materialized,
+            (None, _) => bail!("42883", "function {function}() does not exist"),
+        };
+        let triggers = self.triggers.entry(table.definition.id).or_default();
+        let trigger = SqlTrigger { syntax: syntax.clone(), action };
+        match triggers.binary_search_by(|existing| existing.name().cmp(&syntax.name)) {
+            Ok(at) if replaces => triggers[at] = trigger,
+            Ok(_) => bail!(
+                "42710",
+                "trigger \"{}\" for relation \"{}\" already exists",
+                syntax.name,
+                syntax.table
+            ),
+            Err(at) => triggers.insert(at, trigger),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,156 @@
+//! The signatures of user-defined functions, and the choice of the overload that `rpc()` calls.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::SqlCatalog;
+use crate::syntax::definitions::FunctionSyntax;
+use crate::{RowType, SqlResult, SqlType};
+
+/// A user-defined function or procedure, with the types of its signature resolved.
+#[derive(Clone, Debug)]
+pub struct SqlFunction {
+    pub(crate) syntax: Arc<FunctionSyntax>,
+    /// The types of all parameters, including outputs.
+    pub(crate) parameter_types: Vec<SqlType>,
+    /// The positions of the input parameters.
+    pub(crate) inputs: Vec<usize>,
+    pub(crate) outputs: Vec<usize>,
+    pub(crate) result: SqlType,
+    /// Whether an input is declared as `anyelement` or `anyarray`.
+    pub(crate) is_polymorphic: bool,
+    pub(crate) grantees: BTreeSet<String>,
+}
+
+impl SqlFunction {
+    /// The schema and the name.
+    pub fn name(&self) -> (&str, &str) {
+        (self.syntax.name.schema.as_deref().unwrap_or("public"), &self.syntax.name.name)
+    }
+
+    /// The statement that defined it.
+    pub fn source(&self) -> &str {
+        &self.syntax.source
+    }
+
+    /// The name and type of each input, and whether it has a default.
+    pub fn inputs(&self) -> impl Iterator<Item = (&str, &SqlType, bool)> {
+        self.inputs.iter().map(|&slot| {
+            let parameter = &self.syntax.parameters[slot];
+            (parameter.name.as_str(), &self.parameter_types[slot], parameter.default.is_some())
+        })
+    }
+
+    /// The type of the result, or of each of its rows.
+    pub fn result_type(&self) -> &SqlType {
+        &self.result
+    }
+
+    /// The type of the result as `rpc()` returns it. A single named output is a column, although
+    /// SQL treats it as a scalar.
+    pub fn rpc_result_type(&self) -> SqlType {
+        let name = match self.outputs[..] {
+            [only] if !self.result.is_row() => &*self.syntax.parameters[only].name,
+            _ => "",
+        };
+        match RowType::new(vec![(name.to_owned(), self.result.clone())]) {
+            Ok(row) if !name.is_empty() => SqlType::Row(row),
+            _ => self.result.clone(),
+        }
+    }
+
+    /// Whether it returns a set.
+    pub fn returns_set(&self) -> bool {
+        self.syntax.options.returns_set
+    }
+
+    /// Whether it returns no set, or is declared with `ROWS 1`.
+    pub fn returns_one_row(&self) -> bool {
+        !self.returns_set() || self.syntax.options.has_one_row
+    }
+
+    /// Whether `rpc()` can pass every input: by name, or as the one unnamed string or JSON value.
+    pub fn has_rpc_inputs(&self) -> bool {
+        use SqlType::{Bytea, Json, Jsonb, Text};
+        let mut unnamed = self.inputs().filter(|input| input.0.is_empty()).map(|input| input.1);
+        !self.is_polymorphic
+            && matches!(
+                (unnamed.next(), unnamed.next()),
+                (None | Some(Bytea | Json | Jsonb | Text), None)
+            )
+    }
+
+    /// Whether it returns `trigger`.
+    pub fn is_trigger(&self) -> bool {
+        self.syntax.options.is_trigger
+    }
+
+    /// Whether it is `SECURITY DEFINER`.
+    pub fn is_definer(&self) -> bool {
+        self.syntax.options.is_definer
+    }
+
+    /// Whether it is `STABLE` or `IMMUTABLE`.
+    pub fn is_stable(&self) -> bool {
+        self.syntax.options.is_stable
+    }
+
+    /// The roles that can execute it. `public` is every role.
+    pub fn grantees(&self) -> &BTreeSet<String> {
+        &self.grantees
+    }
+
+    pub(super) fn takes(&self, types: &[SqlType]) -> bool {
+        self.inputs.len() == types.len()
+            && self.inputs().zip(types).all(|((_, input, _), given)| match (input, given) {
+                // Two relations with the same columns are different types.
+                (SqlType::Row(input), SqlType::Row(given)) => Arc::ptr_eq(input, given),
+                _ => input == given,
+            })
+    }
+}
+
+impl SqlCatalog {
+    /// The overloads that an RPC with these argument names can mean.
+    pub fn match_rpc(
+        &self,
+        schema: &str,
+        name: &str,
+        arguments: &[&str],
+    ) -> Vec<&Arc<SqlFunction>> {
+        let matching = self.list_overloads(schema, name).iter().filter(|function| {
+            !function.syntax.options.is_trigger
+                && !function.syntax.options.is_procedure
+                && function
+                    .inputs()
+                    .all(|(name, _, has_default)| has_default || arguments.contains(&name))
+                && arguments
+                    .iter()
+                    .all(|argument| function.inputs().any(|(name, _, _)| name == *argument))
+        });
+        let mut matching: Vec<_> = matching.collect();
+        if arguments.contains(&"") || matching.iter().any(|function| function.has_rpc_inputs()) {
+            // PostgREST cannot call a polymorphic overload, but counts it as a candidate.
+            let is_named = |it: &SqlFunction| it.inputs().all(|input| !input.0.is_empty());
+            matching.retain(|it| it.has_rpc_inputs() || (it.is_polymorphic && is_named(it)));
+        }
+        matching
+    }
+
+    /// The overload that an RPC with these argument names calls.
+    pub fn find_rpc(
+        &self,
+        schema: &str,
+        name: &str,
+        arguments: &[&str],
+    ) -> SqlResult<&Arc<SqlFunction>> {
+        let mut matching = self.match_rpc(schema, name, arguments).into_iter();
+        match (matching.next(), matching.next()) {
+            (Some(function), None) => Ok(function),
+            (None, _) => {
+                bail!("42883", "function {schema}.{name}({}) does not exist", arguments.join(", "))
+            }
+            _ => bail!("42725", "function {schema}.{name}({}) is not unique", arguments.join(", ")),
+        }
+    }
+}

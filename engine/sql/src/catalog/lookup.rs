@@ -1,0 +1,154 @@
+//! Resolves the names of relations, functions and types. An unqualified name is looked up in each
+//! schema of the search path in turn.
+
+use std::sync::Arc;
+
+use super::{ObjectKey, SearchPath, SqlCatalog, SqlFunction, list_keys};
+use crate::builtins::{self};
+use crate::syntax::tree::{QualifiedName, TypeSyntax};
+use crate::{ColumnSource, SqlResult, SqlTable, SqlType, SqlView};
+
+impl SqlCatalog {
+    pub(crate) fn find_table(
+        &self,
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+    ) -> SqlResult<&Arc<SqlTable>> {
+        if self.find_view(name, path).is_some() {
+            refuse!(format!("changing the view \"{name}\""), "Use the table that it reads.");
+        }
+        // Unless the app has created the extension, PostgreSQL lacks its tables too.
+        if !self.has_postgres_rules || self.extensions.iter().any(|it| it == "pgsodium") {
+            builtins::refuse_pgsodium_object(name)?;
+        }
+        let table = list_keys(name, path).find_map(|key| self.tables.get(&key));
+        table.ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
+    }
+
+    /// The view `name`, unless a table precedes it on the path.
+    pub(crate) fn find_view(
+        &self,
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+    ) -> Option<&Arc<SqlView>> {
+        if self.views.is_empty() {
+            return None;
+        }
+        let mut keys = list_keys(name, path).take_while(|key| !self.tables.contains_key(key));
+        keys.find_map(|key| self.views.get(&key))
+    }
+
+    /// The sequence that fills a column.
+    pub(crate) fn find_serial_sequence(
+        &self,
+        (table, column): (&str, &str),
+        path: SearchPath<'_>,
+    ) -> SqlResult<Option<ObjectKey>> {
+        let table = &self.find_table(&QualifiedName::parse(table)?, path)?.definition;
+        let Some(found) = table.columns.iter().find(|it| it.name == column) else {
+            bail!("42703", "column \"{column}\" of relation \"{}\" does not exist", table.name);
+        };
+        let key = match &found.source {
+            ColumnSource::Default(source) | ColumnSource::Identity(source) => {
+                let call = source.strip_prefix("nextval('").and_then(|it| it.strip_suffix("')"));
+                let Some(literal) = call else { return Ok(None) };
+                let name = QualifiedName::parse(&literal.replace("''", "'"))?;
+                list_keys(&name, path).find(|key| self.sequences.contains(key))
+            }
+            // The host fills such a column, and may have added a sequence for its counter.
+            _ => Some((table.schema.clone(), format!("{}_{column}_seq", table.name)))
+                .filter(|key| self.sequences.contains(key)),
+        };
+        Ok(key)
+    }
+
+    pub(crate) fn find_sequence(&self, name: &str, path: SearchPath<'_>) -> SqlResult<String> {
+        let parsed = QualifiedName::parse(name)?;
+        let key = list_keys(&parsed, path).find(|key| self.sequences.contains(key));
+        key.map(|(schema, name)| format!("{schema}.{name}"))
+            .ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
+    }
+
+    /// The first table, view, sequence or index of columns with this name on the path.
+    pub(crate) fn find_relation(
+        &self,
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+        meter: &mut crate::SqlMeter,
+    ) -> SqlResult<Option<ObjectKey>> {
+        for key in list_keys(name, path) {
+            if self.tables.contains_key(&key)
+                || self.views.contains_key(&key)
+                || self.sequences.contains(&key)
+            {
+                return Ok(Some(key));
+            }
+            for table in self.tables.values().map(|it| &it.definition) {
+                meter.spend(1 + table.indexes.len())?;
+                if table.schema == key.0 && table.indexes.iter().any(|it| it.name == key.1) {
+                    return Ok(Some(key));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// The overloads on the path. One hides those with the same inputs in later schemas.
+    pub(crate) fn find_functions(
+        &self,
+        name: &QualifiedName,
+        path: SearchPath<'_>,
+    ) -> Vec<&Arc<SqlFunction>> {
+        let mut visible: Vec<&Arc<SqlFunction>> = Vec::new();
+        for function in list_keys(name, path).filter_map(|key| self.functions.get(&key)).flatten() {
+            let inputs: Vec<_> = function.inputs().map(|(_, input, _)| input.clone()).collect();
+            if !visible.iter().any(|earlier| earlier.takes(&inputs)) {
+                visible.push(function);
+            }
+        }
+        visible
+    }
+
+    pub(crate) fn resolve_type(
+        &self,
+        syntax: &TypeSyntax,
+        path: SearchPath<'_>,
+    ) -> SqlResult<SqlType> {
+        match syntax {
+            TypeSyntax::BuiltIn(it) if *it == SqlType::TEXT_VECTOR && !self.has_postgres_rules => {
+                Ok(SqlType::Text)
+            }
+            TypeSyntax::BuiltIn(built_in) => Ok(built_in.clone()),
+            TypeSyntax::Array(element) => match self.resolve_type(element, path)? {
+                array @ SqlType::Array(_) => Ok(array),
+                element => Ok(element.to_array()),
+            },
+            TypeSyntax::Named(name) if self.find_domain(syntax, path).is_some() => {
+                let what = format!("the domain {name} in this position");
+                refuse!(what, "Use its base type.")
+            }
+            TypeSyntax::Named(name) => {
+                let named = list_keys(name, path).find_map(|key| self.types.get(&key));
+                let named = named.or(builtins::http::find_type(name));
+                named.cloned().ok_or_else(|| error!("42704", "type \"{name}\" does not exist"))
+            }
+            TypeSyntax::TypeOf(parts) => {
+                let Some((column, table @ [_, ..])) = parts.split_last() else {
+                    bail!("42704", "variable \"{}\" does not exist", parts.join("."));
+                };
+                let relation = QualifiedName::from_parts(table.to_vec())?;
+                if let Some(view) = self.find_view(&relation, path) {
+                    let field = view.row_type.fields.iter().find(|field| field.0 == *column);
+                    let missing = || error!("42703", "column \"{column}\" does not exist");
+                    return field.map(|field| field.1.clone()).ok_or_else(missing);
+                }
+                let table = self.find_table(&relation, path)?;
+                table.find_field(column)?;
+                Ok(table
+                    .row_type
+                    .find(column)
+                    .map_or(SqlType::Dynamic, |at| table.field_types[at].clone()))
+            }
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! PL/pgSQL assignments to variables, their fields and their array elements. Values are immutable,
+//! so assigning to a part builds a new value for the whole variable.
+
+use std::sync::Arc;
+
+use super::ProgramRun;
+use crate::syntax::program::*;
+use crate::{RowType, SqlResult, SqlSession, SqlType, SqlValue, UNDECLARED_FIELDS};
+
+impl SqlSession<'_> {
+    pub(super) fn assign_query(
+        &mut self,
+        run: &mut ProgramRun<'_>,
+        target: &AssignTarget,
+        id: QueryId,
+    ) -> SqlResult<()> {
+        let (value, source) = self.evaluate(&run.site(), id)?;
+        self.assign(run, target, value, &source)
+    }
+
+    /// Assigns the columns of a row to `targets`. Missing values are null.
+    pub(super) fn assign_row(
+        &mut self,
+        run: &mut ProgramRun<'_>,
+        targets: &[AssignTarget],
+        row_type: &Arc<RowType>,
+        mut row: Vec<SqlValue>,
+    ) -> SqlResult<()> {
+        row.resize(row_type.fields.len(), SqlValue::Null);
+        let sources = row.iter().cloned().zip(row_type.fields.iter().map(|field| &field.1));
+        let sources = sources.chain(std::iter::repeat((SqlValue::Null, &SqlType::Unknown)));
+        match (targets, &run.cache.variable_types[targets[0].variable]) {
+            ([whole @ AssignTarget { field: None, .. }], SqlType::Record) => self.assign(
+                run,
+                whole,
+                SqlValue::row(row_type, row),
+                &SqlType::Row(row_type.clone()),
+            ),
+            ([whole @ AssignTarget { field: None, .. }], declared @ SqlType::Row(wanted)) => {
+                let fields = sources
+                    .zip(&wanted.fields)
+                    .map(|((value, source), field)| value.cast(source, &field.1, &mut self.meter));
+                let value = SqlValue::row(wanted, fields.collect::<SqlResult<_>>()?);
+                self.assign(run, whole, value, declared)
+            }
+            _ => targets
+                .iter()
+                .zip(sources)
+                .try_for_each(|(target, (value, source))| self.assign(run, target, value, source)),
+        }
+    }
+
+    /// Casts `value` from the type `source`, and stores it in a variable, a field or an array
+    /// element.
+    pub(super) fn assign(
+        &mut self,
+        run: &mut ProgramRun<'_>,
+        target: &AssignTarget,
+        value: SqlValue,
+        source: &SqlType,
+    ) -> SqlResult<()> {
+        let slot = target.variable;
+        let (variable, current) = (&run.program.variables[slot], &run.values[slot]);
+        let value = match (&target.field, &run.types[slot], &run.cache.variable_types[slot]) {
+            (None, _, SqlType::Unknown) => {
+                run.types[slot] = source.clone();
+                value
+            }
+            (None, _, SqlType::Record) => {
+                match &value {
+                    SqlValue::Row(row_type, _) => run.types[slot] = SqlType::Row(row_type.clone()),
+                    SqlValue::Null => {}
+                    _ => bail!("42804", "cannot assign non-composite value to a record variable"),
+                }
+                value
+            }
+            (None, declared, _) => {
+                self.merge_element(run, target, current, declared, value, source)?
+            }
+            (Some(name), SqlType::Row(row_type), _) => {
+                let mut fields = current.items().to_vec();
+                fields.resize(row_type.fields.len(), SqlValue::Null);
+                match (row_type.find(name), row_type.find(UNDECLARED_FIELDS)) {
+                    (Some(at), _) => {
+                        fields[at] = self.merge_field(
+                            run,
+                            (target, &target.inner_fields[..]),
+                            (&fields[at], &row_type.fields[at].1),
+                            value,
+                            source,
+                        )?
+                    }
+                    (None, Some(rest))
+                        if target.index.is_none() && target.inner_fields.is_empty() =>
+                    {
+                        let member =
+                            value.cast(source, &SqlType::Dynamic, &mut self.meter)?.to_json()?;
+                        fields[rest] =
+                            SqlValue::Json(fields[rest].to_json()?.with_member(name, member));
+                    }
+                    _ => bail!("42703", "record \"{}\" has no field \"{name}\"", variable.name),
+                }
+                self.meter.spend(fields.len())?;
+                SqlValue::row(row_type, fields)
+            }
+            (Some(_), _, _) => bail!("55000", "record \"{}\" is not assigned yet", variable.name),
+        };
+        if let Some(declared @ crate::syntax::tree::TypeSyntax::Named(_)) = &variable.declared {
+            self.check_domain_on(declared, run.site().path, &value)?;
+        }
+        if variable.is_not_null && value.is_null() {
+            bail!(
+                "22004",
+                "null value cannot be assigned to variable \"{}\" declared NOT NULL",
+                variable.name
+            );
+        }
+        let (bytes, depth) = value.measure();
+        crate::limits::check_value_depth(depth)?;
+        self.meter.function_bytes =
+            self.meter.function_bytes + bytes - run.values[slot].measure().0;
+        run.values[slot] = value;
+        self.meter.reserve(0)
+    }
+
+    /// `current` with the field that `path` leads to, or its element, replaced by `value`.
+    fn merge_field(
+        &mut self,
+        run: &ProgramRun<'_>,
+        (target, path): (&AssignTarget, &[String]),
+        (current, wanted): (&SqlValue, &SqlType),
+        value: SqlValue,
+        source: &SqlType,
+    ) -> SqlResult<SqlValue> {
+        let Some((name, rest)) = path.split_first() else {
+            return self.merge_element(run, target, current, wanted, value, source);
+        };
+        let SqlType::Row(row_type) = wanted else {
+            bail!("42804", "cannot assign to the field \"{name}\" of the type {wanted}")
+        };
+        let Some(at) = row_type.find(name) else {
+            bail!("42703", "the record has no field \"{name}\"")
+        };
+        self.meter.spend(row_type.fields.len())?;
+        let mut fields = current.items().to_vec();
+        fields.resize(row_type.fields.len(), SqlValue::Null);
+        let inner = (&fields[at], &row_type.fields[at].1);
+        fields[at] = self.merge_field(run, (target, rest), inner, value, source)?;
+        Ok(SqlValue::row(row_type, fields))
+    }
+
+    /// `value` as a value of `wanted`, or `current` with the element that `target` names replaced.
+    fn merge_element(
+        &mut self,
+        run: &ProgramRun<'_>,
+        target: &AssignTarget,
+        current: &SqlValue,
+        wanted: &SqlType,
+        value: SqlValue,
+        source: &SqlType,
+    ) -> SqlResult<SqlValue> {
+        let Some(index) = target.index else { return value.cast(source, wanted, &mut self.meter) };
+        let Some(element) = wanted.element() else {
+            refuse!(format!("assigning to a subscript of {wanted}"), "Use jsonb_set.")
+        };
+        let at = match self.evaluate_as(&run.site(), index, &SqlType::Int4)? {
+            SqlValue::Int(index) if index == 1 || index > 1 && !current.items().is_empty() => {
+                index as usize - 1
+            }
+            SqlValue::Null => bail!("22004", "array subscript in assignment must not be null"),
+            _ => refuse!("an array whose first subscript is not 1", "Use array_append."),
+        };
+        current.require_one_dimension()?;
+        let length = current.items().len().max(at + 1);
+        self.meter.reserve(length * size_of::<SqlValue>())?;
+        let mut items = current.items().to_vec();
+        items.resize(length, SqlValue::Null);
+        items[at] = value.cast(source, element, &mut self.meter)?;
+        Ok(SqlValue::array(items))
+    }
+}

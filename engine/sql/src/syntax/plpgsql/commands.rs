@@ -1,0 +1,139 @@
+//! Parses the SQL commands in a PL/pgSQL body: queries and writes with `INTO`, `EXECUTE` and
+//! `SET LOCAL`.
+
+use super::{ADMINISTRATIVE_VERBS, ProgramParser};
+use crate::SqlResult;
+use crate::syntax::program::*;
+use crate::syntax::tokens::{TokenCursor, is_token, tokenize};
+
+impl ProgramParser<'_> {
+    /// Reads a SQL statement, and extracts its `INTO variables` clause, which can be anywhere in
+    /// it.
+    pub(super) fn read_sql(&mut self) -> SqlResult<StatementKind> {
+        let discards_rows =
+            ["call", "refresh", "set constraints"].iter().any(|it| self.cursor.is_at(it));
+        let (mut tokens, mut into, mut is_strict) = (Vec::new(), Vec::new(), false);
+        loop {
+            tokens.extend_from_slice(self.cursor.take_until(&["into"]));
+            if !self.cursor.is_at("into") {
+                break;
+            }
+            if !into.is_empty()
+                || tokens.last().is_some_and(|last| {
+                    is_token(&last.token, "insert") || is_token(&last.token, "merge")
+                })
+            {
+                tokens.push(self.cursor.rest[0].clone());
+                self.cursor.advance();
+            } else {
+                self.cursor.advance();
+                is_strict = self.cursor.eat("strict");
+                into = self.read_targets()?;
+            }
+        }
+        Ok(StatementKind::Query {
+            query: RowCommand::Static(self.add_query(tokens)?),
+            into,
+            is_strict,
+            discards_rows,
+        })
+    }
+
+    /// Reads a query, or `EXECUTE` with its parameters.
+    pub(super) fn read_command(&mut self, stops: &[&str]) -> SqlResult<RowCommand> {
+        if !self.cursor.eat("execute") {
+            return self.read_query(stops).map(RowCommand::Static);
+        }
+        let source = self.read_dynamic_source(stops)?;
+        Ok(RowCommand::Dynamic(source, self.read_using(stops)?))
+    }
+
+    /// Reads the string expression of `EXECUTE`, and records whether it visibly starts with an
+    /// administrative statement.
+    fn read_dynamic_source(&mut self, stops: &[&str]) -> SqlResult<QueryId> {
+        let mut ahead = self.cursor.clone();
+        ahead.eat("format (");
+        let written = ahead.eat_string().and_then(|source| source.split_whitespace().next());
+        let is_written = |verb: &&str| written.is_some_and(|it| it.eq_ignore_ascii_case(verb));
+        self.program
+            .summary
+            .refused_verbs
+            .extend(ADMINISTRATIVE_VERBS.into_iter().find(is_written));
+        self.program.summary.has_writes |= !self.is_stable;
+        self.read_expression(&[stops, &["using"]].concat())
+    }
+
+    fn read_using(&mut self, stops: &[&str]) -> SqlResult<Vec<QueryId>> {
+        let (stops, mut values) = ([stops, &[","]].concat(), Vec::new());
+        while self.cursor.eat(if values.is_empty() { "using" } else { "," }) {
+            values.push(self.read_expression(&stops)?);
+        }
+        Ok(values)
+    }
+
+    /// Reads an `EXECUTE` statement. `INTO` and `USING` can follow in either order.
+    pub(super) fn read_execute(&mut self) -> SqlResult<StatementKind> {
+        let source = self.read_dynamic_source(&["into"])?;
+        let (mut values, mut into, mut is_strict) =
+            (self.read_using(&["into"])?, Vec::new(), false);
+        if self.cursor.eat("into") {
+            is_strict = self.cursor.eat("strict");
+            into = self.read_targets()?;
+        }
+        if values.is_empty() {
+            values = self.read_using(&[])?;
+        }
+        let (query, discards_rows) = (RowCommand::Dynamic(source, values), into.is_empty());
+        Ok(StatementKind::Query { query, into, is_strict, discards_rows })
+    }
+
+    /// Skips a statement that has no effect here: writes are serial, plans use no statistics, and
+    /// no client can listen for notifications.
+    pub(super) fn skip_inert_statement(&mut self) -> bool {
+        let mut ahead = self.cursor.clone();
+        let is_inert = match ahead.eat_any(&["lock", "notify", "analyze", "set local", "set"]) {
+            Some("set local" | "set") => ahead
+                .read_list(".", TokenCursor::read_name)
+                .is_ok_and(|name| crate::is_tuning_setting(&name.join("."))),
+            other => other.is_some(),
+        };
+        if is_inert {
+            self.cursor.take_until(&[]);
+        }
+        is_inert
+    }
+
+    /// Reads `SET LOCAL` of an application's own setting as a call of `set_config`.
+    pub(super) fn read_local_setting(&mut self) -> SqlResult<StatementKind> {
+        self.cursor.expect("set local")?;
+        let name = self.cursor.read_list(".", TokenCursor::read_name)?.join(".");
+        if name == "search_path" {
+            return self.read_local_search_path();
+        }
+        if !name.contains('.') || self.cursor.eat_any(&["=", "to"]).is_none() {
+            refuse!(format!("SET LOCAL {name}"), "Set only names with a prefix, such as app.mode.");
+        }
+        let value = self.cursor.read_string().or_else(|_| self.cursor.read_name());
+        let value = value.or_else(|_| self.cursor.read_number().map(|it| it.to_string()))?;
+        let [name, value] = [name, value].map(|text| text.replace('\'', "''"));
+        let call = tokenize(&format!("pg_catalog.set_config('{name}', '{value}', true) is null"))?;
+        // Unlike `PERFORM`, a condition leaves `FOUND` as it is.
+        let arms = vec![(self.add_expression(&call)?, Vec::new())];
+        Ok(StatementKind::Branch { selector: None, arms, otherwise: Some(Vec::new()) })
+    }
+
+    /// Names are resolved with one path in a function, so it can be set only before any query.
+    fn read_local_search_path(&mut self) -> SqlResult<StatementKind> {
+        let initial = self.program.variables.iter().filter(|it| it.initial.is_some()).count();
+        if !self.is_function || self.depth > 1 || self.program.queries.len() > initial {
+            refuse!("SET LOCAL search_path here", "Put it first in a function, or in its options.");
+        }
+        self.cursor.eat_any(&["=", "to"]).ok_or_else(|| self.cursor.reject("TO"))?;
+        if self.cursor.is_at("default") {
+            refuse!("SET LOCAL search_path TO DEFAULT", "List the schemas.");
+        }
+        let path = self.cursor.read_list(",", |it| it.read_string().or_else(|_| it.read_name()))?;
+        self.program.search_path = Some(path);
+        Ok(StatementKind::Block(Box::default()))
+    }
+}

@@ -507,51 +507,13 @@ impl QueryBinder<'_> {
     /// Binds a call in an expression. Aggregate, window and set-returning calls are computed by
     /// their own plan nodes, so they are added to `self.pending` and replaced by their result slot.
     pub(super) fn bind_call(&mut self, call: &CallSyntax) -> SqlResult<BoundExpr> {
-        let count_calls = |this: &Self| {
-            [&this.pending.aggregates, &this.pending.windows]
-                .map(|it| it.as_ref().map_or(0, Vec::len))
-        };
-        let (calls_before, first_read) = (count_calls(self), self.read_slots.len());
+        let (windows_before, first_read) = (self.count_window_calls(), self.read_slots.len());
         let (bound, returns_set) = self.resolve_call(call)?;
         if let ExprKind::BuiltIn(function) = bound.kind
             && !matches!(function.body, FunctionBody::Scalar(_))
         {
             let mut aggregate = self.describe_aggregate(call, function, bound)?;
-            let inputs =
-                || aggregate.arguments.iter().chain(&aggregate.filter).chain(&aggregate.order);
-            let reads_call = |calls: &Option<Vec<AggregateCall>>| {
-                inputs()
-                    .any(|it| it.reads(|slot| calls.iter().flatten().any(|call| call.slot == slot)))
-            };
-            if reads_call(&self.pending.windows) || count_calls(self)[1] > calls_before[1] {
-                bail!(
-                    if call.window.is_some() { "42P20" } else { "42803" },
-                    "a window function call cannot be nested here"
-                );
-            }
-            if call.window.is_none() && reads_call(&self.pending.aggregates) {
-                bail!("42803", "aggregate function calls cannot be nested");
-            }
-            if inputs().any(|it| {
-                it.reads(|slot| {
-                    self.pending.sets.iter().flatten().any(|set| set.slots.contains(&slot))
-                })
-            }) {
-                bail!(
-                    "0A000",
-                    "aggregate function calls cannot contain set-returning function calls"
-                );
-            }
-            let reads = &self.read_slots[first_read..];
-            if call.window.is_none()
-                && !reads.is_empty()
-                && reads.iter().all(|slot| *slot < self.pending.first_slot)
-            {
-                refuse!(
-                    "an aggregate over only the columns of an outer query",
-                    "Compute it in the outer query."
-                );
-            }
+            self.check_aggregate_inputs(call, &aggregate, windows_before, first_read)?;
             let slot = self.allocate_slots(1)?;
             let (calls, code) = if call.window.is_some() {
                 (&mut self.pending.windows, "42P20")
@@ -594,6 +556,50 @@ impl QueryBinder<'_> {
         let output = BoundExpr::slot(slot, bound.result.clone());
         sets.push(SetCall { call: bound, returns_set, slots: slot..slot + 1, is_spread: false });
         Ok(output)
+    }
+
+    fn count_window_calls(&self) -> usize {
+        self.pending.windows.as_ref().map_or(0, Vec::len)
+    }
+
+    /// Rejects invalid nesting in an aggregate or window call. `windows_before` and `first_read`
+    /// are the numbers of window calls and slot reads before its arguments were bound.
+    fn check_aggregate_inputs(
+        &self,
+        call: &CallSyntax,
+        aggregate: &AggregateCall,
+        windows_before: usize,
+        first_read: usize,
+    ) -> SqlResult<()> {
+        let inputs = || aggregate.arguments.iter().chain(&aggregate.filter).chain(&aggregate.order);
+        let reads_call = |calls: &Option<Vec<AggregateCall>>| {
+            inputs().any(|it| it.reads(|slot| calls.iter().flatten().any(|call| call.slot == slot)))
+        };
+        if reads_call(&self.pending.windows) || self.count_window_calls() > windows_before {
+            bail!(
+                if call.window.is_some() { "42P20" } else { "42803" },
+                "a window function call cannot be nested here"
+            );
+        }
+        if call.window.is_none() && reads_call(&self.pending.aggregates) {
+            bail!("42803", "aggregate function calls cannot be nested");
+        }
+        if inputs().any(|it| {
+            it.reads(|slot| self.pending.sets.iter().flatten().any(|set| set.slots.contains(&slot)))
+        }) {
+            bail!("0A000", "aggregate function calls cannot contain set-returning function calls");
+        }
+        let reads = &self.read_slots[first_read..];
+        if call.window.is_none()
+            && !reads.is_empty()
+            && reads.iter().all(|slot| *slot < self.pending.first_slot)
+        {
+            refuse!(
+                "an aggregate over only the columns of an outer query",
+                "Compute it in the outer query."
+            );
+        }
+        Ok(())
     }
 
     fn describe_aggregate(

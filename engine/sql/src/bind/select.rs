@@ -40,6 +40,26 @@ fn guess_name(expr: &SyntaxExpr) -> Option<String> {
     }
 }
 
+/// Fails if a key of `GROUP BY` is volatile, or uses a call that is computed after grouping.
+fn check_group_keys(
+    keys: &[BoundExpr],
+    aggregates: &[AggregateCall],
+    windows: &[AggregateCall],
+    sets: &[SetCall],
+) -> SqlResult<()> {
+    let is_computed = |slot: usize| aggregates.iter().chain(windows).any(|it| it.slot == slot);
+    if keys.iter().any(|key| key.reads(is_computed)) {
+        bail!("42803", "aggregate and window functions are not allowed in GROUP BY");
+    }
+    if keys.iter().any(|key| {
+        key.any(&mut |kind| matches!(kind, ExprKind::BuiltIn(it) if it.is_volatile))
+            || key.reads(|slot| sets.iter().any(|it| it.slots.contains(&slot)))
+    }) {
+        refuse!("a volatile or set-returning function in GROUP BY", "Compute it in a subquery.");
+    }
+    Ok(())
+}
+
 /// Fails if `expr` reads one of the `ungrouped` slots outside the expressions in `keys`.
 fn check_grouping(expr: &BoundExpr, keys: &[BoundExpr], ungrouped: &[usize]) -> SqlResult<()> {
     if keys.contains(expr) {
@@ -51,6 +71,18 @@ fn check_grouping(expr: &BoundExpr, keys: &[BoundExpr], ungrouped: &[usize]) -> 
     with_stack(|| {
         expr.operands.iter().try_for_each(|operand| check_grouping(operand, keys, ungrouped))
     })
+}
+
+/// The slots of `scope` that `exprs` read.
+fn list_read_slots(scope: &NameScope, exprs: &[&BoundExpr]) -> Vec<usize> {
+    let mut needed = std::collections::BTreeSet::new();
+    for expr in exprs {
+        expr.reads(|slot| {
+            needed.insert(slot);
+            false
+        });
+    }
+    scope.list_slots().into_iter().filter(|slot| needed.contains(slot)).collect()
 }
 
 /// The slots of `scope` that can differ within a group. Grouping by a table's primary key fixes all
@@ -96,23 +128,7 @@ impl QueryBinder<'_> {
             .iter()
             .map(|(key, direction)| Ok((self.place_key(key, &mut outputs, visible)?, *direction)));
         let sort_keys = sort_keys.collect::<SqlResult<Vec<_>>>()?;
-        let distinct = match &select.distinct {
-            None => None,
-            Some(on) if on.is_empty() => Some((0..visible).collect()),
-            Some(on) => Some(
-                on.iter()
-                    .map(|key| self.place_key(key, &mut outputs, visible))
-                    .collect::<SqlResult<Vec<_>>>()?,
-            ),
-        };
-        if let Some(distinct) = &distinct {
-            let leading = sort_keys.iter().take_while(|key| distinct.contains(&key.0)).count();
-            let is_covered = select.distinct.iter().any(|on| !on.is_empty())
-                && distinct.iter().all(|at| sort_keys[..leading].iter().any(|key| key.0 == *at));
-            if leading < sort_keys.len() && !is_covered {
-                bail!("42P10", "ORDER BY expressions must match those of SELECT DISTINCT");
-            }
-        }
+        let distinct = self.bind_distinct(select, &mut outputs, visible, &sort_keys)?;
         let aggregates = self.pending.aggregates.take().unwrap_or_default();
         let (windows, sets) = (
             self.pending.windows.take().unwrap_or_default(),
@@ -136,30 +152,9 @@ impl QueryBinder<'_> {
             .chain(sets.iter().map(|it| &it.call))
             .chain(window_inputs)
             .collect();
-        let mut needed = std::collections::BTreeSet::new();
-        for expr in &later {
-            expr.reads(|slot| {
-                needed.insert(slot);
-                false
-            });
-        }
-        let mut carried: Vec<_> =
-            scope.list_slots().into_iter().filter(|slot| needed.contains(slot)).collect();
+        let mut carried = list_read_slots(&scope, &later);
         if !aggregates.is_empty() || !keys.is_empty() || select.having.is_some() {
-            let is_computed =
-                |slot: usize| aggregates.iter().chain(&windows).any(|it| it.slot == slot);
-            if keys.iter().any(|key| key.reads(is_computed)) {
-                bail!("42803", "aggregate and window functions are not allowed in GROUP BY");
-            }
-            if keys.iter().any(|key| {
-                key.any(&mut |kind| matches!(kind, ExprKind::BuiltIn(it) if it.is_volatile))
-                    || key.reads(|slot| sets.iter().any(|it| it.slots.contains(&slot)))
-            }) {
-                refuse!(
-                    "a volatile or set-returning function in GROUP BY",
-                    "Compute it in a subquery."
-                );
-            }
+            check_group_keys(&keys, &aggregates, &windows, &sets)?;
             let ungrouped = list_ungrouped(&scope, &keys);
             later.iter().try_for_each(|expr| check_grouping(expr, &keys, &ungrouped))?;
             let inputs = carried.clone();
@@ -192,6 +187,30 @@ impl QueryBinder<'_> {
             );
         }
         Ok(output)
+    }
+
+    /// The positions in `outputs` of the keys of `DISTINCT`, if the query has that clause.
+    fn bind_distinct(
+        &mut self,
+        select: &SelectSyntax,
+        outputs: &mut NamedExprs,
+        visible: usize,
+        sort_keys: &[(usize, SortDirection)],
+    ) -> SqlResult<Option<Vec<usize>>> {
+        let Some(on) = &select.distinct else { return Ok(None) };
+        let distinct: Vec<usize> = if on.is_empty() {
+            (0..visible).collect()
+        } else {
+            on.iter().map(|key| self.place_key(key, outputs, visible)).collect::<SqlResult<_>>()?
+        };
+        // Other sort keys are allowed only after all keys of `DISTINCT ON`.
+        let leading = sort_keys.iter().take_while(|key| distinct.contains(&key.0)).count();
+        let is_covered = !on.is_empty()
+            && distinct.iter().all(|at| sort_keys[..leading].iter().any(|key| key.0 == *at));
+        if leading < sort_keys.len() && !is_covered {
+            bail!("42P10", "ORDER BY expressions must match those of SELECT DISTINCT");
+        }
+        Ok(Some(distinct))
     }
 
     /// Binds a select list or `RETURNING` list, and expands each `*`.

@@ -59,7 +59,7 @@ fn test_position(
 
 /// Whether the bounds have the same value, and exactly one of them includes it.
 fn is_adjacent(upper: &RangeBound, lower: &RangeBound) -> bool {
-    (upper.0, &upper.1, upper.2 + 1) == (lower.0, &lower.1, lower.2)
+    (upper.infinity, &upper.value, upper.side + 1) == (lower.infinity, &lower.value, lower.side)
 }
 
 fn register_ranges(r: &mut FunctionRegistry) {
@@ -91,13 +91,17 @@ fn register_ranges(r: &mut FunctionRegistry) {
     for signatures in [PAIRS, for_each_range!(E ", " R " -> bool")] {
         r.add_typed("<@", signatures, |_, a| test_containment(&a[1], &a[0]));
     }
-    r.add_typed("lower", BOUNDS, |_, a| Ok(ValueRange::of(&a[0]).0.map_or(Null, |it| it.0.1)));
-    r.add_typed("upper", BOUNDS, |_, a| Ok(ValueRange::of(&a[0]).0.map_or(Null, |it| it.1.1)));
+    r.add_typed("lower", BOUNDS, |_, a| {
+        Ok(ValueRange::of(&a[0]).0.map_or(Null, |(lower, _)| lower.value))
+    });
+    r.add_typed("upper", BOUNDS, |_, a| {
+        Ok(ValueRange::of(&a[0]).0.map_or(Null, |(_, upper)| upper.value))
+    });
     r.add("isempty", TESTS, |_, a| Ok(Bool(ValueRange::of(&a[0]).0.is_none())));
-    r.add("lower_inc", TESTS, |_, a| test_bounds(a, |lower, _| lower.2 == 0));
-    r.add("upper_inc", TESTS, |_, a| test_bounds(a, |_, upper| upper.2 == 0));
-    r.add("lower_inf", TESTS, |_, a| test_bounds(a, |lower, _| lower.0 != 0));
-    r.add("upper_inf", TESTS, |_, a| test_bounds(a, |_, upper| upper.0 != 0));
+    r.add("lower_inc", TESTS, |_, a| test_bounds(a, |lower, _| lower.side == 0));
+    r.add("upper_inc", TESTS, |_, a| test_bounds(a, |_, upper| upper.side == 0));
+    r.add("lower_inf", TESTS, |_, a| test_bounds(a, |lower, _| lower.infinity != 0));
+    r.add("upper_inf", TESTS, |_, a| test_bounds(a, |_, upper| upper.infinity != 0));
 }
 
 fn read_address(value: &SqlValue) -> SqlResult<NetworkAddress> {

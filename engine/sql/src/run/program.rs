@@ -132,6 +132,30 @@ fn check_returned_types(function: &SqlFunction, given: &RowType) -> SqlResult<()
     Ok(())
 }
 
+/// The value of one item of `GET DIAGNOSTICS`.
+fn read_diagnostic(run: &ProgramRun<'_>, item: &str) -> SqlResult<String> {
+    Ok(match (item, &run.caught) {
+        ("row_count", _) => run.row_count.to_string(),
+        ("pg_context", _) => {
+            let name = run.function.map_or("inline_code_block", |it| it.name().1);
+            format!("PL/pgSQL function {name} at GET DIAGNOSTICS")
+        }
+        (_, None) => {
+            bail!("0Z002", "GET STACKED DIAGNOSTICS cannot be used outside an exception handler")
+        }
+        ("returned_sqlstate", Some(error)) => error.code.clone(),
+        ("message_text", Some(error)) => error.message.clone(),
+        ("pg_exception_detail", Some(error)) => error.detail.clone().unwrap_or_default(),
+        ("pg_exception_context", Some(error)) => {
+            let name = run.function.map_or("inline_code_block", |it| it.name().1);
+            let line = error.position.map_or(0, |position| position.line);
+            format!("PL/pgSQL function {name} line {line}")
+        }
+        ("constraint_name", Some(error)) => error.constraint.clone().unwrap_or_default(),
+        (_, Some(error)) => error.hint.clone().unwrap_or_default(),
+    })
+}
+
 /// Whether a handler for `codes` catches `error`. A code that ends in `000` matches its class. An
 /// empty one is `OTHERS`, which excludes cancellations and failed assertions.
 fn is_caught_by(codes: &[String], error: &SqlError) -> bool {
@@ -232,39 +256,7 @@ impl SqlSession<'_> {
                 self.meter.function_bytes -= cursor.held_bytes;
             }
             StatementKind::Query { query, into, is_strict, discards_rows } => {
-                let (mut result, returns_rows, is_write) = self.run_command(
-                    &run.site(),
-                    query,
-                    if into.is_empty() { 0 } else { 1 + usize::from(*is_strict) },
-                )?;
-                if !discards_rows && returns_rows == into.is_empty() {
-                    bail!(
-                        "42601",
-                        "{}",
-                        if returns_rows {
-                            "query has no destination for result data; use PERFORM"
-                        } else {
-                            "INTO used with a command that cannot return data"
-                        }
-                    );
-                }
-                run.row_count = result.row_count;
-                if matches!(query, RowCommand::Static(_)) {
-                    run.set_found(result.row_count > 0);
-                }
-                match result.row_count {
-                    _ if into.is_empty() => {}
-                    0 if *is_strict => bail!("P0002", "query returned no rows"),
-                    2.. if *is_strict || is_write => {
-                        bail!("P0003", "query returned more than one row")
-                    }
-                    _ => self.assign_row(
-                        run,
-                        into,
-                        &result.row_type,
-                        result.rows.pop().unwrap_or_default(),
-                    )?,
-                }
+                self.run_query_into(run, query, into, *is_strict, *discards_rows)?;
             }
             StatementKind::Raise(raise) => self.raise(run, raise)?,
             StatementKind::Reraise => {
@@ -284,37 +276,55 @@ impl SqlSession<'_> {
             }
             StatementKind::Diagnostics(items) => {
                 for (target, item) in items {
-                    let text = match (*item, &run.caught) {
-                        ("row_count", _) => run.row_count.to_string(),
-                        ("pg_context", _) => {
-                            let name = run.function.map_or("inline_code_block", |it| it.name().1);
-                            format!("PL/pgSQL function {name} at GET DIAGNOSTICS")
-                        }
-                        (_, None) => bail!(
-                            "0Z002",
-                            "GET STACKED DIAGNOSTICS cannot be used outside an exception handler"
-                        ),
-                        ("returned_sqlstate", Some(error)) => error.code.clone(),
-                        ("message_text", Some(error)) => error.message.clone(),
-                        ("pg_exception_detail", Some(error)) => {
-                            error.detail.clone().unwrap_or_default()
-                        }
-                        ("pg_exception_context", Some(error)) => {
-                            let name = run.function.map_or("inline_code_block", |it| it.name().1);
-                            let line = error.position.map_or(0, |position| position.line);
-                            format!("PL/pgSQL function {name} line {line}")
-                        }
-                        ("constraint_name", Some(error)) => {
-                            error.constraint.clone().unwrap_or_default()
-                        }
-                        (_, Some(error)) => error.hint.clone().unwrap_or_default(),
-                    };
+                    let text = read_diagnostic(run, item)?;
                     let value = self.meter.admit(SqlValue::text(text))?;
                     self.assign(run, target, value, &SqlType::Text)?;
                 }
             }
         }
         Ok(ControlFlow::Next)
+    }
+
+    /// Runs a SQL statement, and assigns its first row to the `INTO` targets, if there are any.
+    fn run_query_into(
+        &mut self,
+        run: &mut ProgramRun<'_>,
+        query: &RowCommand,
+        into: &[AssignTarget],
+        is_strict: bool,
+        discards_rows: bool,
+    ) -> SqlResult<()> {
+        let (mut result, returns_rows, is_write) = self.run_command(
+            &run.site(),
+            query,
+            if into.is_empty() { 0 } else { 1 + usize::from(is_strict) },
+        )?;
+        if !discards_rows && returns_rows == into.is_empty() {
+            bail!(
+                "42601",
+                "{}",
+                if returns_rows {
+                    "query has no destination for result data; use PERFORM"
+                } else {
+                    "INTO used with a command that cannot return data"
+                }
+            );
+        }
+        run.row_count = result.row_count;
+        if matches!(query, RowCommand::Static(_)) {
+            run.set_found(result.row_count > 0);
+        }
+        match result.row_count {
+            _ if into.is_empty() => {}
+            0 if is_strict => bail!("P0002", "query returned no rows"),
+            2.. if is_strict || is_write => {
+                bail!("P0003", "query returned more than one row")
+            }
+            _ => {
+                self.assign_row(run, into, &result.row_type, result.rows.pop().unwrap_or_default())?
+            }
+        }
+        Ok(())
     }
 
     fn push_result(&mut self, run: &mut ProgramRun<'_>, value: SqlValue) -> SqlResult<()> {

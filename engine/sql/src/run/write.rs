@@ -222,38 +222,37 @@ impl<'a> SqlSession<'a> {
                 "cannot change materialized view \"{}\"", change.table.definition.name
             )),
             TriggerAction::Webhook => {
-                let (arguments, table) = (&trigger.syntax.arguments, &change.table.definition);
-                let argument = |at: usize, default| {
-                    arguments
-                        .get(at)
-                        .map(String::as_str)
-                        .filter(|it| *it != "null")
-                        .unwrap_or(default)
-                };
-                let string = |text: &str| JsonValue::String(text.into());
-                let body = JsonValue::object(vec![
-                    ("type".into(), string(super::function::name_operation(change.operation))),
-                    ("schema".into(), string(&table.schema)),
-                    ("table".into(), string(&table.name)),
-                    ("record".into(), change.new.to_json()?),
-                    ("old_record".into(), change.old.to_json()?),
-                ]);
-                let argument_bytes: usize = arguments.iter().map(String::len).sum();
-                self.meter.count_request(argument_bytes + body.measure().0)?;
-                self.host.enqueue_request(HttpRequest {
-                    url: argument(0, "").to_owned(),
-                    method: argument(1, "POST").to_owned(),
-                    headers: JsonValue::parse(argument(
-                        2,
-                        r#"{"Content-Type": "application/json"}"#,
-                    ))?,
-                    parameters: JsonValue::parse(argument(3, "{}"))?,
-                    timeout_ms: SqlValue::parse(argument(4, "1000"), &SqlType::Int4)?.int(),
-                    body,
-                })?;
+                self.enqueue_webhook(trigger, change)?;
                 Ok(unchanged.clone())
             }
         }
+    }
+
+    /// Queues the HTTP request of a database webhook.
+    fn enqueue_webhook(&mut self, trigger: &SqlTrigger, change: &RowChange) -> SqlResult<()> {
+        let (arguments, table) = (&trigger.syntax.arguments, &change.table.definition);
+        let argument = |at: usize, default| {
+            arguments.get(at).map(String::as_str).filter(|it| *it != "null").unwrap_or(default)
+        };
+        let string = |text: &str| JsonValue::String(text.into());
+        let body = JsonValue::object(vec![
+            ("type".into(), string(super::function::name_operation(change.operation))),
+            ("schema".into(), string(&table.schema)),
+            ("table".into(), string(&table.name)),
+            ("record".into(), change.new.to_json()?),
+            ("old_record".into(), change.old.to_json()?),
+        ]);
+        let argument_bytes: usize = arguments.iter().map(String::len).sum();
+        self.meter.count_request(argument_bytes + body.measure().0)?;
+        self.host.enqueue_request(HttpRequest {
+            url: argument(0, "").to_owned(),
+            method: argument(1, "POST").to_owned(),
+            headers: JsonValue::parse(argument(2, r#"{"Content-Type": "application/json"}"#))?,
+            parameters: JsonValue::parse(argument(3, "{}"))?,
+            timeout_ms: SqlValue::parse(argument(4, "1000"), &SqlType::Int4)?.int(),
+            body,
+        })?;
+        Ok(())
     }
 
     /// Does everything that precedes the write. Returns false if a trigger skips the row.

@@ -5,10 +5,15 @@ use super::structured::StructuredType;
 use super::time::check_date;
 use crate::{SqlResult, SqlType, SqlValue};
 
-/// A bound as a position among the values: a rank, a value and a side. The rank is -1 or 1 if the
-/// bound is infinite. The side is 1 just after the value, -1 just before it, and 0 if it is
-/// included.
-pub(crate) type RangeBound = (i64, SqlValue, i64);
+/// A lower or upper bound. The derived order compares bounds of either kind by their position.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RangeBound {
+    /// -1 if the range is unbounded below, 1 if it is unbounded above, and 0 if there is a value.
+    pub(crate) infinity: i64,
+    pub(crate) value: SqlValue,
+    /// 0 if the value is included. Otherwise the bound is just after (1) or just before (-1) it.
+    pub(crate) side: i64,
+}
 
 /// The lower and the upper bound, or `None` if the range is empty.
 pub(crate) struct ValueRange(pub(crate) Option<(RangeBound, RangeBound)>);
@@ -30,9 +35,9 @@ pub(super) fn format_bounds(lower: &RangeBound, upper: &RangeBound) -> String {
         text if text.contains(' ') => format!("\"{text}\""),
         text => text,
     };
-    let open = if lower.2 == 0 { '[' } else { '(' };
-    let close = if upper.2 == 0 { ']' } else { ')' };
-    format!("{open}{},{}{close}", format(&lower.1), format(&upper.1))
+    let open = if lower.side == 0 { '[' } else { '(' };
+    let close = if upper.side == 0 { ']' } else { ')' };
+    format!("{open}{},{}{close}", format(&lower.value), format(&upper.value))
 }
 
 impl ValueRange {
@@ -46,9 +51,9 @@ impl ValueRange {
         }
         let place = |value: SqlValue, is_included: bool, side: i64| {
             if value.is_null() {
-                (-side, value, side)
+                RangeBound { infinity: -side, value, side }
             } else {
-                (0, value, if is_included { 0 } else { side })
+                RangeBound { infinity: 0, value, side: if is_included { 0 } else { side } }
             }
         };
         let lower = place(lower, brackets.starts_with('['), 1);
@@ -77,9 +82,14 @@ impl ValueRange {
     /// The range that `value` is, or else the one that contains only `value`.
     pub(crate) fn of(value: &SqlValue) -> Self {
         let SqlValue::Structured(range) = value else {
-            return Self(Some(((0, value.clone(), 0), (0, value.clone(), 0))));
+            let bound = || RangeBound { infinity: 0, value: value.clone(), side: 0 };
+            return Self(Some((bound(), bound())));
         };
-        let read = |part: &[SqlValue]| (part[0].int(), part[1].clone(), part[2].int());
+        let read = |part: &[SqlValue]| RangeBound {
+            infinity: part[0].int(),
+            value: part[1].clone(),
+            side: part[2].int(),
+        };
         Self(range.parts.split_at_checked(3).map(|(lower, upper)| (read(lower), read(upper))))
     }
 
@@ -98,13 +108,13 @@ impl ValueRange {
     fn canonicalize(self, element: &SqlType) -> SqlResult<Self> {
         let Some((lower, upper)) = self.0 else { return Ok(Self(None)) };
         let shift = |bound: RangeBound, side: i64| -> SqlResult<RangeBound> {
-            let next = match &bound.1 {
-                _ if bound.2 == side || bound.1.is_infinite() => return Ok(bound),
+            let next = match &bound.value {
+                _ if bound.side == side || bound.value.is_infinite() => return Ok(bound),
                 SqlValue::Int(number) => check_integer(number.checked_add(1), element)?,
                 SqlValue::Date(days) => SqlValue::Date(check_date(days + 1)?),
                 _ => return Ok(bound),
             };
-            Ok((0, next, side))
+            Ok(RangeBound { infinity: 0, value: next, side })
         };
         Ok(Self::between(shift(lower, 0)?, shift(upper, -1)?))
     }
@@ -116,7 +126,7 @@ impl ValueRange {
         let text = format_bounds(&lower, &upper);
         let parts = [lower, upper]
             .into_iter()
-            .flat_map(|(rank, value, side)| [SqlValue::Int(rank), value, SqlValue::Int(side)]);
+            .flat_map(|it| [SqlValue::Int(it.infinity), it.value, SqlValue::Int(it.side)]);
         Ok(kind.build(text, parts.collect()))
     }
 }

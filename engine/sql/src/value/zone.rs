@@ -216,8 +216,8 @@ impl SqlValue {
                 let Some((mut lower, mut upper)) = ValueRange::of(self).0 else {
                     return Ok(self.clone());
                 };
-                lower.1 = lower.1.localize(false, meter)?;
-                upper.1 = upper.1.localize(false, meter)?;
+                lower.value = lower.value.localize(false, meter)?;
+                upper.value = upper.value.localize(false, meter)?;
                 Self::text(super::range::format_bounds(&lower, &upper))
             }
             Self::Array(items) | Self::Row(_, items) => {

@@ -82,7 +82,7 @@ pub struct SqlTrigger {
 pub(crate) enum TriggerAction {
     Function(ObjectKey),
     /// `moddatetime`, which sets the column at this position to the current time.
-    Touch(usize),
+    SetTimestamp(usize),
     /// `supabase_functions.http_request`.
     Webhook,
     /// `aerodb_guards.do_nothing`, the stored form of a `DO INSTEAD NOTHING` rule.
@@ -120,7 +120,7 @@ impl SqlTrigger {
 }
 
 /// The schema-qualified names that `name` can refer to, in search order.
-pub(crate) fn list_keys<'a>(
+pub(crate) fn expand_search_path<'a>(
     name: &'a QualifiedName,
     path: SearchPath<'a>,
 ) -> impl Iterator<Item = ObjectKey> + 'a {

@@ -294,7 +294,7 @@ impl SqlMeter {
 
     /// Checks the depth of a newly computed value, charges for its size, and returns it.
     #[inline]
-    pub(crate) fn admit(&mut self, value: SqlValue) -> SqlResult<SqlValue> {
+    pub(crate) fn charge_value(&mut self, value: SqlValue) -> SqlResult<SqlValue> {
         let (bytes, depth) = value.measure();
         check_value_depth(depth)?;
         if bytes > TRANSIENT_BYTES_MAX {

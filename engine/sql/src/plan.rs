@@ -572,7 +572,7 @@ pub(crate) struct ModifyPlan {
     /// What each written row must meet, for a view with `WITH CHECK OPTION`.
     pub(crate) view_checks: Vec<BoundExpr>,
     /// Whether `table` is that of a view, whose `INSTEAD OF` triggers replace the write.
-    pub(crate) is_replaced: bool,
+    pub(crate) has_instead_trigger: bool,
     /// A CTE may have changed the input rows since they were read.
     pub(crate) reads_earlier_rows: bool,
 }
@@ -590,7 +590,7 @@ impl ModifyPlan {
             conflict: None,
             is_returned: modify.returning.is_some(),
             view_checks: Vec::new(),
-            is_replaced: false,
+            has_instead_trigger: false,
             reads_earlier_rows: false,
         }
     }

@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use crate::limits::{INTERRUPT_INTERVAL_STEPS, with_stack};
-use crate::run::QuerySite;
+use crate::run::QueryContext;
 use crate::run::write::RowChange;
 use crate::syntax::definitions::{FunctionSyntax, TopLevelSyntax};
 use crate::{
@@ -164,7 +164,7 @@ impl<'a> SqlSession<'a> {
                 let (values, mut types): (Vec<_>, Vec<_>) = parameters.iter().cloned().unzip();
                 types.resize(program.variables.len(), SqlType::Void);
                 let cache = session.catalog.prepare_program(program, &types, None)?;
-                let site = QuerySite {
+                let context = QueryContext {
                     program,
                     cache: &cache,
                     path: None,
@@ -172,7 +172,7 @@ impl<'a> SqlSession<'a> {
                     types: &types,
                     is_stable: false,
                 };
-                Ok(session.run_query(&site, 0, usize::MAX)?.0)
+                Ok(session.run_query(&context, 0, usize::MAX)?.0)
             }
             TopLevelSyntax::Do(program) => {
                 session.run_anonymous(program)?;

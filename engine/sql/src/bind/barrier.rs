@@ -11,7 +11,7 @@ use crate::plan::*;
 impl BarrierPlan {
     /// Rewrites `condition` into a leakproof form, or returns `None` if there is none. Its parts
     /// that do not depend on the row are moved to `operands`, and evaluated before any row is read.
-    pub(super) fn admit(
+    pub(super) fn make_leakproof(
         &self,
         condition: &BoundExpr,
         operands: &mut Vec<BoundExpr>,

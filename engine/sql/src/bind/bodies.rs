@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{QueryBinder, finish_query};
+use super::{QueryBinder, bind_and_optimize};
 use crate::catalog::SearchPath;
 use crate::limits::with_stack;
 use crate::syntax::definitions::TopLevelSyntax;
@@ -134,9 +134,11 @@ impl<'a> BodyWalker<'a> {
             let (syntax, scope) = &self.program.queries[id];
             let mut binder = QueryBinder::new(self.catalog, self.path, self.program, &self.types);
             binder.variable_scope = *scope;
-            match finish_query(&mut binder, syntax) {
+            match bind_and_optimize(&mut binder, syntax) {
                 Ok(query) => return Some(query.row_type),
-                Err(error) => (error, !binder.assumptions.iter().any(|it| is_open(&it.1))),
+                Err(error) => {
+                    (error, !binder.assumptions.iter().any(|it| takes_assigned_type(&it.1)))
+                }
             }
         };
         if is_certain {
@@ -168,7 +170,7 @@ impl<'a> BodyWalker<'a> {
     fn assign(&mut self, target: &AssignTarget, source: Option<SqlType>) {
         self.bind_each(target.index);
         let declared = &self.declared[target.variable];
-        if target.field.is_none() && is_open(declared) {
+        if target.field.is_none() && takes_assigned_type(declared) {
             let source = source.filter(|it| it.is_row() || *declared == SqlType::Unknown);
             self.types[target.variable] = source.unwrap_or_else(|| declared.clone());
         }
@@ -290,6 +292,6 @@ impl<'a> BodyWalker<'a> {
 }
 
 /// Whether a variable of this type takes the type of each value that is assigned to it.
-fn is_open(declared: &SqlType) -> bool {
+fn takes_assigned_type(declared: &SqlType) -> bool {
     matches!(declared, SqlType::Record | SqlType::Unknown)
 }

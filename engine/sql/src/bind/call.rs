@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::QueryBinder;
-use super::expr::{build_row, compare, convert, make_array_type, read_field, share, unify};
+use super::expr::{build_row, compare, convert, evaluate_once, make_array_type, read_field, unify};
 use crate::builtins::{self, BuiltInFunction, FunctionBody, TypePattern};
 use crate::plan::*;
 use crate::syntax::rewrite::VARIADIC_ARGUMENT;
@@ -419,7 +419,7 @@ impl QueryBinder<'_> {
                 ("greatest" | "least", 1..) => arguments = unify(arguments, name)?.0,
                 ("nullif", 2) => {
                     let (value, other) = (arguments.remove(0), arguments.remove(0));
-                    let call = share(value, |value| {
+                    let call = evaluate_once(value, |value| {
                         let test = compare("=", value.clone(), other)?;
                         let is_kept = value.result.is_integer()
                             && test.operands[0].result.is_integer()

@@ -2,7 +2,7 @@
 //! a [`BoundExpr`]. Overloaded functions and operators are resolved in `call`.
 
 use super::{QueryBinder, describe_columns, read_member};
-use crate::catalog::list_keys;
+use crate::catalog::expand_search_path;
 use crate::limits::with_stack;
 use crate::plan::*;
 use crate::syntax::rewrite::ALL_FIELDS;
@@ -145,7 +145,7 @@ pub(super) fn compare(symbol: &str, a: BoundExpr, b: BoundExpr) -> SqlResult<Bou
 }
 
 /// Builds an expression that uses `subject` several times but evaluates it once.
-pub(super) fn share(
+pub(super) fn evaluate_once(
     subject: BoundExpr,
     build: impl FnOnce(BoundExpr) -> SqlResult<BoundExpr>,
 ) -> SqlResult<BoundExpr> {
@@ -180,7 +180,7 @@ fn bind_in_list(mut operands: Vec<BoundExpr>) -> SqlResult<BoundExpr> {
         types.try_fold(first, |common, next| find_comparison_type(&common, next))
     });
     let Some(common) = common else {
-        return share(subject, |subject| {
+        return evaluate_once(subject, |subject| {
             let tests = operands.into_iter().map(|item| compare("=", subject.clone(), item));
             let mut tests = tests.collect::<SqlResult<Vec<_>>>()?;
             Ok(if tests.len() == 1 { tests.remove(0) } else { combine(ExprKind::Or, tests) })
@@ -217,7 +217,7 @@ impl QueryBinder<'_> {
             match expr {
                 SyntaxExpr::Field(row, name) if name == ALL_FIELDS => {
                     for (_, field) in self.spread_row(row)? {
-                        fields.push(self.note_use(field)?);
+                        fields.push(self.record_use(field)?);
                     }
                 }
                 _ => fields.push(self.bind_expr(expr)?),
@@ -281,7 +281,7 @@ impl QueryBinder<'_> {
                 self.bind_operator(symbol, operands).map_err(|error| error.at(*position))
             }
             SyntaxExpr::Cast(operand, TypeSyntax::Named(name))
-                if let Some((key, domain)) = list_keys(name, self.path)
+                if let Some((key, domain)) = expand_search_path(name, self.path)
                     .find_map(|key| catalog.domains.get_key_value(&key)) =>
             {
                 let text = |it: &str| BoundExpr::constant(SqlValue::text(it), SqlType::Text);
@@ -293,7 +293,7 @@ impl QueryBinder<'_> {
             }
             SyntaxExpr::Cast(operand, TypeSyntax::Array(element))
                 if let TypeSyntax::Named(name) = &**element
-                    && let Some((key, domain)) = list_keys(name, self.path)
+                    && let Some((key, domain)) = expand_search_path(name, self.path)
                         .find_map(|key| catalog.domains.get_key_value(&key)) =>
             {
                 let text = |it: &str| BoundExpr::constant(SqlValue::text(it), SqlType::Text);
@@ -312,7 +312,7 @@ impl QueryBinder<'_> {
                 Some(operand) => {
                     let operand = self.bind_expr(operand)?;
                     let result = operand.result.or_text();
-                    share(convert(operand, &result)?, |subject| {
+                    evaluate_once(convert(operand, &result)?, |subject| {
                         self.bind_case(Some(&subject), arms, otherwise)
                     })
                 }
@@ -506,7 +506,7 @@ impl QueryBinder<'_> {
                     (operands.remove(0), operands.remove(0), operands.remove(0));
                 // Chosen first, because sharing hides that the subject is a row constructor.
                 let [at_least, at_most] = [">=", "<="].map(|it| choose_comparison(it, &subject));
-                share(subject, |it| {
+                evaluate_once(subject, |it| {
                     let mut tests = vec![compare(">=", it.clone(), low)?, compare("<=", it, high)?];
                     for (test, comparison) in
                         tests.iter_mut().zip(at_least.into_iter().chain(at_most))

@@ -1,6 +1,6 @@
 //! Records the fields that a statement reads and assigns, for column privileges.
 //!
-//! Every name resolves through [`QueryBinder::note_use`], so reads are recorded there, before the
+//! Every name resolves through [`QueryBinder::record_use`], so reads are recorded there, before the
 //! optimizer can remove any. As in PostgreSQL, a column counts even if no row is ever read.
 
 use std::sync::Arc;

@@ -112,16 +112,23 @@ impl QueryBinder<'_> {
         })
     }
 
-    /// Binds one item. `self.scopes[floor..]` holds the earlier items of the same clause, which
-    /// only lateral items can see.
-    pub(super) fn bind_from(&mut self, from: &FromSyntax, floor: usize) -> SqlResult<BoundFrom> {
+    /// Binds one item. `self.scopes[clause_start..]` holds the earlier items of the same clause,
+    /// which only lateral items can see.
+    pub(super) fn bind_from(
+        &mut self,
+        from: &FromSyntax,
+        clause_start: usize,
+    ) -> SqlResult<BoundFrom> {
         with_stack(|| match from {
             FromSyntax::Table(name, alias, position) => {
                 self.bind_table(name, alias.as_ref()).map_err(|error| error.at(*position))
             }
             FromSyntax::Subquery { query, alias, is_lateral } => {
-                let hidden =
-                    self.scopes.split_off(if *is_lateral { self.scopes.len() } else { floor });
+                let hidden = self.scopes.split_off(if *is_lateral {
+                    self.scopes.len()
+                } else {
+                    clause_start
+                });
                 let output = self.bind_statement(query, false)?;
                 self.scopes.extend(hidden);
                 let base =
@@ -138,7 +145,7 @@ impl QueryBinder<'_> {
                 self.bind_functions(calls, alias.as_ref(), *has_ordinality)
             }
             FromSyntax::Join { sides, kind, on, using } => {
-                self.bind_join(sides, *kind, on.as_ref(), using.as_deref(), floor)
+                self.bind_join(sides, *kind, on.as_ref(), using.as_deref(), clause_start)
             }
         })
     }
@@ -337,11 +344,12 @@ impl QueryBinder<'_> {
         kind: JoinKind,
         on: Option<&SyntaxExpr>,
         using: Option<&[String]>,
-        floor: usize,
+        clause_start: usize,
     ) -> SqlResult<BoundFrom> {
-        let (left_plan, left_scope) = self.bind_from(&sides[0], floor)?;
+        let (left_plan, left_scope) = self.bind_from(&sides[0], clause_start)?;
         self.scopes.push(left_scope);
-        let (mut right, outer) = self.track_outer(|this| this.bind_from(&sides[1], floor))?;
+        let (mut right, outer) =
+            self.track_outer(|this| this.bind_from(&sides[1], clause_start))?;
         let mut left = (left_plan, self.scopes.pop().unwrap_or_default());
         let is_lateral = left.1.list_slots().iter().any(|slot| outer.binary_search(slot).is_ok());
         if is_lateral && matches!(kind, JoinKind::Right | JoinKind::Full) {
@@ -362,7 +370,7 @@ impl QueryBinder<'_> {
             let mut take = |scope: &mut NameScope| {
                 let column = find_column(&scope.columns, name)?.cloned();
                 scope.columns.retain(|(other, _)| other != name);
-                self.note_use(column.ok_or_else(|| {
+                self.record_use(column.ok_or_else(|| {
                     error!("42703", "column \"{name}\" specified in USING clause does not exist")
                 })?)
             };
@@ -379,7 +387,7 @@ impl QueryBinder<'_> {
         }
         let (mut plan, mut scope) = join(kind, left, right, is_lateral)?;
         scope.columns.splice(0..0, merged);
-        let hidden = self.scopes.split_off(floor);
+        let hidden = self.scopes.split_off(clause_start);
         self.scopes.push(scope);
         conditions.extend(self.bind_condition(on, "argument of JOIN/ON")?);
         let scope = self.scopes.pop().unwrap_or_default();

@@ -136,11 +136,11 @@ pub(crate) fn bind_query(
     let (syntax, variable_scope) = &program.queries[id];
     let mut binder = QueryBinder::new(catalog, path, program, variable_types);
     binder.variable_scope = *variable_scope;
-    (finish_query(&mut binder, syntax), binder.node_count + 1)
+    (bind_and_optimize(&mut binder, syntax), binder.node_count + 1)
 }
 
 /// Binds and optimizes a top-level statement.
-fn finish_query(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlResult<BoundQuery> {
+fn bind_and_optimize(binder: &mut QueryBinder<'_>, syntax: &QuerySyntax) -> SqlResult<BoundQuery> {
     let QueryOutput { plan, columns } = binder.bind_statement(syntax, true)?;
     let row_type = describe_columns(&columns)?;
     let (plan, outputs) = match optimize::optimize(plan, Vec::new()) {
@@ -332,7 +332,7 @@ impl<'a> QueryBinder<'a> {
 
     /// Records that a name resolved to `expr`, for correlation, column privileges and the plan size
     /// limit. Returns `expr`.
-    fn note_use(&mut self, expr: BoundExpr) -> SqlResult<BoundExpr> {
+    fn record_use(&mut self, expr: BoundExpr) -> SqlResult<BoundExpr> {
         let mut count = 0;
         expr.any(&mut |kind| {
             count += 1;
@@ -414,7 +414,7 @@ impl<'a> QueryBinder<'a> {
             if conflict == NameConflict::Error && variable.is_some_and(is_possible) {
                 bail!("42702", "column reference \"{name}\" is ambiguous: it is also a variable");
             }
-            return self.note_use(column);
+            return self.record_use(column);
         }
         if let Some((slot, fields)) = variable {
             let variable = self.bind_variable(slot);
@@ -444,7 +444,7 @@ impl<'a> QueryBinder<'a> {
                 )
             };
             if let Some(rest) = find_column(&scope.columns, UNDECLARED_FIELDS).map_err(ambiguous)? {
-                return self.note_use(read_undeclared(rest.clone(), name)?);
+                return self.record_use(read_undeclared(rest.clone(), name)?);
             }
         }
         match self.program.find_variable(self.variable_scope, None, UNDECLARED_FIELDS) {

@@ -13,7 +13,7 @@ use crate::{IndexKind, ScanFunction, ScanOperator, SqlType, SqlValue, TableField
 
 /// The `string` operand, if `expr` is `convert_to(string, 'UTF8')`. That expression sorts by bytes,
 /// as indexes sort strings.
-pub(super) fn find_encoded(expr: &BoundExpr) -> Option<&BoundExpr> {
+pub(super) fn strip_utf8_encoding(expr: &BoundExpr) -> Option<&BoundExpr> {
     let ExprKind::BuiltIn(function) = &expr.kind else { return None };
     let is_encoding = crate::builtins::find_overloads("convert_to").first() == Some(*function);
     expr.operands.first().filter(|_| is_encoding)
@@ -60,7 +60,7 @@ impl ScanPlan {
     }
 
     /// Whether `value` can be computed before the scan.
-    pub(super) fn is_known(&self, value: &BoundExpr) -> bool {
+    pub(super) fn is_row_independent(&self, value: &BoundExpr) -> bool {
         !value.is_volatile()
             && !value.reads(|slot| (self.base..=self.base + self.table.width()).contains(&slot))
     }
@@ -76,7 +76,9 @@ impl ScanPlan {
     fn narrow_condition(&self, condition: &BoundExpr) -> Vec<ConditionPlan> {
         let operands = &condition.operands;
         let test = match condition.kind {
-            _ if self.is_known(condition) => return vec![ConditionPlan::Guard(condition.clone())],
+            _ if self.is_row_independent(condition) => {
+                return vec![ConditionPlan::Guard(condition.clone())];
+            }
             ExprKind::And => return self.narrow_by(operands),
             ExprKind::Or => {
                 let branches: Vec<_> = operands.iter().map(|it| self.narrow_by([it])).collect();
@@ -201,8 +203,13 @@ impl ScanPlan {
         {
             key = &key.operands[0];
         }
-        let field = self.find_field(find_encoded(key).unwrap_or(key))?;
-        self.is_known(value).then(|| TestPlan { field, functions, operator, value: value.clone() })
+        let field = self.find_field(strip_utf8_encoding(key).unwrap_or(key))?;
+        self.is_row_independent(value).then(|| TestPlan {
+            field,
+            functions,
+            operator,
+            value: value.clone(),
+        })
     }
 
     /// How well the indexes of the table serve the equalities among `conditions`.

@@ -92,7 +92,7 @@ pub(super) fn rate_plan(
         }
         PlanNode::Sort(sort) => rate_plan(&sort.input, conditions, with_filters),
         PlanNode::Barrier(barrier) => {
-            rate_rewritten(&barrier.input, &|it| barrier.admit(it, &mut Vec::new()))
+            rate_rewritten(&barrier.input, &|it| barrier.make_leakproof(it, &mut Vec::new()))
         }
         PlanNode::SetOperation { sides, work_buffer: None, .. } => {
             let [a, b] =
@@ -223,7 +223,7 @@ pub(super) fn optimize(plan: PlanNode, mut conditions: Vec<BoundExpr>) -> PlanNo
             PlanNode::Barrier(mut barrier) => {
                 let (mut pushed, mut operands) = (Vec::new(), Vec::new());
                 conditions.retain(|it| {
-                    barrier.admit(it, &mut operands).map(|it| pushed.push(it)).is_none()
+                    barrier.make_leakproof(it, &mut operands).map(|it| pushed.push(it)).is_none()
                 });
                 barrier.input = optimize(barrier.input, pushed);
                 barrier.operands = operands;

@@ -3,7 +3,7 @@
 
 use std::cmp::Ordering;
 
-use super::narrow::find_encoded;
+use super::narrow::strip_utf8_encoding;
 use super::optimize::substitute;
 use super::search::request_nearest;
 use crate::builtins::{AggregateKind, FunctionBody};
@@ -19,7 +19,7 @@ impl ScanPlan {
     fn find_order(&self, keys: &SortKeys) -> ScanOrder {
         let mut order = ScanOrder { encoded_columns: Vec::new(), keys: Vec::new() };
         for (key, direction) in keys {
-            let encoded = find_encoded(key);
+            let encoded = strip_utf8_encoding(key);
             let Some(TableField::Column(at)) = self.find_field(encoded.unwrap_or(key)) else {
                 break;
             };
@@ -34,7 +34,7 @@ impl ScanPlan {
 
     fn is_indexed(&self, key: &BoundExpr) -> bool {
         let indexes = &self.table.definition.indexes;
-        self.find_field(find_encoded(key).unwrap_or(key))
+        self.find_field(strip_utf8_encoding(key).unwrap_or(key))
             .is_some_and(|field| indexes.iter().any(|index| index.fields.contains(&field)))
     }
 }
@@ -59,7 +59,7 @@ fn request_order(plan: &mut PlanNode, keys: &SortKeys) -> Option<usize> {
         PlanNode::Project(input, outputs, base) => {
             let rewrite = |key: &BoundExpr| {
                 let output = key.as_slot().and_then(|slot| outputs.get(slot.checked_sub(*base)?));
-                let encoded = output.filter(|output| find_encoded(output).is_some());
+                let encoded = output.filter(|output| strip_utf8_encoding(output).is_some());
                 encoded.cloned().or_else(|| substitute(key, outputs, *base))
             };
             let keys = keys.iter().map_while(|(key, direction)| Some((rewrite(key)?, *direction)));

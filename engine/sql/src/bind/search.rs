@@ -30,7 +30,7 @@ impl ScanPlan {
     pub(super) fn find_text_search(&self, condition: &BoundExpr) -> Option<SearchPlan> {
         let [a, b] = &condition.operands[..] else { return None };
         let (text, query) = if a.result.is_row() { (b, a) } else { (a, b) };
-        if !is_call_of(condition, "@@") || !self.is_known(query) {
+        if !is_call_of(condition, "@@") || !self.is_row_independent(query) {
             return None;
         }
         let by_default = TextConversion::Analyzed(Some(TextLanguage::English));
@@ -59,7 +59,8 @@ impl ScanPlan {
         let [a, b] = &key.operands[..] else { return None };
         let (_, distance) = DISTANCES.into_iter().find(|(symbol, _)| is_call_of(key, symbol))?;
         [(a, b), (b, a)].into_iter().find_map(|(column, vector)| {
-            let field = self.find_vector_field(column).filter(|_| self.is_known(vector))?;
+            let field =
+                self.find_vector_field(column).filter(|_| self.is_row_independent(vector))?;
             let (operand, conversion) = (vector.clone(), TextConversion::Stored);
             Some(SearchPlan { field, distance: Some(distance), operand, conversion })
         })

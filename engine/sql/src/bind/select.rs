@@ -14,14 +14,14 @@ use crate::syntax::tree::*;
 use crate::{IndexKind, SqlResult, SqlType, TableField};
 
 /// The name that PostgreSQL gives to an output column.
-fn guess_name(expr: &SyntaxExpr) -> Option<String> {
+fn derive_column_name(expr: &SyntaxExpr) -> Option<String> {
     match expr {
         SyntaxExpr::Name(path, _) => path.last().cloned(),
         SyntaxExpr::Field(_, name) => Some(name.clone()),
         SyntaxExpr::Call(call) => Some(call.name.name.clone()),
-        SyntaxExpr::Cast(operand, _) => guess_name(operand),
+        SyntaxExpr::Cast(operand, _) => derive_column_name(operand),
         SyntaxExpr::Operator(symbol, operands, _) if symbol.starts_with('[') => {
-            guess_name(&operands[0])
+            derive_column_name(&operands[0])
         }
         SyntaxExpr::Case { .. } => Some("case".to_owned()),
         SyntaxExpr::Array(_) | SyntaxExpr::Subquery(SubqueryKind::Array, _) => {
@@ -32,7 +32,7 @@ fn guess_name(expr: &SyntaxExpr) -> Option<String> {
             QueryBody::Select(select)
                 if let [SelectItem::Expr(only, alias)] = &select.items[..] =>
             {
-                alias.clone().or_else(|| guess_name(only))
+                alias.clone().or_else(|| derive_column_name(only))
             }
             _ => None,
         },
@@ -124,9 +124,9 @@ impl QueryBinder<'_> {
         (self.pending.windows, self.pending.sets) = (Some(Vec::new()), Some(Vec::new()));
         let mut outputs = self.bind_items(&select.items)?;
         let visible = outputs.len();
-        let sort_keys = order
-            .iter()
-            .map(|(key, direction)| Ok((self.place_key(key, &mut outputs, visible)?, *direction)));
+        let sort_keys = order.iter().map(|(key, direction)| {
+            Ok((self.bind_sort_key(key, &mut outputs, visible)?, *direction))
+        });
         let sort_keys = sort_keys.collect::<SqlResult<Vec<_>>>()?;
         let distinct = self.bind_distinct(select, &mut outputs, visible, &sort_keys)?;
         let aggregates = self.pending.aggregates.take().unwrap_or_default();
@@ -145,18 +145,18 @@ impl QueryBinder<'_> {
         // expressions read.
         let window_inputs =
             windows.iter().flat_map(|it| it.arguments.iter().chain(&it.filter).chain(&it.order));
-        let later: Vec<_> = outputs
+        let later_exprs: Vec<_> = outputs
             .iter()
             .map(|it| &it.1)
             .chain(&having)
             .chain(sets.iter().map(|it| &it.call))
             .chain(window_inputs)
             .collect();
-        let mut carried = list_read_slots(&scope, &later);
+        let mut carried = list_read_slots(&scope, &later_exprs);
         if !aggregates.is_empty() || !keys.is_empty() || select.having.is_some() {
             check_group_keys(&keys, &aggregates, &windows, &sets)?;
             let ungrouped = list_ungrouped(&scope, &keys);
-            later.iter().try_for_each(|expr| check_grouping(expr, &keys, &ungrouped))?;
+            later_exprs.iter().try_for_each(|expr| check_grouping(expr, &keys, &ungrouped))?;
             let inputs = carried.clone();
             carried.extend(aggregates.iter().map(|call| call.slot));
             plan = PlanNode::Aggregate {
@@ -201,7 +201,9 @@ impl QueryBinder<'_> {
         let distinct: Vec<usize> = if on.is_empty() {
             (0..visible).collect()
         } else {
-            on.iter().map(|key| self.place_key(key, outputs, visible)).collect::<SqlResult<_>>()?
+            on.iter()
+                .map(|key| self.bind_sort_key(key, outputs, visible))
+                .collect::<SqlResult<_>>()?
         };
         // Other sort keys are allowed only after all keys of `DISTINCT ON`.
         let leading = sort_keys.iter().take_while(|key| distinct.contains(&key.0)).count();
@@ -219,8 +221,10 @@ impl QueryBinder<'_> {
         for item in items {
             let columns = match item {
                 SelectItem::Expr(expr, alias) => {
-                    let name =
-                        alias.clone().or_else(|| guess_name(expr)).unwrap_or("?column?".to_owned());
+                    let name = alias
+                        .clone()
+                        .or_else(|| derive_column_name(expr))
+                        .unwrap_or("?column?".to_owned());
                     outputs.push((name, self.bind_expr(expr)?));
                     continue;
                 }
@@ -236,7 +240,7 @@ impl QueryBinder<'_> {
                 self.pin_star(row.as_ref(), &columns, *position)?;
             }
             for (name, column) in columns {
-                outputs.push((name, self.note_use(column)?));
+                outputs.push((name, self.record_use(column)?));
             }
         }
         Ok(outputs)
@@ -259,7 +263,7 @@ impl QueryBinder<'_> {
                 name.clone(),
                 BoundExpr::new(
                     ExprKind::Field(at),
-                    vec![self.note_use(row.clone())?],
+                    vec![self.record_use(row.clone())?],
                     result.clone(),
                 ),
             ))
@@ -289,7 +293,7 @@ impl QueryBinder<'_> {
     }
 
     /// The position of a sort key in `outputs`, to which it is added if necessary.
-    fn place_key(
+    fn bind_sort_key(
         &mut self,
         key: &SyntaxExpr,
         outputs: &mut NamedExprs,
@@ -314,7 +318,7 @@ impl QueryBinder<'_> {
         let mut inputs = self.scopes.last().into_iter().flat_map(|scope| &scope.columns);
         let is_input = matches!(key, SyntaxExpr::Name(path, _) if inputs.any(|it| it.0 == path[0]));
         match if is_input { None } else { find_output(key, outputs)? } {
-            Some(at) => self.note_use(outputs[at].1.clone()),
+            Some(at) => self.record_use(outputs[at].1.clone()),
             None => self.bind_expr(key),
         }
     }

@@ -33,7 +33,7 @@ impl QueryBinder<'_> {
         let Some(relation) = relation.cloned() else { return Ok(None) };
         // As in PostgreSQL, it needs the privilege to read the whole table.
         self.record_reads(&relation.build_row());
-        let marker = self.note_use(BoundExpr::slot(relation.marker, result))?;
+        let marker = self.record_use(BoundExpr::slot(relation.marker, result))?;
         if path.last().is_none_or(|name| name != "xmin") {
             return Ok(Some(marker));
         }

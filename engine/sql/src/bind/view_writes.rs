@@ -105,10 +105,10 @@ impl<'a> QueryBinder<'a> {
         modify: &ModifySyntax,
     ) -> SqlResult<QueryOutput> {
         let (operation, first_use) = (modify.operation(), self.views.len());
-        let is_replaced =
+        let has_instead_trigger =
             self.catalog.triggers(&view.table).iter().any(|it| it.fires_on(operation));
         let name = modify.alias.as_ref().unwrap_or(&modify.table.name);
-        let (mut rows, scope) = if is_replaced && operation == RowOperation::Insert {
+        let (mut rows, scope) = if has_instead_trigger && operation == RowOperation::Insert {
             let base = self.allocate_slots(view.table.width())?;
             self.name_relation(PlanNode::Unit, view.row_type.clone(), base, name, None)?
         } else {
@@ -119,10 +119,11 @@ impl<'a> QueryBinder<'a> {
             bound
         };
         let (base, marker) = (scope.relations[0].base, scope.relations[0].marker);
-        let mut plan = ModifyPlan { is_replaced, ..ModifyPlan::new(&view.table, base, modify) };
+        let mut plan =
+            ModifyPlan { has_instead_trigger, ..ModifyPlan::new(&view.table, base, modify) };
         let mut simple = None;
         // Without a trigger, target the underlying table, restricted to the rows of the view.
-        if !is_replaced {
+        if !has_instead_trigger {
             let found = SimpleView::recognize(rows).ok_or_else(|| report_read_only(view))?;
             (plan.table, plan.base) = (found.table.clone(), found.base);
             if view.definition.has_check_option && operation != RowOperation::Delete {
@@ -141,7 +142,7 @@ impl<'a> QueryBinder<'a> {
         // The caller needs the write privilege, and also `SELECT` if the statement reads the view.
         for write in [Some(operation), None] {
             if write.is_some() || plan.is_returned {
-                self.use_view(view, write, !is_replaced);
+                self.use_view(view, write, !has_instead_trigger);
             }
         }
         if plan.conflict.as_ref().is_some_and(|it| it.assignments.is_some()) {

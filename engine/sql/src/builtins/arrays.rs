@@ -82,17 +82,17 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             (it.is_strict, it.reads_arguments, it.steps) = (false, false, 1)
         });
     }
-    r.add_lenient("greatest", "T, T... -> T", |_, a| {
+    r.add_non_strict("greatest", "T, T... -> T", |_, a| {
         let values = a.iter().filter(|it| !it.is_null()).rev();
         Ok(values.max_by(|x, y| x.collate(y)).cloned().unwrap_or_default())
     });
-    r.add_lenient("least", "T, T... -> T", |_, a| {
+    r.add_non_strict("least", "T, T... -> T", |_, a| {
         Ok(a.iter().min_by(|x, y| x.collate(y)).cloned().unwrap_or_default())
     });
-    r.add_lenient("num_nulls", "any, any... -> int4", |_, a| {
+    r.add_non_strict("num_nulls", "any, any... -> int4", |_, a| {
         Ok(Int(a.iter().filter(|it| it.is_null()).count() as i64))
     });
-    r.add_lenient("num_nonnulls", "any, any... -> int4", |_, a| {
+    r.add_non_strict("num_nonnulls", "any, any... -> int4", |_, a| {
         Ok(Int(a.iter().filter(|it| !it.is_null()).count() as i64))
     });
 
@@ -127,27 +127,27 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         let present: BTreeSet<_> = a[0].items().iter().collect();
         Ok(Bool(a[1].items().iter().any(|item| !item.is_null() && present.contains(item))))
     });
-    r.add_lenient("array_append", "T[], T -> T[]", |_, a| {
+    r.add_non_strict("array_append", "T[], T -> T[]", |_, a| {
         Ok(SqlValue::array([a[0].items(), &a[1..]].concat()))
     });
-    r.add_lenient("array_prepend", "T, T[] -> T[]", |_, a| {
+    r.add_non_strict("array_prepend", "T, T[] -> T[]", |_, a| {
         Ok(SqlValue::array([&a[..1], a[1].items()].concat()))
     });
-    r.add_lenient("array_cat", "T[], T[] -> T[]", |_, a| {
+    r.add_non_strict("array_cat", "T[], T[] -> T[]", |_, a| {
         Ok(if a.iter().all(SqlValue::is_null) {
             Null
         } else {
             SqlValue::array([a[0].items(), a[1].items()].concat())
         })
     });
-    r.add_lenient("array_remove", "T[], T -> T[]", |_, a| {
+    r.add_non_strict("array_remove", "T[], T -> T[]", |_, a| {
         Ok(if a[0].is_null() {
             Null
         } else {
             SqlValue::array(a[0].items().iter().filter(|it| **it != a[1]).cloned().collect())
         })
     });
-    r.add_lenient("array_replace", "T[], T, T -> T[]", |_, a| {
+    r.add_non_strict("array_replace", "T[], T, T -> T[]", |_, a| {
         let replace = |item: &SqlValue| if *item == a[1] { a[2].clone() } else { item.clone() };
         Ok(if a[0].is_null() {
             Null
@@ -155,10 +155,10 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             SqlValue::array(a[0].items().iter().map(replace).collect())
         })
     });
-    r.add_lenient("array_position", "T[], T -> int4", |_, a| {
+    r.add_non_strict("array_position", "T[], T -> int4", |_, a| {
         Ok(a[0].items().iter().position(|it| *it == a[1]).map_or(Null, |at| Int(at as i64 + 1)))
     });
-    r.add_lenient("array_to_string", "T[], text -> text; T[], text, text -> text", |c, a| {
+    r.add_non_strict("array_to_string", "T[], text -> text; T[], text, text -> text", |c, a| {
         if a[0].is_null() || a[1].is_null() {
             return Ok(Null);
         }
@@ -170,7 +170,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
             items.map(|item| c.format(item)).collect::<SqlResult<Vec<_>>>()?.join(a[1].str()),
         ))
     });
-    r.add_lenient("array_positions", "T[], T -> int4[]", |_, a| {
+    r.add_non_strict("array_positions", "T[], T -> int4[]", |_, a| {
         let found = (1..).zip(a[0].items()).filter(|(_, item)| **item == a[1]);
         Ok(if a[0].is_null() { Null } else { SqlValue::array(found.map(|it| Int(it.0)).collect()) })
     });
@@ -184,23 +184,23 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         };
         Ok(SqlValue::array(items[..kept].to_vec()))
     });
-    r.add_lenient("array_fill", "T, int4[] -> T[]", |c, a| {
+    r.add_non_strict("array_fill", "T, int4[] -> T[]", |c, a| {
         let [Int(count @ 0..)] = a[1].items() else {
             refuse!("array_fill with these dimensions", "Give one length that is not negative.")
         };
         c.collect((0..*count).map(|_| Ok(a[0].clone())))
     });
-    r.add_lenient("enum_range", "T -> T[]", |c, _| list_labels(c).map(SqlValue::array));
-    r.add_lenient("enum_range", "T, T -> T[]", |c, a| {
+    r.add_non_strict("enum_range", "T -> T[]", |c, _| list_labels(c).map(SqlValue::array));
+    r.add_non_strict("enum_range", "T, T -> T[]", |c, a| {
         let mut labels = list_labels(c)?;
         // `NULL` sorts last, so it is no upper bound.
         labels.retain(|label| (a[0].is_null() || *label >= a[0]) && *label <= a[1]);
         Ok(SqlValue::array(labels))
     });
-    r.add_lenient("enum_first", "T -> T", |c, _| {
+    r.add_non_strict("enum_first", "T -> T", |c, _| {
         Ok(list_labels(c)?.into_iter().next().unwrap_or_default())
     });
-    r.add_lenient("enum_last", "T -> T", |c, _| Ok(list_labels(c)?.pop().unwrap_or_default()));
+    r.add_non_strict("enum_last", "T -> T", |c, _| Ok(list_labels(c)?.pop().unwrap_or_default()));
     r.add("unnest", "T[] -> setof T", |_, a| Ok(a[0].clone()));
     r.add("generate_subscripts", "T[], int4 -> setof int4", |c, a| {
         c.collect((1..=a[0].items().len() as i64).filter(|_| a[1].int() == 1).map(Int).map(Ok))

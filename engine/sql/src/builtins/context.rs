@@ -142,7 +142,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         Ok(first.map_or(Null, |schema| SqlValue::text(&**schema)))
     });
     // No client can LISTEN, so a notification has no recipients.
-    r.add_lenient("pg_notify", "text, text -> void", |_, a| match (&a[0], &a[1]) {
+    r.add_non_strict("pg_notify", "text, text -> void", |_, a| match (&a[0], &a[1]) {
         (Text(_), Text(payload)) if payload.len() >= NOTIFICATION_BYTES_MAX => {
             bail!("22023", "payload string too long")
         }
@@ -150,7 +150,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         _ => bail!("22023", "channel name cannot be empty"),
     });
     // A cast to a domain that has constraints.
-    r.add_lenient("aerodb_guards.check_domain", "T, text, text -> T", |c, a| {
+    r.add_non_strict("aerodb_guards.check_domain", "T, text, text -> T", |c, a| {
         let name = QualifiedName { schema: Some(a[1].to_string()), name: a[2].to_string() };
         c.session.check_domain(&TypeSyntax::Named(name), &a[0]).map(|()| a[0].clone())
     });

@@ -111,14 +111,14 @@ fn list_trigrams(context: &mut CallContext<'_, '_>, text: &SqlValue) -> SqlResul
 }
 
 /// The Jaccard similarity of two sets of sizes `a` and `b` that have `shared` elements in common.
-fn divide_counts(shared: usize, a: usize, b: usize) -> f32 {
+fn compute_jaccard(shared: usize, a: usize, b: usize) -> f32 {
     if shared == 0 { 0.0 } else { shared as f32 / (a + b - shared) as f32 }
 }
 
 fn compute_similarity(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<f32> {
     let first = BTreeSet::from_iter(list_trigrams(context, &a[0])?);
     let second = BTreeSet::from_iter(list_trigrams(context, &a[1])?);
-    Ok(divide_counts(first.intersection(&second).count(), first.len(), second.len()))
+    Ok(compute_jaccard(first.intersection(&second).count(), first.len(), second.len()))
 }
 
 /// The greatest similarity between `word` and an extent (a contiguous run) of the trigrams of
@@ -145,12 +145,12 @@ fn compute_word_similarity(
         context.meter().spend(end - start)?;
         // Try each later start, and keep the one with the greatest similarity.
         let (mut count, mut distinct) = (shared, last_seen.len());
-        let (previous, mut current) = (start, divide_counts(count, wanted.len(), distinct));
+        let (previous, mut current) = (start, compute_jaccard(count, wanted.len(), distinct));
         for (at, dropped) in trigrams.iter().enumerate().take(end).skip(previous) {
             if last_seen.get(dropped) == Some(&at) {
                 (count, distinct) = (count - usize::from(wanted.contains(dropped)), distinct - 1);
             }
-            let similarity = divide_counts(count, wanted.len(), distinct);
+            let similarity = compute_jaccard(count, wanted.len(), distinct);
             if similarity > current {
                 (current, start, shared) = (similarity, at + 1, count);
             }

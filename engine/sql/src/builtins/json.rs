@@ -323,7 +323,10 @@ fn write_indented(json: &JsonValue, depth: usize, output: &mut String) {
 
 /// `json_object`: builds an object from one array of alternating keys and values, or from two
 /// arrays.
-fn pair_texts(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<SqlValue> {
+fn build_object_from_arrays(
+    context: &mut CallContext<'_, '_>,
+    a: &[SqlValue],
+) -> SqlResult<SqlValue> {
     context.meter().spend(a[0].items().len() * 8)?;
     let (first, step) = (a[0].items(), if a.len() == 1 { 2 } else { 1 });
     let keys = first.iter().step_by(step);
@@ -340,7 +343,9 @@ fn pair_texts(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResult<Sq
 
 pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("json*_object", "text[] -> jsonb; text[], text[] -> jsonb", |c, a| {
-        a.iter().try_for_each(SqlValue::require_one_dimension).and_then(|()| pair_texts(c, a))
+        a.iter()
+            .try_for_each(SqlValue::require_one_dimension)
+            .and_then(|()| build_object_from_arrays(c, a))
     });
     r.add("jsonb_pretty", "jsonb -> text", |c, a| {
         let (bytes, depth) = a[0].measure();
@@ -426,8 +431,8 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("to_json*", "any -> jsonb", |c, a| c.convert_to_json(&a[0]).map(Json));
     r.add("row_to_json", "record -> json", |c, a| c.convert_to_json(&a[0]).map(Json));
     r.add("array_to_json", "T[] -> json", |c, a| c.convert_to_json(&a[0]).map(Json));
-    r.add_lenient("json*_build_array", "any... -> jsonb", build_array);
-    r.add_lenient("json*_build_object", "any... -> jsonb", build_object);
+    r.add_non_strict("json*_build_array", "any... -> jsonb", build_array);
+    r.add_non_strict("json*_build_object", "any... -> jsonb", build_object);
     r.add_collector("json*_agg", "any -> jsonb", build_array);
     r.add_collector("json*_object_agg", "any, any -> jsonb", build_object);
     r.add("json*_array_elements", "jsonb -> setof jsonb", |c, a| {
@@ -443,10 +448,10 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("json*_each_text", "jsonb -> setof entry text", |c, a| list_entries(c, &a[0], as_text));
     r.add("json*_to_record", "jsonb -> record", |c, a| populate_record(c, &Null, &a[0]));
     r.add("json*_to_recordset", "jsonb -> setof record", |c, a| read_records(c, &Null, &a[0]));
-    r.add_lenient("json*_populate_record", "T, jsonb -> T", |c, a| {
+    r.add_non_strict("json*_populate_record", "T, jsonb -> T", |c, a| {
         if a[1].is_null() { Ok(a[0].clone()) } else { populate_record(c, &a[0], &a[1]) }
     });
-    r.add_lenient("json*_populate_recordset", "T, jsonb -> setof T", |c, a| {
+    r.add_non_strict("json*_populate_recordset", "T, jsonb -> setof T", |c, a| {
         read_records(c, &a[0], &a[1])
     });
 }

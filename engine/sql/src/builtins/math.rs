@@ -17,7 +17,7 @@ const NUMBER: &str = "int2 -> int2; int4 -> int4; int8 -> int8; numeric -> numer
          float4 -> float4; float8 -> float8";
 const FRACTION: &str = "numeric -> numeric; float8 -> float8";
 
-fn checked(number: Option<i64>) -> SqlResult<SqlValue> {
+fn check_bigint(number: Option<i64>) -> SqlResult<SqlValue> {
     check_integer(number, &SqlType::Int8)
 }
 
@@ -37,7 +37,7 @@ fn check_float(result: f64, inputs: &[&SqlValue], can_be_zero: bool) -> SqlResul
 
 pub(crate) fn add_values(a: &SqlValue, b: &SqlValue) -> SqlResult<SqlValue> {
     match a {
-        Int(a) => checked(a.checked_add(b.int())),
+        Int(a) => check_bigint(a.checked_add(b.int())),
         Numeric(a) => a.add(b.decimal()).map(Numeric),
         Interval(a) => a.add(b.interval(), 1).map(Interval),
         _ => check_float(a.float() + b.float(), &[a, b], true),
@@ -46,7 +46,7 @@ pub(crate) fn add_values(a: &SqlValue, b: &SqlValue) -> SqlResult<SqlValue> {
 
 fn negate(value: &SqlValue) -> SqlResult<SqlValue> {
     match value {
-        Int(number) => checked(number.checked_neg()),
+        Int(number) => check_bigint(number.checked_neg()),
         Numeric(number) => Ok(Numeric(number.negate())),
         Real(number) => Ok(Real(-number)),
         other => Ok(Float(-other.float())),
@@ -102,7 +102,7 @@ fn check_logarithm(number: f64) -> SqlResult<f64> {
     }
 }
 
-fn raise(arguments: &[SqlValue]) -> SqlResult<SqlValue> {
+fn compute_power(arguments: &[SqlValue]) -> SqlResult<SqlValue> {
     if let [Numeric(base), Numeric(exponent)] = arguments
         && base.sign() != 0
         && exponent.is_integer()
@@ -198,11 +198,11 @@ fn format_number(number: &ExactDecimal, template: &str) -> SqlResult<SqlValue> {
 pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("+", NUMBERS, |_, a| add_values(&a[0], &a[1]));
     r.add("-", NUMBERS, |_, a| match a {
-        [Int(a), Int(b)] => checked(a.checked_sub(*b)),
+        [Int(a), Int(b)] => check_bigint(a.checked_sub(*b)),
         _ => add_values(&a[0], &negate(&a[1])?),
     });
     r.add("*", NUMBERS, |_, a| match a {
-        [Int(a), Int(b)] => checked(a.checked_mul(*b)),
+        [Int(a), Int(b)] => check_bigint(a.checked_mul(*b)),
         [Numeric(a), Numeric(b)] => a.multiply(b).map(Numeric),
         _ => check_float(
             a[0].float() * a[1].float(),
@@ -211,7 +211,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         ),
     });
     r.add("/", NUMBERS, |_, a| match check_divisor(&a[1]).map(|()| a)? {
-        [Int(a), Int(b)] => checked(a.checked_div(*b)),
+        [Int(a), Int(b)] => check_bigint(a.checked_div(*b)),
         [Numeric(a), Numeric(b)] => a.divide(b).map(Numeric),
         _ => check_float(a[0].float() / a[1].float(), &[&a[0], &a[1]], a[0].float() == 0.0),
     });
@@ -272,7 +272,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         while b != 0 {
             (a, b) = (b, a.wrapping_rem(b));
         }
-        checked(a.checked_abs())
+        check_bigint(a.checked_abs())
     });
     r.add("scale", "numeric -> int4", |_, a| Ok(Int(a[0].decimal().scale())));
     r.add("trim_scale", "numeric -> numeric", |_, a| Ok(Numeric(a[0].decimal().trim_scale())));
@@ -284,7 +284,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         other => Ok(Float(other.float().sqrt())),
     });
     r.add("^ power pow", "numeric, numeric -> numeric; float8, float8 -> float8", |c, a| {
-        c.meter().spend(64).and_then(|()| raise(a))
+        c.meter().spend(64).and_then(|()| compute_power(a))
     });
     r.add("exp", FRACTION, |_, a| approximate(a, |it| Ok(it[0].exp())));
     r.add("ln", FRACTION, |_, a| approximate(a, |it| check_logarithm(it[0]).map(f64::ln)));

@@ -310,7 +310,7 @@ impl FunctionRegistry {
     }
 
     /// A function that handles null arguments itself.
-    fn add_lenient(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
+    fn add_non_strict(&mut self, names: &str, signatures: &'static str, body: ScalarBody) {
         self.register(names, signatures, FunctionBody::Scalar(body), |it| it.is_strict = false);
     }
 

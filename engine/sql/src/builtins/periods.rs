@@ -23,7 +23,7 @@ fn test_overlap(bounds: &[SqlValue]) -> Option<bool> {
 }
 
 pub(super) fn register(registry: &mut FunctionRegistry) {
-    registry.add_lenient("overlaps", "T, T, T, T -> bool", |_, bounds| {
+    registry.add_non_strict("overlaps", "T, T, T, T -> bool", |_, bounds| {
         Ok(test_overlap(bounds).map_or(SqlValue::Null, SqlValue::Bool))
     });
 }

@@ -110,14 +110,16 @@ fn match_operation(context: &mut CallContext<'_, '_>, names: &[SqlValue]) -> Sql
 
 pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("storage.operation", "-> text", read_operation);
-    r.add_lenient(
+    r.add_non_strict(
         "storage.allow_only_operation",
         "expected_operation: text -> bool",
         match_operation,
     );
-    r.add_lenient("storage.allow_any_operation", "expected_operations: text[] -> bool", |c, a| {
-        match_operation(c, a[0].items())
-    });
+    r.add_non_strict(
+        "storage.allow_any_operation",
+        "expected_operations: text[] -> bool",
+        |c, a| match_operation(c, a[0].items()),
+    );
     r.add("current_setting", "text, missing_ok: bool = false -> text", read_setting);
     r.register(
         "set_config",

@@ -13,11 +13,12 @@ const WORD_BYTES: usize = 4;
 /// The size of the `numeric` whose decimal form is `text`: a length word, a header of 2 or 4 bytes,
 /// and 2 bytes for each group of four digits. Groups are aligned at the decimal point, and leading
 /// and trailing zero groups are not stored.
-fn measure_number(text: &str) -> usize {
+fn measure_numeric(text: &str) -> usize {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     // Number the digits from the decimal point: -1 for the ones, 0 for the tenths.
-    let places = whole.bytes().chain(fraction.bytes()).zip(-(whole.len() as i64)..);
-    let groups = places.filter(|it| it.0 > b'0').map(|it| it.1.div_euclid(4));
+    let digits = whole.bytes().chain(fraction.bytes()).zip(-(whole.len() as i64)..);
+    let groups =
+        digits.filter(|(digit, _)| *digit > b'0').map(|(_, position)| position.div_euclid(4));
     let (first, last) = (groups.clone().min(), groups.max());
     let count = first.zip(last).map_or(0, |(first, last)| (last - first + 1) as usize);
     // The short header has only 6 bits each for the scale and the magnitude of the exponent.
@@ -29,18 +30,18 @@ fn measure_number(text: &str) -> usize {
 ///
 /// An array or object has a header word, one entry word for each element, key and value, and then
 /// their data. Nulls and booleans fit into their entries. Numbers and containers are word-aligned.
-fn skip_json(offset: usize, value: &JsonValue) -> usize {
+fn find_jsonb_end(offset: usize, value: &JsonValue) -> usize {
     let aligned = offset.next_multiple_of(WORD_BYTES);
     match value {
         JsonValue::Null | JsonValue::Bool(_) => offset,
         JsonValue::String(text) => offset + text.len(),
-        JsonValue::Number(number) => aligned + measure_number(&number.to_string()),
+        JsonValue::Number(number) => aligned + measure_numeric(&number.to_string()),
         JsonValue::Array(items) => {
-            items.iter().fold(aligned + WORD_BYTES * (1 + items.len()), skip_json)
+            items.iter().fold(aligned + WORD_BYTES * (1 + items.len()), find_jsonb_end)
         }
         JsonValue::Object(members) => {
             let keys: usize = members.iter().map(|it| 2 * WORD_BYTES + it.0.len()).sum();
-            members.iter().map(|it| &it.1).fold(aligned + WORD_BYTES + keys, skip_json)
+            members.iter().map(|it| &it.1).fold(aligned + WORD_BYTES + keys, find_jsonb_end)
         }
     }
 }
@@ -49,9 +50,11 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("pg_column_size", "jsonb -> int4; text -> int4; bytea -> int4", |c, a| {
         crate::value::cast::charge_formatting(&a[0], c.meter())?;
         let bytes = match &a[0] {
-            SqlValue::Json(all @ (JsonValue::Array(_) | JsonValue::Object(_))) => skip_json(0, all),
+            SqlValue::Json(all @ (JsonValue::Array(_) | JsonValue::Object(_))) => {
+                find_jsonb_end(0, all)
+            }
             // A scalar is an array of one element.
-            SqlValue::Json(scalar) => skip_json(2 * WORD_BYTES, scalar),
+            SqlValue::Json(scalar) => find_jsonb_end(2 * WORD_BYTES, scalar),
             SqlValue::Bytes(bytes) => bytes.len(),
             text => text.str().len(),
         };

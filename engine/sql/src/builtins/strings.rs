@@ -373,12 +373,12 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         };
         text(usize::try_from(at).ok().and_then(|at| parts().nth(at)).unwrap_or(""))
     });
-    r.add_lenient(
+    r.add_non_strict(
         "string_to_array",
         "text, text -> text[]; text, text, text -> text[]",
         split_text,
     );
-    r.add_lenient(
+    r.add_non_strict(
         "string_to_table",
         "text, text -> setof text; text, text, text -> setof text",
         split_text,
@@ -391,7 +391,7 @@ pub(super) fn register(r: &mut FunctionRegistry) {
         c.meter().spend(KEYWORD_STEPS)?;
         text(quote_identifier(a[0].str()))
     });
-    r.add_lenient("quote_nullable", "any -> text", |c, a| {
+    r.add_non_strict("quote_nullable", "any -> text", |c, a| {
         if a[0].is_null() { text("NULL") } else { quote_value(c, a) }
     });
     r.add("bit_length", "text -> int4; bytea -> int4", |_, a| {
@@ -414,11 +414,11 @@ pub(super) fn register(r: &mut FunctionRegistry) {
     r.add("uuid_send", "uuid -> bytea", |_, a| {
         Ok(if let Uuid(bytes) = a[0] { Bytes(bytes.into()) } else { Null })
     });
-    r.add_lenient("concat", "any, any... -> text", |c, a| concatenate(c, a, ""));
-    r.add_lenient("concat_ws", "text, any, any... -> text", |c, a| {
+    r.add_non_strict("concat", "any, any... -> text", |c, a| concatenate(c, a, ""));
+    r.add_non_strict("concat_ws", "text, any, any... -> text", |c, a| {
         if a[0].is_null() { Ok(Null) } else { concatenate(c, &a[1..], a[0].str()) }
     });
-    r.add_lenient("format", "text, any... -> text", format_template);
+    r.add_non_strict("format", "text, any... -> text", format_template);
     r.add("quote_literal", "text -> text", quote_value);
     r.add_typed("quote_literal", "any -> text", quote_value);
     r.add("ascii", "text -> int4", |_, a| {

@@ -37,15 +37,15 @@ fn construct_range(context: &mut CallContext<'_, '_>, a: &[SqlValue]) -> SqlResu
 }
 
 fn intersect(a: &[SqlValue]) -> ValueRange {
-    ValueRange::of(&a[0]).intersect(ValueRange::of(&a[1]))
+    ValueRange::from_value(&a[0]).intersect(ValueRange::from_value(&a[1]))
 }
 
 fn test_containment(outer: &SqlValue, inner: &SqlValue) -> SqlResult<SqlValue> {
-    Ok(Bool(ValueRange::of(outer).contains(&ValueRange::of(inner))))
+    Ok(Bool(ValueRange::from_value(outer).contains(&ValueRange::from_value(inner))))
 }
 
 fn test_bounds(a: &[SqlValue], test: fn(RangeBound, RangeBound) -> bool) -> SqlResult<SqlValue> {
-    Ok(Bool(ValueRange::of(&a[0]).0.is_some_and(|(lower, upper)| test(lower, upper))))
+    Ok(Bool(ValueRange::from_value(&a[0]).0.is_some_and(|(lower, upper)| test(lower, upper))))
 }
 
 /// Compares the lower and upper bounds of two ranges. An empty range has no position.
@@ -53,7 +53,7 @@ fn test_position(
     a: &[SqlValue],
     test: fn([RangeBound; 2], [RangeBound; 2]) -> bool,
 ) -> SqlResult<SqlValue> {
-    let ranges = ValueRange::of(&a[0]).0.zip(ValueRange::of(&a[1]).0);
+    let ranges = ValueRange::from_value(&a[0]).0.zip(ValueRange::from_value(&a[1]).0);
     Ok(Bool(ranges.is_some_and(|(left, right)| test(left.into(), right.into()))))
 }
 
@@ -71,7 +71,7 @@ fn register_ranges(r: &mut FunctionRegistry) {
         ("tsrange", "timestamp, timestamp, bounds: text = '[)' -> tsrange"),
         ("tstzrange", "timestamptz, timestamptz, bounds: text = '[)' -> tstzrange"),
     ] {
-        r.add_lenient(name, signature, construct_range);
+        r.add_non_strict(name, signature, construct_range);
     }
     const PAIRS: &str = for_each_range!(R ", " R " -> bool");
     const TESTS: &str = for_each_range!(R " -> bool");
@@ -92,12 +92,12 @@ fn register_ranges(r: &mut FunctionRegistry) {
         r.add_typed("<@", signatures, |_, a| test_containment(&a[1], &a[0]));
     }
     r.add_typed("lower", BOUNDS, |_, a| {
-        Ok(ValueRange::of(&a[0]).0.map_or(Null, |(lower, _)| lower.value))
+        Ok(ValueRange::from_value(&a[0]).0.map_or(Null, |(lower, _)| lower.value))
     });
     r.add_typed("upper", BOUNDS, |_, a| {
-        Ok(ValueRange::of(&a[0]).0.map_or(Null, |(_, upper)| upper.value))
+        Ok(ValueRange::from_value(&a[0]).0.map_or(Null, |(_, upper)| upper.value))
     });
-    r.add("isempty", TESTS, |_, a| Ok(Bool(ValueRange::of(&a[0]).0.is_none())));
+    r.add("isempty", TESTS, |_, a| Ok(Bool(ValueRange::from_value(&a[0]).0.is_none())));
     r.add("lower_inc", TESTS, |_, a| test_bounds(a, |lower, _| lower.side == 0));
     r.add("upper_inc", TESTS, |_, a| test_bounds(a, |_, upper| upper.side == 0));
     r.add("lower_inf", TESTS, |_, a| test_bounds(a, |lower, _| lower.infinity != 0));

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::{SqlCatalog, SqlFunction};
-use crate::builtins::{self};
+use crate::builtins;
 use crate::syntax::definitions::{FunctionSyntax, TopLevelSyntax};
 use crate::syntax::tree::{QualifiedName, SyntaxSummary};
 use crate::{SqlStatement, SqlType};

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::{DEFAULT_GRANTEES, SqlCatalog, SqlFunction, SqlTrigger, TriggerAction};
-use crate::builtins::{self};
+use crate::builtins;
 use crate::syntax::definitions::{FunctionSelector, FunctionSyntax, TopLevelSyntax, TriggerSyntax};
 use crate::syntax::tree::TypeSyntax;
 use crate::{RowType, SqlResult, SqlStatement, SqlType};
@@ -65,7 +65,7 @@ impl SqlCatalog {
                 .iter()
                 .map(|it| self.resolve_signature_type(it))
                 .collect::<SqlResult<Vec<_>>>()?;
-            overloads.retain(|function| function.takes(&types));
+            overloads.retain(|function| function.has_input_types(&types));
         }
         match overloads[..] {
             [function] => Ok(function.clone()),
@@ -158,7 +158,7 @@ impl SqlCatalog {
             bail!("42723", "function {} is built in and cannot be replaced", syntax.name);
         }
         let overloads = self.functions.entry((schema.to_owned(), name.to_owned())).or_default();
-        match overloads.iter_mut().find(|existing| existing.takes(&input_types)) {
+        match overloads.iter_mut().find(|existing| existing.has_input_types(&input_types)) {
             None => overloads.push(Arc::new(function)),
             Some(_) if !replaces => bail!(
                 "42723",
@@ -210,7 +210,7 @@ impl SqlCatalog {
                 let Some(column) = column.filter(|at| is_valid && is_time(at)) else {
                     bail!("42P17", "moddatetime needs BEFORE UPDATE and a timestamp column");
                 };
-                TriggerAction::Touch(column)
+                TriggerAction::SetTimestamp(column)
             }
             (None, "http_request")
                 if key.0 == "supabase_functions" && syntax.arguments.len() >= 2 =>

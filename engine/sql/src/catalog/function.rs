@@ -100,7 +100,7 @@ impl SqlFunction {
         &self.grantees
     }
 
-    pub(super) fn takes(&self, types: &[SqlType]) -> bool {
+    pub(super) fn has_input_types(&self, types: &[SqlType]) -> bool {
         self.inputs.len() == types.len()
             && self.inputs().zip(types).all(|((_, input, _), given)| match (input, given) {
                 // Two relations with the same columns are different types.

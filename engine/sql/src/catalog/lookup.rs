@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use super::{ObjectKey, SearchPath, SqlCatalog, SqlFunction, list_keys};
-use crate::builtins::{self};
+use super::{ObjectKey, SearchPath, SqlCatalog, SqlFunction, expand_search_path};
+use crate::builtins;
 use crate::syntax::tree::{QualifiedName, TypeSyntax};
 use crate::{ColumnSource, SqlResult, SqlTable, SqlType, SqlView};
 
@@ -21,7 +21,7 @@ impl SqlCatalog {
         if !self.has_postgres_rules || self.extensions.iter().any(|it| it == "pgsodium") {
             builtins::refuse_pgsodium_object(name)?;
         }
-        let table = list_keys(name, path).find_map(|key| self.tables.get(&key));
+        let table = expand_search_path(name, path).find_map(|key| self.tables.get(&key));
         table.ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
     }
 
@@ -34,7 +34,8 @@ impl SqlCatalog {
         if self.views.is_empty() {
             return None;
         }
-        let mut keys = list_keys(name, path).take_while(|key| !self.tables.contains_key(key));
+        let mut keys =
+            expand_search_path(name, path).take_while(|key| !self.tables.contains_key(key));
         keys.find_map(|key| self.views.get(&key))
     }
 
@@ -53,7 +54,7 @@ impl SqlCatalog {
                 let call = source.strip_prefix("nextval('").and_then(|it| it.strip_suffix("')"));
                 let Some(literal) = call else { return Ok(None) };
                 let name = QualifiedName::parse(&literal.replace("''", "'"))?;
-                list_keys(&name, path).find(|key| self.sequences.contains(key))
+                expand_search_path(&name, path).find(|key| self.sequences.contains(key))
             }
             // The host fills such a column, and may have added a sequence for its counter.
             _ => Some((table.schema.clone(), format!("{}_{column}_seq", table.name)))
@@ -64,7 +65,7 @@ impl SqlCatalog {
 
     pub(crate) fn find_sequence(&self, name: &str, path: SearchPath<'_>) -> SqlResult<String> {
         let parsed = QualifiedName::parse(name)?;
-        let key = list_keys(&parsed, path).find(|key| self.sequences.contains(key));
+        let key = expand_search_path(&parsed, path).find(|key| self.sequences.contains(key));
         key.map(|(schema, name)| format!("{schema}.{name}"))
             .ok_or_else(|| error!("42P01", "relation \"{name}\" does not exist"))
     }
@@ -76,7 +77,7 @@ impl SqlCatalog {
         path: SearchPath<'_>,
         meter: &mut crate::SqlMeter,
     ) -> SqlResult<Option<ObjectKey>> {
-        for key in list_keys(name, path) {
+        for key in expand_search_path(name, path) {
             if self.tables.contains_key(&key)
                 || self.views.contains_key(&key)
                 || self.sequences.contains(&key)
@@ -100,9 +101,11 @@ impl SqlCatalog {
         path: SearchPath<'_>,
     ) -> Vec<&Arc<SqlFunction>> {
         let mut visible: Vec<&Arc<SqlFunction>> = Vec::new();
-        for function in list_keys(name, path).filter_map(|key| self.functions.get(&key)).flatten() {
+        for function in
+            expand_search_path(name, path).filter_map(|key| self.functions.get(&key)).flatten()
+        {
             let inputs: Vec<_> = function.inputs().map(|(_, input, _)| input.clone()).collect();
-            if !visible.iter().any(|earlier| earlier.takes(&inputs)) {
+            if !visible.iter().any(|earlier| earlier.has_input_types(&inputs)) {
                 visible.push(function);
             }
         }
@@ -128,7 +131,7 @@ impl SqlCatalog {
                 refuse!(what, "Use its base type.")
             }
             TypeSyntax::Named(name) => {
-                let named = list_keys(name, path).find_map(|key| self.types.get(&key));
+                let named = expand_search_path(name, path).find_map(|key| self.types.get(&key));
                 let named = named.or(builtins::http::find_type(name));
                 named.cloned().ok_or_else(|| error!("42704", "type \"{name}\" does not exist"))
             }

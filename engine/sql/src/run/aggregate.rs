@@ -157,7 +157,7 @@ impl<'a> SqlSession<'a> {
             },
             (_, value) => value.clone(),
         };
-        self.meter.admit(value)
+        self.meter.charge_value(value)
     }
 
     /// Groups the rows of `input` by `keys`, and sends one row for each group to `sink`, in key
@@ -171,7 +171,7 @@ impl<'a> SqlSession<'a> {
         carried: &[usize],
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
-        let mut positions = BTreeMap::<Vec<SqlValue>, usize>::new();
+        let mut group_by_key = BTreeMap::<Vec<SqlValue>, usize>::new();
         let mut groups: Vec<(Vec<SqlValue>, Vec<AggregateState>)> = Vec::new();
         let new_states = || vec![AggregateState::default(); calls.len()];
         let (mut key, mut values) = (Vec::new(), Vec::new());
@@ -180,10 +180,10 @@ impl<'a> SqlSession<'a> {
             key.clear();
             session.eval_into(frame, keys, &mut key)?;
             session.charge_lookup(&key)?;
-            let at = positions.get(&key).copied().unwrap_or(groups.len());
+            let at = group_by_key.get(&key).copied().unwrap_or(groups.len());
             if at == groups.len() {
                 session.meter.retain(calls.len() * size_of::<AggregateState>())?;
-                positions.insert(session.retain_row(key.clone())?, at);
+                group_by_key.insert(session.retain_row(key.clone())?, at);
                 groups
                     .push((session.retain_row(frame.save(carried.iter().copied()))?, new_states()));
             }
@@ -195,10 +195,10 @@ impl<'a> SqlSession<'a> {
         })?;
         // Without `GROUP BY`, even an empty input has one group.
         if keys.is_empty() && groups.is_empty() {
-            positions.insert(Vec::new(), 0);
+            group_by_key.insert(Vec::new(), 0);
             groups.push((Vec::new(), new_states()));
         }
-        for at in positions.into_values() {
+        for at in group_by_key.into_values() {
             let (row, states) = std::mem::take(&mut groups[at]);
             for (call, mut state) in calls.iter().zip(states) {
                 frame.slots[call.slot] = self.finish_aggregate(call, &mut state)?;

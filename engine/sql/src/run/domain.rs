@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::catalog::{SearchPath, list_keys};
+use crate::catalog::{SearchPath, expand_search_path};
 use crate::syntax::tree::TypeSyntax;
 use crate::{
     ColumnDefinition, ColumnSource, SqlCatalog, SqlFunction, SqlResult, SqlSession, SqlTable,
@@ -52,7 +52,7 @@ impl SqlCatalog {
             return self.find_domain(element, path);
         }
         let TypeSyntax::Named(name) = syntax else { return None };
-        list_keys(name, path).find_map(|key| self.domains.get(&key))
+        expand_search_path(name, path).find_map(|key| self.domains.get(&key))
     }
 
     /// Resolves a type in a signature, where a domain stands for its base type. PostgreSQL ignores

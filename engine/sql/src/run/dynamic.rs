@@ -3,7 +3,7 @@
 //! A delegated block is a `DO` block in a migration. It can change the schema as it runs, so the
 //! interpreter executes only its control flow, and passes each statement to the host as source.
 
-use super::QuerySite;
+use super::QueryContext;
 use crate::catalog::{ProgramCache, SearchPath};
 use crate::limits::{DYNAMIC_SOURCE_BYTES_MAX, too_complex};
 use crate::syntax::plpgsql::{ProgramParser, separate_ranges};
@@ -84,12 +84,13 @@ impl SqlSession<'_> {
     /// Lets the host run the query `id`, if it is one of a delegated block.
     pub(super) fn try_delegate(
         &mut self,
-        site: &QuerySite<'_>,
+        context: &QueryContext<'_>,
         id: QueryId,
         rows_max: usize,
     ) -> Option<SqlResult<CommandOutput>> {
-        let (source, scope) = site.program.delegated.get(id)?;
-        let (scope, values, types) = (Some((site.program, *scope)), site.values, site.types);
+        let (source, scope) = context.program.delegated.get(id)?;
+        let (scope, values, types) =
+            (Some((context.program, *scope)), context.values, context.types);
         Some(self.delegate(&BlockQuery { source, scope, values, types }, rows_max))
     }
 
@@ -103,25 +104,25 @@ impl SqlSession<'_> {
     /// Runs `command`, and keeps its first `rows_max` rows.
     pub(super) fn run_command(
         &mut self,
-        site: &QuerySite<'_>,
+        context: &QueryContext<'_>,
         command: &RowCommand,
         rows_max: usize,
     ) -> SqlResult<CommandOutput> {
         let (script, parameters) = match command {
-            RowCommand::Static(id) => return self.run_query(site, *id, rows_max),
+            RowCommand::Static(id) => return self.run_query(context, *id, rows_max),
             RowCommand::Dynamic(script, parameters) => (*script, parameters),
         };
-        let SqlValue::Text(script) = self.evaluate_as(site, script, &SqlType::Text)? else {
+        let SqlValue::Text(script) = self.evaluate_as(context, script, &SqlType::Text)? else {
             bail!("22004", "query string argument of EXECUTE is null");
         };
-        let is_delegated = !site.program.delegated.is_empty();
+        let is_delegated = !context.program.delegated.is_empty();
         if script.len() > DYNAMIC_SOURCE_BYTES_MAX && !is_delegated {
             return Err(too_complex("dynamic_source_bytes_max", DYNAMIC_SOURCE_BYTES_MAX));
         }
         self.meter.spend(script.len() * PARSE_STEPS_PER_BYTE)?;
         let (mut values, mut types) = (Vec::new(), Vec::new());
         for parameter in parameters {
-            let (value, value_type) = self.evaluate(site, *parameter)?;
+            let (value, value_type) = self.evaluate(context, *parameter)?;
             self.meter.reserve(value.measure().0)?;
             values.push(value);
             types.push(value_type);
@@ -135,7 +136,7 @@ impl SqlSession<'_> {
             } else if is_delegated {
                 self.delegate(&query, rows_max).map(Some)
             } else {
-                self.run_source(&query, site.path, site.is_stable, rows_max).map(Some)
+                self.run_source(&query, context.path, context.is_stable, rows_max).map(Some)
             };
             // A position in the string would be taken for one in the function.
             output = result.map_err(|mut error| {
@@ -166,6 +167,10 @@ impl SqlSession<'_> {
             (&with_parser_stack(|| query.parse())?, query.values, query.types);
         // The cache stores no plans, so each run is charged for binding.
         let cache = &ProgramCache { variable_types: Vec::new(), plans: Vec::new() };
-        self.run_query(&QuerySite { program, cache, path, values, types, is_stable }, 0, rows_max)
+        self.run_query(
+            &QueryContext { program, cache, path, values, types, is_stable },
+            0,
+            rows_max,
+        )
     }
 }

@@ -155,7 +155,9 @@ impl SqlSession<'_> {
         }
         let (limit, ordered) = (frame.rows_wanted, candidates.iter().position(|it| it.is_ordered));
         let at = match (limit, ordered) {
-            (Some(_), Some(ordered)) => self.find_short(frame, candidates)?.unwrap_or(ordered),
+            (Some(_), Some(ordered)) => {
+                self.find_small_candidate(frame, candidates)?.unwrap_or(ordered)
+            }
             // Under an unordered limit, the join stops early, so its total cost is irrelevant.
             (Some(_), None) => 0,
             _ if candidates[1..].iter().all(|it| it.is_unselective) => 0,
@@ -167,7 +169,7 @@ impl SqlSession<'_> {
     }
 
     /// A candidate with so few rows that sorting them is safer than searching for them in order.
-    fn find_short(
+    fn find_small_candidate(
         &mut self,
         frame: &mut QueryFrame<'_>,
         candidates: &[JoinCandidate],

@@ -140,7 +140,7 @@ impl SqlSession<'_> {
             ExprKind::Cast(source, target) => {
                 let value =
                     self.eval(frame, &operands[0])?.cast(source, target, &mut self.meter)?;
-                self.meter.admit(value)?
+                self.meter.charge_value(value)?
             }
             ExprKind::BuiltIn(function) => match operands {
                 [a] => {
@@ -162,7 +162,7 @@ impl SqlSession<'_> {
                     inputs[*position] = Some(self.eval(frame, operand)?);
                 }
                 let value = self.call_function(&function.0, inputs)?;
-                self.meter.admit(value)?
+                self.meter.charge_value(value)?
             }
             ExprKind::Compare(comparison) => {
                 let (a, b) = (self.eval(frame, &operands[0])?, self.eval(frame, &operands[1])?);
@@ -209,11 +209,11 @@ impl SqlSession<'_> {
                 } else {
                     SqlValue::array(items)
                 };
-                self.meter.admit(array)?
+                self.meter.charge_value(array)?
             }
             ExprKind::Row(row_type) => {
                 let row = SqlValue::row(row_type, self.eval_all(frame, operands)?);
-                self.meter.admit(row)?
+                self.meter.charge_value(row)?
             }
             ExprKind::Subquery(subquery) => self.eval_subquery(frame, &subquery.0)?,
             ExprKind::Exists(keys) => {
@@ -315,7 +315,7 @@ impl SqlSession<'_> {
             (SqlValue::Int(number), Some(declared)) => {
                 crate::value::cast::check_integer(Some(number), declared)
             }
-            (value, _) => self.meter.admit(value),
+            (value, _) => self.meter.charge_value(value),
         }
     }
 
@@ -345,7 +345,7 @@ impl SqlSession<'_> {
                     items.sort();
                     items.dedup();
                 }
-                self.meter.admit(SqlValue::array(items))?
+                self.meter.charge_value(SqlValue::array(items))?
             }
         };
         if subquery.outer_slots.is_empty() {

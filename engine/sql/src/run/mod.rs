@@ -46,7 +46,7 @@ type RowSink<'s, 'a> =
 
 /// The context in which a query runs: its program, and the current values of that program's
 /// variables.
-pub(crate) struct QuerySite<'p> {
+pub(crate) struct QueryContext<'p> {
     pub(crate) program: &'p ProgramSyntax,
     pub(crate) cache: &'p ProgramCache,
     pub(crate) path: SearchPath<'p>,
@@ -106,42 +106,45 @@ impl SqlSession<'_> {
     /// Runs a query as one statement. `run` receives the plan, which is bound at its first use.
     fn with_query<T>(
         &mut self,
-        site: &QuerySite<'_>,
+        context: &QueryContext<'_>,
         id: QueryId,
         run: impl FnOnce(&mut Self, &BoundQuery, &mut QueryFrame<'_>) -> SqlResult<T>,
     ) -> SqlResult<T> {
         // A query has several cached plans if the types of its record variables vary.
-        let variants = site.cache.plans.get(id).map_or(&[][..], |variants| &variants[..]);
-        let holds = |query: &&BoundQuery| {
-            query.assumptions.iter().all(|(slot, assumed)| site.types[*slot] == *assumed)
+        let variants = context.cache.plans.get(id).map_or(&[][..], |variants| &variants[..]);
+        let matches_types = |query: &&BoundQuery| {
+            query.assumptions.iter().all(|(slot, assumed)| context.types[*slot] == *assumed)
         };
         let uncached;
-        let query = match variants.iter().map_while(|it| it.get().map(|it| &**it)).find(holds) {
-            Some(query) => query,
-            None => {
-                let (bound, nodes) =
-                    bind_query(self.catalog, site.path, site.program, id, site.types);
-                let mut bound = bound.map(Box::new).map(Some);
-                if let Ok(bound) = &mut bound
-                    && let Some(free) = variants.iter().find(|it| it.get().is_none())
-                {
-                    // If another thread was faster, this call keeps its own plan.
-                    *bound = bound.take().and_then(|it| free.set(it).err());
+        let query =
+            match variants.iter().map_while(|it| it.get().map(|it| &**it)).find(matches_types) {
+                Some(query) => query,
+                None => {
+                    let (bound, nodes) =
+                        bind_query(self.catalog, context.path, context.program, id, context.types);
+                    let mut bound = bound.map(Box::new).map(Some);
+                    if let Ok(bound) = &mut bound
+                        && let Some(free) = variants.iter().find(|it| it.get().is_none())
+                    {
+                        // If another thread was faster, this call keeps its own plan.
+                        *bound = bound.take().and_then(|it| free.set(it).err());
+                    }
+                    // `Ok(None)` means that the plan is now cached. Only uncached binding is
+                    // charged.
+                    if !matches!(bound, Ok(None)) {
+                        self.meter.spend(nodes * BIND_STEPS_PER_NODE)?;
+                    }
+                    uncached = bound?;
+                    let cached = || {
+                        variants.iter().map_while(|it| it.get().map(|it| &**it)).find(matches_types)
+                    };
+                    uncached
+                        .as_deref()
+                        .or_else(cached)
+                        .ok_or_else(|| error!("XX000", "a plan was lost"))?
                 }
-                // `Ok(None)` means that the plan is now cached. Only uncached binding is charged.
-                if !matches!(bound, Ok(None)) {
-                    self.meter.spend(nodes * BIND_STEPS_PER_NODE)?;
-                }
-                uncached = bound?;
-                let cached =
-                    || variants.iter().map_while(|it| it.get().map(|it| &**it)).find(holds);
-                uncached
-                    .as_deref()
-                    .or_else(cached)
-                    .ok_or_else(|| error!("XX000", "a plan was lost"))?
-            }
-        };
-        if query.is_write && site.is_stable {
+            };
+        if query.is_write && context.is_stable {
             bail!("0A000", "writes are not allowed in a non-volatile function");
         }
         if !query.field_uses.is_empty() {
@@ -150,8 +153,8 @@ impl SqlSession<'_> {
         self.authorize_views(&query.views)?;
         self.meter.spend(2 + query.slot_count / 4)?;
         let mut frame = QueryFrame {
-            variables: site.values,
-            path: site.path,
+            variables: context.values,
+            path: context.path,
             slots: vec![SqlValue::Null; query.slot_count],
             used_slots: &query.used_slots,
             buffers: vec![None; query.buffer_count],
@@ -174,14 +177,14 @@ impl SqlSession<'_> {
     /// whether it writes.
     pub(crate) fn run_query(
         &mut self,
-        site: &QuerySite<'_>,
+        context: &QueryContext<'_>,
         id: QueryId,
         rows_max: usize,
     ) -> SqlResult<(QueryResult, bool, bool)> {
-        if let Some(output) = self.try_delegate(site, id, rows_max) {
+        if let Some(output) = self.try_delegate(context, id, rows_max) {
             return output;
         }
-        self.with_query(site, id, |session, query, frame| {
+        self.with_query(context, id, |session, query, frame| {
             let mut result =
                 QueryResult { row_type: query.row_type.clone(), rows: Vec::new(), row_count: 0 };
             frame.rows_wanted = (1..usize::MAX).contains(&rows_max).then_some(rows_max);
@@ -198,8 +201,12 @@ impl SqlSession<'_> {
     }
 
     /// Evaluates a query that has one column and at most one row.
-    fn evaluate(&mut self, site: &QuerySite<'_>, id: QueryId) -> SqlResult<(SqlValue, SqlType)> {
-        if let Some(output) = self.try_delegate(site, id, 2) {
+    fn evaluate(
+        &mut self,
+        context: &QueryContext<'_>,
+        id: QueryId,
+    ) -> SqlResult<(SqlValue, SqlType)> {
+        if let Some(output) = self.try_delegate(context, id, 2) {
             let (result, ..) = output?;
             return match (&result.row_type.fields[..], &result.rows[..]) {
                 ([(_, only)], []) => Ok((SqlValue::Null, only.clone())),
@@ -208,7 +215,7 @@ impl SqlSession<'_> {
                 (fields, _) => bail!("42601", "query returned {} columns", fields.len()),
             };
         }
-        self.with_query(site, id, |session, query, frame| {
+        self.with_query(context, id, |session, query, frame| {
             let [output] = &query.outputs[..] else {
                 bail!("42601", "query returned {} columns", query.outputs.len())
             };
@@ -218,11 +225,11 @@ impl SqlSession<'_> {
 
     fn evaluate_as(
         &mut self,
-        site: &QuerySite<'_>,
+        context: &QueryContext<'_>,
         id: QueryId,
         target: &SqlType,
     ) -> SqlResult<SqlValue> {
-        let (value, source) = self.evaluate(site, id)?;
+        let (value, source) = self.evaluate(context, id)?;
         value.cast(&source, target, &mut self.meter)
     }
 
@@ -253,9 +260,10 @@ impl SqlSession<'_> {
         target: &SqlType,
     ) -> SqlResult<SqlValue> {
         let cache = self.catalog.load_program(program, None, types, None)?;
-        let site = QuerySite { program, cache: &cache, path: None, values, types, is_stable: true };
+        let context =
+            QueryContext { program, cache: &cache, path: None, values, types, is_stable: true };
         let was_stored = std::mem::replace(&mut self.is_in_stored_expression, true);
-        let value = self.evaluate(&site, 0).and_then(|(value, source)| {
+        let value = self.evaluate(&context, 0).and_then(|(value, source)| {
             // A string is the literal of a default, which was defined in UTC.
             let zone = (source == SqlType::Text).then(crate::SessionZone::default);
             self.with_zone(zone, |session| value.cast(&source, target, &mut session.meter))

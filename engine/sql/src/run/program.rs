@@ -9,7 +9,7 @@ mod assign;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::QuerySite;
+use super::QueryContext;
 use crate::catalog::{ProgramCache, SearchPath};
 use crate::limits::with_stack;
 use crate::syntax::conditions::find_sqlstate;
@@ -72,9 +72,9 @@ impl<'p> ProgramRun<'p> {
         }
     }
 
-    fn site(&self) -> QuerySite<'_> {
+    fn context(&self) -> QueryContext<'_> {
         let (path, is_stable) = (self.path, self.function.is_some_and(SqlFunction::is_stable));
-        QuerySite {
+        QueryContext {
             program: self.program,
             cache: self.cache,
             path,
@@ -186,9 +186,14 @@ impl SqlSession<'_> {
         Ok(ControlFlow::Next)
     }
 
-    fn test(&mut self, run: &ProgramRun<'_>, condition: Option<QueryId>) -> SqlResult<bool> {
-        condition
-            .map_or(Ok(true), |id| Ok(self.evaluate_as(&run.site(), id, &SqlType::Bool)?.is_true()))
+    fn test_optional(
+        &mut self,
+        run: &ProgramRun<'_>,
+        condition: Option<QueryId>,
+    ) -> SqlResult<bool> {
+        condition.map_or(Ok(true), |id| {
+            Ok(self.evaluate_as(&run.context(), id, &SqlType::Bool)?.is_true())
+        })
     }
 
     fn run_statement<'p>(
@@ -204,7 +209,7 @@ impl SqlSession<'_> {
                     .map(|(variable, value)| self.assign_query(run, &variable.into(), value))
                     .transpose()?;
                 for (condition, body) in arms {
-                    if self.test(run, Some(*condition))? {
+                    if self.test_optional(run, Some(*condition))? {
                         return self.run_statements(run, body);
                     }
                 }
@@ -217,7 +222,7 @@ impl SqlSession<'_> {
                 return self.run_loop(run, label.as_ref(), source, body);
             }
             StatementKind::Exit { label, is_continue, condition } => {
-                if self.test(run, *condition)? {
+                if self.test_optional(run, *condition)? {
                     return Ok(ControlFlow::Exit {
                         label: label.as_ref(),
                         is_continue: *is_continue,
@@ -227,13 +232,13 @@ impl SqlSession<'_> {
             StatementKind::Return(value) => {
                 return Ok(ControlFlow::Return(
                     value
-                        .map(|id| self.evaluate_as(&run.site(), id, run.result_type))
+                        .map(|id| self.evaluate_as(&run.context(), id, run.result_type))
                         .transpose()?,
                 ));
             }
             StatementKind::ReturnNext(value) => {
                 let value = value
-                    .map(|id| self.evaluate_as(&run.site(), id, run.result_type))
+                    .map(|id| self.evaluate_as(&run.context(), id, run.result_type))
                     .transpose()?;
                 let value = value.unwrap_or_else(|| run.read_outputs());
                 self.push_result(run, value)?;
@@ -258,7 +263,7 @@ impl SqlSession<'_> {
             StatementKind::Query { query, into, is_strict, discards_rows } => {
                 self.run_query_into(run, query, into, *is_strict, *discards_rows)?;
             }
-            StatementKind::Raise(raise) => self.raise(run, raise)?,
+            StatementKind::Raise(raise) => self.run_raise(run, raise)?,
             StatementKind::Reraise => {
                 return Err(run.caught.clone().unwrap_or_else(|| {
                     error!(
@@ -268,7 +273,7 @@ impl SqlSession<'_> {
                 }));
             }
             StatementKind::Assert(condition, message) => {
-                if !self.test(run, Some(*condition))? {
+                if !self.test_optional(run, Some(*condition))? {
                     let message =
                         message.map(|id| self.format_value(run, id)).transpose()?.flatten();
                     bail!("P0004", "{}", message.as_deref().unwrap_or("assertion failed"));
@@ -277,7 +282,7 @@ impl SqlSession<'_> {
             StatementKind::Diagnostics(items) => {
                 for (target, item) in items {
                     let text = read_diagnostic(run, item)?;
-                    let value = self.meter.admit(SqlValue::text(text))?;
+                    let value = self.meter.charge_value(SqlValue::text(text))?;
                     self.assign(run, target, value, &SqlType::Text)?;
                 }
             }
@@ -295,7 +300,7 @@ impl SqlSession<'_> {
         discards_rows: bool,
     ) -> SqlResult<()> {
         let (mut result, returns_rows, is_write) = self.run_command(
-            &run.site(),
+            &run.context(),
             query,
             if into.is_empty() { 0 } else { 1 + usize::from(is_strict) },
         )?;
@@ -343,7 +348,7 @@ impl SqlSession<'_> {
         if run.cursors.contains_key(&variable) {
             bail!("42P03", "cursor \"{}\" already in use", run.program.variables[variable].name);
         }
-        let (result, ..) = self.run_command(&run.site(), query, usize::MAX)?;
+        let (result, ..) = self.run_command(&run.context(), query, usize::MAX)?;
         let held_bytes = result.rows.iter().map(|row| SqlValue::count_bytes(row)).sum();
         self.meter.function_bytes += held_bytes;
         let (row_type, rows) = (result.row_type, result.rows.into_iter());
@@ -355,7 +360,7 @@ impl SqlSession<'_> {
     fn return_query(&mut self, run: &mut ProgramRun<'_>, query: &RowCommand) -> SqlResult<()> {
         let rows_max =
             if run.function.is_some_and(SqlFunction::returns_set) { usize::MAX } else { 1 };
-        let (result, returns_rows, _) = self.run_command(&run.site(), query, rows_max)?;
+        let (result, returns_rows, _) = self.run_command(&run.context(), query, rows_max)?;
         let (fields, wanted) = (&result.row_type.fields, run.result_type);
         let is_single = matches!(&fields[..], [(_, only)] if !wanted.is_row() || only.is_row() && only.casts_to(wanted, crate::value::types::CastContext::Assignment));
         let source =
@@ -471,11 +476,11 @@ impl SqlSession<'_> {
         };
         match source {
             LoopSource::While(condition) => {
-                repeat(self, run, &mut |session, run| session.test(run, *condition))
+                repeat(self, run, &mut |session, run| session.test_optional(run, *condition))
             }
             LoopSource::Range { variable, from, to, step, is_reverse } => {
                 let mut read =
-                    |id: QueryId| match self.evaluate_as(&run.site(), id, &SqlType::Int4)? {
+                    |id: QueryId| match self.evaluate_as(&run.context(), id, &SqlType::Int4)? {
                         SqlValue::Int(bound) => Ok(bound),
                         _ => {
                             Err(error!("22004", "the bounds and step of a FOR loop cannot be null"))
@@ -499,7 +504,7 @@ impl SqlSession<'_> {
                 })
             }
             LoopSource::Rows(targets, query) => {
-                let (result, ..) = self.run_command(&run.site(), query, usize::MAX)?;
+                let (result, ..) = self.run_command(&run.context(), query, usize::MAX)?;
                 if result.rows.is_empty() {
                     self.assign_row(run, targets, &result.row_type, Vec::new())?;
                 }
@@ -517,7 +522,7 @@ impl SqlSession<'_> {
                 flow
             }
             LoopSource::Elements(target, array, is_sliced) => {
-                let (mut array, mut array_type) = self.evaluate(&run.site(), *array)?;
+                let (mut array, mut array_type) = self.evaluate(&run.context(), *array)?;
                 if array_type == SqlType::Dynamic {
                     array_type = array_type.to_array();
                     array = array.cast(&SqlType::Dynamic, &array_type, &mut self.meter)?;
@@ -550,14 +555,14 @@ impl SqlSession<'_> {
     }
 
     fn format_value(&mut self, run: &ProgramRun<'_>, id: QueryId) -> SqlResult<Option<String>> {
-        let (value, _) = self.evaluate(&run.site(), id)?;
+        let (value, _) = self.evaluate(&run.context(), id)?;
         crate::value::cast::charge_formatting(&value, &mut self.meter)?;
         self.meter.reserve(value.measure().0)?;
         let value = value.localize(false, &mut self.meter)?;
         Ok((!value.is_null()).then(|| value.to_string()))
     }
 
-    fn raise(&mut self, run: &ProgramRun<'_>, raise: &RaiseSyntax) -> SqlResult<()> {
+    fn run_raise(&mut self, run: &ProgramRun<'_>, raise: &RaiseSyntax) -> SqlResult<()> {
         let mut error = SqlError::new(raise.code.as_deref().unwrap_or("P0001"), "");
         error.cause = crate::ErrorCause::Raised;
         for (index, part) in raise.format.iter().enumerate() {

@@ -104,7 +104,7 @@ impl<'a> SqlSession<'a> {
             PlanNode::Distinct(input, slots) => {
                 let mut seen = BTreeSet::new();
                 self.run_plan(frame, input, &mut |session, frame| {
-                    if session.remember(&mut seen, frame.save(slots.iter().copied()))? {
+                    if session.insert_if_new(&mut seen, frame.save(slots.iter().copied()))? {
                         sink(session, frame)
                     } else {
                         Ok(true)
@@ -119,7 +119,7 @@ impl<'a> SqlSession<'a> {
                     SetOperator::Union => {
                         self.run_union(frame, sides, *is_all, slots, *work_buffer, sink)
                     }
-                    _ => self.run_difference(
+                    _ => self.run_intersect_or_except(
                         frame,
                         sides,
                         *operator == SetOperator::Intersect,
@@ -218,7 +218,7 @@ impl<'a> SqlSession<'a> {
     }
 
     /// Adds `row` to `seen`, and returns whether it is new.
-    fn remember(
+    fn insert_if_new(
         &mut self,
         seen: &mut BTreeSet<Vec<SqlValue>>,
         row: Vec<SqlValue>,
@@ -325,7 +325,7 @@ impl<'a> SqlSession<'a> {
         loop {
             let mut produced = Vec::new();
             let is_complete = self.run_plan(frame, &sides[side], &mut |session, frame| {
-                if !is_all && !session.remember(&mut seen, frame.save(slots.clone()))? {
+                if !is_all && !session.insert_if_new(&mut seen, frame.save(slots.clone()))? {
                     return Ok(true);
                 }
                 if work_buffer.is_some() {
@@ -345,7 +345,7 @@ impl<'a> SqlSession<'a> {
     }
 
     /// `INTERSECT` if it `keeps_common` rows, otherwise `EXCEPT`.
-    fn run_difference(
+    fn run_intersect_or_except(
         &mut self,
         frame: &mut QueryFrame<'_>,
         sides: &[PlanNode; 2],
@@ -367,7 +367,7 @@ impl<'a> SqlSession<'a> {
                 .filter(|count| **count > 0)
                 .map(|count| *count -= usize::from(is_all))
                 .is_some();
-            if is_common == keeps_common && (is_all || session.remember(&mut seen, row)?) {
+            if is_common == keeps_common && (is_all || session.insert_if_new(&mut seen, row)?) {
                 sink(session, frame)
             } else {
                 Ok(true)

@@ -50,8 +50,10 @@ impl<'a> SqlSession<'a> {
             )?;
             self.charge_collation(&call.directions, inputs)?;
             order.sort_by(|a, b| compare_rows(&call.directions, &inputs[*a], &inputs[*b]));
-            let width = call.window.map_or(0, |(width, _)| width);
-            for partition in order.chunk_by(|a, b| inputs[*a][..width] == inputs[*b][..width]) {
+            let partition_keys = call.window.map_or(0, |(partition_keys, _)| partition_keys);
+            for partition in
+                order.chunk_by(|a, b| inputs[*a][..partition_keys] == inputs[*b][..partition_keys])
+            {
                 let members: Vec<_> = partition.iter().map(|at| &inputs[*at][..]).collect();
                 for (at, value) in partition.iter().zip(self.compute_window(call, &members)?) {
                     rows[*at].push(value);
@@ -68,31 +70,36 @@ impl<'a> SqlSession<'a> {
         call: &AggregateCall,
         rows: &[&[SqlValue]],
     ) -> SqlResult<Vec<SqlValue>> {
-        let (Some((_, bounds)), keys, count) = (call.window, call.order.len(), rows.len() as i64)
+        let (Some((_, bounds)), key_count, count) =
+            (call.window, call.order.len(), rows.len() as i64)
         else {
             return Ok(Vec::new());
         };
         let argument = |row: i64, index: usize| {
-            rows.get(usize::try_from(row).ok()?)?.get(keys + 1 + index).cloned()
+            rows.get(usize::try_from(row).ok()?)?.get(key_count + 1 + index).cloned()
         };
-        let (mut values, mut state, mut folded) = (Vec::new(), AggregateState::default(), 0..0);
-        for (dense_rank, peers) in (1..).zip(rows.chunk_by(|a, b| a[..keys] == b[..keys])) {
-            let (first, last) = (values.len() as i64, (values.len() + peers.len()) as i64 - 1);
-            for row in first..=last {
-                let (low, high) = if bounds.includes_peers { (first, last) } else { (row, row) };
+        let (mut values, mut state, mut accumulated) =
+            (Vec::new(), AggregateState::default(), 0..0);
+        for (dense_rank, peers) in (1..).zip(rows.chunk_by(|a, b| a[..key_count] == b[..key_count]))
+        {
+            let (first_peer, last_peer) =
+                (values.len() as i64, (values.len() + peers.len()) as i64 - 1);
+            for row in first_peer..=last_peer {
+                let (low, high) =
+                    if bounds.includes_peers { (first_peer, last_peer) } else { (row, row) };
                 // The window frame is the rows `start..end`.
                 let start = bounds.start.map_or(0, |offset| (low + offset).clamp(0, count));
                 let end =
                     bounds.end.map_or(count, |offset| (high + offset + 1).clamp(start, count));
                 let value = match call.function.body {
                     FunctionBody::Window(WindowKind::RowNumber) => SqlValue::Int(row + 1),
-                    FunctionBody::Window(WindowKind::Rank) => SqlValue::Int(first + 1),
+                    FunctionBody::Window(WindowKind::Rank) => SqlValue::Int(first_peer + 1),
                     FunctionBody::Window(WindowKind::DenseRank) => SqlValue::Int(dense_rank),
                     FunctionBody::Window(WindowKind::PercentRank) => {
-                        SqlValue::Float(first as f64 / (count - 1).max(1) as f64)
+                        SqlValue::Float(first_peer as f64 / (count - 1).max(1) as f64)
                     }
                     FunctionBody::Window(WindowKind::CumulativeShare) => {
-                        SqlValue::Float((last + 1) as f64 / count as f64)
+                        SqlValue::Float((last_peer + 1) as f64 / count as f64)
                     }
                     FunctionBody::Window(WindowKind::Shift(direction)) => {
                         match argument(row, 1).unwrap_or(SqlValue::Int(1)) {
@@ -123,13 +130,13 @@ impl<'a> SqlSession<'a> {
                     }
                     FunctionBody::Aggregate(_) | FunctionBody::Scalar(_) => {
                         // While the frame only grows at its end, only the new rows are accumulated.
-                        if folded.start != start {
-                            (state, folded) = (AggregateState::default(), start..start);
+                        if accumulated.start != start {
+                            (state, accumulated) = (AggregateState::default(), start..start);
                         }
-                        (folded.end..end).try_for_each(|at| {
+                        (accumulated.end..end).try_for_each(|at| {
                             self.accumulate(call, &mut state, rows[at as usize])
                         })?;
-                        folded.end = end;
+                        accumulated.end = end;
                         self.finish_aggregate(call, &mut state)?
                     }
                 };

@@ -3,7 +3,7 @@
 //! [`SqlSession::run_modify`] reads all input rows, and then takes each through three steps:
 //!
 //! 1. `prepare_write` applies the assignments and defaults.
-//! 2. `admit_write` runs BEFORE triggers, generated columns, policies and checks.
+//! 2. `run_before_write` runs BEFORE triggers, generated columns, policies and checks.
 //! 3. `store_write` passes the row to the host, and queues its AFTER triggers.
 //!
 //! [`SqlSession::finish_statement`] then runs cascades, checks unique and foreign keys, and fires
@@ -74,15 +74,15 @@ impl PendingWrite<'_> {
         RowChange { table: self.table.clone(), operation: self.operation(), old, new }
     }
 
-    fn is_watched_by(&self, trigger: &SqlTrigger, is_before: bool) -> bool {
+    fn matches_row_trigger(&self, trigger: &SqlTrigger, is_before: bool) -> bool {
         trigger.syntax.firing.is_per_row
             && trigger.syntax.is_before == is_before
-            && is_watching(trigger, self.table, self.operation(), &self.assigned)
+            && matches_trigger_event(trigger, self.table, self.operation(), &self.assigned)
     }
 }
 
 /// Whether the events of `trigger` include a write that assigns these fields.
-fn is_watching(
+fn matches_trigger_event(
     trigger: &SqlTrigger,
     table: &SqlTable,
     operation: RowOperation,
@@ -148,7 +148,7 @@ impl<'a> SqlSession<'a> {
         }
         if let Some(rest) = row.get_mut(columns.len()) {
             members.splice(0..0, rest.to_json()?.members().iter().cloned());
-            *rest = self.meter.admit(SqlValue::Json(JsonValue::object(members)))?;
+            *rest = self.meter.charge_value(SqlValue::Json(JsonValue::object(members)))?;
         }
         for (at, column) in columns.iter().enumerate() {
             match (&column.source, &table.sources[at]) {
@@ -190,7 +190,7 @@ impl<'a> SqlSession<'a> {
                     .ok_or_else(|| error!("42883", "function {}() does not exist", key.1))?;
                 self.call_trigger(function, trigger, change, transitions)
             }
-            TriggerAction::Touch(column) => {
+            TriggerAction::SetTimestamp(column) => {
                 let (mut row, now) =
                     (change.new.items().to_vec(), SqlValue::TimestampTz(self.host.now_micros()));
                 row[*column] = now.cast(
@@ -256,7 +256,7 @@ impl<'a> SqlSession<'a> {
     }
 
     /// Does everything that precedes the write. Returns false if a trigger skips the row.
-    fn admit_write(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
+    fn run_before_write(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
         let (table, operation) = (write.table, write.operation());
         if let (None, Some(row)) = (&write.old, &mut write.new) {
             self.host.prepare_insert(table, row, &mut self.meter)?;
@@ -283,7 +283,7 @@ impl<'a> SqlSession<'a> {
     fn run_before_triggers(&mut self, write: &mut PendingWrite<'_>) -> SqlResult<bool> {
         for trigger in self.catalog.triggers(write.table) {
             self.meter.spend(1)?;
-            if write.is_watched_by(trigger, true)
+            if write.matches_row_trigger(trigger, true)
                 && let change = write.describe()
                 && self.meets_condition(trigger, &change)?
             {
@@ -380,17 +380,17 @@ impl<'a> SqlSession<'a> {
 
     /// Stores a checked row, queues its AFTER triggers, and returns the row.
     ///
-    /// `read_at` is the value that `self.write_count` has if nothing but this statement has written
-    /// since the old row was read. Otherwise that row is read again, to detect a change by a
-    /// trigger.
+    /// `expected_writes` is the value that `self.write_count` has if nothing but this statement has
+    /// written since the old row was read. Otherwise that row is read again, to detect a change by
+    /// a trigger.
     fn store_write(
         &mut self,
         mut write: PendingWrite<'_>,
-        read_at: &mut u64,
+        expected_writes: &mut u64,
         events: &mut Vec<RowEvent>,
     ) -> SqlResult<Vec<SqlValue>> {
         if let Some(old) = &write.old
-            && *read_at != self.write_count
+            && *expected_writes != self.write_count
             && self.host.read_row(write.table, &old.key)?.as_ref() != Some(old)
         {
             bail!(
@@ -407,7 +407,7 @@ impl<'a> SqlSession<'a> {
             &mut self.meter,
         )?;
         self.write_count += 1;
-        *read_at += 1;
+        *expected_writes += 1;
         let mut firings = self.catalog.triggers(write.table).iter().map(|it| &it.syntax.firing);
         let has_transitions = firings.any(|firing| !firing.transitions.is_empty());
         let mut event = has_transitions.then(|| (write.describe(), Vec::new()));
@@ -416,7 +416,7 @@ impl<'a> SqlSession<'a> {
             .triggers(write.table)
             .iter()
             .enumerate()
-            .filter(|(_, it)| write.is_watched_by(it, false))
+            .filter(|(_, it)| write.matches_row_trigger(it, false))
         {
             let (change, triggers) = event.get_or_insert_with(|| (write.describe(), Vec::new()));
             triggers.extend(self.meets_condition(trigger, change)?.then_some(at));
@@ -428,10 +428,12 @@ impl<'a> SqlSession<'a> {
     fn perform_write(
         &mut self,
         mut write: PendingWrite<'_>,
-        read_at: &mut u64,
+        expected_writes: &mut u64,
         events: &mut Vec<RowEvent>,
     ) -> SqlResult<Option<Vec<SqlValue>>> {
-        self.admit_write(&mut write)?.then(|| self.store_write(write, read_at, events)).transpose()
+        self.run_before_write(&mut write)?
+            .then(|| self.store_write(write, expected_writes, events))
+            .transpose()
     }
 
     pub(super) fn run_modify(
@@ -440,8 +442,8 @@ impl<'a> SqlSession<'a> {
         modify: &ModifyPlan,
         sink: RowSink<'_, 'a>,
     ) -> SqlResult<bool> {
-        if modify.is_replaced {
-            return self.run_replaced(frame, modify, sink);
+        if modify.has_instead_trigger {
+            return self.run_instead_triggers(frame, modify, sink);
         }
         let (table, slots) = (&modify.table, modify.base..modify.base + modify.table.width());
         if self.catalog.has_rule(table, modify.operation) && !self.host.skips_triggers() {
@@ -454,9 +456,10 @@ impl<'a> SqlSession<'a> {
             let assigned: Vec<_> = assignments.iter().map(|(field, _)| field).collect();
             self.begin_writes((table, operation), &assigned, &mut frame.events)?;
         }
-        let (mut inputs, mut seen, mut read_at) = (Vec::new(), BTreeSet::new(), self.write_count);
+        let (mut inputs, mut seen, mut expected_writes) =
+            (Vec::new(), BTreeSet::new(), self.write_count);
         if modify.reads_earlier_rows {
-            read_at = 0;
+            expected_writes = 0;
         }
         // All input is read first, so that the statement does not see its own writes.
         frame.rows_wanted = None;
@@ -487,11 +490,11 @@ impl<'a> SqlSession<'a> {
             // `RETURNING xmax` reads this slot, which an update of a conflicting row sets to 1.
             frame.slots[slots.end] = SqlValue::Int(0);
             let stored = match &modify.conflict {
-                None => self.perform_write(write, &mut read_at, &mut frame.events)?,
+                None => self.perform_write(write, &mut expected_writes, &mut frame.events)?,
                 Some(conflict) => self.upsert_row(frame, modify, conflict, write, &mut touched)?,
             };
             if let Some(row) = stored.as_ref().filter(|_| !modify.view_checks.is_empty()) {
-                self.check_shown(frame, modify, row)?;
+                self.check_view_option(frame, modify, row)?;
             }
             if let Some(row) = stored
                 && wants_more
@@ -513,7 +516,7 @@ impl<'a> SqlSession<'a> {
         mut write: PendingWrite<'_>,
         touched: &mut BTreeSet<Vec<SqlValue>>,
     ) -> SqlResult<Option<Vec<SqlValue>>> {
-        if !self.admit_write(&mut write)? {
+        if !self.run_before_write(&mut write)? {
             return Ok(None);
         }
         let (table, proposed) = (&modify.table, write.new.as_deref().unwrap_or_default());
@@ -533,9 +536,9 @@ impl<'a> SqlSession<'a> {
                 break;
             }
         }
-        let mut read_at = self.write_count;
+        let mut expected_writes = self.write_count;
         let stored = match (existing, &conflict.assignments) {
-            (None, _) => Some(self.store_write(write, &mut read_at, &mut frame.events)?),
+            (None, _) => Some(self.store_write(write, &mut expected_writes, &mut frame.events)?),
             (Some(_), None) => None,
             (Some(existing), Some(assignments)) => {
                 if touched.contains(&existing.values) {
@@ -558,7 +561,7 @@ impl<'a> SqlSession<'a> {
                     is_returned: true,
                     ..self.prepare_write(table, Some(existing), Some(fields))?
                 };
-                self.perform_write(update, &mut read_at, &mut frame.events)?
+                self.perform_write(update, &mut expected_writes, &mut frame.events)?
             }
         };
         touched.extend(stored.clone());
@@ -582,13 +585,13 @@ impl<'a> SqlSession<'a> {
                     .map(|(field, (_, value))| (field, (!action.assigns_defaults).then_some(value)))
                     .collect()
             });
-            let mut read_at = self.write_count;
+            let mut expected_writes = self.write_count;
             let write = PendingWrite {
                 is_cascade: true,
                 ..self.prepare_write(&action.table, Some(action.row), fields)?
             };
             self.begin_writes((write.table, write.operation()), &write.assigned, &mut events)?;
-            self.perform_write(write, &mut read_at, &mut events)?;
+            self.perform_write(write, &mut expected_writes, &mut events)?;
         }
         self.host.check_constraints(mark, &mut self.meter)?;
         for (change, triggers) in events.iter().filter(|event| !event.0.is_statement()) {

@@ -74,7 +74,7 @@ fn is_name_character(character: char) -> bool {
     !character.is_ascii_whitespace() && !SPECIAL_CHARACTERS.contains(character)
 }
 
-fn wrap(predicate: PathPredicate) -> PathExpr {
+fn wrap_predicate(predicate: PathPredicate) -> PathExpr {
     PathExpr::Predicate(Box::new(predicate))
 }
 
@@ -180,7 +180,7 @@ impl<'a> PathParser<'a> {
         while self.eat(if is_or { "||" } else { "&&" }) {
             let right = read(self)?;
             let sides = [self.require_predicate(left)?, self.require_predicate(right)?];
-            left = wrap(PathPredicate::Combine(is_or, Box::new(sides)));
+            left = wrap_predicate(PathPredicate::Combine(is_or, Box::new(sides)));
         }
         Ok(left)
     }
@@ -197,14 +197,14 @@ impl<'a> PathParser<'a> {
             self.expect("(")?;
             let operand = self.read_value()?;
             self.expect(")")?;
-            wrap(PathPredicate::Exists(operand))
+            wrap_predicate(PathPredicate::Exists(operand))
         } else if is_negated {
             self.descend(Self::read_enclosed)?
         } else {
             self.read_comparison()?
         };
         if is_negated {
-            return Ok(wrap(PathPredicate::Not(Box::new(self.require_predicate(test)?))));
+            return Ok(wrap_predicate(PathPredicate::Not(Box::new(self.require_predicate(test)?))));
         }
         Ok(test)
     }
@@ -212,7 +212,7 @@ impl<'a> PathParser<'a> {
     fn read_comparison(&mut self) -> SqlResult<PathExpr> {
         let left = self.read_arithmetic(true)?;
         let operators = ["==", "!=", "<>", "<=", ">=", "<", ">", "starts", "like_regex", "is"];
-        Ok(wrap(match self.eat_any(&operators) {
+        Ok(wrap_predicate(match self.eat_any(&operators) {
             None => return Ok(left),
             Some("is") => {
                 self.expect("unknown")?;

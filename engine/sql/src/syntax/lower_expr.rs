@@ -174,15 +174,15 @@ impl<'a> TreeLowering<'a> {
         operands: impl IntoIterator<Item = &'t Expr>,
     ) -> SqlResult<SyntaxExpr> {
         let operands = self.lower_all(operands, Self::lower_expr)?;
-        Ok(self.apply(name, operands))
+        Ok(self.make_operator(name, operands))
     }
 
-    fn apply(&self, name: &str, operands: Vec<SyntaxExpr>) -> SyntaxExpr {
+    fn make_operator(&self, name: &str, operands: Vec<SyntaxExpr>) -> SyntaxExpr {
         SyntaxExpr::Operator(name.to_owned(), operands, self.position)
     }
 
     fn negate_if(&self, is_negated: bool, expr: SyntaxExpr) -> SyntaxExpr {
-        if is_negated { self.apply("not", vec![expr]) } else { expr }
+        if is_negated { self.make_operator("not", vec![expr]) } else { expr }
     }
 
     pub(super) fn make_call(
@@ -274,7 +274,7 @@ impl<'a> TreeLowering<'a> {
                 let (left, right) = (Box::new(text), Box::new(call.arguments.remove(0)));
                 SyntaxExpr::Quantified { left, operator: operator.to_owned(), is_all: true, right }
             }
-            pattern => self.apply(operator, vec![text, pattern]),
+            pattern => self.make_operator(operator, vec![text, pattern]),
         })
     }
 
@@ -337,12 +337,15 @@ impl<'a> TreeLowering<'a> {
                     *symbol = "[row]".to_owned();
                 }
                 let index = self.lower_expr(index)?;
-                self.apply("[]", vec![base, index])
+                self.make_operator("[]", vec![base, index])
             }
             (Subscript(Slice { lower_bound, upper_bound, stride: None }), base) => {
                 let lower = self.lower_optional(lower_bound.as_ref())?.unwrap_or(make_integer(1));
                 let upper = self.lower_optional(upper_bound.as_ref())?;
-                self.apply("[:]", vec![base, lower, upper.unwrap_or(make_integer(i32::MAX.into()))])
+                self.make_operator(
+                    "[:]",
+                    vec![base, lower, upper.unwrap_or(make_integer(i32::MAX.into()))],
+                )
             }
             (Dot(_) | Subscript(_), _) => refuse!("this field access", "Name each field."),
         })
@@ -432,7 +435,7 @@ impl<'a> TreeLowering<'a> {
                         let (left, right) = (Box::new(left), Box::new(call.arguments.remove(0)));
                         SyntaxExpr::Quantified { left, operator: symbol, is_all: false, right }
                     }
-                    right => self.apply(&symbol, vec![left, right]),
+                    right => self.make_operator(&symbol, vec![left, right]),
                 }
             }
             Expr::Like { negated, any: false, expr, pattern, escape_char } => self.lower_like(
@@ -460,7 +463,7 @@ impl<'a> TreeLowering<'a> {
                 let text = self.lower_expr(expr)?;
                 let arguments = [&**pattern].into_iter().chain(escape_char.as_deref());
                 let pattern = self.lower_built_in("similar_to_escape", arguments)?;
-                self.apply(if *negated { "!~" } else { "~" }, vec![text, pattern])
+                self.make_operator(if *negated { "!~" } else { "~" }, vec![text, pattern])
             }
             Expr::Collate { expr, collation } => {
                 if self.is_binary_collation(collation)? {

@@ -88,7 +88,7 @@ pub(super) fn rewrite_query(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
 }
 
 /// Rewrites `REFRESH MATERIALIZED VIEW` as a call. No refresh blocks readers, so `CONCURRENTLY`
-/// changes nothing.
+/// only adds the check that the view has data.
 pub(super) fn rewrite_refresh(mut cursor: TokenCursor<'_>) -> crate::SqlResult<Vec<TokenWithSpan>> {
     let origin = cursor.position();
     cursor.expect("refresh materialized view")?;

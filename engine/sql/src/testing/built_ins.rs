@@ -81,6 +81,6 @@ pub fn cast_value(
 ) -> SqlResult<SqlValue> {
     session.enter(|session| {
         let converted = value.clone().cast(source, target, &mut session.meter)?;
-        session.meter.admit(converted)
+        session.meter.charge_value(converted)
     })
 }

@@ -176,7 +176,7 @@ impl SqlValue {
         match self {
             Self::Int(n) | Self::Date(n) | Self::Time(n) => *n,
             Self::Timestamp(n) | Self::TimestampTz(n) => *n,
-            other => other.mismatch(),
+            other => other.panic_on_wrong_type(),
         }
     }
 
@@ -184,12 +184,12 @@ impl SqlValue {
         match self {
             Self::Float(number) => *number,
             Self::Real(number) => f64::from(*number),
-            other => other.mismatch(),
+            other => other.panic_on_wrong_type(),
         }
     }
 
     pub(crate) fn str(&self) -> &str {
-        if let Self::Text(text) = self { text } else { self.mismatch() }
+        if let Self::Text(text) = self { text } else { self.panic_on_wrong_type() }
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {
@@ -197,19 +197,19 @@ impl SqlValue {
     }
 
     pub(crate) fn decimal(&self) -> &ExactDecimal {
-        if let Self::Numeric(number) = self { number } else { self.mismatch() }
+        if let Self::Numeric(number) = self { number } else { self.panic_on_wrong_type() }
     }
 
     pub(crate) fn interval(&self) -> TimeInterval {
-        if let Self::Interval(interval) = self { *interval } else { self.mismatch() }
+        if let Self::Interval(interval) = self { *interval } else { self.panic_on_wrong_type() }
     }
 
     pub(crate) fn json(&self) -> &JsonValue {
-        if let Self::Json(json) = self { json } else { self.mismatch() }
+        if let Self::Json(json) = self { json } else { self.panic_on_wrong_type() }
     }
 
     pub(crate) fn vector(&self) -> &[f32] {
-        if let Self::Vector(vector) = self { vector } else { self.mismatch() }
+        if let Self::Vector(vector) = self { vector } else { self.panic_on_wrong_type() }
     }
 
     /// The elements of an array or the fields of a row. `NULL` has none.
@@ -217,12 +217,12 @@ impl SqlValue {
         match self {
             Self::Array(items) | Self::Row(_, items) => items,
             Self::Null => &[],
-            other => other.mismatch(),
+            other => other.panic_on_wrong_type(),
         }
     }
 
     #[cold]
-    fn mismatch(&self) -> ! {
+    fn panic_on_wrong_type(&self) -> ! {
         panic!("an operand has the unexpected type {}", self.natural_type())
     }
 }

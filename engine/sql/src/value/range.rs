@@ -49,15 +49,15 @@ impl ValueRange {
         if !lower.is_null() && lower > upper {
             bail!("22000", "range lower bound must be less than or equal to range upper bound");
         }
-        let place = |value: SqlValue, is_included: bool, side: i64| {
+        let build_bound = |value: SqlValue, is_included: bool, side: i64| {
             if value.is_null() {
                 RangeBound { infinity: -side, value, side }
             } else {
                 RangeBound { infinity: 0, value, side: if is_included { 0 } else { side } }
             }
         };
-        let lower = place(lower, brackets.starts_with('['), 1);
-        Ok(Self::between(lower, place(upper, brackets.ends_with(']'), -1)))
+        let lower = build_bound(lower, brackets.starts_with('['), 1);
+        Ok(Self::between(lower, build_bound(upper, brackets.ends_with(']'), -1)))
     }
 
     fn between(lower: RangeBound, upper: RangeBound) -> Self {
@@ -80,7 +80,7 @@ impl ValueRange {
     }
 
     /// The range that `value` is, or else the one that contains only `value`.
-    pub(crate) fn of(value: &SqlValue) -> Self {
+    pub(crate) fn from_value(value: &SqlValue) -> Self {
         let SqlValue::Structured(range) = value else {
             let bound = || RangeBound { infinity: 0, value: value.clone(), side: 0 };
             return Self(Some((bound(), bound())));

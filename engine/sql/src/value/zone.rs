@@ -213,7 +213,7 @@ impl SqlValue {
                 Self::text(format_timestamp(local, if is_json { 'T' } else { ' ' }, &offset))
             }
             Self::Structured(range) if range.kind == StructuredType::TimestampTzRange => {
-                let Some((mut lower, mut upper)) = ValueRange::of(self).0 else {
+                let Some((mut lower, mut upper)) = ValueRange::from_value(self).0 else {
                     return Ok(self.clone());
                 };
                 lower.value = lower.value.localize(false, meter)?;

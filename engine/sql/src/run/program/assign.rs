@@ -14,7 +14,7 @@ impl SqlSession<'_> {
         target: &AssignTarget,
         id: QueryId,
     ) -> SqlResult<()> {
-        let (value, source) = self.evaluate(&run.site(), id)?;
+        let (value, source) = self.evaluate(&run.context(), id)?;
         self.assign(run, target, value, &source)
     }
 
@@ -106,7 +106,7 @@ impl SqlSession<'_> {
             (Some(_), _, _) => bail!("55000", "record \"{}\" is not assigned yet", variable.name),
         };
         if let Some(declared @ crate::syntax::tree::TypeSyntax::Named(_)) = &variable.declared {
-            self.check_domain_on(declared, run.site().path, &value)?;
+            self.check_domain_on(declared, run.context().path, &value)?;
         }
         if variable.is_not_null && value.is_null() {
             bail!(
@@ -163,7 +163,7 @@ impl SqlSession<'_> {
         let Some(element) = wanted.element() else {
             refuse!(format!("assigning to a subscript of {wanted}"), "Use jsonb_set.")
         };
-        let at = match self.evaluate_as(&run.site(), index, &SqlType::Int4)? {
+        let at = match self.evaluate_as(&run.context(), index, &SqlType::Int4)? {
             SqlValue::Int(index) if index == 1 || index > 1 && !current.items().is_empty() => {
                 index as usize - 1
             }

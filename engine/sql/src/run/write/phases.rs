@@ -89,7 +89,7 @@ impl SqlSession<'_> {
         is_cascade: bool,
         regexes: &mut RequestRegexes,
     ) -> SqlResult<RowVerdict> {
-        self.enter_with(regexes, |session| {
+        self.enter_with_regexes(regexes, |session| {
             session.fill_defaults(write)?;
             let (old, new) = (write.old.take(), write.new.take());
             let mut pending = PendingWrite::from_host((&write.table, &write.assigned), old, new);
@@ -115,13 +115,13 @@ impl SqlSession<'_> {
         writes: Vec<HostWrite>,
         regexes: &mut RequestRegexes,
     ) -> SqlResult<()> {
-        self.enter_with(regexes, |session| {
+        self.enter_with_regexes(regexes, |session| {
             for HostWrite { table, old, new, assigned } in writes {
                 let write = PendingWrite::from_host((&table, &assigned), old, new);
                 let change = write.describe();
                 for (at, trigger) in session.catalog.triggers(&table).iter().enumerate() {
                     session.meter.spend(1)?;
-                    if write.is_watched_by(trigger, false)
+                    if write.matches_row_trigger(trigger, false)
                         && session.meets_condition(trigger, &change)?
                     {
                         session.fire_after_row(&change, at)?;
@@ -146,8 +146,8 @@ impl SqlSession<'_> {
         regexes: &mut RequestRegexes,
     ) -> SqlResult<()> {
         let Some(first) = writes.first() else { return Ok(()) };
-        self.enter_with(regexes, |session| {
-            let statement = RowChange::of_statement(&first.table, first.target().1);
+        self.enter_with_regexes(regexes, |session| {
+            let statement = RowChange::for_statement(&first.table, first.target().1);
             let assigned: Vec<_> = writes.iter().flat_map(|write| &write.assigned).collect();
             let mut triggers =
                 session.select_statement_triggers(&statement, &assigned, is_before)?;
@@ -169,7 +169,7 @@ impl SqlSession<'_> {
 
     /// Runs the pending cascades and constraint checks of the rows that the host has stored.
     pub fn settle_constraints(&mut self, regexes: &mut RequestRegexes) -> SqlResult<()> {
-        self.enter_with(regexes, |session| {
+        self.enter_with_regexes(regexes, |session| {
             let mark = session.host.mark_writes();
             session.host.begin_statement();
             let result = session.finish_statement(mark, Vec::new());
@@ -211,7 +211,7 @@ impl SqlSession<'_> {
     }
 
     /// Runs a top-level call with the request's compiled regular expressions.
-    fn enter_with<T>(
+    fn enter_with_regexes<T>(
         &mut self,
         regexes: &mut RequestRegexes,
         run: impl FnOnce(&mut Self) -> SqlResult<T>,

@@ -5,14 +5,14 @@
 
 use std::sync::Arc;
 
-use super::{RowChange, RowEvent, is_watching};
+use super::{RowChange, RowEvent, matches_trigger_event};
 use crate::{
     RowOperation, RowType, SqlResult, SqlSession, SqlTable, SqlType, SqlValue, TableField,
 };
 
 impl RowChange {
     /// The change that stands for a whole statement.
-    pub(super) fn of_statement(table: &Arc<SqlTable>, operation: RowOperation) -> Self {
+    pub(super) fn for_statement(table: &Arc<SqlTable>, operation: RowOperation) -> Self {
         Self { table: table.clone(), operation, old: SqlValue::Null, new: SqlValue::Null }
     }
 
@@ -37,7 +37,7 @@ impl SqlSession<'_> {
         for (at, trigger) in self.catalog.triggers(&statement.table).iter().enumerate() {
             if !trigger.syntax.firing.is_per_row
                 && trigger.syntax.is_before == is_before
-                && is_watching(trigger, &statement.table, statement.operation, assigned)
+                && matches_trigger_event(trigger, &statement.table, statement.operation, assigned)
                 && self.meets_condition(trigger, statement)?
             {
                 selected.push(at);
@@ -58,7 +58,7 @@ impl SqlSession<'_> {
             return Ok(());
         }
         self.meter.spend(1 + events.len() / 16)?;
-        let statement = RowChange::of_statement(table, operation);
+        let statement = RowChange::for_statement(table, operation);
         if events.iter().any(|(it, _)| it.is_statement() && it.has_same_target(&statement)) {
             return Ok(());
         }

@@ -6,7 +6,7 @@ use crate::{RowOperation, SqlResult, SqlSession, SqlValue, StoredRow};
 
 impl<'a> SqlSession<'a> {
     /// Fires the triggers of a view for each row, and stores nothing itself.
-    pub(super) fn run_replaced(
+    pub(super) fn run_instead_triggers(
         &mut self,
         frame: &mut QueryFrame<'_>,
         modify: &ModifyPlan,
@@ -42,7 +42,7 @@ impl<'a> SqlSession<'a> {
     }
 
     /// Fails unless the view through which `row` was written shows it.
-    pub(super) fn check_shown(
+    pub(super) fn check_view_option(
         &mut self,
         frame: &mut QueryFrame<'_>,
         modify: &ModifyPlan,
